@@ -28,6 +28,7 @@ export SOURCE_DATE_EPOCH ARCH
 echo "package.sh: building (the first build compiles SQLite and takes a minute or two)" >&2
 files=dist/files # what the packages hold
 program=$files/bin/dmalloc
+internal/preload/build.sh
 go build -trimpath -buildvcs=true -ldflags='-s -w' -o "$program" ./cmd/dmalloc
 VERSION=$("$program" --version)
 VERSION=${VERSION##* }

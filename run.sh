@@ -20,5 +20,6 @@ if [[ ! -x $home/bin/dmalloc ]]; then
 	echo "run.sh: building (the first build compiles SQLite and takes a minute or two)" >&2
 fi
 mkdir -p "$home/bin"
+"$home/internal/preload/build.sh" 2>/dev/null || true # dmalloc run says what is missing, and nothing else needs it
 (cd "$home" && go build -o bin/dmalloc ./cmd/dmalloc) || { echo "run.sh: the build failed" >&2; exit 3; }
 exec "$home/bin/dmalloc" up ${nodes[@]+"${nodes[@]}"} --hostfile "$home/hostfile" "$@"

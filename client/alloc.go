@@ -357,7 +357,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 		return err
 	}
 	m := message.New(message.FREE)
-	m.Address = a
+	m.Address, m.Epoch = a, h.directory().Epoch // which may have a name that the company's leader has not heard of
 	if h.runs() {
 		h.ofRun(ctx, m)
 	}

@@ -72,6 +72,9 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 	}
 	begun := false // then the rest of the value is read, and nothing is done twice
 	err = h.inTable(ctx, name, func(s *shelf) error {
+		if err := s.plain(); err != nil {
+			return err
+		}
 		t, kind := s.newest()
 		switch {
 		case !t.IsBytes():

@@ -148,11 +148,11 @@ func (c *Control) States(ctx context.Context) ([]Node, error) {
 	return nodes, err
 }
 
-// order has the launcher do something to a process.
-func (c *Control) order(ctx context.Context, op message.Op, id message.NodeID, wipe bool) error {
+// order has the launcher do something to a process. With more it concerns its disk or its machine, too.
+func (c *Control) order(ctx context.Context, op message.Op, id message.NodeID, more bool) error {
 	m := message.New(op)
 	m.Value = uint64(id)
-	if wipe {
+	if more {
 		m.Size = 1
 	}
 	return c.tell(ctx, m)
@@ -185,6 +185,16 @@ func (c *Control) ask(ctx context.Context, m *message.Message, to any) error {
 // Kill ends a node's process with SIGKILL, and returns when it is gone.
 func (c *Control) Kill(ctx context.Context, id message.NodeID) error {
 	return c.order(ctx, message.DIE, id, false)
+}
+
+// KillMachine is Kill that takes the node's mapd along, and so the pages that programs have there.
+func (c *Control) KillMachine(ctx context.Context, id message.NodeID) error {
+	return c.order(ctx, message.DIE, id, true)
+}
+
+// PauseMachine is Pause that cuts the node's mapd off, too, until Resume.
+func (c *Control) PauseMachine(ctx context.Context, id message.NodeID) error {
+	return c.order(ctx, message.PAUSE, id, true)
 }
 
 // Revive starts a node again, on an empty disk if wipe, and returns when it has caught up.

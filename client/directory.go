@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"dmalloc/message"
 )
@@ -36,4 +37,21 @@ func (h *Heap) current(ctx context.Context) *message.Directory {
 		h.newest(ctx)
 	}
 	return h.directory()
+}
+
+// publish waits until the nodes that answer know this client's directory. A node that is asked for a newer one fetches it.
+func (h *Heap) publish(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	d := h.directory()
+	_ = each(d.Nodes, func(n message.Node) error { // the others hear of it later
+		for !n.Gone {
+			m := message.New(message.DIRECTORY)
+			m.Epoch = d.Epoch
+			if a, err := h.call(ctx, n.ID, m, statusWait); err != nil || a.Status != message.Done || a.Epoch >= d.Epoch || !pause(ctx, 2*time.Millisecond) {
+				break
+			}
+		}
+		return nil
+	})
 }

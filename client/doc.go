@@ -13,7 +13,10 @@
 //	names       MallocNamed Name Unname Named Names
 //	tables      MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy
 //	            and, with Go's types, TableOf, ContentOf and Ref
+//	documents   MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
+//	            WatchDocuments OpenDocuments Watched WhoWatches
 //	leases      Lease Sync Release Leases
+//	programs    Map MapAt Unmap AcceptLoss Maps Page Hot
 //	registers   ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters
 //	jobs        RunJob AddJob DropJob Jobs
 //	snapshots   Snap SnapWithout Snapshots KeptSnapshots FindSnapshot CheckSnapshot DropSnapshot Past Restore Schedule SaveSnapshot LoadSnapshot

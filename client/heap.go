@@ -62,6 +62,8 @@ type Config struct {
 	Local Local
 	// Runs hands out small blocks from this process; nil if the process is no node.
 	Runs Runs
+	// Pager hears which documents are watched; may be nil.
+	Pager DocumentPager
 	// Window is how many pieces of one large transfer are under way at once; 0 means 8.
 	Window int
 }
@@ -119,6 +121,7 @@ type Heap struct {
 	guest   *guest
 	ongoing ongoing
 	after   *afterwards
+	watched *watching
 }
 
 // room is what is believed of a company's free budget.
@@ -135,6 +138,7 @@ func New(cfg Config) (*Heap, error) {
 	}
 	h.ForNodes = ForNodes{h}
 	h.leases, h.guest, h.after = &leases{}, &guest{}, newAfterwards()
+	h.watched = newWatching(h)
 	h.regs = &quorums{nodes: map[message.NodeID]seen{}}
 	if _, err := rand.Read(h.regs.writer[:]); err != nil {
 		return nil, fmt.Errorf("draw a writer id: %w", err)
@@ -151,7 +155,7 @@ func (h *Heap) Idempotent(id message.ClientID) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, regs: h.regs, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after}
+		notice: h.notice, regs: h.regs, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, watched: h.watched}
 	k.ForNodes = ForNodes{k}
 	d := h.directory()
 	k.dir.Store(d)

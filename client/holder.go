@@ -150,6 +150,9 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 	if len(all) == 0 {
 		return fmt.Sprintf("%s is leased by another node, which did not give it back in time; %s; `leases` shows which one", what, known)
 	}
+	if l := all[0]; l.Mapped {
+		return fmt.Sprintf("programs have the memory at %s mapped, and node %s, its home, has not brought their pages back in time; %s; `maps` lists the programs, and `faults` the links that are cut", l.Address, l.Holder, known)
+	}
 	const most = 3
 	var words []string
 	for i, l := range all {

@@ -67,8 +67,8 @@ func (r *room3) open(t *testing.T) *Heap {
 
 const leasedPage = message.HeapBase + message.PageSize
 
-// grant answers LEASE as a holder does.
-func grant(m *message.Message, writeBack bool) *message.Message {
+// granting answers LEASE as a holder does.
+func granting(m *message.Message, writeBack bool) *message.Message {
 	mode := "r"
 	if m.Flags&message.Exclusive != 0 {
 		mode = "w"
@@ -99,7 +99,7 @@ func TestHolderFirst(t *testing.T) {
 	for _, mode := range []string{"r", "w"} {
 		r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message {
 			if m.Op == message.LEASE {
-				return grant(m, false)
+				return granting(m, false)
 			}
 			return bytesOf(m)
 		}}
@@ -163,7 +163,7 @@ func TestFallsBackToTheLeader(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			ctx := ending(t, 10*time.Second)
-			r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return grant(m, false) }}
+			r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return granting(m, false) }}
 			h := r.open(t)
 			if _, err := h.Lease(ctx, leasedPage, "w", time.Minute/2); err != nil {
 				t.Fatal(err)
@@ -206,7 +206,7 @@ func TestWriteBack(t *testing.T) {
 	absorb := func(m *message.Message) *message.Message {
 		switch {
 		case m.Op == message.LEASE:
-			return grant(m, true)
+			return granting(m, true)
 		case m.Flags&message.WriteBack == 0 || m.Op == message.READ:
 			return bytesOf(m)
 		case lost > 0:
@@ -283,7 +283,7 @@ func TestHolderOfAnotherSession(t *testing.T) {
 			r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message {
 				switch {
 				case m.Op == message.LEASE:
-					a := grant(m, true)
+					a := granting(m, true)
 					l, _ := decodeLease(a.Data)
 					l.Session = 7
 					a.Data = message.JSON(l)
@@ -368,7 +368,7 @@ func TestLeaseWaits(t *testing.T) {
 	var codes []message.Code
 	home := func(m *message.Message) *message.Message {
 		if len(codes) == 0 {
-			return grant(m, false)
+			return granting(m, false)
 		}
 		c := codes[0]
 		codes = codes[1:]
@@ -437,7 +437,7 @@ func TestLeaseArguments(t *testing.T) {
 
 func TestRelease(t *testing.T) {
 	ctx := ending(t, 10*time.Second)
-	r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return grant(m, false) }}
+	r := &room3{leader: bytesOf, home: func(m *message.Message) *message.Message { return granting(m, false) }}
 	h := r.open(t)
 	if _, err := h.Lease(ctx, leasedPage, "w", 0); err != nil {
 		t.Fatal(err)

@@ -48,6 +48,9 @@ func (h *Heap) forget(a message.Addr) { h.inSpans(func(l *span.Lists) { l.Forget
 
 // outside is the error for an address in no company's window.
 func (h *Heap) outside(a message.Addr) error {
+	if a >= message.PrivateBase && a < message.PrivateBase+message.PrivateSize {
+		return message.Errorf(message.Forbidden, "%s is where programs have their private heaps, which nobody else reads or writes; maps lists them", a)
+	}
 	last := message.CompanyID(max(1, len(h.directory().Companies)-1))
 	return message.Errorf(message.NotAllocated, "%s is not in the heap, which goes from %s to %s", a, message.Addr(message.HeapBase), last.Limit()-1)
 }

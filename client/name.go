@@ -41,7 +41,9 @@ func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error 
 	if err := f.h.directly(ctx, m); err != nil {
 		return err
 	}
-	f.h.refresh(ctx)
+	if _, err := f.h.decided(ctx); err != nil { // FREE says which directory its client knows, so the name goes with the allocation
+		f.h.refresh(ctx)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -44,6 +45,14 @@ type (
 	Piece     = image.Piece
 	PieceName = image.Name
 
+	// Document is what several people edit at once: a list of entries, with links to other documents. A DocumentEdit has the changes that
+	// one of them asks for, and a DocumentMet is a change that came upon something that its writer had not seen.
+	Document       = document.Document
+	DocumentEntry  = document.Entry
+	DocumentChange = document.Change
+	DocumentEdit   = document.Edit
+	DocumentMet    = document.Met
+
 	// Change is a planned change of the directory, for ForNodes.Carry.
 	Change = ring.Change
 	// Sink hears what becomes of the requests that a Carrier has sent.
@@ -51,6 +60,33 @@ type (
 	// TLS is what Options.TLS returns.
 	TLS = transport.TLS
 )
+
+// The kinds of a DocumentChange.
+const (
+	DocumentInsert  = document.Insert
+	DocumentRemove  = document.Remove
+	DocumentModify  = document.Modify
+	DocumentMove    = document.Move
+	DocumentSetHead = document.SetHead
+	DocumentSetNext = document.SetNext
+)
+
+// DocumentHash is the hash of a document. Equal documents have equal ones.
+func DocumentHash(d *Document) string { return document.Hash(d) }
+
+// DocumentChanges are the changes that make a document of another one, with notes of what was there. Edit a document with its methods, and
+// put them into a DocumentEdit.
+func DocumentChanges(from, to *Document) []DocumentChange {
+	return document.Annotate(document.Diff(from, to), from)
+}
+
+// ReplayDocument makes changes in a document, as those who watch it do.
+func ReplayDocument(d *Document, changes []DocumentChange) *Document {
+	return document.Replay(d, changes)
+}
+
+// ParseDocument reads a document as people and programs write it: JSON.
+func ParseDocument(text []byte) (*Document, error) { return document.Parse(text) }
 
 // The states of a Report and of its parts.
 const (

@@ -278,6 +278,9 @@ func (tx *Tx) explainKey(x txItem, err error) error {
 			continue
 		}
 		if string(x.Key) == string(s.gone()) {
+			if k, lost := tx.h.getKey(tx.ctx, x.company, x.Key); lost == nil && k.kind == markReadonly {
+				return s.readonly()
+			}
 			return message.Errorf(message.Conflict, "the table %s is being removed; nothing was done", t.Name)
 		}
 		key, lost := s.key.Text(x.Key[len(s.id)+1:])

@@ -85,6 +85,9 @@ func (h *Heap) cut(ctx context.Context, how uint64, without ...message.CompanyID
 		if s, err = h.cutOnce(ctx, how, without); err == nil {
 			return s, nil
 		}
+		if try == 1 && (len(s.silent) > 0 || message.CodeOf(err) == message.Leased) && h.saveMapped(ctx, s.of) {
+			continue
+		}
 		if c := message.CodeOf(err); try == snapTries || ctx.Err() != nil || c != message.Stale && c != message.Busy && c != message.Leased {
 			return s, err
 		}

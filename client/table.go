@@ -32,13 +32,25 @@ type shelf struct {
 
 // A company has a table's keys behind its id and one of these bytes.
 const (
-	spaceGone   = 0 // the table is being removed: its keys are not changed any more
-	spaceKeys   = 1
+	spaceGone   = 0 // one key, the mark: while it is there, no other key of the table is changed
+	spaceKeys   = message.TableKeys
 	spacePieces = 2 // of values by content that are too large for one
+	spaceNotes  = 3 // about documents: see mirror.go
 )
 
-// errRemoved is that a table was removed, and perhaps made again under another id.
-var errRemoved = message.Errorf(message.Missing, "the table is being removed; kv drop TABLE ends that, and then another can have its name")
+// What the mark says by the type of its value.
+const (
+	markGone     = 1 // the table is being removed
+	markReadonly = 2 // it is a namespace that is only read
+)
+
+// removed is that a table was removed, and perhaps made again under another id.
+func (s *shelf) removed() error {
+	if s.Pager != nil {
+		return message.Errorf(message.Missing, "the namespace %s is being removed; ns rm %s ends that, and then another can have its name", s.Name, s.Name)
+	}
+	return message.Errorf(message.Missing, "the table is being removed; kv drop %s ends that, and then another can have its name", s.Name)
+}
 
 // shelved is a table of a directory, nil if it has none of that name.
 func (h *Heap) shelved(d *message.Directory, name string) (*shelf, error) {
@@ -47,7 +59,7 @@ func (h *Heap) shelved(d *message.Directory, name string) (*shelf, error) {
 		return nil, message.Errorf(message.Missing, "there is no table %s; kv tables lists them", message.Quote(name))
 	}
 	if old, ok := h.shelves.Load(name); ok {
-		if s := old.(*shelf); s.ID == t.ID && s.Companies == t.Companies && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
+		if s := old.(*shelf); s.ID == t.ID && s.Companies == t.Companies && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 			return s, nil
 		}
 	}
@@ -73,24 +85,29 @@ func (h *Heap) shelved(d *message.Directory, name string) (*shelf, error) {
 
 // inTable has f work with a table as this client knows it. If that does not work out, and the table has changed since, f does it again.
 func (h *Heap) inTable(ctx context.Context, name string, f func(s *shelf) error) error {
+	return h.onShelf(ctx, name, h.shelved, f)
+}
+
+// onShelf is inTable for tables that find finds in a directory.
+func (h *Heap) onShelf(ctx context.Context, name string, find func(*message.Directory, string) (*shelf, error), f func(s *shelf) error) error {
 	if tx := txOf(ctx); tx != nil && tx.h != h {
 		return message.Errorf(message.InvalidArgument, "the transaction is one of another heap")
 	}
 	if p := pastOf(ctx); p != nil {
-		return h.inPast(p, name, f)
+		return inPast(p, name, find, f)
 	}
-	s, err := h.shelved(h.directory(), name)
+	s, err := find(h.directory(), name)
 	if err == nil {
 		err = f(s)
 	}
-	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing {
+	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing && c != message.Forbidden {
 		return err
 	}
 	d, lost := h.decided(ctx)
 	if lost != nil {
 		return cmp.Or(lost, err)
 	}
-	now, gone := h.shelved(d, name)
+	now, gone := find(d, name)
 	if gone != nil || now == s {
 		return cmp.Or(gone, err)
 	}
@@ -109,11 +126,29 @@ func (s *shelf) full(space byte, key []byte) ([]byte, error) {
 	return b, nil
 }
 
+// place is the company that has a key. A document's follows from its name, not from the table's id. So it is the same in a namespace that was
+// removed and made again, and its versions go on growing (DIRECTORY16).
+func (s *shelf) place(full []byte) message.CompanyID {
+	if s.Pager != nil {
+		full = append([]byte(s.Name), full[len(s.id):]...)
+	}
+	return table.Place(full, s.Companies)
+}
+
+// all are the companies that may have keys of the table.
+func (s *shelf) all() []message.CompanyID {
+	all := make([]message.CompanyID, 0, s.Companies)
+	for c := 1; c < s.Companies; c++ {
+		all = append(all, message.CompanyID(c))
+	}
+	return all
+}
+
 func (s *shelf) gone() []byte { return append([]byte(s.id), spaceGone) }
 
 // fetch reads a key. Version 0 means that it is not there.
 func (h *Heap) fetch(ctx context.Context, s *shelf, full []byte) (keyed, error) {
-	c := table.Place(full, s.Companies)
+	c := s.place(full)
 	if tx := txOf(ctx); tx != nil {
 		tx.inUse(c, s)
 		return tx.getKey(c, full)
@@ -127,48 +162,63 @@ func (h *Heap) fetch(ctx context.Context, s *shelf, full []byte) (keyed, error) 
 		return k, err
 	}
 	mark, err := h.getKey(ctx, c, s.gone())
-	if err == nil && mark.version != 0 {
-		err = errRemoved
+	if err == nil && mark.version != 0 && mark.kind != markReadonly {
+		err = s.removed()
 	}
 	return k, err
 }
 
 // put changes a key, or drops it if the value is nil, if it has the version when.
 func (h *Heap) put(ctx context.Context, s *shelf, full, value []byte, kind, when uint64) (uint64, error) {
-	c := table.Place(full, s.Companies)
+	c := s.place(full)
 	if pastOf(ctx) != nil {
 		return 0, errPast
 	}
 	if tx := txOf(ctx); tx != nil {
 		return tx.put(c, s, full, value, kind, when)
 	}
+	x := message.Item{Kind: message.SetKey, Key: full, Value: kind, Data: value}
+	if value == nil {
+		x = message.Item{Kind: message.DropKey, Key: full}
+	}
+	version, _, err := h.changeKey(ctx, c, s, when, x)
+	return version, err
+}
+
+// changeKey makes a change of one key if that has the version when, and returns the new one with what the company said of it.
+func (h *Heap) changeKey(ctx context.Context, c message.CompanyID, s *shelf, when uint64, change message.Item) (version uint64, said []byte, err error) {
 	items := []message.Item{{Kind: message.CheckKey, Key: s.gone()}}
 	if when != AnyVersion {
-		items = append(items, message.Item{Kind: message.CheckKey, Key: full, Value: when})
+		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
 	}
-	if value == nil {
-		items = append(items, message.Item{Kind: message.DropKey, Key: full})
-	} else {
-		items = append(items, message.Item{Kind: message.SetKey, Key: full, Value: kind, Data: value})
-	}
+	items = append(items, change)
 	for {
-		version, err := h.changeKeys(ctx, c, items...)
+		a, err := h.changeKeys(ctx, c, items...)
+		if err == nil {
+			return a.Length, a.Data, nil
+		}
+		if message.CodeOf(err) == message.OutOfMemory && a != nil { // a key cannot go elsewhere
+			return 0, nil, message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; remove documents, keys or allocations that lie there, as companies and who tell",
+				s.called(change.Key), c, message.SizeText(a.Value))
+		}
 		if message.CodeOf(err) != message.Conflict {
-			return version, err
+			return 0, nil, err
 		}
 		for _, x := range items[:len(items)-1] {
 			k, lost := h.getKey(ctx, c, x.Key)
 			switch {
 			case lost != nil:
-				return 0, lost
-			case k.version != x.Value && string(x.Key) == string(full):
-				return k.version, conflict(k.version, when)
+				return 0, nil, lost
+			case k.version != x.Value && string(x.Key) == string(change.Key):
+				return k.version, nil, conflict(k.version, when)
+			case k.version != x.Value && k.kind == markReadonly:
+				return 0, nil, s.readonly()
 			case k.version != x.Value:
-				return 0, errRemoved
+				return 0, nil, s.removed()
 			}
 		}
 		if !pause(ctx, dice.N(txLastPause/10)) { // a transaction has it, and will soon be over
-			return 0, err
+			return 0, nil, err
 		}
 	}
 }
@@ -206,8 +256,14 @@ func txOf(ctx context.Context) *Tx {
 // inUse has the transaction fail if a table that it uses is removed.
 func (tx *Tx) inUse(c message.CompanyID, s *shelf) {
 	mark := s.gone()
-	if !slices.ContainsFunc(tx.items, func(x txItem) bool { return x.company == c && string(x.Key) == string(mark) }) {
+	switch {
+	case slices.ContainsFunc(tx.items, func(x txItem) bool { return x.company == c && string(x.Key) == string(mark) }):
+	case s.writable() == nil:
 		tx.checkKey(c, mark, 0)
+	default: // it has one, and the namespace cannot be removed while it has
+		if _, err := tx.getKey(c, mark); err != nil {
+			tx.checkKey(c, mark, 0)
+		}
 	}
 }
 
@@ -269,6 +325,19 @@ const dropBatch = 512
 
 // DropTable removes a table with all that is in it. If it fails on its way, the table takes no more changes, and DropTable goes on.
 func (h *Heap) DropTable(ctx context.Context, name string) error {
+	return h.drop(ctx, name, h.unspaced)
+}
+
+// unspaced is a table that is no namespace.
+func (h *Heap) unspaced(d *message.Directory, name string) (*shelf, error) {
+	s, err := h.shelved(d, name)
+	if err == nil && s.Pager != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%s is a namespace of documents; ns rm %s removes it", name, name)
+	}
+	return s, err
+}
+
+func (h *Heap) drop(ctx context.Context, name string, find func(*message.Directory, string) (*shelf, error)) error {
 	if txOf(ctx) != nil {
 		return message.Errorf(message.InvalidArgument, "a table cannot be removed in a transaction")
 	}
@@ -276,15 +345,14 @@ func (h *Heap) DropTable(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	s, err := h.shelved(d, name)
+	s, err := find(d, name)
 	if err != nil {
 		return err
 	}
-	companies := make([]message.CompanyID, 0, s.Companies)
-	for c := 1; c < s.Companies; c++ {
-		companies = append(companies, message.CompanyID(c))
+	if err := s.writable(); err != nil {
+		return err
 	}
-	if err := each(companies, func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
+	if err := each(s.all(), func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
 		return err
 	}
 	return h.Change(ctx, message.TABLEDROP, s.Table)
@@ -292,7 +360,7 @@ func (h *Heap) DropTable(ctx context.Context, name string) error {
 
 // emptyTable removes the keys of a table from a company, once nobody can set any more.
 func (h *Heap) emptyTable(ctx context.Context, c message.CompanyID, s *shelf) error {
-	gone := message.Item{Kind: message.SetKey, Key: s.gone(), Value: 1}
+	gone := message.Item{Kind: message.SetKey, Key: s.gone(), Value: markGone}
 	if err := h.insist(ctx, c, gone); err != nil {
 		return err
 	}
@@ -320,6 +388,23 @@ func (h *Heap) insist(ctx context.Context, c message.CompanyID, items ...message
 			return err
 		}
 	}
+}
+
+// called is a key, with its table, as people write it.
+func (s *shelf) called(full []byte) string {
+	key, err := s.key.Text(full[len(s.id)+1:])
+	if err != nil {
+		return s.Name
+	}
+	return message.Quote(s.Name + "/" + key)
+}
+
+// plain refuses to change a document as if it were any value.
+func (s *shelf) plain() error {
+	if s.Pager != nil {
+		return message.Errorf(message.InvalidArgument, "%s is a namespace, and kv only reads its documents; doc changes them", s.Name)
+	}
+	return nil
 }
 
 // errNoKey is that a key is not there.

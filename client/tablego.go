@@ -68,7 +68,7 @@ func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
 	err = t.h.inTable(ctx, t.name, func(s *shelf) error {
 		full, err := fullKey(s, key)
-		if err != nil {
+		if err = cmp.Or(err, s.plain()); err != nil {
 			return err
 		}
 		x, kind := s.newest()
@@ -89,7 +89,7 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	return t.h.inTable(ctx, t.name, func(s *shelf) error {
 		full, err := fullKey(s, key)
-		if err == nil {
+		if err = cmp.Or(err, s.plain()); err == nil {
 			_, err = t.h.put(ctx, s, full, nil, 0, AnyVersion)
 		}
 		return err

@@ -88,6 +88,9 @@ func (s *shelf) typeOf(kind uint64) (*table.Type, error) {
 // Conflict means that it has another one, which the row then has. In a table with keys by content the key is empty or that of the value.
 func (h *Heap) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (row TableRow, err error) {
 	err = h.inTable(ctx, name, func(s *shelf) error {
+		if err := s.plain(); err != nil {
+			return err
+		}
 		t, kind := s.newest()
 		v, err := t.FromJSON(value)
 		if err != nil {
@@ -141,6 +144,9 @@ func (h *Heap) putValue(ctx context.Context, s *shelf, key string, v []byte, kin
 // TableRemove removes a key, if it has the version when. Missing means that it is not there.
 func (h *Heap) TableRemove(ctx context.Context, name, key string, when uint64) error {
 	return h.inTable(ctx, name, func(s *shelf) error {
+		if err := s.plain(); err != nil {
+			return err
+		}
 		for {
 			k, row, err := h.lookUp(ctx, s, key)
 			if err != nil {
@@ -272,7 +278,7 @@ func (h *Heap) TablePlace(ctx context.Context, name, key string) (c message.Comp
 			return err
 		}
 		full, err := s.full(spaceKeys, b)
-		c = table.Place(full, s.Companies)
+		c = s.place(full)
 		return err
 	})
 	return c, err

@@ -19,8 +19,8 @@ func pastOf(ctx context.Context) *Past {
 }
 
 // inPast has f work with a table as a snapshot has it.
-func (h *Heap) inPast(p *Past, name string, f func(s *shelf) error) error {
-	s, err := h.shelved(&message.Directory{Tables: p.Record.Tables}, name)
+func inPast(p *Past, name string, find func(*message.Directory, string) (*shelf, error), f func(s *shelf) error) error {
+	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
 	if message.CodeOf(err) == message.Missing {
 		return message.Errorf(message.Missing, "the snapshot has no table %s", message.Quote(name))
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"strconv"
 
 	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
 
@@ -163,7 +163,7 @@ func (tx *Tx) check(c TxCheck) error {
 			}
 			full, err := s.full(spaceKeys, b)
 			if err == nil {
-				tx.checkKey(table.Place(full, s.Companies), full, c.Version)
+				tx.checkKey(s.place(full), full, c.Version)
 			}
 			return err
 		})
@@ -215,7 +215,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 func (tx *Tx) removeKey(name, key string) error {
 	return tx.h.inTable(tx, name, func(s *shelf) error {
 		b, err := s.key.Parse(key)
-		if err != nil {
+		if err = cmp.Or(s.plain(), err); err != nil {
 			return err
 		}
 		full, err := s.full(spaceKeys, b)

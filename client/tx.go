@@ -31,6 +31,7 @@ type txItem struct {
 const (
 	txFirstPause = time.Millisecond
 	txLastPause  = 100 * time.Millisecond
+	txStale      = 8 * txFirstPause // then the directory is asked for, too: a namespace may have become read-only
 )
 
 // Atomically runs f, which reads and changes the heap through tx, and makes all its changes at one instant, or none: everything
@@ -52,7 +53,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			tx.giveBack()
 		}
 		code := message.CodeOf(err)
-		if code == message.Aborted { // by others who waited for it, or because the heap has been restored
+		if code == message.Aborted || code == message.Conflict && pauseFor == txStale { // by others who waited for it, or because the heap has been restored
 			tx.h.refresh(ctx)
 		}
 		if err == nil || code != message.Conflict && code != message.Aborted {

@@ -50,8 +50,8 @@ func (h *Heap) scanKeys(ctx context.Context, c message.CompanyID, from, before [
 	return rows, a.Length == 1, nil
 }
 
-// changeKeys has one company check and change keys, all or nothing, and returns the version that what was set has.
-func (h *Heap) changeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (version uint64, err error) {
+// changeKeys has one company check and change keys, all or nothing. Length of the answer is the version that what was set has.
+func (h *Heap) changeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
 	m := message.New(message.CHANGE)
 	for i := range items {
 		m.Data = message.AppendItem(m.Data, &items[i])
@@ -60,10 +60,7 @@ func (h *Heap) changeKeys(ctx context.Context, c message.CompanyID, items ...mes
 	if err == nil {
 		err = a.Err()
 	}
-	if err != nil {
-		return 0, err
-	}
-	return a.Length, nil
+	return a, err
 }
 
 // own finds the last change of this transaction to a key.

@@ -42,6 +42,8 @@ const (
 	Taken      // the name stands for something else
 	Missing    // nothing has this name
 	Conflict   // what a transaction has read is not so any more
+	Lost       // the newest bytes of a mapped page were on a machine that is gone
+	InUse      // programs have the allocation mapped
 
 	codeEnd
 )
@@ -82,6 +84,8 @@ var codes = [...]struct {
 	Taken:           {"taken", http.StatusConflict},
 	Missing:         {"missing", http.StatusNotFound},
 	Conflict:        {"conflict", http.StatusPreconditionFailed},
+	Lost:            {"lost", http.StatusConflict},
+	InUse:           {"in_use", http.StatusConflict},
 }
 
 // String is the code's word, as JSON answers carry it.

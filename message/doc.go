@@ -4,7 +4,8 @@
 //
 // This comment is the protocol's specification. A client in another language can be written from it alone: sections
 // 1, 2, 4, 8, 12 and 13 are what it needs for the heap, section 6 adds registers. A program for which HTTP is fast
-// enough finds the same operations there, at /openapi.json of each node.
+// enough finds the same operations there, at /openapi.json of each node. Sections from 14 on, one for each further
+// feature, stand in doc_features.go; go doc shows both files as one text.
 //
 // # 1. One typed message
 //
@@ -52,7 +53,7 @@
 //	9    value     varint   operand of ADD and CAS, their result, or what the op says
 //	10   data      string   up to 1 MiB (MaxData)
 //	11   company   varint   to which the sender believes the address belongs, up to 64 (MaxCompany)
-//	12   epoch     varint   of the directory that the sender has: in DIRECTORY, and in answers
+//	12   epoch     varint   of the directory that the sender has: in DIRECTORY, FREE, and in answers
 //	13   term      varint   Raft term of the sender, in TERM and in answers; or what the op says
 //	14   index     varint   log index, in answers; or what the op says
 //	15   txn       client id and varint: the MALLOC that spans companies
@@ -225,8 +226,8 @@
 //	1  InvalidArgument  7  AlreadyDead    19  Internal    24  NotWritten   28  Fenced
 //	2  NotAllocated     8  AlreadyAlive   20  Corrupt     25  NoSuchJob    29  Taken
 //	3  AlreadyFree     10  Timeout        21  Canceled    26  JobFailed
-//	4  OutOfMemory     11  Unsupported    22  Aborted
-//	5  OutOfBounds      30  Missing       31  Conflict
+//	4  OutOfMemory     11  Unsupported    22  Aborted     32  Lost         33  InUse
+//	5  OutOfBounds     30  Missing        31  Conflict
 //
 // # 9. What a node says of itself
 //
@@ -354,7 +355,7 @@
 //
 // The number of an operation never changes. What a client may ask, with the fields of request and answer:
 //
-//	 3  TEST         data, value                   the same
+//	 3  TEST         data, value, size             the same. Size 1: length is 1 if the node is ending
 //	 4  MALLOC       company, size, length         address, size, blocks. OutOfMemory: value is the largest size that
 //	                                               fits. Length: section 16
 //	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5
@@ -410,8 +411,10 @@
 //	runs         78 TAKE, 79 TELL: section 11
 //	registers    41 REGTAG, 42 REGGET, 43 REGPUT, 44 REGCONF, 45 REGLIST: section 6
 //	snapshots    13 SNAP, 87 KEPT, 88 FETCH, 89 STORE, 90 KEEP, 91 FORGET, 92 RESTORE, 93 SCHEDULE, 96 CHECK: section 15
-//	transactions 98 CHANGE, 99 PLEDGE, 100 FULFIL, 101 LOOK, 102 GET, 103 SCAN: section 17
+//	transactions 98 CHANGE, 99 PLEDGE, 100 FULFIL, 101 LOOK, 102 GET, 103 SCAN, 110 REFRESH: section 17
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
+//	changes      109 FEED, 112 SEEK: section 19
+//	mappings     113 MAP, 114 MAPS, 115 RENEW, 116 MAPD: section 21
 //	transactions 22 RESERVE, 23 COMMIT, 24 CONFIRM, 25 ABORT, 26 OUTCOME, 27 DROP, 28 FINISH: section 5
 //
 // The launcher does the next ones, because it has the processes of the nodes. Value is the node that is meant, and
@@ -435,121 +438,7 @@
 // Nodes say the others to each other, or into their logs:
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
-//	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED
+//	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT
 //
 // 0 NONE is answered like TEST.
-//
-// # 14. Watching a cluster
-//
-// A viewer keeps a PULSE open with each node. A node keeps no list of viewers: it answers when it has news that is newer
-// than value, and otherwise after size milliseconds, 10000 at most. News is that a company has another leader or none, that
-// a node asks for votes or gives one, that a node is believed dead or alive again, and that the directory has changed.
-//
-// The answer's value is the number of the node's last news, which the next question has as its value. A question with value 0
-// is answered at once. The data is a Pulse: what STATUS says, the operations of the last second, and the votes since the
-// news of the question. While nobody asks, nodes note neither votes nor operations for it, so the first answer has none.
-//
-// A viewer waits 50 ms between two questions to a node. A node that is busy with 256 open questions answers Busy, and an
-// older one, which does not know the operation, answers InvalidArgument: then ask for STATUS, once a second.
-//
-// # 15. Snapshots
-//
-// A snapshot is the heap at one instant. Who takes one has all companies hold still, and when all do, has each keep what it
-// is. Token is the same random number in all of it:
-//
-//	SNAP  company, token, value 1, length   nothing in the company changes any more, for at most length milliseconds; 0: until it
-//	                                        is let go. Requests that would change it are answered Busy. The answer is Leased while
-//	                                        somebody may have newer bytes than the company
-//	      value 2                           each owner keeps the company as it is, and it goes on. Stale: the hold had ended, so
-//	                                        the attempt is void. Value 3: it is held on
-//	      value 4                           the company goes on
-//	KEPT  company, token, size              to an owner: waits up to size milliseconds until it has on its disk what was cut. The
-//	                                        answer's data (Kept, JSON) has the name of that image
-//
-// An image is a tree of pieces, each named by the SHA-256 of what is in it: package image has their encoding. The snapshot's
-// own piece is a list of the images of its companies, with a SnapshotRecord as text (JSON). Its name is the snapshot's.
-//
-//	STORE  token, data                      to a node: data is the body of a snapshot's own piece. From now on the node keeps the
-//	                                        snapshot, with those of its companies that it has
-//	       value 1, size                    data are pieces of a snapshot that comes from a file, in the file's order, size of them
-//	                                        have come before. The answer's value is how many bytes were new so far. Without data more
-//	                                        will come: when nothing has come for two minutes, the node forgets them
-//	       value 2                          it forgets them now
-//	KEEP   data                             to company 0: the snapshot (Snapshot, JSON) is on the list
-//	FORGET data                             to company 0: the snapshot with that id is not, and nodes delete it
-//	FETCH  data: names, 32 bytes each       to a node: the pieces with these names, as many as fit into the answer's data; value says
-//	                                        how many. Missing: the node does not have the next one
-//	KEPT   without a token                  what the node has of all snapshots (JSON), or of the one whose id is in data
-//	CHECK  data                             to a node: reads all that it has of the snapshot with that id, and mends from others what is
-//	                                        damaged. The answer is a Checked (JSON)
-//	RESTORE   data                          to company 0: the companies begin anew as data (Restore, JSON) says, if the epoch is still
-//	                                        the one that it names. Value 1: nothing but a new epoch, so that no restore which
-//	                                        was planned before is done any more
-//	SCHEDULE  data                          to company 0: who leads it takes snapshots as data (Schedule, JSON) says
-//
-// # 16. Who must have a change
-//
-// A change is acknowledged when a majority of its company's owners has it on disk and the leader has applied it. In a
-// cluster whose setting acks is "all", and for allocations that were made with length 2, the answer waits until every owner
-// that votes has applied it. Length 1 makes an allocation for which a majority is always enough, and 0 one that goes by the
-// setting. RESERVE and COMMIT have the length of their allocation.
-//
-// If an owner lacks the change for long, the leader answers Retry. Index is then that of the change, and data lists the
-// nodes that lack it (JSON). The change is made and stays. The client sends the request again, with its number, for as long
-// as it wants to wait. Owners that leave the company are not waited for.
-//
-// APPLIED asks an owner, replica value of company, to answer when it has applied entry index. The answer's index is that of
-// the last entry that it has applied. Length 1 in a WRITE or OUTCOME asks for an answer as soon as a majority has it.
-//
-// # 17. Transactions
-//
-// A transaction is a list of items for each company that it touches: checks of what its client has read, and changes. Either
-// all checks hold and all changes are made, in all companies at one instant, or nothing happens. Item has their encoding.
-//
-//	CHANGE  company, data             one company: done in one entry. Conflict names the check that failed: value is its number
-//
-// Over several companies one of them is the home. A transaction is named by the client's CHANGE request:
-//
-//	PLEDGE  company, txn, value, data to all but the home, which value names: checked here and now, and kept. What is checked stays
-//	                                  as it is until the home has decided, and what is changed is neither read nor changed.
-//	                                  length 2 in the answer: every owner must have it before it is acknowledged
-//	CHANGE  company, txn, blocks, data, index  to the home: checks, changes and decides in one entry. blocks names the other
-//	                                  companies. index is any of the home's from when the transaction began: Aborted means that
-//	                                  the heap was restored since, or that others gave the transaction up
-//	FULFIL  company, txn              to the others: what was pledged is done
-//	FINISH  company, txn              to the home: all have done it
-//
-// ABORT gives a pledge up, and OUTCOME asks the home, as in section 5. A READ that meets changes which are pledged is answered
-// Retry. Its data has the bytes as they are without those, and behind them each transaction (Doubt). The bytes are the answer if
-// a LOOK at the home of each then finds it undecided: value 0. If one has committed, value 1, FULFIL it here, and read again. Value 2:
-// it is over. Read again; if it is still in the way, it was given up, and the bytes are right.
-//
-//	LOOK    company, data             checks alone, without an entry. The answer's index is that of the last change to what was
-//	                                  checked, or a later one
-//	LOOK    company                   the transactions that have pledges there, as a READ names them
-//
-// A company also has keys with values. A key is up to 1024 bytes, and begins with the id of its table. Only transactions change keys:
-// length in the answer to a CHANGE is the version of the key that it set last; those that it set before have the versions just below.
-//
-//	GET     company, data             the value of the key in data; value: its type; length: its version, 0 where there is none
-//	SCAN    company, data             a CheckKeys item: rows of the keys from one on and before another, size of them at most;
-//	                                  length 1: more follow
-//
-// Both are answered Retry, with transactions behind the value or rows, as a READ is. size says where those begin.
-//
-// # 18. Receipts
-//
-// A change with the flag Receipt becomes a leaf of its company's tree if it succeeds. The tree is that of RFC 6962, and
-// docs/receipts.md explains the text of a leaf. low of the answer is the leaf's number, and one more; the numbers begin with 0. Index
-// divided by 2^40 is the generation of the company, and each generation has a tree of its own. In the requests, token is the
-// generation:
-//
-//	SIGN    company, token, size, index      to an owner, who signs the root of the first size leaves, as soon as it has applied entry
-//	                                         index. Size 0 asks for the newest tree, of whatever generation. The answer's data is the checkpoint with
-//	                                         the owner's signature, size how many leaves it is of, and index that of the last entry
-//	PROVE   company, token, size, value      the answer's data: the hashes, 32 bytes each, which prove that leaf value is among the
-//	                                         first size leaves; and behind them the leaf. The answer's size says where that begins
-//	        length                           with length instead of value: that the first size leaves begin with the first length
-//	LEAVES  company, token, value, size      the leaves from number value on and before size, as many as fit into the answer's data. Each
-//	                                         is a varint with its length, and its text
 package message

@@ -83,8 +83,8 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		"No, if the request had not left yet. Otherwise it may have been done; the message tells.", "Check before you repeat it.", failedExit},
 	Aborted: {"An allocation or transaction over several companies was not completed, because its client was silent for too long. Or a command failed within a transaction of a script.",
 		"No. Nothing was changed, and reserved space is free again.", "Ask again; that makes a new allocation or transaction.", failedExit},
-	Forbidden: {"The caller may not do this. Either a web page of another site sent the request, or the caller belongs to another cluster, or only nodes and the launcher may ask for this.",
-		nothingDone, "Send the request directly to the node, at the address that `nodes` shows. Nodes of another cluster cannot join this one.", failedExit},
+	Forbidden: {"The caller may not do this. Either its token is limited to some documents, or a web page of another site sent the request, or the caller belongs to another cluster, or only nodes and the launcher may ask for this.",
+		nothingDone, "The message says which scope a token needs. Send requests directly to the node, at the address that `nodes` shows. Nodes of another cluster cannot join this one.", failedExit},
 	NotWritten: {"The register was never written. If you asked a single node, it may be that only this node stores nothing of the register.",
 		nothingDone, "`reg r N` asks a quorum of the replicas; `reg who N` shows which nodes keep the register.", failedExit},
 	NoSuchJob: {"There is no built-in job and no module with this name.",
@@ -99,10 +99,13 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	Taken: {"The name that was to be given stands for something else, or what it was to be given to has another name.",
 		"No, nothing was changed.",
 		"Choose another name, or take the old one away first: `name ls` lists the names.", failedExit},
-	Missing: {"Nothing has the name that was given: no snapshot begins with these digits, there is no such table, or the table has no such key.",
-		nothingDone, "`snap ls` lists the snapshots, `kv tables` the tables, and `kv ls TABLE` the keys of one.", failedExit},
+	Missing: {"Nothing has the name that was given: no snapshot begins with these digits, there is no such table, namespace or document, or the table has no such key.",
+		nothingDone, "`snap ls` lists the snapshots, `kv tables` the tables, `kv ls TABLE` the keys of one, `ns ls` the namespaces, and `doc ls` the documents.", failedExit},
 	Conflict: {"A condition does not hold: somebody else has changed what the transaction has read, a key has another version than the one that was asked for, or an HTTP request has a condition, such as If-Match, that does not hold or that the node cannot judge.",
 		nothingDone, "Read again what is there now, in a new transaction. `Atomically` of package client does this by itself. Over HTTP, send the request without the condition, or change 8 bytes with `POST /v1/memory/{addr}/cas`.", failedExit},
+	Lost: {"Programs may have written a page of a mapped allocation on a machine that has died or is cut off. What the cluster has of the page may be older.",
+		nothingDone, "If the machine is only cut off, the page is back when the machine is. Otherwise `map accept NAME` goes on with the older bytes.", failedExit},
+	InUse: {"Programs have the allocation mapped, so it cannot be freed or unmapped.", nothingDone, "End the programs; `maps` lists them.", failedExit},
 }
 
 // Explain says what a code means. A code of a later version has an explanation, too.

@@ -17,6 +17,7 @@ const (
 	DropKey                        // Key has no value
 	TakeBlock                      // the Size bytes at Address, which Of has reserved in this company, are an allocation
 	FreeBlock                      // the allocation of Size bytes at Address is free
+	EditKey                        // the edit in Data is merged into the document that Key has, of type Value
 	itemEnd
 )
 
@@ -44,7 +45,7 @@ type Item struct {
 // Changes says whether the item changes anything, or only checks.
 func (i *Item) Changes() bool {
 	switch i.Kind {
-	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock:
+	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey:
 		return true
 	}
 	return false
@@ -114,7 +115,7 @@ func (k ItemKind) has() int {
 		return hasKey | hasValue
 	case CheckKeys:
 		return hasKey | hasLast | hasSize | hasData
-	case SetKey:
+	case SetKey, EditKey:
 		return hasKey | hasValue | hasData
 	case DropKey:
 		return hasKey
@@ -126,6 +127,9 @@ func (k ItemKind) has() int {
 
 // ParseItems decodes the items of a transaction. Their bytes are those of b.
 func ParseItems(b []byte) (all []Item, err error) {
+	if len(b) > 0 {
+		all = make([]Item, 0, 2) // a change of one key has a check beside it
+	}
 	damaged := func(what string) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, what)
 	}

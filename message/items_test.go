@@ -17,6 +17,7 @@ var someItems = []Item{
 	{Kind: DropKey, Key: []byte("k")},
 	{Kind: TakeBlock, Address: 0x500000001000, Size: 100, Of: Txn{Client: ClientID{7}, Seq: 300}},
 	{Kind: FreeBlock, Address: 0x500000001000, Size: 1 << 30},
+	{Kind: EditKey, Key: []byte("k"), Value: 1, Data: []byte("edit")},
 }
 
 func encodeItems(all []Item) (b []byte) {

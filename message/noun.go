@@ -436,6 +436,7 @@ type Lease struct {
 	LengthMS  uint64    `json:"length_ms"`
 	LeftMS    uint64    `json:"ms_left"` // that the leader gives it at most, as far as it knows
 	WriteBack bool      `json:"write_back,omitempty"`
+	Mapped    bool      `json:"mapped,omitempty"` // programs hold it, and Holder is the home of their memory
 }
 
 // MaxLease bounds the length of a lease, in milliseconds; DefaultLease is what is asked for where nothing is said.
@@ -455,6 +456,7 @@ type Directory struct {
 	Jobs      []Job     `json:"jobs,omitempty"`             // modules of jobs, by name
 	Names     []Name    `json:"names,omitempty"`            // of addresses, in alphabetical order
 	Tables    []Table   `json:"tables,omitempty"`           // of keys with values, in alphabetical order
+	Former    []Former  `json:"former,omitempty"`           // the last MaxTables namespaces that were removed, the oldest first
 	// Snapshots are those of the whole heap, the oldest first.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil: nobody takes any but users
@@ -532,6 +534,7 @@ func (d *Directory) Clone() *Directory {
 	e.Registers = d.Registers.Clone()
 	e.Jobs = append([]Job(nil), d.Jobs...)
 	e.Names = append([]Name(nil), d.Names...)
+	e.Former = append([]Former(nil), d.Former...)
 	e.Tables = append([]Table(nil), d.Tables...)
 	e.Snapshots = append([]Snapshot(nil), d.Snapshots...)
 	return &e

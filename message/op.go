@@ -28,9 +28,9 @@ const (
 	LEADEROK    // the election of Company is over: Final leads in Term
 	LEADERAGAIN // the leader you named is dead: ask again
 
-	DIE    // end Final's process with SIGKILL
+	DIE    // end Final's process with SIGKILL; Size 1: its mapd, too
 	REVIVE // start Final's process again
-	PAUSE  // stop Final's process with SIGSTOP
+	PAUSE  // stop Final's process with SIGSTOP; Size 1: its mapd, too
 	RESUME // continue Final's process with SIGCONT
 
 	RESERVE // section 5
@@ -137,6 +137,19 @@ const (
 	PROVE  // the proof that a leaf is in it, or that it continues an earlier one
 	LEAVES // the leaves of Company from number Value on
 
+	FEED // what has become of the keys of Company since the cursor Value, as soon as there is something or in Size milliseconds: section 19
+
+	REFRESH // what has become of the keys whose versions Data says: section 17
+
+	PAGEOUT // what the leader of Term has answered from its memory, in Data, and Size versions for what it will answer: section 20
+
+	SEEK // the documents in Data are watched here: ask the service that their namespace mirrors for them
+
+	MAP   // do step Value with the mapping of the allocation at Address: section 21
+	MAPS  // read what Value says of the mappings of Company
+	RENEW // the member in Data still has the allocation at Address mapped
+	MAPD  // what the mapd of this node has; Value 1: start it if it does not run
+
 	opEnd
 )
 
@@ -168,6 +181,8 @@ var opNames = [...]string{
 	CHANGE: "CHANGE", PLEDGE: "PLEDGE", FULFIL: "FULFIL", LOOK: "LOOK", GET: "GET", SCAN: "SCAN",
 	TABLEADD: "TABLEADD", TABLEDROP: "TABLEDROP",
 	SIGN: "SIGN", PROVE: "PROVE", LEAVES: "LEAVES",
+	FEED: "FEED", REFRESH: "REFRESH", PAGEOUT: "PAGEOUT", SEEK: "SEEK",
+	MAP: "MAP", MAPS: "MAPS", RENEW: "RENEW", MAPD: "MAPD",
 }
 
 func (o Op) String() string {
@@ -187,7 +202,7 @@ func (o Op) Logged() bool {
 		BOOT, REPLACE, RETIRE, REGCHANGE, REGDONE, JOBADD, JOBDROP,
 		LEASE, RELEASE, EXPIRE, CAPACITY, ADMIT, DISMISS, GONE, MOVE, FOUND, RECOVER,
 		RUN, CLAIM, SETTLE, NAME, UPGRADE,
-		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP:
+		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP:
 		return true
 	}
 	return false

@@ -74,6 +74,15 @@ type Belief struct {
 	ForMS int64  `json:"for_ms"`
 }
 
+// Watched is a document that is watched through a node.
+type Watched struct {
+	Name     string    `json:"name"`
+	Company  CompanyID `json:"company"`
+	Watchers int       `json:"watchers"`
+	Rev      uint64    `json:"rev,string"` // that the node knows; 0: none, or the document is not there
+	Fresh    bool      `json:"fresh"`      // it is the newest
+}
+
 // Tenure is one leadership of a company as a node saw it.
 type Tenure struct {
 	Company CompanyID `json:"company"`

@@ -7,10 +7,13 @@ import (
 )
 
 const (
+	TableID       = 8       // bytes of a table's id, with which its keys begin
+	TableKeys     = 1       // the byte behind it in the keys that people give; others are the table's own
 	MaxTables     = 256     // in a cluster: every node has a copy of the directory
 	MaxTableTypes = 16      // of the values of a table, one after another
 	MaxTableText  = 2048    // bytes of the types of a table, all together
 	MaxValue      = 1000000 // bytes of a value in a table, as it is stored
+	MaxOptions    = 1024    // bytes of the options of a pager
 )
 
 // Table is a table of keys with values, as the directory has it. Package table says what Key and Types mean.
@@ -23,6 +26,48 @@ type Table struct {
 	Types []json.RawMessage `json:"types"` // of the values, the oldest first. A value keeps the number of its own, which counts from 1
 	// Companies are those that there were when the table was made. Its keys lie in all of them but the first, for ever.
 	Companies int `json:"companies"`
+	// Pager is there if and only if the values are documents. Then the table is a namespace.
+	Pager *Pager `json:"pager,omitempty"`
+}
+
+// Former is a namespace that was removed. The next one of its name has the same companies.
+type Former struct {
+	Name      string `json:"name"`
+	Companies int    `json:"companies"`
+}
+
+// Pager says what reading and writing documents mean in a namespace.
+type Pager struct {
+	Kind    string          `json:"kind"`              // one of PagerKinds
+	Options json.RawMessage `json:"options,omitempty"` // a JSON object; its kind says what is in it
+}
+
+// PagerHost is a host that nodes may call for namespaces with the pager remote.
+type PagerHost struct {
+	Address string `json:"address"`         // HOST:PORT, as URLs have it
+	Token   string `json:"token,omitempty"` // that it is shown
+}
+
+// PagerLive is the kind of pager whose documents a leader answers from memory: section 20.
+const PagerLive = "live"
+
+// Mirrors says whether the documents of a namespace are also on another side, which the leaders of their companies talk to.
+func (p *Pager) Mirrors() bool { return p != nil && (p.Kind == "remote" || p.Kind == "sim") }
+
+// TypeDocument is the type of a namespace's values.
+const TypeDocument = "document"
+
+// PagerKinds are the kinds of pagers. The first is what a namespace has if nobody says another.
+func PagerKinds() []string { return []string{"cluster", "live", "remote", "readonly", "sim"} }
+
+// Namespaces are the tables whose values are documents, in alphabetical order.
+func (d *Directory) Namespaces() (all []Table) {
+	for _, t := range d.Tables {
+		if t.Pager != nil {
+			all = append(all, t)
+		}
+	}
+	return all
 }
 
 // Table finds a table by its name, nil if there is none.

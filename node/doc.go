@@ -30,8 +30,10 @@
 //	watch               Start        a tick of half a second    1; runs mend and settle in turn
 //	even                watch        one hand-over              1, on the directory's leader
 //	PULSE               handle       news, or a second          pulseSlots; beyond them Busy
+//	FEED                handle       a changed key, or a second  feedSlots; beyond them Busy
 //	SQL, LOG and texts  handle       SQLite, a dump's stacks    queries; beyond them Busy
 //	HTTP                Start        requests                   package web
+//	lives               Start        what the log lacks of live documents  1
 //	lessor              Start        leases that end, REVOKEs   1; the queue of package lease for requests that wait
 //	holder              Start        the ends of its leases     1, and its flushes
 //	leased requests     handle       a leader's answer          holderSlots; beyond them Busy
@@ -43,6 +45,9 @@
 //
 // Leases (docs/design/leases.md): lessor.go has what a node does for them as a leader, holder.go and holderdo.go what it does
 // as a holder. Packages lease and cache decide; the node sends the messages that they ask for.
+//
+// Live namespaces (docs/design/documents.md): live.go says what is answered from memory, and livecompany.go does it for one company. Package live
+// has the documents.
 //
 // Runs (docs/design/runs.md): runs.go hands out blocks without asking a company, and package run decides which. runfile.go
 // keeps a list of them for the next start of the node. stranded.go works for the companies that this node leads: it settles the

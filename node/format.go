@@ -18,6 +18,8 @@ func beyond(m *message.Message) string {
 		}
 	case message.CHANGE, message.PLEDGE, message.FULFIL:
 		return "there are no transactions and no tables"
+	case message.MAP:
+		return "nothing can be mapped"
 	}
 	if m.Flags&message.Receipt != 0 {
 		return "there are no receipts"

@@ -20,14 +20,14 @@ import (
 
 // herd is a cluster whose nodes are all in this process.
 type herd struct {
-	t        *testing.T
+	t        testing.TB
 	dir      string
 	settings message.Settings
 	hosts    []string
 	nodes    map[message.NodeID]*Node
 }
 
-func newHerd(t *testing.T, nodes, replaceAfter int, change ...func(*message.Settings)) *herd {
+func newHerd(t testing.TB, nodes, replaceAfter int, change ...func(*message.Settings)) *herd {
 	s := message.Settings{Cluster: "00000000000000ab", Version: 2, Nodes: nodes, Replicas: 3, Memory: 64 << 20, Acks: "majority",
 		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: 3, LogShards: 1, Executors: 1, ReplaceAfter: replaceAfter}
 	s.Companies = ring.Companies(nodes, s.Memory)

@@ -104,6 +104,9 @@ func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
 func test(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data, a.Value = m.Data, m.Value
+	if m.Size == 1 && n.lives.ends.Load() {
+		a.Length = 1
+	}
 	reply(a)
 }
 
@@ -230,11 +233,13 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 			if n.chosen(n.directory.Load()) {
 				n.master.give(m.Company, term)
 			}
-			if err := r.Transfer(o.Replica); err != nil {
-				reply(m.Fail(err))
-				return
-			}
-			reply(m.Answer(message.Done, ""))
+			n.lives.before(m.Company, func() {
+				if err := r.Transfer(o.Replica); err != nil {
+					reply(m.Fail(err))
+					return
+				}
+				reply(m.Answer(message.Done, ""))
+			})
 			return
 		}
 	}

@@ -257,6 +257,8 @@ func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 		return h.open(m, err), 0
 	case a.Status == message.Fenced:
 		end(cache.Fenced, nil)
+	case a.Status == message.TooOld: // an earlier attempt may have done it, and its client may have heard so from the leader
+		end(cache.Unknown, nil)
 	case a.Status != message.Done, a.Index <= before:
 		// The second is an answer that was kept: the write was done before this one was begun, and what the copy holds
 		// may be newer. Whoever begins a write while another is under way spoils the page in package cache.

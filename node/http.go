@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -28,7 +29,7 @@ func (n *Node) openWeb() (err error) {
 	}
 	n.web, err = web.New(web.Config{
 		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.missing, Thin: n.thin, Metrics: n.writeMetrics,
-		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens,
+		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("an HTTP request failed", "error", err, "stack", string(stack))
 		},
@@ -48,6 +49,14 @@ func (n *Node) openWeb() (err error) {
 type webHeap struct{ *client.Heap }
 
 func (w webHeap) Idempotent(id message.ClientID) web.Heap { return webHeap{w.Heap.Idempotent(id)} }
+
+func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
+	d, err := w.Heap.OpenDocuments(ctx, seen)
+	if err != nil { // a nil *DocumentWatch is something in an interface
+		return nil, err
+	}
+	return d, nil
+}
 
 // counters are the numbers that other rooms keep, for STATS.
 func (n *Node) counters() []message.Counter {

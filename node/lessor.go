@@ -156,17 +156,19 @@ func (s *lessor) do(r *owner.Replica, m *message.Message, reply func(*message.Me
 	if m.Op == message.LEASE && r.Leads() && s.queues(r, m, reply) {
 		return
 	}
-	s.propose(r, m, func(a *message.Message) {
-		switch {
-		case a.Status == message.Leased && m.Token == 0:
-			s.park(&waiter{r: r, m: m, reply: reply, since: since}, a)
-			return
-		case isHeld(m, a):
-			s.still(&waiter{r: r, m: m, reply: reply, since: since}, a)
-			return
-		}
+	s.propose(r, m, func(a *message.Message) { s.answered(r, m, since, a, reply) })
+}
+
+// answered passes an answer on, or lets the request wait for what stands in its way.
+func (s *lessor) answered(r *owner.Replica, m *message.Message, since gap.Moment, a *message.Message, reply func(*message.Message)) {
+	switch {
+	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isLent(leasesOf(a))):
+		s.park(&waiter{r: r, m: m, reply: reply, since: since}, a)
+	case isHeld(m, a):
+		s.still(&waiter{r: r, m: m, reply: reply, since: since}, a)
+	default:
 		reply(a)
-	})
+	}
 }
 
 func (s *lessor) propose(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
@@ -214,6 +216,14 @@ func wanted(m *message.Message, a message.Addr, size uint64) (first, pages uint6
 // park lets a request wait for the leases that its answer names, and asks their holders to give them back.
 func (s *lessor) park(w *waiter, a *message.Message) {
 	w.answer, w.leases = a, leasesOf(a)
+	if isLent(w.leases) {
+		s.mu.Lock()
+		s.tenancy(w.r.ID).queue.Leave(w.place)
+		s.mu.Unlock()
+		s.kick()
+		s.n.lender.park(w)
+		return
+	}
 	tokens := make([]uint64, len(w.leases))
 	for i := range w.leases {
 		tokens[i] = w.leases[i].Token
@@ -257,6 +267,9 @@ func (s *lessor) withLeft(a *message.Message, all []message.Lease) {
 	for i := range all {
 		if t := s.of[all[i].Company]; t != nil {
 			all[i].LeftMS = t.watch.Left(all[i].Token, now)
+		}
+		if all[i].Mapped {
+			all[i].LeftMS = all[i].LengthMS // its members renew it all the time
 		}
 	}
 	s.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/server/owner"
 	"dmalloc/message"
 )
 
@@ -15,6 +16,23 @@ const nameTime = 2 * time.Second
 // somebody else at once, and the name would then stand for that.
 func free(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.host.Replica(m.Company)
+	if r != nil && r.Leads() && m.Epoch > n.directory.Load().Epoch { // the client knows more, perhaps of a name that it has just given
+		if n.spawn(func() { // ends with the directory's answer, or after nameTime: without one the heap goes on
+			ctx, cancel := context.WithTimeout(n.ctx, nameTime)
+			defer cancel()
+			if d, err := n.heap.Decided(ctx); err == nil {
+				n.learn(d)
+			}
+			freeKnown(n, r, m, reply)
+		}) {
+			return
+		}
+	}
+	freeKnown(n, r, m, reply)
+}
+
+// freeKnown is free by the directory that this node knows.
+func freeKnown(n *Node, r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	if d := n.directory.Load(); len(d.Names) > 0 && r != nil && r.Leads() {
 		if name := d.NameOf(m.Address); name != "" {
 			n.freeNamed(message.Name{Name: name, Address: m.Address}, m, reply)
@@ -31,8 +49,8 @@ func (n *Node) freeNamed(name message.Name, m *message.Message, reply func(*mess
 			return
 		}
 		logged(n, m, func(a *message.Message) {
-			kept := a.Status == message.Leased || a.Status == message.Busy || a.Status == message.NotLeader // it was certainly not freed
-			if !kept || !n.spawn(func() {                                                                   // ends likewise
+			kept := a.Status == message.Leased || a.Status == message.InUse || a.Status == message.Busy || a.Status == message.NotLeader // it was certainly not freed
+			if !kept || !n.spawn(func() {                                                                                                // ends likewise
 				_ = n.setName(name, false) // the allocation can do without
 				reply(a)
 			}) {

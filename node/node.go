@@ -57,8 +57,10 @@ type Config struct {
 	Collect func(limit uint64, growth int)
 	// Spill is a directory for the pages of the heap, so that they need not fit into memory; empty: they are in memory.
 	Spill   string
-	Certs   *certs.Config // for everything that listens or dials; nil: no TLS
-	Tokens  [][]byte      // SHA-256 of what HTTP requests must show one of; empty: they need none
+	Certs   *certs.Config       // for everything that listens or dials; nil: no TLS
+	Tokens  [][]byte            // what HTTP requests must show one of, as web.ReadTokens has it; empty: they need none
+	Origins []string            // sites whose pages may use documents
+	Pagers  []message.PagerHost // that namespaces with the pager remote may call
 	Version string
 }
 
@@ -77,6 +79,8 @@ type Node struct {
 	spill     *spill.File // has the companies' pages; nil: memory has
 	stats     *stats
 	pulse     *pulse
+	feeds     *feeds
+	mirrors   *mirrors
 	started   time.Time
 	queries   chan struct{} // slots of SQL and LOG
 	control   *client.Control
@@ -88,6 +92,8 @@ type Node struct {
 	holder    *holder
 	runs      *runner
 	lessor    *lessor
+	lender    *lender
+	lives     *lives
 	gap       *gap.Watch
 	album     *album
 	ledger    *ledger
@@ -146,7 +152,8 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, stats: newStats(), started: time.Now(), queries: make(chan struct{}, queries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), prefer: map[message.CompanyID]bool{}, holds: map[message.CompanyID]longHold{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
-	n.pulse, n.album = newPulse(n), newAlbum(n)
+	n.pulse, n.feeds, n.album = newPulse(n), newFeeds(n), newAlbum(n)
+	n.mirrors = &mirrors{n: n, all: map[mirrorOf]*mirroring{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -180,8 +187,10 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openMembers(n.directory.Load()); err != nil {
 		return nil, err
 	}
-	n.holder, n.lessor = newHolder(n), newLessor(n)
-	n.runs = newRunner(n)
+	n.holder, n.lessor, n.lives = newHolder(n), newLessor(n), newLives(n)
+	n.runs, n.lender = newRunner(n), newLender(n)
+	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
+	n.table.Documents = n.documents
 	n.memory.cached = n.holder
 	c := client.Config{Carrier: carrier{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
 	if n.heap, err = client.New(c); err != nil {
@@ -205,6 +214,8 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.tasks.Go(n.announce)
 	n.tasks.Go(n.watch)
 	n.tasks.Go(n.lessor.run)
+	n.tasks.Go(n.lender.run)
+	n.tasks.Go(n.lives.run)
 	n.tasks.Go(n.holder.run)
 	n.tasks.Go(n.runs.run)
 	n.tasks.Go(n.runs.settleEarlier)
@@ -313,6 +324,7 @@ func (n *Node) seat(s owner.Seat) error {
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
 		n.unheard.begin(s.Company, s.Replica)
 	}
+	n.feeds.void(s.Company) // that of a replica which was here before
 	r, err := n.host.Start(s, state)
 	if err != nil {
 		return err
@@ -404,11 +416,13 @@ const releaseTime = time.Second
 // Close stops everything and waits for it.
 func (n *Node) Close() {
 	if n.open.Load() {
+		n.lives.ends.Store(true)
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
-		var runs sync.WaitGroup
-		runs.Go(func() { n.runs.leave(ctx) })
+		var last sync.WaitGroup
+		last.Go(func() { n.lives.close(n.ctx) }) // first of all: the other owners may be about to go
+		last.Go(func() { n.runs.leave(ctx) })
 		n.holder.close(ctx)
-		runs.Wait()
+		last.Wait()
 		cancel()
 	}
 	n.taskMu.Lock()

@@ -19,6 +19,8 @@ func (o observer) Applied(id message.CompanyID, a *company.Applied) {
 	}
 	o.n.ledger.applied(id, a.Leaves)
 	o.n.lessor.applied(id, a)
+	o.n.lender.applied(id, a)
+	o.n.feeds.applied(id, a)
 	if o.n.open.Load() {
 		o.n.album.cut(id, a.Cuts)
 	} else {
@@ -42,6 +44,7 @@ func (o observer) Restored(id message.CompanyID) {
 		return
 	}
 	o.n.lessor.restored(id)
+	o.n.feeds.void(id)
 	if r := o.n.host.Replica(id); r != nil {
 		o.n.table.Attach(id, source{r})
 		o.n.ledger.adopt(r)

@@ -41,14 +41,17 @@ func init() {
 		message.FINISH:  {anybody, logged},
 
 		// Transactions and keys.
-		message.CHANGE: {anybody, logged},
-		message.PLEDGE: {anybody, logged},
-		message.FULFIL: {anybody, logged},
-		message.LOOK:   {anybody, read},
-		message.GET:    {anybody, read},
-		message.SCAN:   {anybody, read},
+		message.CHANGE:  {anybody, changeKeys},
+		message.PLEDGE:  {anybody, changeKeys},
+		message.FULFIL:  {anybody, logged},
+		message.LOOK:    {anybody, readKeys},
+		message.GET:     {anybody, readKeys},
+		message.SCAN:    {anybody, readKeys},
+		message.REFRESH: {anybody, readKeys},
+		message.FEED:    {anybody, answerFeed},
+		message.SEEK:    {anybody, answerSeek},
 
-		message.TABLEADD:  {anybody, directoryLogged},
+		message.TABLEADD:  {anybody, addTable},
 		message.TABLEDROP: {anybody, directoryLogged},
 
 		// Receipts.
@@ -68,8 +71,14 @@ func init() {
 		message.CLAIM:   {nodesOnly, logged},
 		message.SETTLE:  {nodesOnly, logged},
 
+		// Mapped allocations. The steps of members are theirs alone: see sendersOf.
+		message.MAP:   {anybody, logged},
+		message.MAPS:  {anybody, read},
+		message.RENEW: {joinerOrNode, renewMapping},
+		message.MAPD:  {anybody, askMapd},
+
 		// Snapshots.
-		message.SNAP:     {anybody, logged},
+		message.SNAP:     {anybody, hold},
 		message.KEPT:     {anybody, answerKept},
 		message.CHECK:    {anybody, answerCheck},
 		message.FETCH:    {anybody, answerFetch},

@@ -17,7 +17,7 @@ import (
 
 func restorable(s *message.Settings) { s.Version = directory.Latest }
 
-func must[T any](t *testing.T) func(T, error) T {
+func must[T any](t testing.TB) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
 		if err != nil {

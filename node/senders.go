@@ -40,6 +40,12 @@ func sendersOf(m *message.Message) sender {
 	if m.Op == message.REGCHANGE && m.Value != 0 || byHolder(m) {
 		return nodesOnly // as planned, or as the holder of a lease or of a run
 	}
+	switch {
+	case m.Op == message.MAP && m.Value == message.MapExpire:
+		return nodesOnly
+	case m.Op == message.MAP && m.Value >= message.MapJoin:
+		return joinerOrNode // a mapd shows the certificate of its node
+	}
 	return operations[m.Op].from
 }
 

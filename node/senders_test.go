@@ -15,6 +15,7 @@ func TestEveryOperationHasARow(t *testing.T) {
 	unasked := map[message.Op]string{
 		message.OK: "an answer", message.ALIVE: "an answer", message.LEADEROK: "an answer", message.LEADERAGAIN: "an answer",
 		message.TERM: "what a leader writes into its own log", message.EXPIRE: "what a leader writes into its own log",
+		message.PAGEOUT: "what a leader writes into its own log",
 	}
 	for op := message.NONE; op.Valid(); op++ {
 		has := operations[op].do != nil

@@ -94,6 +94,8 @@ func (n *Node) watch() {
 		n.takeLead()
 		n.runs.drain()
 		n.pulse.rest()
+		n.feeds.rest()
+		n.mirrors.look()
 		if timer.Reset(watchEvery); n.unsettled() {
 			timer.Reset(watchBusy)
 		}
@@ -191,6 +193,9 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 		}
 		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.mayLead(ctx, r.ID, step, applied, order) {
 			return // at one of the next ticks
+		}
+		if step.Kind == ring.Handover {
+			n.lives.writeBack(ctx, r.ID)
 		}
 		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, order); err != nil {
 			n.cfg.Log.Warn("mend a company", "company", r.ID, "step", step, "error", err)

@@ -12,6 +12,7 @@ import (
 // Heap is what the shell needs of a cluster's heap. client.Heap has it. Every method returns when its
 // context ends; errors are *message.Error where a class is known.
 type Heap interface {
+	Mapper
 	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
 	ReadAt(ctx context.Context, p []byte, a message.Addr) error
@@ -86,6 +87,7 @@ type Heap interface {
 	Snapshots
 	SnapshotFiles
 	Keys
+	DocumentStore
 	Proofs
 
 	Home() message.NodeID        // the node that the shell is on; another one while that does not answer

@@ -99,6 +99,12 @@ func (l *live) ask(ctx context.Context, token string) (names []string, err error
 			return nil, err
 		}
 		return named(d.Tables, func(t message.Table) string { return t.Name }), nil
+	case "NAMESPACE", "DOCUMENT":
+		d, err := l.heap.Directory(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return named(d.Namespaces(), func(t message.Table) string { return t.Name }), nil
 	case "SNAPSHOT":
 		d, err := l.heap.Directory(ctx)
 		if err != nil || len(d.Snapshots) == 0 {
@@ -115,11 +121,11 @@ func (l *live) ask(ctx context.Context, token string) (names []string, err error
 		}
 		return named(d.Present(), func(n message.Node) string { return n.ID.String() }), nil
 	}
-	return nil, nil
+	return l.inDocuments(ctx, token)
 }
 
-func named[T any](list []T, name func(T) string) []string {
-	out := make([]string, len(list))
+func named[T, S any](list []T, name func(T) S) []S {
+	out := make([]S, len(list))
 	for i, x := range list {
 		out[i] = name(x)
 	}
@@ -245,6 +251,8 @@ func (c *completer) candidates(before, prefix string) []string {
 			}
 		case t.text == "VALUE":
 			offer(settingValues(cmd.args[0].text)...)
+		case t.text == "DOCUMENT" || t.text == "TARGET" || t.text == "ENTRY":
+			offer(c.live.document(t.text, cmd.args, prefix)...)
 		case t.words() != nil:
 			for _, w := range t.words() {
 				offer(w + " ")

@@ -13,14 +13,18 @@ const againVerb = "again"
 func againVerbs() []verb {
 	return []verb{
 		{name: againVerb, forms: []string{""}, whole: true, run: (*Shell).again,
-			does:     "asks again for an m, add or cas with an unknown outcome",
-			more:     "If a command fails and the error says that it cannot be known whether it happened, the same command would do it a second time. `again` repeats the request under its old number: if it was done, you get its answer; if not, it is done now.",
+			does:     "asks again for a change with an unknown outcome",
+			more:     "This is for m, add, cas, and changes of documents. If a command fails and the error says that it cannot be known whether it happened, the same command would do it a second time. `again` repeats the request under its old number: if it was done, you get its answer; if not, it is done now.",
 			examples: []string{"again"}},
 	}
 }
 
 // again repeats the last request of which nobody knows whether it happened, and answers as its command would have.
 func (s *Shell) again(c *call) (result, error) {
+	if u := s.unsure; u != nil {
+		s.unsure = nil
+		return s.request(c.ctx, *u)
+	}
 	x, err := s.heap.Again(c.ctx)
 	if err != nil {
 		return result{}, err

@@ -33,7 +33,7 @@ func (s *Shell) kill(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	return s.takeDown(ctx, id, "killed", lasts, s.opt.Control.Kill)
+	return s.takeDown(ctx, id, "killed", lasts, s.downer(c, s.opt.Control.Kill, machines.KillMachine))
 }
 
 // takeDown kills or freezes a node, has it come back after a time if there is one, and says who leads its companies now.
@@ -176,7 +176,7 @@ func (s *Shell) pause(c *call) (result, error) {
 			return result{}, err
 		}
 	}
-	return s.takeDown(c.ctx, id, "is frozen", lasts, s.opt.Control.Pause)
+	return s.takeDown(c.ctx, id, "is frozen", lasts, s.downer(c, s.opt.Control.Pause, machines.PauseMachine))
 }
 
 func (s *Shell) resume(c *call) (result, error) {

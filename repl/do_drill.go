@@ -11,6 +11,7 @@ import (
 
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/probe"
 	"dmalloc/message"
 )
 
@@ -125,6 +126,14 @@ func allDrillOptions() []drillOption {
 		{"--clients", "K", "the number of clients; 4 by default", func(q *drillRequest, v string) (err error) {
 			q.cfg.Clients, err = parseCount(v)
 			return err
+		}},
+		{"--mapped", "K", "the number of programs that work on shared memory, beside clients that use the same words; none by default", func(q *drillRequest, v string) error {
+			n, err := message.ParseNumber(v)
+			if err != nil || n > drill.MostPrograms {
+				return message.Errorf(message.InvalidArgument, "--mapped takes 0 to %d programs, not %s", drill.MostPrograms, message.Quote(v))
+			}
+			q.cfg.Mapped = int(n)
+			return nil
 		}},
 		{"--leases", "on|off", "whether clients also take leases; on by default", func(q *drillRequest, v string) error {
 			which := map[string]drill.Leasing{"on": drill.AnyLease, "off": drill.NoLeases}
@@ -242,8 +251,9 @@ func (s *Shell) drill(c *call) (result, error) {
 	s.announce(c.ctx, fmt.Sprintf("drill: begins, with seed %d", q.cfg.Seed))
 	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.heap, Dial: drill.Dial(s.opt.Dialer), Verify: s.agree, Holding: s.holding, Album: album,
 		Announce: func(line string) { s.announce(c.ctx, "drill: "+line) }}
-	if album != nil { // the same format has both
-		cluster.Bank = drill.BankOf
+	if album != nil { // the same format has all of these
+		cluster.Programs = &drill.Programs{Start: s.startProbe, Unmap: s.heap.Unmap}
+		cluster.Bank, cluster.Desk = drill.BankOf, drill.DeskOf
 	}
 	res, err := drill.Run(c.ctx, cluster, q.cfg,
 		func(line string) { c.meter.set("seed %d: %s", q.cfg.Seed, line) })
@@ -253,6 +263,14 @@ func (s *Shell) drill(c *call) (result, error) {
 	}
 	s.announce(c.ctx, fmt.Sprintf("drill: %s, after %d operations", res.Verdict, res.Operations))
 	return drilled(&q, res, s.con.width())
+}
+
+func (s *Shell) startProbe(ctx context.Context, node message.NodeID, memory message.Addr) (drill.Program, error) {
+	d, err := s.heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return probe.Start(ctx, d.Settings.Cluster, node, memory)
 }
 
 // announceWait is for how long a drill may be kept by those who watch it.
@@ -373,6 +391,9 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 	}
 	if res.Snapshots != nil {
 		r.fields = append(r.fields, field{"snapshots", res.Snapshots})
+	}
+	if res.Mapped != nil {
+		r.fields = append(r.fields, field{"mapped", res.Mapped})
 	}
 	var faults []string
 	for k, n := range res.Faults {

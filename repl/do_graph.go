@@ -49,8 +49,12 @@ func (s *Shell) graph(c *call) (result, error) {
 	return result{text: fmt.Sprintf("%s drawn into %s, which follows every change until this shell ends\n", what, escape(name, false)), fields: append(fields, field{"follow", true})}, nil
 }
 
-// unfollow ends what --follow began.
+// unfollow ends what --follow and `doc watch` began.
 func (s *Shell) unfollow() {
+	for name, stop := range s.watches {
+		stop()
+		delete(s.watches, name)
+	}
 	for name, stop := range s.followed {
 		stop()
 		delete(s.followed, name)

@@ -21,7 +21,8 @@ func topics(all []verb) []topic {
 		{"look at the cluster", []string{"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"}},
 		{"break it", []string{"kill", "pause", "partition", "slow", "drop", "disk", "clock", "corrupt", "faults", "drill"}},
 		{"heal and change it", []string{"revive", "resume", "heal", "verify", "recover", "node", "lead"}},
-		{"share data safely", []string{"cas", "add", "begin", "commit", "abort", "lease", "release", "leases", "sync", "reg", "job"}},
+		{"share data safely", []string{"cas", "add", "begin", "commit", "abort", "kv", "ns", "doc", "lease", "release", "leases", "sync", "reg", "job"}},
+		{"serve programs", []string{"map", "unmap", "maps", "page", "hot"}},
 	}
 	last := topic{title: "the shell"}
 	for i := range all {

@@ -256,16 +256,23 @@ func (s *Shell) saveKey(c *call, name, key string) (result, error) {
 // listedKeys is how many keys `kv ls` lists where nothing is said.
 const listedKeys = 100
 
-func (s *Shell) listKeys(c *call) (result, error) {
-	name, from, most := c.args[1].text, "", listedKeys
+// fromAndCount reads where a list begins and how long it is: the third word and the fourth.
+func (c *call) fromAndCount() (from string, most int, err error) {
+	most = listedKeys
 	if len(c.args) > 2 {
 		from = c.args[2].text
 	}
 	if len(c.args) > 3 {
-		var err error
-		if most, err = parseCount(c.args[3].text); err != nil {
-			return result{}, err
-		}
+		most, err = parseCount(c.args[3].text)
+	}
+	return from, most, err
+}
+
+func (s *Shell) listKeys(c *call) (result, error) {
+	name := c.args[1].text
+	from, most, err := c.fromAndCount()
+	if err != nil {
+		return result{}, err
 	}
 	ctx, cancel := c.once()
 	defer cancel()

@@ -16,6 +16,7 @@ func (s *Shell) memory(c *call) (result, error) {
 	type row struct {
 		Node message.NodeID `json:"node"`
 		message.MemoryUse
+		Mapped uint64 `json:"mapped,omitempty"`
 	}
 	all := []row{}
 	r := result{columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, empty: "no node answers"}
@@ -29,6 +30,11 @@ func (s *Shell) memory(c *call) (result, error) {
 	if spills {
 		r.columns = append(r.columns, "spill")
 	}
+	mapds := s.heap.Mapds(c.ctx)
+	programs := slices.ContainsFunc(nodes, func(n client.Node) bool { return mapds[n.ID].Bytes() > 0 })
+	if programs {
+		r.columns = append(r.columns, "mapped")
+	}
 	r.show = sizes(message.RoughSize, r.columns[1:]...)
 	for range r.columns {
 		r.right = append(r.right, true)
@@ -38,7 +44,7 @@ func (s *Shell) memory(c *call) (result, error) {
 		if u == nil {
 			continue
 		}
-		all = append(all, row{n.ID, *u})
+		all = append(all, row{n.ID, *u, mapds[n.ID].Bytes()})
 		cells := []string{n.ID.String(), plain(u.Resident), plain(u.Limit), plain(u.Pages), plain(u.HeapLimit), plain(u.Cache), plain(u.CacheLimit)}
 		for _, p := range u.Parts() {
 			if rest(p.Name) {
@@ -47,6 +53,9 @@ func (s *Shell) memory(c *call) (result, error) {
 		}
 		if spills {
 			cells = append(cells, plain(u.Spill))
+		}
+		if programs {
+			cells = append(cells, plain(mapds[n.ID].Bytes()))
 		}
 		r.rows = append(r.rows, cells)
 		if u.Full() {

@@ -42,6 +42,7 @@ func snapForms() []snapForm {
 		{"r SNAPSHOT ADDRESS FILE [SIZE]", "reads it into a file", (*Shell).readSnapshot},
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "lists what was allocated", (*Shell).tableSnapshot},
 		{"kv SNAPSHOT TABLE [KEY] [FILE]", "prints what a key of a table was, or writes that into a file; without a key it lists the keys", (*Shell).keysSnapshot},
+		{"doc SNAPSHOT DOCUMENT [FILE]", "prints what a document was, or writes that into a file", (*Shell).documentSnapshot},
 		{"diff SNAPSHOT [SNAPSHOT]", "lists what has changed from one to the other, or until now", (*Shell).diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "makes the heap what it was then; this can be undone", (*Shell).restoreSnapshot},
 		{"every DURATION [--keep COUNT]", "has the cluster take one regularly, and keep the last 24 of them, or COUNT", (*Shell).scheduleSnapshots},

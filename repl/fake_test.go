@@ -17,21 +17,23 @@ import (
 // fake is a heap in memory: three nodes, two companies, no cluster. It is also a Control.
 type fake struct {
 	noTables // sessions of the whole program try them
-	mu       sync.Mutex
-	master   *message.NodeID
-	allocs   map[message.Addr][]byte
-	freed    map[message.Addr]bool
-	next     message.Addr
-	states   map[message.NodeID]string
-	trace    func(client.Event)
-	notice   func(string)
-	doubt    uint64       // the number of the last Malloc that hung
-	hang     bool         // every call waits for the end of its context
-	tables   int          // calls of Table
-	largest  int          // bytes in one call of ReadAt or WriteAt
-	failAt   message.Addr // where ReadAt and WriteAt fail; 0: nowhere
-	moving   sync.Mutex   // guards largest and dirty in what moves bytes: parts of a file come beside each other
-	faults   []client.Fault
+	fakeDocuments
+	mapped  []message.Mapped
+	mu      sync.Mutex
+	master  *message.NodeID
+	allocs  map[message.Addr][]byte
+	freed   map[message.Addr]bool
+	next    message.Addr
+	states  map[message.NodeID]string
+	trace   func(client.Event)
+	notice  func(string)
+	doubt   uint64       // the number of the last Malloc that hung
+	hang    bool         // every call waits for the end of its context
+	tables  int          // calls of Table
+	largest int          // bytes in one call of ReadAt or WriteAt
+	failAt  message.Addr // where ReadAt and WriteAt fail; 0: nowhere
+	moving  sync.Mutex   // guards largest and dirty in what moves bytes: parts of a file come beside each other
+	faults  []client.Fault
 
 	registers map[uint64][]byte // node 2 stores none
 	stamp     uint64            // of the last write of a register
@@ -286,7 +288,7 @@ func (f *fake) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 }
 
 func (f *fake) Directory(ctx context.Context) (*message.Directory, error) {
-	d := &message.Directory{Names: f.names, Snapshots: f.snaps.list, Schedule: f.snaps.every, Master: f.master}
+	d := &message.Directory{Names: f.names, Snapshots: f.snaps.list, Schedule: f.snaps.every, Master: f.master, Tables: f.spaces}
 	for i := range 3 {
 		d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(i)})
 		d.Companies = append(d.Companies, message.Company{ID: message.CompanyID(i), Owners: []message.Owner{{Node: 0}, {Node: 1}, {Node: 2}}})

@@ -59,7 +59,9 @@ func accepts(form string, args []word, tail bool) bool {
 		if w := t.words(); len(w) == 1 && (most >= len(args) || args[most].text != w[0]) {
 			return false
 		}
-		most++
+		if most < math.MaxInt {
+			most++
+		}
 		if !t.optional {
 			least++
 		}
@@ -155,7 +157,7 @@ func (c *command) misfit() error {
 	n, most, name := len(c.args), 0, c.verb.name
 	forms := c.verb.fitting(c.args)
 	if len(forms) == 0 {
-		return c.usage("%s does not take %s", name, message.Quote(c.args[0].text))
+		return c.usage("%s does not take %s%s", name, message.Quote(c.args[0].text), c.slip())
 	}
 	if own := ownWord(forms[0]); own != "" && n > 0 {
 		name += " " + own

@@ -30,6 +30,7 @@ type command struct {
 	has   bool   // whether the form ends in such a tail, empty or not
 	next  string // what follows the ';' that ended the command
 	more  bool   // whether a ';' did
+	aside string // the comment that ended the command
 }
 
 // checkLine refuses bytes that cannot be part of a command.
@@ -106,6 +107,8 @@ func (c *command) ends(rest string) bool {
 	rest = strings.TrimLeft(rest, blanks)
 	if rest != "" && rest[0] == ';' {
 		c.next, c.more = rest[1:], true
+	} else {
+		c.aside = rest
 	}
 	return rest == "" || rest[0] == ';' || rest[0] == '#'
 }

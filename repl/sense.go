@@ -51,6 +51,20 @@ func unknown(name string, all []verb) error {
 	return e
 }
 
+// slip adds to an error which of the command's own words the first argument may have been meant for; "" if none is near.
+func (c *command) slip() string {
+	var words []string
+	for _, form := range c.verb.forms {
+		if own := ownWord(form); own != "" {
+			words = append(words, own)
+		}
+	}
+	if near := Nearest(strings.ToLower(c.args[0].text), words); near != "" {
+		return "; did you mean `" + c.verb.name + " " + near + "`?"
+	}
+	return ""
+}
+
 // isNamed says whether a word is the whole name of the command.
 func (v *verb) isNamed(w string) bool { return v.name == w || slices.Contains(v.aliases, w) }
 

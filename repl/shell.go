@@ -35,8 +35,10 @@ type Shell struct {
 	aliases map[string]string // lines by their names
 	renamed func([]string)    // is told the names of the aliases; nil: nobody completes them
 	failed  bool              // a command failed
+	unsure  *unsureEdit       // the last change of a document of which it may not be known whether it happened
 
 	followed map[string]func() // ends the following of a file that graph --follow keeps current
+	watches  map[string]func() // ends the watching of a document
 	leaving  bool
 
 	begun  *begun       // the transaction that commands are part of; nil: there is none

@@ -169,7 +169,7 @@ func TestCompletion(t *testing.T) {
 	f.modules = []message.Job{{Name: "words"}}
 	c := &completer{live: newLive(t.Context(), f)}
 	for line, want := range map[string]string{
-		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |begin |commit |abort |again |lease |release |leases |sync |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
+		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
 		"re":                 "lease |g |vive |sume |cover |ceipt ",
 		"lease 0x":           "500000001000 ",
 		"lease _ ":           "r |w ",
@@ -183,7 +183,7 @@ func TestCompletion(t *testing.T) {
 		`w _ "a`:             ` name" `,
 		"w _ 5 he":           "",
 		"kill ":              "0 |1 |2 ",
-		"kill 1 --":          "for |yes ",
+		"kill 1 --":          "for |machine |yes ",
 		"revive --w":         "ipe ",
 		"lead 1 ":            "0 |1 |2 ",
 		"log ":               "0 |1 |2 ",
@@ -240,7 +240,7 @@ func TestCompletion(t *testing.T) {
 
 func TestHints(t *testing.T) {
 	for line, want := range map[string]string{
-		"": "", "w": "", "w ": "ADDRESS SIZE DATA | ADDRESS FILE [SIZE]", "w _ ": "SIZE DATA | FILE [SIZE]", "w _ f ": "[SIZE]", "w _ 5 ": "", "kill ": "ID [--for DURATION] [--yes]", "kill 1 ": "[--for DURATION] [--yes]", "kill 1 --for ": "DURATION",
+		"": "", "w": "", "w ": "ADDRESS SIZE DATA | ADDRESS FILE [SIZE]", "w _ ": "SIZE DATA | FILE [SIZE]", "w _ f ": "[SIZE]", "w _ 5 ": "", "kill ": "ID [--for DURATION] [--machine] [--yes]", "kill 1 ": "[--for DURATION] [--machine] [--yes]", "kill 1 --for ": "DURATION",
 		"sql ": "QUERY", "sql x ": "", "nodes ": "", "t company ": "COMPANY [COUNT]", "t 5 ": "[COUNT]",
 		"reg ":   "r REGISTER [FILE] | w REGISTER TEXT | load REGISTER FILE | ls [NODE] | at NODE REGISTER | who REGISTER | members | spread NODE...",
 		"reg r ": "REGISTER [FILE]", "reg w 7 ": "TEXT", "reg w 7 x ": "", "reg members ": "", "reg spread ": "NODE...", "reg spread 0 1 ": "[NODE...]", "reg x ": "",

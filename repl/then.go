@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 
 	"dmalloc/client"
@@ -108,6 +109,20 @@ func (t *then) TableSave(ctx context.Context, table, key string, w io.Writer) (c
 	return row, t.where(err)
 }
 
+func (t *then) Document(ctx context.Context, name string) (*client.Document, uint64, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d, rev, err := t.Heap.Document(client.WithPast(ctx, t.past), name)
+	return d, rev, t.where(err)
+}
+
+func (t *then) Documents(ctx context.Context, ns, from string, most int) ([]client.DocumentRow, string, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rows, next, err := t.Heap.Documents(client.WithPast(ctx, t.past), ns, from, most)
+	return rows, next, t.where(err)
+}
+
 // inPast runs a command that reads on the heap as a snapshot has it. Its words stand behind the snapshot's.
 func (s *Shell) inPast(c *call, verb string, run func(*Shell, *call) (result, error)) (result, error) {
 	x, err := s.snapshot(c, c.args[1])
@@ -153,6 +168,18 @@ func (s *Shell) keysSnapshot(c *call) (result, error) {
 		run, own := (*Shell).listKeys, "ls"
 		if len(c.args) > 1 {
 			run, own = (*Shell).getKey, "get"
+		}
+		c.args = append([]word{{text: own}}, c.args...)
+		return run(s, c)
+	})
+}
+
+// documentSnapshot is `doc r`, or `doc ls` of a namespace.
+func (s *Shell) documentSnapshot(c *call) (result, error) {
+	return s.inPast(c, "doc", func(s *Shell, c *call) (result, error) {
+		run, own := (*Shell).listDocuments, "ls"
+		if strings.Contains(c.args[0].text, "/") {
+			run, own = (*Shell).readDocument, "r"
 		}
 		c.args = append([]word{{text: own}}, c.args...)
 		return run(s, c)

@@ -78,7 +78,11 @@ func compareRows() string {
 	var b strings.Builder
 	b.WriteString("Rows:\n")
 	for _, r := range compare.Rows(1<<30, 256<<20) {
-		fmt.Fprintf(&b, "  %-22s  %s | %s\n", r.Name, r.Work, r.Against)
+		asked := ""
+		if r.Asked {
+			asked = " (only if you ask for it)"
+		}
+		fmt.Fprintf(&b, "  %-22s  %s | %s%s\n", r.Name, r.Work, r.Against, asked)
 	}
 	return b.String()
 }

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/rig"
+	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/server/owner/raw"
 )
 
@@ -31,6 +32,13 @@ func benchClientCommand() *cobra.Command {
 			}
 			return nil
 		},
+	}
+}
+
+func probeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "probe", Short: "work on shared memory (started by a drill or a comparison)", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error { return probe.Serve(os.Stdin, os.Stdout) },
 	}
 }
 

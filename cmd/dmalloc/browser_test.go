@@ -328,7 +328,7 @@ func TestBrowserLooks(t *testing.T) {
 
 func TestBrowserAsksForToken(t *testing.T) {
 	tokens := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(tokens, []byte("secret\n"), 0o600); err != nil {
+	if err := os.WriteFile(tokens, []byte("secret\nlist documents:todo\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, pages := pageOf(t, "-n", "3", "--memory", "64MiB", "--token-file", tokens)
@@ -337,6 +337,8 @@ func TestBrowserAsksForToken(t *testing.T) {
 	b.until("the question", `document.querySelector("#ask-token").open`)
 	b.do("a wrong token", chromedp.SendKeys("#token", "wrong"+kb.Enter))
 	b.until("its refusal", `document.querySelector("#token-error").innerText.includes("does not know")`)
+	b.do("a token for documents only", chromedp.SendKeys("#token", "list"+kb.Enter))
+	b.until("its refusal", `document.querySelector("#token-error").innerText.includes("documents:todo")`)
 	b.do("the token", chromedp.SendKeys("#token", "secret"+kb.Enter))
 	b.until("a picture", isLive)
 	b.do("again", chromedp.Reload())
@@ -346,8 +348,8 @@ func TestBrowserAsksForToken(t *testing.T) {
 	if at := eval[string](b, "location.href + document.body.innerText"); strings.Contains(at, "secret") {
 		t.Errorf("the token can be read: %s", at)
 	}
-	for _, line := range b.console { // the browser notes each 401 by itself
-		if !strings.Contains(line, "401") {
+	for _, line := range b.console { // the browser notes each refusal by itself
+		if !strings.Contains(line, "401") && !strings.Contains(line, "403") {
 			t.Errorf("the console says: %s", line)
 		}
 	}

@@ -112,7 +112,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	facts.Ports = f.ports(facts.Nodes)
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
 	facts.Albums = lookAtAlbums(ctx, f.data)
-	facts.Limits, facts.Tools = doctor.MeasureLimits(), doctor.MeasureTools()
+	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools()
 	if f.connect != "" {
 		facts.Cluster = askCluster(ctx, f.connect, f.certs)
 	}

@@ -38,6 +38,8 @@ type joinFlags struct {
 	spill    string
 	certs    string
 	tokens   [][]byte
+	origins  []string
+	pagers   []message.PagerHost
 	insecure bool
 	debug    bool
 }
@@ -320,12 +322,13 @@ func (f *joinFlags) serve(ctx context.Context, me joined, d *message.Directory, 
 	}
 	kept := &journal{}
 	n, err := node.Start(node.Config{Collect: collectWithin, ID: me.ID, Settings: me.Settings, Hosts: me.Hosts, Host: f.host, Dir: f.data, Listener: messages, HTTP: pages, Incarnation: incarnation,
-		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens,
+		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens, Origins: f.origins, Pagers: f.pagers,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(onlyErrors{os.Stderr}, kept), &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return exit{exitFailed, err}
 	}
 	defer n.Close()
+	defer openDoor(me.Settings.Cluster, me.ID, messages, f.certs).Close()
 	n.SetLauncher(nil)
 	scheme := "http"
 	if own.Certs != nil {

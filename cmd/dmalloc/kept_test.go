@@ -99,12 +99,20 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 	if out, err := run("m 100 as config"); err == nil || !strings.Contains(out, "upgrade") {
 		t.Fatalf("before the upgrade: %v\n%s", err, out)
 	}
-	if out, err := run("name 0x500000001000 config; upgrade; name 0x500000001000 config; m 64 as passing; f passing; m 64"); err == nil || !strings.Contains(out, "keeps format 5 now") {
+	if out, err := run("ns add todo"); err == nil || !strings.Contains(out, "has no documents") || !strings.Contains(out, "upgrade") {
+		t.Fatalf("documents before the upgrade: %v\n%s", err, out)
+	}
+	// The allocation that is freed fills company 2, and a document lies in any of the three.
+	if out, err := run("name 0x500000001000 config; upgrade; f 0x501000001000; ns add todo; doc add todo/a {\"text\":\"milk\"}; name 0x500000001000 config; m 64 as passing; f passing; m 64"); err == nil ||
+		!strings.Contains(out, "keeps format 5 now") || !strings.Contains(out, "todo/a: 1 entry") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, "node-0", "identity.json"))
 	if err != nil || !strings.Contains(string(b), `"version": 5`) {
 		t.Errorf("an older program would take the files of node 0: %v\n%s", err, b)
+	}
+	if out, err := run("doc r todo/a"); err != nil || !strings.Contains(out, "milk") {
+		t.Errorf("a document after another start: %v\n%s", err, out)
 	}
 	other := t.TempDir()
 	unpack(t, "testdata/kept/format-3.tar.gz", other)

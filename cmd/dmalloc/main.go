@@ -60,7 +60,7 @@ kept on several machines, so it is still there when one of them dies.
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(wardenCommand()) // hidden
+	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand()) // hidden
 	cmd.SetHelpCommandGroupID(manuals)
 	cmd.SetCompletionCommandGroupID(manuals)
 	cmd.InitDefaultHelpCmd()
@@ -93,7 +93,8 @@ func groups() []group {
 	docs.AddCommand(manCommand())
 	return []group{
 		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), nodeCommand(), certsCommand()}},
-		{"Keep and move a heap", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand()}},
+		{"Run programs on it", []*cobra.Command{runCommand(), preloadCommand()}},
+		{"Keep and move a heap", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Find out what is wrong", []*cobra.Command{topCommand(), doctorCommand(), sysdumpCommand()}},
 		{"Test and measure", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
 		{manuals, []*cobra.Command{docs}},

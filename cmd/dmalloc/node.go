@@ -30,6 +30,7 @@ import (
 // then, whenever they change, the addresses of its peers; the node answers with events on standard output.
 func nodeCommand() *cobra.Command {
 	var file, dir, tokens string
+	var sites, hosts []string
 	var join joinFlags
 	var debug, insecure bool
 	cmd := &cobra.Command{
@@ -44,13 +45,20 @@ addresses, and serves until SIGTERM. Started again with the same --data it is th
 shell with a launcher, or being away for longer than --replace-after, moves what it holds to others.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			origins, err := readOrigins(sites)
+			if err != nil {
+				return err
+			}
+			pagers, err := readPagerHosts(hosts)
+			if err != nil {
+				return err
+			}
 			if join.address != "" {
 				if file != "" {
 					return usage("--join asks the cluster for its configuration: leave out --config")
 				}
-				join.certs, join.insecure, join.debug = dir, insecure, debug
+				join.certs, join.insecure, join.debug, join.origins, join.pagers = dir, insecure, debug, origins, pagers
 				if tokens != "" {
-					var err error
 					if join.tokens, err = web.ReadTokens(tokens); err != nil {
 						return exit{exitUsage, err}
 					}
@@ -67,7 +75,6 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 			}
 			lines := bufio.NewReaderSize(os.Stdin, 1<<20)
 			var first []byte
-			var err error
 			if file != "" {
 				first, err = os.ReadFile(file)
 			} else {
@@ -89,6 +96,8 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 					return exit{exitUsage, err}
 				}
 			}
+			cfg.Origins = append(cfg.Origins, origins...)
+			cfg.Pagers = append(cfg.Pagers, pagers...)
 			return runNode(cmd.Context(), cfg, lines, os.Stdout)
 		},
 	}
@@ -103,6 +112,8 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 	pathVar(fl, &join.spill, "spill", "", "with --join: "+spillUsage)
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	pathVar(cmd.Flags(), &tokens, "token-file", "", tokensUsage)
+	cmd.Flags().StringArrayVar(&sites, "allow-origin", nil, originsUsage)
+	cmd.Flags().StringSliceVar(&hosts, "pager-hosts", nil, pagersUsage)
 	cmd.Flags().BoolVar(&insecure, "insecure", false, insecureUsage)
 	cmd.Flags().BoolVar(&debug, "debug", false, "serve profiles at /debug/pprof/ of the node's HTTP")
 	return cmd
@@ -157,7 +168,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	kept := &journal{}
 	n, err := node.Start(node.Config{
 		ID: cfg.ID, Settings: cfg.Settings, Hosts: cfg.Hosts, Dir: cfg.Dir, Listener: messages, HTTP: pages, Incarnation: cfg.Incarnation,
-		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens,
+		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Origins: cfg.Origins, Pagers: cfg.Pagers,
 		Collect: collectWithin, Spill: cfg.Spill,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(os.Stderr, kept), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
@@ -176,6 +187,9 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 		}()
 	} else {
 		n.SetLauncher(nil)
+	}
+	if cfg.Control == "" && !cfg.Orders {
+		defer openDoor(cfg.Settings.Cluster, cfg.ID, messages, cfg.Certs).Close()
 	}
 	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, Turn: p.Turn}) }
 	took(first.Peers)

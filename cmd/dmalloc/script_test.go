@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,6 +22,13 @@ func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 func testMain(m *testing.M) int {
 	if task := os.Getenv(tellerVariable); task != "" {
 		return teller(task)
+	}
+	if name := os.Getenv(counterVariable); name != "" {
+		if err := countShared(context.Background(), name); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		return 0
 	}
 	dir, err := os.MkdirTemp("", "dmalloc-bin-")
 	if err != nil {
@@ -45,6 +53,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("BIN", filepath.Dir(binary)) // as the only PATH: a machine without other programs
 			e.Setenv("HOME", e.WorkDir)
 			e.Setenv("TMPDIR", e.WorkDir)
+			e.Setenv("XDG_CACHE_HOME", filepath.Dir(binary)+"/cache")
 			e.Setenv("NO_COLOR", "1")
 			return nil
 		},

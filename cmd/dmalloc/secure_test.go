@@ -65,7 +65,7 @@ func TestSecure(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(tokens, []byte("first\nsecond\n"), 0o600); err != nil {
+	if err := os.WriteFile(tokens, []byte("first\nsecond\nlist documents:todo\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := start(t, "-n", "3", "--certs", own, "--token-file", tokens)
@@ -135,6 +135,9 @@ func TestSecure(t *testing.T) {
 			t.Errorf("token %q: %d %q %v", token, status, body, err)
 		}
 	}
+	if status, body, err := request(t, "GET", "https://"+address+where, "", "list", friend); status != 403 || !strings.Contains(body, "documents:todo") {
+		t.Errorf("a token for documents: %d %q %v", status, body, err)
+	}
 	if status, _, err := request(t, "GET", "https://"+address+"/healthz", "", "", friend); status != 200 {
 		t.Errorf("/healthz: %d %v", status, err)
 	}
@@ -196,5 +199,24 @@ func TestTokensAlone(t *testing.T) {
 		return nil
 	}); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// What would give more rights than it seems to is refused before anything starts.
+func TestUnclearRights(t *testing.T) {
+	tokens := filepath.Join(t.TempDir(), "tokens")
+	if err := os.WriteFile(tokens, []byte("secret\nlist documnets:todo\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for says, flags := range map[string][]string{
+		`tokens:2: "documnets:todo" is no scope`:        {"--token-file", tokens},
+		`--allow-origin: "*" is not the address of one`: {"--allow-origin", "*"},
+		"write https://app.example":                     {"--allow-origin", "https://app.example/list"},
+	} {
+		for _, verb := range [][]string{{"up", "-n", "1", "-c", "nodes"}, {"node", "--join", "127.0.0.1:1"}} {
+			if said, status := command(t, append(verb, flags...)...); status != exitUsage || !strings.Contains(said, says) {
+				t.Errorf("%s %v: %d %s", verb[0], flags, status, said)
+			}
+		}
 	}
 }

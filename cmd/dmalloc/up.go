@@ -40,6 +40,8 @@ type upFlags struct {
 	binary    string
 	certs     string
 	tokens    string
+	origins   []string
+	pagers    []string
 	insecure  bool
 	debug     bool
 	patience  patience
@@ -86,6 +88,8 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.binary, "remote-binary", "", "the path of dmalloc on other hosts (default: its path here)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
+	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
+	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
 	fl.BoolVar(&f.debug, "debug", false, "serve profiles at /debug/pprof/ of every node's HTTP")
 	fl.BoolVar(&f.drills, "drills", false, "allow faults that can damage the data in --data: full disks and corrupted files")
@@ -196,8 +200,14 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	if f.port < 0 || f.port > 65535 {
 		return cfg, usage("--port %d: ports go from 1 to 65535", f.port)
 	}
+	var err error
+	if cfg.Origins, err = readOrigins(f.origins); err != nil {
+		return cfg, err
+	}
+	if cfg.Pagers, err = readPagerHosts(f.pagers); err != nil {
+		return cfg, err
+	}
 	if f.tokens != "" {
-		var err error
 		if cfg.Tokens, err = web.ReadTokens(f.tokens); err != nil {
 			return cfg, exit{exitUsage, err}
 		}
@@ -260,9 +270,22 @@ func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 
 const (
 	spillUsage    = "keep the heap's pages in scratch files in this directory, on every host, so that the heap may be larger than memory (default: in memory)"
-	tokensUsage   = "a file with one token a line; HTTP requests must send one of them, as Authorization: Bearer TOKEN"
+	tokensUsage   = "a file with one token a line; HTTP requests must send one of them, as Authorization: Bearer TOKEN. Behind a token may stand what it is limited to, such as documents:todo"
+	originsUsage  = "let web pages of this site, such as https://app.example, use documents over HTTP; may be given again for other sites"
 	insecureUsage = "listen where other machines can connect, without certificates: anybody who connects can read and change everything"
 )
+
+// readOrigins judges what --allow-origin was given.
+func readOrigins(given []string) ([]string, error) {
+	out := make([]string, len(given))
+	for i, s := range given {
+		var err error
+		if out[i], err = web.ParseOrigin(s); err != nil {
+			return nil, usage("--allow-origin: %v", err)
+		}
+	}
+	return out, nil
+}
 
 // notStarted is the exit for a cluster that was not started: what the command line asked for is its fault.
 func notStarted(err error) error {

@@ -57,6 +57,7 @@ func (w *warden) start(o order) (report, error) {
 	c.input = newFeeder(in)
 	c.input.put(o.Line)
 	w.nodes[o.Node] = c
+	w.doors.open(o.Node, o.Line)
 	w.tasks.Go(func() { w.await(c) })
 	return report{Pid: c.cmd.Process.Pid}, nil
 }

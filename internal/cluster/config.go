@@ -74,10 +74,12 @@ type Config struct {
 	Debug   bool
 	Drills  bool // faults that can hurt data are allowed on kept data, too
 
-	Spill    string   // directory on every host for the heap's pages, which then need not fit into memory; empty: they are in memory
-	Certs    string   // directory with the nodes' certificates, at the same path on every host; empty: no TLS
-	Insecure bool     // listen where others can connect, without certificates
-	Tokens   [][]byte // SHA-256 of what HTTP requests must show one of; empty: they need none
+	Spill    string              // directory on every host for the heap's pages, which then need not fit into memory; empty: they are in memory
+	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS
+	Insecure bool                // listen where others can connect, without certificates
+	Tokens   [][]byte            // what HTTP requests must show one of, as web.ReadTokens has it; empty: they need none
+	Origins  []string            // sites whose pages may use documents
+	Pagers   []message.PagerHost // what namespaces with the pager remote may call
 
 	// Patience is how long Start waits for one more node to be ready; 0 means DefaultPatience. Then a new cluster is given up,
 	// and one that has run before goes on without the nodes that are not ready.

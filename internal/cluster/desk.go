@@ -208,6 +208,9 @@ var orders map[message.Op]doer
 func init() {
 	orders = map[message.Op]doer{
 		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			if m.Size == 1 {
+				return nil, l.KillMachine(ctx, message.NodeID(m.Value))
+			}
 			return nil, l.Kill(ctx, message.NodeID(m.Value))
 		},
 		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
@@ -225,6 +228,9 @@ func init() {
 			return nil, l.Revive(ctx, message.NodeID(m.Value), m.Size == 1, func(string) {})
 		},
 		message.PAUSE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			if m.Size == 1 {
+				return nil, l.PauseMachine(ctx, message.NodeID(m.Value))
+			}
 			return nil, l.Pause(ctx, message.NodeID(m.Value))
 		},
 		message.RESUME: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {

@@ -449,6 +449,7 @@ func (l *Launcher) close() error {
 	l.stop()
 	l.hireMu.Lock() // a warden that is being hired is dismissed by its hirer
 	defer l.hireMu.Unlock()
+	unmapAll(agents)
 	errs := make(chan error, len(agents))
 	for _, a := range agents {
 		go func() { errs <- a.dismiss() }()

@@ -142,7 +142,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	late := l.kept.late(m.id) != nil
 	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.kept.made(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.calls(m.host),
 		Control: l.port(m.host), Orders: true, Hosts: l.kept.Hosts, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || late, Debug: l.cfg.Debug,
-		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens}))
+		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, Pagers: l.cfg.Pagers}))
 	o := order{Do: doStart, Node: m.id, Run: run, Dir: m.dir, Kept: kept, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()
 	var r report
@@ -318,7 +318,7 @@ func (l *Launcher) sendPeers() {
 	p.Turn = l.turn
 	healthy := string(message.JSON(p)) // the same for all but the nodes that a fault troubles
 	for _, m := range l.nodes {
-		if a := l.agents[m.host]; a != nil && m.state != Dead {
+		if a := l.agents[m.host]; a != nil { // the mapd of a dead node goes on
 			line := healthy
 			if v := l.faults.For(m.id, l.span()); !v.Healthy() {
 				p.Faults = &v

@@ -82,9 +82,9 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 func TestNodesGetCertsAndTokens(t *testing.T) {
 	tmp := play(t)
 	token := []byte("0123456789abcdef0123456789abcdef")
-	start(t, Config{Nodes: 1, Certs: "some/certs", Insecure: true, Tokens: [][]byte{token}})
+	start(t, Config{Nodes: 1, Certs: "some/certs", Insecure: true, Tokens: [][]byte{token}, Origins: []string{"https://app.example"}})
 	c := nodeConfig(t, filepath.Join(left(t, tmp)[0], "node-0"))
-	if want, err := filepath.Abs("some/certs"); err != nil || c.Certs != want || !c.Insecure || len(c.Tokens) != 1 || string(c.Tokens[0]) != string(token) {
+	if want, err := filepath.Abs("some/certs"); err != nil || c.Certs != want || !c.Insecure || len(c.Tokens) != 1 || len(c.Origins) != 1 || string(c.Tokens[0]) != string(token) {
 		t.Errorf("%+v; want %s, %v", c, want, err)
 	}
 	// With certificates a host goes by the name that its certificate can bear, not by what that name resolves to.

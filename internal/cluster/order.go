@@ -20,6 +20,8 @@ const (
 	doCopy    = "copy"    // put Copy with the files of each node, and with those of nodes that start later
 	doRemove  = "remove"  // end a node's process, if there is one, politely first, and delete its Dir
 	doStop    = "stop"    // end all nodes, remove what is temporary
+	doUnmap   = "unmap"   // have the mapds save and bring back the pages of programs
+	doMachine = "machine" // do to a node's mapd what Signal would do to its machine
 	doPlace   = "place"   // find the Address by which this host reaches one of the hosts To
 	doReach   = "reach"   // connect to each address in To; answers Failures
 )
@@ -68,7 +70,7 @@ type report struct {
 }
 
 // wardenVersion changes with the meaning of orders and reports.
-const wardenVersion = 4
+const wardenVersion = 5
 
 func (r *report) err() error {
 	if r.Code == "" {

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	stopPatience   = time.Second            // between SIGTERM and SIGKILL
+	stopPatience   = 3 * time.Second        // between SIGTERM and SIGKILL
 	pipePatience   = 300 * time.Millisecond // for the output of a process that has ended
 	freezePatience = 5 * time.Second        // for every thread of a process to stop
 	homePatience   = 4 * time.Second        // for the nodes of a launcher that has just died
@@ -41,7 +41,7 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 	signal.Notify(broken, syscall.SIGPIPE)
 	defer signal.Stop(broken)
 
-	w := &warden{reports: make(chan report, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}}
+	w := &warden{reports: make(chan report, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}, doors: doors{}}
 	w.tasks.Go(w.spawner)
 	written := make(chan struct{})
 	go func() { // ends with quit, or with the process where the launcher is frozen
@@ -69,6 +69,7 @@ func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
 		w.obey(o)
 	}
 	close(w.quit) // first, so that nothing waits for a launcher that reads no more
+	w.closeDoors()
 	w.kill()
 	w.tasks.Wait()
 	err := w.leave()
@@ -87,6 +88,7 @@ type warden struct {
 	copy    string // of cluster.json, for the nodes' directories; empty: none
 	lock    *flock.Flock
 	nodes   map[message.NodeID]*child
+	doors   doors
 	reports chan report
 	spawn   chan func()
 	quit    chan struct{} // closed in the end: nothing more is reported
@@ -166,7 +168,7 @@ func (w *warden) read(in io.Reader, orders chan<- order) {
 func (w *warden) obey(o order) {
 	table := map[string]func(order) (report, error){
 		doHome: w.openHome, doStart: w.start, doSend: w.send, doAnswer: w.send, doSignal: w.signal, doAside: w.aside, doCorrupt: w.corrupt, doCopy: w.keepCopy, doRemove: w.remove, doStop: w.stop,
-		doPlace: w.place, doReach: w.reach,
+		doPlace: w.place, doReach: w.reach, doUnmap: w.unmap, doMachine: w.machine,
 	}
 	var r report
 	err := error(message.Errorf(message.Unsupported, "the warden does not know the order %s", message.Quote(o.Do)))
@@ -212,6 +214,9 @@ func (w *warden) openHome(o order) (report, error) {
 }
 
 func (w *warden) send(o order) (report, error) {
+	if o.Do == doSend {
+		w.doors.tell(o.Node, o.Line)
+	}
 	c := w.nodes[o.Node]
 	if c == nil || c.run != o.Run || !c.alive() {
 		return report{}, message.Errorf(message.AlreadyDead, "node %s has no process", o.Node)
@@ -238,6 +243,9 @@ func (w *warden) signal(o order) (report, error) {
 	}
 	if s == syscall.SIGSTOP {
 		return report{}, c.stopped()
+	}
+	if s == syscall.SIGCONT {
+		w.doors.signal(o.Node, o.Signal)
 	}
 	return report{}, nil
 }
@@ -284,6 +292,7 @@ func (w *warden) aside(o order) (report, error) {
 
 // remove ends a node that has left for good and deletes its files. Nothing else waits for it here but orders.
 func (w *warden) remove(o order) (report, error) {
+	w.doors.close(o.Node)
 	if c := w.nodes[o.Node]; c != nil {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
@@ -303,6 +312,7 @@ func (w *warden) remove(o order) (report, error) {
 
 // stop ends every node, politely first. Frozen ones are woken for that.
 func (w *warden) stop(order) (report, error) {
+	w.closeDoors()
 	for _, c := range w.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)

@@ -23,6 +23,7 @@ type Result struct {
 	Leases  []message.Lease // that stand in the way; never kept
 	Acks    message.Acks    // that were chosen for the allocation that was changed
 	Leaf    uint64          // the number of its leaf, and one more; 0: it has none
+	Data    []byte          // the report of an edit; never kept
 }
 
 // Answer makes the message that carries the result back.
@@ -37,7 +38,7 @@ func (r *Result) AnswerTo(a, m *message.Message) {
 	m.AnswerTo(a, r.Code, r.Text)
 	a.Address, a.Size, a.Value, a.Index, a.Txn = r.Address, r.Size, r.Value, r.Index, r.Txn
 	a.Blocks = append([]message.Block(nil), r.Blocks...)
-	a.Token, a.Length, a.Low = r.Token, r.Length, r.Leaf
+	a.Token, a.Length, a.Low, a.Data = r.Token, r.Length, r.Leaf, r.Data
 	if len(r.Leases) > 0 {
 		a.Data = leasesJSON(r.Leases)
 	}
@@ -59,8 +60,12 @@ type Applied struct {
 	Term    uint64            // where a new leader began: its term
 	Leader  message.NodeID    // and its node
 	Held    bool              // a hold began or ended
+	Mapped  bool              // a mapping began, changed or ended
 	Cuts    []Moment          // what was kept of held companies
 	Leaves  []ReceiptLeaf     // that the company's tree got, in order
+	Index   uint64            // of the entry
+	Unasked bool              // said by the caller: nobody reads the results here, so they may lack what only an answer needs
+	Keys    []KeyChange       // in the order of what happened
 }
 
 // entry is the Raft entry that is being applied.
@@ -106,6 +111,8 @@ func init() {
 		message.CHANGE:   {"change", (*Company).change},
 		message.PLEDGE:   {"pledge", (*Company).promise},
 		message.FULFIL:   {"change", (*Company).fulfil},
+		message.PAGEOUT:  {"write back", (*Company).pageOut},
+		message.MAP:      {"map", (*Company).mapStep},
 	} {
 		operations[op] = row
 	}
@@ -127,10 +134,10 @@ const mostKept = 1024
 
 // reset makes room for the results of n messages, in the memory of the entry before.
 func (a *Applied) reset(n int) {
-	if max(cap(a.Results), cap(a.Changed), cap(a.Log)) > mostKept {
-		*a = Applied{}
+	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > mostKept {
+		*a = Applied{Unasked: a.Unasked}
 	}
-	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0]}
+	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], Unasked: a.Unasked}
 	if cap(a.Log) == 0 {
 		a.Log = make([]message.LogLine, 0, n) // most messages have a line
 	}
@@ -155,6 +162,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
 	a.reset(len(b.Messages))
+	a.Index = index
 	if c.hold.until != 0 && c.clock >= c.hold.until { // HOLD4
 		c.hold, a.Held = hold{}, true
 	}
@@ -181,6 +189,7 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 	}
 	if i, ok := w.answers.find(m.Seq); ok && !plantedTwice {
 		*r = w.answers.kept()[i].result(c.cfg.ID)
+		c.recall(m, r)
 		return
 	}
 	if m.Seq-w.low >= MaxWindow {

@@ -25,7 +25,7 @@ func (f Config) arguments(m *message.Message) *Result {
 			return wrong("0 bytes cannot be allocated; ask for at least 1")
 		}
 		return allocatable(m)
-	case message.FREE, message.DUMP:
+	case message.FREE, message.DUMP, message.MAP:
 		return f.addressed(m)
 	case message.WRITE:
 		if n := len(m.Data); n == 0 || n > message.MaxData || uint64(n) != m.Size {
@@ -63,7 +63,11 @@ func (f Config) arguments(m *message.Message) *Result {
 			return wrong("SNAP of company %s says step %d of the hold %d, for %d ms; steps are %d to %d, a hold has a number, and lasts for %d ms at most",
 				m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapLetGo, message.MaxLease)
 		}
-	case message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.SCAN:
+	case message.PAGEOUT:
+		if _, err := message.ParseFeedRows(m.Data); err != nil || m.Size > MaxAhead {
+			return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.Size, MaxAhead)
+		}
+	case message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.SCAN, message.REFRESH:
 		return f.changeable(m)
 	case message.RESERVE, message.COMMIT, message.CONFIRM, message.ABORT, message.OUTCOME, message.DROP, message.FINISH:
 		return f.transactional(m)

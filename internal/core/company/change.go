@@ -37,7 +37,15 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			return refuse(message.Busy, "company %s has decided %d transactions that other companies have not done yet, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
 		}
 	}
-	items, places, refused := c.prepare(m)
+	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	if editOf(items) >= 0 {
+		return c.edit(e, m, items)
+	}
+	refused := c.judge(m, items)
+	if refused != nil {
+		return *refused
+	}
+	places, refused := c.placeNow(items)
 	if refused != nil {
 		return *refused
 	}
@@ -92,8 +100,8 @@ func (c *Company) look(m *message.Message) *message.Message {
 		}
 		return r.Answer(m)
 	}
-	items, refused := c.judge(m)
-	if refused != nil {
+	items, _ := message.ParseItems(m.Data)
+	if refused := c.judge(m, items); refused != nil {
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
@@ -116,37 +124,25 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 	return index
 }
 
-// prepare judges the items of a transaction, and finds room for the values of its keys.
-func (c *Company) prepare(m *message.Message) (items []message.Item, places []message.Addr, refused *Result) {
-	if items, refused = c.judge(m); refused == nil {
-		places, refused = c.place(items)
-	}
-	return items, places, refused
-}
-
 // judge refuses what cannot be done now as a whole: CHANGE1.
-func (c *Company) judge(m *message.Message) (items []message.Item, refused *Result) {
-	items, err := message.ParseItems(m.Data)
-	if err != nil {
-		return nil, wrong("%v", err)
-	}
+func (c *Company) judge(m *message.Message, items []message.Item) *Result {
 	var blocks []message.Item // that the transaction allocates or frees
 	for i := range items {
 		x := &items[i]
 		at := slices.IndexFunc(blocks, func(b message.Item) bool { return x.Length() > 0 && touch(&b, x) })
 		switch {
 		case at >= 0 && !within(&blocks[at], x):
-			return nil, wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(blocks[at].Size), blocks[at].Address, i+1)
+			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(blocks[at].Size), blocks[at].Address, i+1)
 		case at < 0:
 			if refused := c.judgeOne(m, i, x); refused != nil {
-				return nil, refused
+				return refused
 			}
 		}
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
 			blocks = append(blocks, *x)
 		}
 	}
-	return items, nil
+	return nil
 }
 
 // touch says whether two items have bytes in common.
@@ -274,7 +270,7 @@ func (c *Company) judgeBlock(m *message.Message, x *message.Item) *Result {
 		return &refused
 	}
 	// Another transaction may have allocated it, and not be at its end here: that goes first.
-	if refused := c.fence(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
+	if refused := c.freeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
 	if m.Op == message.PLEDGE && x.Size > mostPledged {
@@ -340,7 +336,12 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 	if c.pledges.Len() >= maxPledges {
 		return refuse(message.Busy, "company %s has pledges of %d transactions, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
 	}
-	items, places, refused := c.prepare(m)
+	items, _ := message.ParseItems(m.Data)
+	refused := c.judge(m, items)
+	if refused != nil {
+		return *refused
+	}
+	places, refused := c.place(items)
 	if refused != nil {
 		return *refused
 	}
@@ -499,6 +500,8 @@ func (f Config) changeable(m *message.Message) *Result {
 		return nil
 	case m.Op == message.SCAN && (len(items) != 1 || items[0].Kind != message.CheckKeys):
 		return wrong("SCAN has one item, which checks keys")
+	case m.Op == message.REFRESH && slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind != message.CheckKey }):
+		return wrong("REFRESH checks single keys, and nothing else")
 	case len(items) == 0:
 		return wrong("%s has no items; it checks or changes at least one thing", m.Op)
 	case m.Op == message.PLEDGE && (m.Txn.IsZero() || m.Value == 0 || m.Value > message.MaxCompany || m.Value == uint64(f.ID)):
@@ -507,6 +510,9 @@ func (f Config) changeable(m *message.Message) *Result {
 		return wrong("a transaction over several companies has a name and names them; this one has one of both")
 	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
 		return wrong("LOOK changes nothing; commit what is to change with CHANGE")
+	}
+	if refused := editable(m, items); refused != nil {
+		return refused
 	}
 	for i := range items {
 		if x := &items[i]; x.Length() > 0 && !f.inside(x.Address) {

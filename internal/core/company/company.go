@@ -65,9 +65,10 @@ type Company struct {
 	byTxn   *btree.BTreeG[*tie]
 	pages   *page.Store
 	leases  *lease.Table
-	runs    *btree.BTreeG[*run]    // by node and number
-	settled *btree.BTreeG[settled] // by node
-	lastRun uint64                 // the greatest number that a run got
+	maps    *btree.BTreeG[*message.Mapping] // by address; never changed, only replaced
+	runs    *btree.BTreeG[*run]             // by node and number
+	settled *btree.BTreeG[settled]          // by node
+	lastRun uint64                          // the greatest number that a run got
 	clients clients
 	ended   ended
 	lead    lead
@@ -103,6 +104,7 @@ func New(cfg Config) *Company {
 		byTxn:   btree.NewG(treeDegree, txnLess),
 		pages:   page.New(cfg.Arena),
 		leases:  lease.New(),
+		maps:    newMaps(),
 		runs:    btree.NewG(treeDegree, runLess),
 		settled: btree.NewG(treeDegree, settledLess),
 		clients: newClients(),

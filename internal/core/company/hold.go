@@ -45,6 +45,10 @@ func (c *Company) still(m *message.Message) *Result {
 	switch m.Op {
 	case message.SNAP, message.TERM, message.RELEASE, message.EXPIRE:
 		return nil
+	case message.MAP:
+		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {
+			return nil
+		}
 	case message.LEASE:
 		if m.Flags&message.Exclusive == 0 {
 			return nil
@@ -93,6 +97,15 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 }
 
 // absorbed refuses a hold while somebody may have newer bytes than the company: HOLD2.
+// A hold without an end is for a restore, which frees every allocation (MAP3).
 func (c *Company) absorbed(m *message.Message) *Result {
+	for _, x := range c.Mappings() {
+		if m.Length == 0 && x.Attended() {
+			return c.mapped(m.Op, x, Closing)
+		}
+	}
+	if refused := c.lent(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base), message.LentToRead); refused != nil {
+		return refused
+	}
 	return c.leased(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l lease.Lease) bool { return l.WriteBack })
 }

@@ -77,6 +77,7 @@ func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error
 func (s *Snapshot) plain() *Snapshot {
 	p := *s
 	p.index, p.lead, p.leases, p.hold = 0, lead{node: message.NoNode}, lease.New(), hold{}
+	p.maps = newMaps()
 	p.runs, p.settled, p.lastRun = btree.NewG(treeDegree, runLess), btree.NewG(treeDegree, settledLess), 0
 	if s.runs.Len() == 0 {
 		return &p

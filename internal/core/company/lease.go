@@ -1,8 +1,10 @@
 package company
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"dmalloc/internal/core/lease"
 	"dmalloc/message"
@@ -26,6 +28,14 @@ func pagesOf(off, n uint64) (first, pages uint64) {
 
 // fence refuses what would change the n bytes at off, unless no lease forbids it: LEASE2, LEASE3.
 func (c *Company) fence(m *message.Message, off, n uint64) *Result {
+	if refused := c.lent(m.Op, off, n, message.NotLent); refused != nil {
+		return refused
+	}
+	return c.unleased(m, off, n)
+}
+
+// unleased is fence for bytes that no program has.
+func (c *Company) unleased(m *message.Message, off, n uint64) *Result {
 	if refused := c.pledged(m, off, n, true); refused != nil {
 		return refused
 	}
@@ -46,8 +56,8 @@ func (c *Company) fence(m *message.Message, off, n uint64) *Result {
 
 // legible refuses to read bytes of which the holder of a lease may have newer ones, unless it asks itself: LEASE6.
 func (c *Company) legible(m *message.Message, off uint64) *Result {
-	if c.leases.Len() == 0 {
-		return nil
+	if refused := c.lent(m.Op, off, m.Size, message.LentToRead); refused != nil || c.leases.Len() == 0 {
+		return refused
 	}
 	first, pages := pagesOf(off, m.Size)
 	return c.leased(m.Op, first, pages, func(l lease.Lease) bool { return l.WriteBack && l.Token != m.Token })
@@ -125,6 +135,13 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	want := lease.Lease{Exclusive: m.Flags&message.Exclusive != 0, WriteBack: m.Flags&message.WriteBack != 0, Node: m.Final, Session: m.Value, Length: m.Length}
 	want.First, want.Pages = pagesOf(off, size)
 	if refused := c.pledged(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
+		return *refused
+	}
+	beside := message.LentToRead
+	if want.Exclusive {
+		beside = message.NotLent
+	}
+	if refused := c.lent(m.Op, off, size, beside); refused != nil {
 		return *refused
 	}
 	if want.Length == 0 {
@@ -223,7 +240,16 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 		}
 		out = append(out, c.shown(l))
 	}
-	return out
+	c.maps.AscendGreaterOrEqual(&message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
+		if x.Attended() && (x.Address > c.pageAddr(first) || x.Token >= token) {
+			out = append(out, c.asLease(x))
+		}
+		return true
+	})
+	slices.SortFunc(out, func(a, b message.Lease) int {
+		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
+	})
+	return out[:min(max(n, 0), len(out))]
 }
 
 // AllLeases lists them for the watch of a leader.

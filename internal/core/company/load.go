@@ -41,9 +41,12 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	if version > beforeChanges {
 		c.loadChanges(r)
 		c.ledger.load(r)
-		if r.err == nil && c.pledges.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.ledger.edge.Size() == 0 {
+		if r.err == nil && version == beforeMaps && c.pledges.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.ledger.edge.Size() == 0 {
 			r.fail("it has no tables, transactions or receipts, and is of version %d", version)
 		}
+	}
+	if version > beforeMaps {
+		c.loadMaps(r)
 	}
 	c.loadPages(r)
 	if err := r.end(); err != nil {

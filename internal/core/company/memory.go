@@ -51,7 +51,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		return *wrong("%s is inside the allocation of %s that starts at %s; free that address", m.Address, message.SizeText(r.size), start)
 	}
 	if r.state == message.Allocated {
-		if refused := c.fence(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
+		if refused := c.freeable(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
 			return *refused
 		}
 	}

@@ -23,12 +23,16 @@ func (c *Company) Read(m *message.Message) *message.Message {
 		return c.table(m)
 	case message.LEASES:
 		return c.leaseList(m)
+	case message.MAPS:
+		return c.readMaps(m)
 	case message.LOOK:
 		return c.look(m)
 	case message.GET:
 		return c.get(m)
 	case message.SCAN:
 		return c.scan(m)
+	case message.REFRESH:
+		return c.refresh(m)
 	}
 	r := refuse(message.Unsupported, "a company does not read %s; it reads READ, DUMP, TABLE and LEASES", m.Op)
 	return r.Answer(m)

@@ -135,6 +135,9 @@ func (c *Company) bind(t *tie) {
 
 // remove zeroes what is backed here and makes the addresses free.
 func (c *Company) remove(r record) {
+	if c.maps.Len() > 0 {
+		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
+	}
 	n := c.backed(r)
 	if !plantedDirty {
 		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(n))

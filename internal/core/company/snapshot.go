@@ -12,7 +12,8 @@ import (
 
 const (
 	magic           = "dmalloc company\n"
-	snapshotVersion = 5
+	snapshotVersion = 6
+	beforeMaps      = 5 // the version of a company in which nothing is mapped
 	beforeChanges   = 4 // the version of a company without tables and receipts, in which no transaction over several companies is under way
 	beforeHolds     = 3 // the version of a company that is not held, and for no allocation of which acks were chosen
 	beforeRuns      = 2 // the version of a company that never had a run
@@ -31,6 +32,7 @@ type Snapshot struct {
 	clients []client
 	ended   *btree.BTreeG[end] // by age
 	leases  *lease.Table
+	maps    *btree.BTreeG[*message.Mapping]
 	runs    *btree.BTreeG[*run]
 	settled *btree.BTreeG[settled]
 	lastRun uint64
@@ -56,7 +58,7 @@ func (c *Company) Snapshot() *Snapshot {
 func (c *Company) moment() *Snapshot {
 	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
 		records: c.records.Clone(), ties: c.ties.Clone(), clients: c.clients.snapshot(), ended: c.ended.byAge.Clone(), leases: c.leases.Clone(),
-		runs: c.runs.Clone(), settled: c.settled.Clone(), lastRun: c.lastRun, hold: c.hold, chosen: c.chosen,
+		maps: c.maps.Clone(), runs: c.runs.Clone(), settled: c.settled.Clone(), lastRun: c.lastRun, hold: c.hold, chosen: c.chosen,
 		cells: c.tables.cells.Clone(), newest: c.tables.newest, pledges: c.pledges.Clone(), decided: c.decided.Clone(), ledger: c.ledger, pages: c.pages.Snapshot()}
 }
 
@@ -82,6 +84,7 @@ func (s *Snapshot) Anew() *Snapshot {
 //	and so have the records with some
 //	from version 5 on: version of the newest key; keys; pledges, and transactions that were decided here, by transaction: a count, then each;
 //	    the tree's cluster, generation and edge. Answers have their leaf
+//	from version 6 on: mappings by address: a count, then each as JSON
 //	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	w := newWriter(out)
@@ -118,6 +121,9 @@ func (s *Snapshot) writeState(w *writer) {
 		s.writeChanges(w)
 		s.ledger.write(w)
 	}
+	if s.version() > beforeMaps {
+		s.writeMaps(w)
+	}
 }
 
 func truth(b bool) uint64 {
@@ -130,8 +136,10 @@ func truth(b bool) uint64 {
 // version is the least that can tell the state: what never had a run is read by programs that know none.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.pledges.Len()+s.decided.Len() > 0 || s.newest > 0 || s.ledger.edge.Size() > 0:
+	case s.maps.Len() > 0:
 		return snapshotVersion
+	case s.pledges.Len()+s.decided.Len() > 0 || s.newest > 0 || s.ledger.edge.Size() > 0:
+		return beforeMaps
 	case s.hold.token != 0 || s.chosen:
 		return beforeChanges
 	case s.lastRun == 0 && s.settled.Len() == 0:

@@ -16,7 +16,7 @@ import (
 //
 //	TABLE1  A value lies in a stretch of the window that has nothing but values, so no lease and no allocation of a user is near it.
 //	TABLE2  What is free in a stretch is zero, and a stretch of which all is free goes back.
-//	TABLE3  Two values never share a version, and that of a key grows, also when the company begins anew: see tables.newest.
+//	TABLE3  Two values never share a version, and that of a key grows, also when the company begins anew: see tables.newest and Renew.
 
 const stretchSize = 64 << 10
 
@@ -57,6 +57,8 @@ type tables struct {
 	space  *block.Space           // what is free in the stretches
 	locks  *btree.BTreeG[keyLock] // of single keys
 	ranges *btree.BTreeG[keyLock] // of several; there are few
+	read   []byte                 // memory of valueOf
+	merged []byte                 // and of what an edit makes of it
 }
 
 func newTables(cfg Config) tables {
@@ -133,6 +135,26 @@ func (c *Company) place(items []message.Item) (places []message.Addr, refused *R
 	return places, nil
 }
 
+// placeNow is place for changes that are made at once. A value that is changed alone stays where it is, if it takes as much room as before.
+func (c *Company) placeNow(items []message.Item) (places []message.Addr, refused *Result) {
+	var one *message.Item
+	for i := range items {
+		if x := &items[i]; x.Changes() {
+			if one != nil || x.Kind != message.SetKey || len(x.Data) == 0 {
+				return c.place(items)
+			}
+			one = x
+		}
+	}
+	if one != nil {
+		old, found := c.tables.cells.Get(&cell{key: string(one.Key)})
+		if found && old.size > 0 && block.Footprint(old.size) == block.Footprint(uint64(len(one.Data))) {
+			return []message.Addr{old.at}, nil
+		}
+	}
+	return c.place(items)
+}
+
 // unplace gives back what place found.
 func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	for i := range items {
@@ -190,23 +212,58 @@ func (c *Company) keysFrom(from, before string, f func(*cell) bool) {
 	c.tables.cells.AscendRange(&cell{key: from}, &cell{key: before}, f)
 }
 
+// Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
+func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
+	c.keysFrom(from, before, func(k *cell) bool {
+		rows = append(rows, message.Row{Key: []byte(k.key), Version: k.version, Kind: k.kind, Size: k.size})
+		return len(rows) < most
+	})
+	return rows
+}
+
+// KeyChange is what became of a key. Between two changes of a key its version stays as it is.
+type KeyChange struct {
+	Key     string
+	Version uint64 // 0: the key is gone
+	Before  uint64 // its version until then; 0: it was not there
+	Edit    []byte // that made the value of the one before, if an EditKey did. It is the entry's: copy it to keep it
+}
+
 // setKey makes the change of a SetKey or a DropKey. The value's place was found before.
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
-	key := string(x.Key)
-	old, found := c.tables.cells.Get(&cell{key: key})
+	if x.Kind == message.SetKey {
+		c.tables.newest = max(c.tables.newest+1, e.index)
+	}
+	c.setKeyAs(e, x, at, c.tables.newest)
+}
+
+// setKeyAs is setKey with the version that the key gets. Nothing else has it.
+func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version uint64) {
+	k := &cell{key: string(x.Key)}
+	old, found := c.tables.cells.Get(k)
 	if x.Kind == message.DropKey {
-		c.tables.cells.Delete(&cell{key: key})
+		c.tables.cells.Delete(k)
 	} else {
 		if len(x.Data) > 0 {
 			if err := c.pages.WriteAt(c.off(at), x.Data); err != nil {
 				c.broken("TABLE1: %v", err)
 			}
 		}
-		c.tables.newest = max(c.tables.newest+1, e.index)
-		c.tables.cells.ReplaceOrInsert(&cell{key, at, uint64(len(x.Data)), x.Value, c.tables.newest})
+		k.at, k.size, k.kind, k.version = at, uint64(len(x.Data)), x.Value, version
+		c.tables.cells.ReplaceOrInsert(k)
 	}
-	if found && old.size > 0 {
-		c.unshelve(old.extent())
+	change := KeyChange{Key: k.key, Version: k.version}
+	if found {
+		change.Before = old.version
+		switch {
+		case old.at == k.at && k.size < old.size:
+			c.pages.Zero(c.off(k.at)+k.size, old.size-k.size)
+		case old.at != k.at && old.size > 0:
+			c.unshelve(old.extent())
+		}
+	}
+	if found || k.version != 0 {
+		e.Keys = append(e.Keys, change)
 	}
 }
 
@@ -255,11 +312,12 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 	return refused
 }
 
-// get is GET: the value of a key, its type, and its version, 0 where there is none.
+// get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
+// all keys: those that it had are older, and those that it will have are newer.
 func (c *Company) get(m *message.Message) *message.Message {
 	x := Result{Index: c.index}
 	k, found := c.tables.cells.Get(&cell{key: string(m.Data)})
-	if found {
+	if x.Value = c.tables.newest; found {
 		x.Address, x.Size, x.Value, x.Length = k.at, k.size, k.kind, k.version
 	}
 	a := x.Answer(m)
@@ -310,6 +368,25 @@ func (c *Company) doubtKeys(a *message.Message, from, before string) {
 	if len(doubts) > 0 {
 		a.Status, a.Text = message.Retry, "keys wait for a transaction; try again"
 	}
+}
+
+// Renew gives all keys new versions, behind one that is greater than any before. The heap was restored from a snapshot, or the company was
+// recovered, so a key may have an older value again. Versions still grow for watchers, and no reader takes the value for one that it has read.
+// For the same reason the pages of mappings are lost.
+func (c *Company) Renew(behind uint64) {
+	c.orphanMaps(behind)
+	old := c.tables.cells
+	if c.tables.newest == 0 { // no key was ever set: newest stays 0, so that the snapshot keeps the format without tables
+		return
+	}
+	c.tables.cells, c.tables.newest = btree.NewG(treeDegree, cellLess), max(c.tables.newest, behind)
+	old.Ascend(func(k *cell) bool {
+		next := *k
+		c.tables.newest++
+		next.version = c.tables.newest
+		c.tables.cells.ReplaceOrInsert(&next)
+		return true
+	})
 }
 
 func (s *Snapshot) writeCells(w *writer) {

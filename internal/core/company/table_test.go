@@ -26,8 +26,18 @@ func TestTables(t *testing.T) {
 		d, all := &driver{Company: newTest(1)}, values{}
 		seq, pledged, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)
 		keys := rapid.Custom(func(t *rapid.T) []byte { return []byte(fmt.Sprintf("k%d", rapid.IntRange(0, 12).Draw(t, "key"))) })
+		told := map[string]uint64{} // the versions, as a watcher hears of them
 		do := func(m *message.Message) Result {
-			r := d.do(m)
+			a := d.apply(1, m)
+			r := a.Results[0]
+			for _, x := range a.Keys {
+				if told[x.Key] != x.Before || x.Version == x.Before || a.Index != d.next {
+					t.Fatalf("%s: %+v is told, and the version before was %d", m, x, told[x.Key])
+				}
+				if told[x.Key] = x.Version; x.Version == 0 {
+					delete(told, x.Key)
+				}
+			}
 			if err := d.Verify(); err != nil {
 				t.Fatalf("%s: %v", m, err)
 			}
@@ -126,13 +136,17 @@ func TestTables(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				sum := sha256.New()
+				if len(told) != len(all) {
+					t.Fatalf("%d keys are there, and %d were told", len(all), len(told))
+				}
 				for _, key := range slices.Sorted(maps.Keys(all)) {
 					sum.Write(message.AppendRow(nil, []byte(key), all[key].version))
 					r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte(key) }))
-					if want := all[key]; string(r.Data[:r.Size]) != want.value || r.Length != want.version {
+					if want := all[key]; string(r.Data[:r.Size]) != want.value || r.Length != want.version || told[key] != want.version {
 						t.Fatalf("%s has %d bytes at version %d, wanted %d at %d", key, r.Size, r.Length, len(want.value), want.version)
 					}
 				}
+				refreshed(t, d, slices.Sorted(maps.Keys(all)), func(key string) (string, uint64) { return all[key].value, all[key].version }, len(pledged) > 0)
 				look := message.Item{Kind: message.CheckKeys, Key: []byte("k"), Last: []byte("l"), Size: 100, Data: sum.Sum(nil)}
 				r := d.Read(msg(message.SCAN, func(m *message.Message) { m.Data = items(look) }))
 				rows, err := message.ParseRows(r.Data[:r.Size])
@@ -145,4 +159,33 @@ func TestTables(t *testing.T) {
 			},
 		})
 	})
+}
+
+// TABLE3: a company that begins anew from a snapshot of the heap gives its keys versions that nobody has seen. One that never had a key is saved as
+// if there were none.
+func TestRenew(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	before := saved(t, d.Snapshot())
+	d.Renew(1 << message.IndexBits)
+	if !bytes.Equal(before, saved(t, d.Snapshot())) {
+		t.Error("a company without keys is saved otherwise")
+	}
+	for _, k := range []string{"b", "a"} {
+		d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte(k), Value: 1, Data: []byte(k)}))
+	}
+	old := d.Snapshot()
+	was := saved(t, old)
+	d.Renew(1 << message.IndexBits)
+	if err := d.Verify(); err != nil {
+		t.Error(err)
+	}
+	for i, k := range []string{"a", "b"} {
+		r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte(k) }))
+		if want := uint64(1)<<message.IndexBits + uint64(i) + 1; r.Length != want || string(r.Data) != k {
+			t.Errorf("%s has %q at version %d, wanted %d", k, r.Data, r.Length, want)
+		}
+	}
+	if !bytes.Equal(was, saved(t, old)) {
+		t.Error("a snapshot that was taken before has changed")
+	}
 }

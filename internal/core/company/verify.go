@@ -21,7 +21,7 @@ func (c *Company) Verify() error {
 	if err := c.pages.Check(); err != nil {
 		return err
 	}
-	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables} {
+	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyMaps} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -228,6 +228,9 @@ func (c *Company) String() string {
 	for l := range c.leases.All() {
 		x := c.shown(l)
 		fmt.Fprintf(&b, "  %s %d %s token %d of node %s in session %d for %d ms, write-back %v\n", x.Address, x.Size, x.Mode, x.Token, x.Holder, x.Session, x.LengthMS, x.WriteBack)
+	}
+	for _, x := range c.Mappings() {
+		fmt.Fprintf(&b, "mapping %s\n", message.JSON(x))
 	}
 	c.runs.Ascend(func(x *run) bool {
 		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n", x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.heard, x.order)

@@ -38,7 +38,10 @@
 //	    older program that opens the cluster knows everything in its log.
 //
 //	DIRECTORY14 RESTORE names every company, so the whole heap is of one snapshot or none of it is.
-//	DIRECTORY15 A table keeps its id, its kind of key and its companies. Each of its types takes all values of those before.
+//	DIRECTORY15 A table keeps its id, its kind of key and its companies. Each of its types takes all values of those before. It
+//	    has a pager if and only if its values are documents, and only the pager changes then.
+//	DIRECTORY16 A namespace that is removed and made again has the companies that it had, unless 256 others were removed since. Versions
+//	    grow only within a company, and copies of a document ignore lesser ones.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

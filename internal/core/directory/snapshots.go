@@ -103,7 +103,13 @@ func restore(d *message.Directory, data []byte) company.Result {
 			return why
 		}
 	}
+	before := d.Tables
 	d.Names, d.Tables = r.Names, r.Tables
+	for i := range before {
+		if d.Table(before[i].Name) == nil {
+			remember(d, &before[i])
+		}
+	}
 	ring.Share(d)
 	return company.Result{}
 }

@@ -1,9 +1,11 @@
 package directory
 
 import (
+	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/table"
@@ -21,7 +23,11 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &said); err != nil || len(said.Types) != 1 {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON, or does not have one type")
 	}
-	if why := lacks(d, "tables", withTables); why.Code != message.Done {
+	things := "tables"
+	if said.Pager != nil {
+		things = "documents"
+	}
+	if why := lacks(d, things, withTables); why.Code != message.Done {
 		return why
 	}
 	if !message.IsName(said.Name) {
@@ -36,6 +42,12 @@ func addTable(d *message.Directory, data []byte) company.Result {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
 	said.Key, said.Types = kind.String(), []json.RawMessage{t.JSON()}
+	if t.IsDocument() && said.Key != "text" || !t.IsDocument() && said.Pager != nil {
+		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", said.Name)
+	}
+	if why := pager(said.Pager); why.Code != message.Done {
+		return why
+	}
 	for _, to := range t.Refs() {
 		if x := d.Table(to); to != said.Name && (x == nil || x.Key != "content") || to == said.Name && !kind.Content {
 			return refuse(message.Missing, "there is no table %s with keys by content, which a ref leads to; make it first", to)
@@ -54,7 +66,13 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if len(said.Types[0]) > message.MaxTableText {
 		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(said.Types[0]), message.MaxTableText)
 	}
+	if t.IsDocument() && said.Pager == nil {
+		said.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
+	}
 	said.Companies = len(d.Companies)
+	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == said.Name }); i >= 0 && said.Pager != nil {
+		said.Companies = d.Former[i].Companies
+	}
 	d.Tables = slices.Insert(d.Tables, at, said)
 	return company.Result{}
 }
@@ -65,8 +83,11 @@ func renewTable(x *message.Table, said message.Table, t *table.Type) company.Res
 	if said.Key != x.Key {
 		return refuse(message.Taken, "the table %s is there with keys of the kind %s, which cannot change; choose another name, or remove it with kv drop %s", x.Name, x.Key, x.Name)
 	}
-	if string(said.Types[0]) == string(last) {
-		return company.Result{} // a repetition
+	if string(said.Types[0]) == string(last) { // a repetition, or another pager
+		if said.Pager != nil {
+			x.Pager = said.Pager
+		}
+		return company.Result{}
 	}
 	old, err := table.ParseType(last)
 	if err == nil {
@@ -86,6 +107,25 @@ func renewTable(x *message.Table, said message.Table, t *table.Type) company.Res
 	return company.Result{}
 }
 
+// pager judges what a namespace is to have, and writes its options so that equal ones are equal texts.
+func pager(p *message.Pager) company.Result {
+	if p == nil {
+		return company.Result{}
+	}
+	if !slices.Contains(message.PagerKinds(), p.Kind) {
+		return refuse(message.InvalidArgument, "%s is no kind of pager; it is %s", message.Quote(p.Kind), strings.Join(message.PagerKinds(), ", "))
+	}
+	if len(p.Options) == 0 {
+		return company.Result{}
+	}
+	var b bytes.Buffer
+	if err := json.Compact(&b, p.Options); err != nil || b.Bytes()[0] != '{' || b.Len() > message.MaxOptions {
+		return refuse(message.InvalidArgument, "the options of a pager are one JSON object with up to %d bytes, such as {\"of\":\"cluster\"}", message.MaxOptions)
+	}
+	p.Options = b.Bytes()
+	return company.Result{}
+}
+
 func dropTable(d *message.Directory, data []byte) company.Result {
 	var said message.Table
 	if err := json.Unmarshal(data, &said); err != nil {
@@ -95,6 +135,17 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	if !found || d.Tables[at].ID != said.ID {
 		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(said.Name))
 	}
+	remember(d, &d.Tables[at])
 	d.Tables = slices.Delete(d.Tables, at, at+1)
 	return company.Result{}
+}
+
+// remember notes the companies of a table that goes, if it is a namespace (DIRECTORY16).
+func remember(d *message.Directory, t *message.Table) {
+	if t.Pager == nil {
+		return
+	}
+	d.Former = slices.DeleteFunc(d.Former, func(x message.Former) bool { return x.Name == t.Name })
+	d.Former = append(d.Former, message.Former{Name: t.Name, Companies: t.Companies})
+	d.Former = d.Former[max(0, len(d.Former)-message.MaxTables):]
 }

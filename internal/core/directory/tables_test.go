@@ -2,6 +2,8 @@ package directory
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 
 	"dmalloc/message"
@@ -41,7 +43,83 @@ func TestTables(t *testing.T) {
 	if a := s.Current().Table("a"); a == nil || len(a.Types) != 2 || a.Companies != len(s.Current().Companies) {
 		t.Errorf("%+v", a)
 	}
+	if a := s.Current().Table("a"); a.Pager != nil || len(s.Current().Namespaces()) != 0 {
+		t.Errorf("%+v", a)
+	}
 	want(t, apply(t, s, describing(message.TABLEDROP, message.Table{Name: "a", ID: "another"})), message.Missing)
 	want(t, apply(t, s, tabling(message.TABLEDROP, "a", "", `null`)), message.Done)
 	want(t, apply(t, s, tabling(message.TABLEDROP, "a", "", `null`)), message.Missing)
+}
+
+// A namespace is a table of documents with a pager, which can change (DIRECTORY15, V23).
+func TestNamespaces(t *testing.T) {
+	s := planned(3)
+	adding := func(name, key, typ string, p *message.Pager) *message.Message {
+		return describing(message.TABLEADD, message.Table{Name: name, ID: "0123456789abcdef", Key: key, Types: []json.RawMessage{json.RawMessage(typ)}, Pager: p})
+	}
+	options := func(kind, text string) *message.Pager {
+		return &message.Pager{Kind: kind, Options: json.RawMessage(text)}
+	}
+	s.d.Settings.Version = 4
+	if r := want(t, apply(t, s, adding("todo", "text", `"document"`, options("cluster", ""))), message.Unsupported); !strings.Contains(r.Text, "upgrade") {
+		t.Errorf("it does not say what to do: %s", r.Text)
+	}
+	s.d.Settings.Version = Latest
+	for _, x := range []struct {
+		name, key, typ string
+		pager          *message.Pager
+		want           message.Code
+		is             string // of the pager, afterwards
+	}{
+		{"todo", "text", `"document"`, nil, message.Done, `{"kind":"cluster"}`},
+		{"todo", "text", `"document"`, options("live", `{ "a" : 1 }`), message.Done, `{"kind":"live","options":{"a":1}}`},
+		{"todo", "text", `"document"`, nil, message.Done, `{"kind":"live","options":{"a":1}}`}, // as kv table asks
+		{"todo", "text", `"document"`, options("live", `[1]`), message.InvalidArgument, `{"kind":"live","options":{"a":1}}`},
+		{"todo", "text", `"document"`, options("live", `{"a":"`+strings.Repeat("x", message.MaxOptions)+`"}`), message.InvalidArgument, `{"kind":"live","options":{"a":1}}`},
+		{"todo", "text", `"document"`, options("thing", ""), message.InvalidArgument, `{"kind":"live","options":{"a":1}}`},
+		{"todo", "text", `"int"`, nil, message.Taken, `{"kind":"live","options":{"a":1}}`},
+		{"news", "int", `"document"`, options("cluster", ""), message.InvalidArgument, ""},
+		{"news", "text", `["document"]`, nil, message.InvalidArgument, ""},
+		{"news", "text", `"int"`, options("cluster", ""), message.InvalidArgument, ""},
+		{"news", "text", `"document"`, options("cluster", ""), message.Done, `{"kind":"cluster"}`},
+	} {
+		want(t, apply(t, s, adding(x.name, x.key, x.typ, x.pager)), x.want)
+		n := s.Current().Table(x.name)
+		if n == nil {
+			if x.is != "" {
+				t.Errorf("%+v: it is not there", x)
+			}
+			continue
+		}
+		if is := string(message.JSON(n.Pager)); is != x.is {
+			t.Errorf("%+v: the pager is %s", x, is)
+		}
+	}
+	if all := s.Current().Namespaces(); len(all) != 2 || all[0].Name != "news" {
+		t.Errorf("%+v", all)
+	}
+}
+
+// A namespace that is made again in a cluster that has grown has the companies that it had (DIRECTORY16).
+func TestNamespaceMadeAgain(t *testing.T) {
+	s := planned(3)
+	s.d.Settings.Version = Latest
+	companies := func(name string) int { // of a namespace that is made and removed
+		want(t, apply(t, s, tabling(message.TABLEADD, name, "text", `"document"`)), message.Done)
+		n := s.Current().Table(name).Companies
+		want(t, apply(t, s, tabling(message.TABLEDROP, name, "", `null`)), message.Done)
+		return n
+	}
+	all := s.d.Companies
+	s.d.Companies = all[:len(all)-1]
+	had := companies("todo")
+	s.d.Companies = all
+	for i := range message.MaxTables + 1 {
+		if again, other := companies("todo"), companies(fmt.Sprint("n", i)); again != had || other != had+1 {
+			t.Fatalf("it had %d companies and has %d, and a new one has %d", had, again, other)
+		}
+	}
+	if n := len(s.Current().Former); n != message.MaxTables {
+		t.Errorf("%d are remembered", n)
+	}
 }

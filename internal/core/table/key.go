@@ -211,19 +211,19 @@ func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(
 
 // Decode returns the columns of an encoded key: string, int64 or []byte.
 func (k Key) Decode(b []byte) ([]any, error) {
-	damaged := message.Errorf(message.Corrupt, "a stored key is not of the kind %s", k)
+	damaged := func() error { return message.Errorf(message.Corrupt, "a stored key is not of the kind %s", k) }
 	all := make([]any, 0, len(k.Columns))
 	for _, c := range k.Columns {
 		if c.Type == "int" {
 			if len(b) < 8 {
-				return nil, damaged
+				return nil, damaged()
 			}
 			all, b = append(all, int64(binary.BigEndian.Uint64(b)^1<<63)), b[8:]
 			continue
 		}
 		x, rest, found := bytes.Cut(b, end)
 		if !found {
-			return nil, damaged
+			return nil, damaged()
 		}
 		x = bytes.ReplaceAll(x, zeroIn, []byte{0})
 		if b = rest; c.Type == "text" {
@@ -233,7 +233,7 @@ func (k Key) Decode(b []byte) ([]any, error) {
 		}
 	}
 	if len(b) > 0 {
-		return nil, damaged
+		return nil, damaged()
 	}
 	return all, nil
 }

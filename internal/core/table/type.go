@@ -32,6 +32,9 @@ const (
 // that the field may be absent. A single word needs no quotes.
 func ParseType(text []byte) (*Type, error) {
 	text = bytes.TrimSpace(text)
+	if string(bytes.Trim(text, `"`)) == message.TypeDocument { // never a part of another type
+		return &Type{kind: message.TypeDocument}, nil
+	}
 	if len(text) > 0 && !strings.ContainsRune(`[{"`, rune(text[0])) {
 		return parseWord(string(text))
 	}
@@ -132,6 +135,9 @@ func (t *Type) isDeep() bool { return t.kind == "list" || t.kind == "map" || t.k
 
 // IsBytes says that values are bytes, and stored as they are.
 func (t *Type) IsBytes() bool { return t.kind == "bytes" }
+
+// IsDocument says that values are documents: package document has their bytes, and the table is a namespace.
+func (t *Type) IsDocument() bool { return t.kind == message.TypeDocument }
 
 // Refs are the tables that values of the type can lead to.
 func (t *Type) Refs() []string {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
 
@@ -58,6 +59,9 @@ func (t *Type) Encode(v any) ([]byte, error) {
 }
 
 func (t *Type) encode(v any) ([]byte, error) {
+	if t.IsDocument() {
+		return nil, invalid("a document is no value like others; doc changes documents")
+	}
 	x, err := t.fit(v, "")
 	if err != nil {
 		return nil, err
@@ -78,6 +82,13 @@ func (t *Type) Decode(b []byte, v any) error {
 		*p = b
 		return nil
 	}
+	if t.IsDocument() {
+		text, err := t.ToJSON(b)
+		if err == nil {
+			err = json.Unmarshal(text, v)
+		}
+		return err
+	}
 	if t.kind == "bytes" {
 		b = must(encoder.Marshal(b))
 	}
@@ -89,8 +100,15 @@ func (t *Type) Decode(b []byte, v any) error {
 
 // ToJSON writes a stored value as JSON.
 func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
-	if t.kind == "bytes" {
+	switch t.kind {
+	case "bytes":
 		return plain(b), nil
+	case message.TypeDocument:
+		d, err := document.ParseStored(b)
+		if err != nil {
+			return nil, err
+		}
+		return d.AppendJSON(nil, false), nil
 	}
 	var x any
 	err := decoder.Unmarshal(b, &x)

@@ -36,6 +36,7 @@ type Facts struct {
 	Clock   *Clock
 	Limits  *Limits
 	Tools   []Tool
+	Paging  *Paging
 	Hosts   []Host
 	HostErr string // why the hostfile cannot be used
 	Cluster *Cluster
@@ -87,6 +88,9 @@ type Tool struct {
 	Found     bool
 }
 
+// Paging is what came of making a userfaultfd.
+type Paging struct{ Err string }
+
 // Host is a line of the hostfile.
 type Host struct {
 	Name string
@@ -124,7 +128,7 @@ const (
 // Judge makes findings of facts.
 func Judge(f Facts) []Finding {
 	var out []Finding
-	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, tools, hosts, cluster} {
+	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, paging, tools, hosts, cluster} {
 		out = append(out, part(f)...)
 	}
 	return out
@@ -263,6 +267,16 @@ func plural(nodes int) string {
 		return "1 node"
 	}
 	return fmt.Sprintf("%d nodes", nodes)
+}
+
+func paging(f Facts) []Finding {
+	switch {
+	case f.Paging == nil:
+		return nil
+	case f.Paging.Err != "":
+		return []Finding{finding("programs", Warn, "only run --shm, run --keep and shared memory by touch need userfaultfd", "%s", f.Paging.Err)}
+	}
+	return []Finding{finding("programs", Pass, "", "userfaultfd works, so programs can map shared memory")}
 }
 
 func tools(f Facts) (out []Finding) {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"dmalloc/internal/uffd"
 )
 
 const (
@@ -142,6 +144,16 @@ func MeasurePorts(address string, nodes int) []Port {
 		all = append(all, p)
 	}
 	return all
+}
+
+// MeasurePaging tries userfaultfd.
+func MeasurePaging() *Paging {
+	u, err := uffd.New(uffd.OpenDevice)
+	if err != nil {
+		return &Paging{Err: err.Error()}
+	}
+	u.Close()
+	return &Paging{}
 }
 
 // MeasureTools looks for programs that show pictures.

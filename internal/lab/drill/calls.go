@@ -56,7 +56,7 @@ func (c *caller) call(ctx context.Context, o Op, do func(ctx context.Context, o 
 }
 
 func (c *caller) op(t *target, do Action) Op {
-	o := Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width())}
+	o := Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
 	if c.back && t.shape != register {
 		o.Back, o.Holder = true, c.home
 	}

@@ -40,6 +40,10 @@ type Cluster struct {
 	Album Album
 	// Bank has a client do transactions. nil where the cluster has none: then the drill does none.
 	Bank func(Heap) Bank
+	// Desk has a client edit documents and watch them. nil where the cluster has none: then nobody does.
+	Desk func(Heap) Desk
+	// Programs maps shared memory. nil where the cluster has none.
+	Programs *Programs
 	// Announce tells those who watch the cluster what the drill does, besides its faults. It must not wait for long. nil: nobody
 	// is told.
 	Announce func(text string)
@@ -64,6 +68,7 @@ type Config struct {
 	Leases    Leasing
 
 	Clients   int           // 0 means 4
+	Mapped    int           // programs on shared memory, each with one more client beside it
 	Rate      int           // calls a second of each client, at most; 0 means 200
 	Timeout   time.Duration // of a call; 0 means 4 s
 	Heal      time.Duration // how long the cluster may take to be whole again; 0 means 60 s
@@ -83,7 +88,7 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	c.Length = or(c.Length, 30*time.Second)
 	c.Judge = or(c.Judge, max(time.Minute, c.Length/4))
-	c.MaxCalls = or(c.MaxCalls, int(min(mostCalls, max(fewCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients)))))
+	c.MaxCalls = or(c.MaxCalls, int(min(mostCalls, max(fewCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
 		if c.plan().Minority() < 1 {

@@ -87,6 +87,16 @@
 //	DRILL52  The accounts have in the end what follows from the transfers that were done. What was acknowledged was done, once. Of
 //	    those without an answer the drill finds out, so none stays in doubt.
 //
+// Documents (desk.go), where the cluster has them: clients edit some while faults happen, and one watcher a node writes down what it is told.
+//
+//	DRILL61  An edit is repeated under its id until there is an answer. In the end each has been done, once.
+//	DRILL62  The revs that a watcher is told of a document grow. It is told of each edit, and of the last state within Config.Stuck.
+//
+// Shared memory (mapped.go), where Config.Mapped asks for it: programs load, store, swap and add there, and clients call the same words.
+//
+//	DRILL71  The calls of both are one history. No machine dies and no loss is accepted, so nothing that a program has stored may be lost.
+//	DRILL72  In the end the programs are killed, and the log has each word's last value.
+//
 // Clients touch only what the run made, and take any other change of the table for a fault of the heap. So no other
 // program may use the heap during a drill.
 //

@@ -64,6 +64,7 @@ type Op struct {
 	Old    uint64       // what a swap expects
 	Call   int64        // stamps of the recorder, in nanoseconds
 	Return int64        // Forever if it is unknown
+	Mapped bool         // the cell lies in shared memory
 
 	Unknown bool         // it may have happened, now or later
 	Code    message.Code // Done, or a refusal that is itself an answer, such as already_free
@@ -85,10 +86,13 @@ func (o Op) changes() bool {
 	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free
 }
 
-// group is what must be available together: a company, the registers, or allocation as a whole.
+// group is what must be available together: a company, the registers, the shared memory, or allocation as a whole.
 func (o Op) group() string {
 	if o.Key.Space == Registers {
 		return groupRegisters
+	}
+	if o.Mapped {
+		return groupMapped
 	}
 	if c, ok := o.Addr.Company(); ok && o.Do != Malloc {
 		return "company " + c.String()
@@ -98,6 +102,7 @@ func (o Op) group() string {
 
 const (
 	groupRegisters = "registers"
+	groupMapped    = "shared memory"
 	groupMalloc    = "malloc"
 )
 

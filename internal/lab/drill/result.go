@@ -30,6 +30,8 @@ type Result struct {
 	Absorbed   *Absorbed        `json:"absorbed,omitempty"`    // writes that holders kept to themselves; nil where none may
 	Snapshots  *Snapshots       `json:"snapshots,omitempty"`   // nil where the cluster has none
 	Bank       *Money           `json:"bank,omitempty"`        // nil where the cluster has no transactions
+	Documents  *Papers          `json:"documents,omitempty"`   // nil where the cluster has none
+	Mapped     *Touches         `json:"mapped,omitempty"`      // nil without programs
 	Findings   []Finding        `json:"findings,omitempty"`
 
 	History History `json:"-"`
@@ -66,6 +68,12 @@ func (r *run) result(e *Evidence) *Result {
 	if r.bank != nil {
 		out.Bank = &r.bank.result
 	}
+	if r.desk != nil {
+		out.Documents = &r.desk.result
+	}
+	if r.commons != nil {
+		out.Mapped = &r.commons.result
+	}
 	if len(out.Findings) > 0 {
 		out.Verdict = Fail
 	}
@@ -73,6 +81,9 @@ func (r *run) result(e *Evidence) *Result {
 	slices.SortStableFunc(out.Findings, func(a, b Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	out.heading = []string{fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
+	if r.commons != nil {
+		out.heading = append(out.heading, fmt.Sprintf("--mapped %d", r.cfg.Mapped))
+	}
 	if r.cfg.plan().replaces() {
 		out.heading = append(out.heading, fmt.Sprintf("--replace-after %v", r.cfg.ReplaceAfter))
 	}
@@ -130,6 +141,12 @@ func (r *Result) Story() string {
 	}
 	if r.Bank != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Bank)
+	}
+	if r.Documents != nil {
+		fmt.Fprintf(&b, "  %s\n", r.Documents)
+	}
+	if r.Mapped != nil {
+		fmt.Fprintf(&b, "  %s\n", r.Mapped)
 	}
 	fmt.Fprintf(&b, "  faults: %s\n", r.faultList())
 	if missing := r.missing(); missing != "" {

@@ -23,6 +23,8 @@ type run struct {
 	player  *player
 	snaps   *snapper // nil where the cluster has no snapshots
 	bank    *bank    // nil where the cluster has no transactions
+	desk    *desk    // nil where the cluster has no documents
+	commons *commons // nil without programs
 	found   []Finding
 }
 
@@ -57,6 +59,8 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if err != nil {
 		r.snaps.abandon(ctx)
 		r.bank.abandon(ctx)
+		r.desk.abandon(ctx)
+		r.commons.close(ctx)
 		return nil, err
 	}
 	watch := r.watch(ctx)
@@ -72,6 +76,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.judge(ctx)...)
 	}
+	if r.desk != nil {
+		r.found = append(r.found, r.desk.judge(ctx)...)
+	}
 	if r.snaps != nil {
 		say("restoring a snapshot")
 		for _, d := range r.player.spans() {
@@ -85,6 +92,10 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.close(ctx)...)
 	}
+	if r.desk != nil {
+		r.found = append(r.found, r.desk.close(ctx)...)
+	}
+	r.found = append(r.found, r.commons.close(ctx)...)
 	return r.result(evidence), nil
 }
 
@@ -140,6 +151,16 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 		}
 		if r.snaps != nil {
 			r.snaps.bank = r.bank
+		}
+	}
+	if r.cluster.Desk != nil {
+		if err := r.newDesk(ctx); err != nil {
+			return nil, fmt.Errorf("the drill cannot begin: the clients that edit documents: %w", err)
+		}
+	}
+	if r.cfg.Mapped > 0 {
+		if err := r.newCommons(ctx); err != nil {
+			return nil, fmt.Errorf("the drill cannot begin: the programs on shared memory: %w", err)
 		}
 	}
 	e := &Evidence{}
@@ -204,6 +225,17 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 			wg.Go(func() { t.work(ctx, stop, r.cfg) })
 		}
 	}
+	if r.desk != nil {
+		r.desk.watch(ctx)
+		for _, x := range r.desk.editors {
+			wg.Go(func() { x.work(ctx, stop, r.desk) })
+		}
+	}
+	if r.commons != nil {
+		for _, w := range r.commons.users {
+			wg.Go(func() { r.commons.work(ctx, stop, w) })
+		}
+	}
 	most := r.cfg.Length + 2*spare // commands take time too, and the run shall not grow by it
 	if r.cfg.Script != nil {
 		most = 0
@@ -246,6 +278,9 @@ func (r *run) end(ctx context.Context, evidence *Evidence, say func(string)) {
 	for _, w := range r.workers {
 		e.targets = append(e.targets, w.own...)
 		e.limbo = append(e.limbo, w.limbo...)
+	}
+	if r.commons != nil {
+		r.commons.end(ctx, e)
 	}
 	e.run(ctx)
 	r.found = append(r.found, e.found...)

@@ -32,11 +32,12 @@ const (
 
 // target is a key that clients work on for a while.
 type target struct {
-	shape shape
-	key   Key
-	block message.Allocation // that the run allocated for it; none for a register
-	addr  message.Addr       // of the cell
-	seen  atomic.Uint64      // value that somebody saw last: what a swap expects
+	shape  shape
+	key    Key
+	block  message.Allocation // that the run allocated for it; none for a register
+	addr   message.Addr       // of the cell
+	mapped bool               // it lies in shared memory
+	seen   atomic.Uint64      // value that somebody saw last: what a swap expects
 
 	visitors sync.WaitGroup // who reads it, though it is another client's (tended)
 	leased   time.Time      // until when its client's lease lasts, where it tends it

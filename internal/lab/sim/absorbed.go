@@ -114,6 +114,9 @@ func (g *group) first(index uint64, b *message.Batch, a *company.Applied) {
 	if w.late != nil {
 		g.inTime(index, b, a)
 	}
+	if w.faults&Documents != 0 && g.id == w.sheet.company {
+		w.sheet.hears(a)
+	}
 	if w.faults&Leases == 0 || g.id == 0 {
 		return
 	}

@@ -40,6 +40,15 @@ func (w *world) audit() {
 		w.stuck(what + " does not come to an end: " + w.restless())
 		return false
 	}
+	if w.faults&Documents != 0 {
+		if !w.drain() { // edits that were given up may come yet
+			return
+		}
+		if w.sheet.healed = w.now; !rest("telling devices of the document") {
+			return
+		}
+		w.sheet.judge()
+	}
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
 		c.cell(x, record{about: x.name, client: c.name, kind: reads}, patience/2)
@@ -62,6 +71,19 @@ func (w *world) audit() {
 			return
 		}
 		if w.closeBank(c); !rest("closing the bank") {
+			return
+		}
+	}
+	if w.faults&Edits != 0 {
+		if !w.drain() {
+			return
+		}
+		if w.readDesk(c); !rest("the last reading of documents") {
+			return
+		}
+	}
+	if w.faults&Documents != 0 {
+		if w.closeSheet(c); !rest("removing the document") {
 			return
 		}
 	}

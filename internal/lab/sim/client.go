@@ -108,6 +108,10 @@ func (c *client) work() {
 		c.useBank()
 		return
 	}
+	if c.w.has(Edits) && c.w.odds(4) {
+		c.useDesk()
+		return
+	}
 	switch d := c.w.dice.IntN(10); {
 	case c.w.has(Wide) && d%2 == 0:
 		c.useOwn()

@@ -73,6 +73,8 @@ const (
 	Wide                         // clients often allocate more than a company has, free it soon, and read what others hold
 	Snaps                        // somebody takes snapshots
 	Bank                         // clients move money between accounts in all companies
+	Edits                        // clients edit documents
+	Documents                    // devices edit a document, which are often offline
 
 	faultsEnd
 )
@@ -81,7 +83,7 @@ const allFaults = faultsEnd - 1
 
 var faultNames = []string{"loss", "twice", "tail", "crash", "power", "pause", "cut", "disk", "elections", "deposed", "proposals", "lag",
 	"snapshots", "members", "death", "impatient", "near", "slow-sync",
-	"join", "leave", "replace", "leases", "write-back", "drift", "wide", "snap", "bank"}
+	"join", "leave", "replace", "leases", "write-back", "drift", "wide", "snap", "bank", "edits", "documents"}
 
 func (f Faults) String() string {
 	if f == 0 {
@@ -120,7 +122,7 @@ type Result struct {
 	Events     int // things that happened
 	Hash       uint64
 	Deeds      Deeds
-	Check      string // the invariant that does not hold, "SIM1" to "SIM15", or "" for a history that passes
+	Check      string // the invariant that does not hold, "SIM1" to "SIM20", or "" for a history that passes
 	Err        *message.Error
 	Story      []string // of a history that fails, or that was to be told: what concerns the failure, in order
 }

@@ -48,6 +48,13 @@ const (
 	conflicted              // one was in the way of another
 	doubted                 // a reader had to ask the home of a transaction
 	concluded               // an owner brought a transaction to its end that had committed
+	edited                  // an edit was done
+	editedAgain             // one was sent again by somebody else, and the document remembered it
+	merged                  // an edit of a device was done
+	knownEdit               // one was asked for that was done before
+	forgot                  // one was done again, because the document had forgotten it
+	unseen                  // one has replaced what its writer had not seen
+	toldNews                // a device was told what the document is
 
 	deedEnd
 )
@@ -58,7 +65,9 @@ var deedNames = [deedEnd]string{"leaders elected", "entries of deposed leaders",
 	"nodes joined", "nodes left", "moves begun", "owners removed", "companies founded",
 	"leases used", "leases ended", "leases asked back", "wrong decisions of deposed leaders", "reads from copies", "reads stopped half-way",
 	"writes absorbed", "pieces written back", "absorbed writes lost", "syncs answered", "late requests refused", "requests sent elsewhere", "snapshots taken",
-	"transactions in one company", "transactions over several companies", "readings of several companies", "allocations in transactions", "conflicts of transactions", "reads that asked a home", "transactions concluded by owners"}
+	"transactions in one company", "transactions over several companies", "readings of several companies", "allocations in transactions", "conflicts of transactions", "reads that asked a home", "transactions concluded by owners",
+	"edits of documents", "edits that were remembered",
+	"edits of devices", "edits that devices repeated", "edits repeated when they were forgotten", "entries replaced unseen", "news of the document"}
 
 // Deeds is how often each kind of thing happened that histories are there for.
 type Deeds [deedEnd]int

@@ -6,11 +6,12 @@
 //	   │                  twice, cut       └─ ReadIndex      construction; leaders change, proposals are lost, come
 //	   │                                                     twice or late, owners lag, crash and load snapshots
 //	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: lease.Watch
+//	   ├── devices: offline.Copy, watch.Board ──▶ owners: edits of a document, and news of it
 //	   └── register.Operation ──▶ network ──▶ keepers: register.Replica, what is on disk, what is not yet
 //
 //	calm: allocations that all share ─▶ trouble ─▶ calm: everything ends, is read, freed and compared
 //
-// What is real here: company, directory, register, ring, lease, cache, span and message. What is a model: Raft, disks,
+// What is real here: company, directory, register, ring, lease, cache, span, document, offline, watch and message. What is a model: Raft, disks,
 // the network, and what the rooms client, owner, quorum and node do around the core, step by step as they do it. So a history judges the core and the protocols, not the code of those rooms; drills with real processes do that.
 //
 // # What a history must keep
@@ -38,6 +39,11 @@
 //	    was. All owners draw the same image of a company, and the same bytes again while it is held.
 //	SIM15 All transactions over words and keys of all companies have one order that explains what they have read and agrees with
 //	    time. So money that moves between accounts is neither made nor lost.
+//	SIM16 An edit of a document is done once, however often and by whomever it is sent. One that was acknowledged is in the document.
+//	SIM17 So it is with those that devices have made offline, too. What was replaced or removed does not come back by them.
+//	SIM18 An edit that is acknowledged is in the document, but for what its report says. What it replaced or removed unseen is told to its writer.
+//	SIM19 The revs of a document grow, in the log and at each watcher. What a watcher is told has been in the log, and the last state is told.
+//	SIM20 Once devices stop editing and are connected, their copies and the document are equal.
 //
 // An operation without an answer stays open for ever: it may take effect at any later time, or never. A judge
 // that does not come to a verdict counts as a failure. An absorbed write that is lost is followed by one of the log's

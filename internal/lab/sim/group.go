@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"hash/crc32"
+
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/register"
@@ -233,6 +235,9 @@ func (g *group) sameAnswers(o *owner, index uint64, b *message.Batch, a *company
 		r := &a.Results[i]
 		sum = ((sum^uint64(r.Code))*0x100000001b3 ^ uint64(r.Address)) * 0x100000001b3
 		sum = ((sum^r.Size)*0x100000001b3 ^ r.Value) * 0x100000001b3
+		if len(r.Data) > 0 { // DOCUMENT6
+			sum = (sum ^ uint64(crc32.ChecksumIEEE(r.Data)) ^ r.Length) * 0x100000001b3
+		}
 		sum ^= sum >> 31
 	}
 	switch had := g.sums[index-1]; {

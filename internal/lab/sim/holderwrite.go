@@ -102,6 +102,8 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 		outcome = cache.Unknown
 	case a.Status == message.Fenced:
 		outcome = cache.Fenced
+	case a.Status == message.TooOld && h.n.w.cfg.planted != tooOldRefused:
+		outcome = cache.Unknown
 	case a.Status != message.Done || a.Index <= before:
 		outcome = cache.Refused // an answer that was kept: what the copy holds may be newer
 	default:

@@ -49,6 +49,8 @@ type owner struct {
 	watch   *lease.Watch
 	alarmAt int64 // when leases are looked at next
 	drawing company.Drawn
+	news    []message.FeedRow // what has become of the document
+	newsOf  uint64            // the entry behind which all news is there
 }
 
 // waiting is a message and where its answer goes.
@@ -102,6 +104,7 @@ func (o *owner) stop() {
 // load makes the state of a snapshot, or that of the beginning.
 func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 	var err error
+	o.news, o.newsOf = nil, o.applied
 	switch {
 	case o.g.id == 0 && d == nil:
 		o.dir = directory.New(o.g.w.plan)
@@ -237,6 +240,9 @@ func (o *owner) handle(q waiting) {
 			q.reply(a)
 			q.reply = func(*message.Message) {}
 		}
+		if w.cfg.planted == editEarly {
+			o.acknowledgeEdit(&q)
+		}
 		if q.m.Op == message.LEASE {
 			m := *q.m
 			m.Term = o.term
@@ -350,6 +356,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 		o.drawn(a.Cuts)
 	}
 	o.g.sameAnswers(o, index, b, &a)
+	o.notes(&a)
 	if o.heap != nil {
 		o.watches(&a)
 	}
@@ -379,14 +386,14 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 func (o *owner) wrongly(index uint64, b *message.Batch) *message.Batch {
 	planted := o.g.w.cfg.planted
 	switch planted {
-	case forgetAnswers, forgetChange, applyDeposedTwice, deposedExpires, olderToken:
+	case forgetAnswers, forgetChange, applyDeposedTwice, deposedExpires, olderToken, editForgotten:
 	default:
 		return b
 	}
 	term, _, _ := o.heap.Lead()
 	alias := uint8(0)
 	switch {
-	case planted == forgetAnswers, planted == forgetChange:
+	case planted == forgetAnswers, planted == forgetChange, planted == editForgotten:
 		alias = uint8(index / aliasEvery)
 	case planted == applyDeposedTwice && b.Term >= term:
 		return b
@@ -400,6 +407,9 @@ func (o *owner) wrongly(index uint64, b *message.Batch) *message.Batch {
 			n.Client = message.ClientID{}
 		case planted == forgetAnswers, planted == forgetChange && m.Op == message.CHANGE:
 			n.Client[14] = alias
+		case planted == editForgotten && m.Op == message.CHANGE:
+			n.Client[14] = alias
+			n.Data = renamed(m.Data, index)
 		case planted == deposedExpires && m.Op == message.EXPIRE:
 			n.Term = max(m.Term, term)
 		case planted == olderToken && m.Token != 0 && m.Op == message.WRITE:

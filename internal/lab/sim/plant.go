@@ -39,6 +39,15 @@ const (
 	abortDecided          // CHANGE3: whoever ends a transaction over several companies aborts also one that has committed
 	looksOnce             // who reads several companies does not look whether anything has changed meanwhile
 	forgetChange          // the answer that makes a repeated transaction harmless is not kept
+	newEditOnRetry        // EDIT1: who sends an edit again gives it a new id
+	tooOldRefused         // LEASE16: a holder takes it for undone that the company does not know any more whether a write was done
+	editForgotten         // DOCUMENT4: a document does not remember its edits
+	editRenamed           // a device that repeats an edit draws a new id for it
+	editEarly             // an owner acknowledges an edit before the log has it
+	metUntold             // DOCUMENT5: who repeats an edit is not told what it has replaced
+	anyIndex              // a watcher does not look how much an owner had applied that has answered
+	syncedLate            // a copy is rebased before what was sent is marked synced
+	guessTrusted          // a copy takes what it shows for what the cluster has, once its edit is in there
 
 	bugEnd
 )
@@ -49,6 +58,8 @@ var bugNames = [bugEnd]string{"no bug", "acknowledge early", "stale read", "forg
 	"read under a write", "eager sync", "unfenced flush", "revoked writes dropped",
 	"old block lists kept", "late requests done",
 	"cut before all are held", "cut after the hold", "index in an image",
-	"checks left out", "home not asked", "what is over not read again", "abort after the commit", "no second look", "answer to a transaction forgotten"}
+	"checks left out", "home not asked", "what is over not read again", "abort after the commit", "no second look", "answer to a transaction forgotten",
+	"new id for an edit on retry",
+	"too old taken for undone", "edits forgotten", "new id for a repeated edit", "edit acknowledged early", "replaced and not told", "old reading believed", "rebased before it is synced", "guess trusted"}
 
 func (b bug) String() string { return bugNames[b] }

@@ -35,7 +35,19 @@ var hunts = map[bug]hunt{
 	abortDecided:     {Bank | Loss | Tail | Death, 600},
 	looksOnce:        {Bank | Loss, 1200},
 	forgetChange:     {Bank | Loss | Tail, 300},
+	newEditOnRetry:   {Edits, 300},
+	tooOldRefused:    {Leases | Loss | Tail | Twice, 1700},
+	editForgotten:    {Documents | Loss | Tail, 300},
+	editRenamed:      {Documents | Loss | Tail, 300},
+	editEarly:        {Documents, 300},
+	metUntold:        {Documents | Loss | Tail, 300},
+	anyIndex:         {Documents | Loss | Tail | Lag, 300},
+	syncedLate:       {Documents, 300},
+	guessTrusted:     {Documents, 300},
 }
+
+// breaks says which invariant finds a bug, where one of them was planted for it.
+var breaks = map[bug]string{tooOldRefused: "SIM2", editForgotten: "SIM17", editRenamed: "SIM17", editEarly: "SIM18", metUntold: "SIM18", anyIndex: "SIM19", guessTrusted: "SIM20"}
 
 // find looks for a history that a planted bug breaks, and that without it is sound.
 func find(b bug) (Result, bool) {
@@ -63,6 +75,9 @@ func TestPlantedBugsAreFound(t *testing.T) {
 			r, ok := find(b)
 			if !ok {
 				t.Fatal("no seed finds it")
+			}
+			if want := breaks[b]; want != "" && r.Check != want {
+				t.Errorf("it breaks %s, not %s", r.Check, want)
 			}
 			t.Logf("seed %d: %s", r.Config.Seed, r.Err.Text)
 		})

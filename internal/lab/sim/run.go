@@ -41,7 +41,7 @@ func play(c Config) Result {
 
 // act plays everything but the judge.
 func (w *world) act() {
-	if !w.openBank() || !w.share() || !w.until(max(calmUntil, w.now)) {
+	if !w.openBank() || !w.openSheet() || !w.share() || !w.until(max(calmUntil, w.now)) {
 		w.stuck("the shared allocations are not made")
 		return
 	}
@@ -52,6 +52,7 @@ func (w *world) act() {
 	for i := range w.cfg.Clients {
 		w.hire(fmt.Sprintf("client %d", i+1), w.cfg.Ops).workSoon()
 	}
+	w.sheet.edit()
 	w.in(w.dice.Int64N(100), w.trouble)
 	if !w.until(troubleUntil) {
 		w.stuck("time does not go on")
@@ -78,7 +79,7 @@ func (w *world) idle() bool {
 			return false
 		}
 	}
-	return true
+	return w.sheet.settled()
 }
 
 // stuck is SIM8, unless something else was wrong before.

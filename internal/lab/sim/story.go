@@ -10,6 +10,7 @@ import (
 // What lines of the story are about, besides words, counters, registers, allocations and companies.
 const (
 	aboutBank      = "the bank"
+	aboutDesk      = "documents"
 	aboutRegisters = "registers" // all of them
 	aboutLeaders   = "leaders"   // and logs, which registers do without
 	aboutStarts    = "starts"    // of nodes, as the directory hears of them
@@ -86,6 +87,12 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 			return aboutRegisters
 		}
 		return ""
+	}
+	if w.desk.concerns(m) {
+		return aboutDesk
+	}
+	if w.sheet.concerns(id, m) {
+		return aboutDocument
 	}
 	if w.bank.concerns(m) {
 		return aboutBank

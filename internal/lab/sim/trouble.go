@@ -130,7 +130,7 @@ func (n *node) rejoin() {
 // heal ends all trouble.
 func (w *world) heal() {
 	w.say("", "all faults end")
-	w.calm = true
+	w.calm, w.sheet.healed = true, w.now
 	for _, n := range w.nodes {
 		n.rejoin()
 		n.thaw()

@@ -58,6 +58,8 @@ type world struct {
 	paused     []func() // reads that were stopped half-way
 	album      *album   // where snapshots are taken
 	bank       *bank
+	desk       *desk
+	sheet      *sheet
 	failure    *failure // the first
 	tale       []line
 	buffer     bytes.Buffer // of snapshots on their way from disk to memory
@@ -84,6 +86,7 @@ type line struct {
 func newWorld(c Config) *world {
 	w := &world{cfg: c, dice: rand.New(rand.NewPCG(c.Seed, c.Salt)), calm: true, hash: 0xcbf29ce484222325,
 		places: map[place][][]message.Member{}}
+	w.sheet = &sheet{w: w, done: map[string]*deedOf{}, sigs: map[string]bool{}}
 	w.cast()
 	return w
 }
@@ -91,7 +94,11 @@ func newWorld(c Config) *world {
 // cast has the seed choose who plays. Its dice do not depend on the salt.
 func (w *world) cast() {
 	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
-	w.faults = (Faults(d.Uint32())&allFaults | w.cfg.with) &^ w.cfg.Without
+	w.faults = Faults(d.Uint32())
+	if w.faults>>31 == 0 { // documents cost more than others
+		w.faults &^= Documents
+	}
+	w.faults = (w.faults&allFaults | w.cfg.with) &^ w.cfg.Without
 	w.late = newLateness(w.faults)
 	nodes, companies := 3+d.IntN(3), 2+d.IntN(2)
 	if w.faults&Wide != 0 {
@@ -105,7 +112,7 @@ func (w *world) cast() {
 	if w.cfg.Ops == 0 {
 		w.cfg.Ops = 150 / w.cfg.Clients
 	}
-	if w.faults&Bank != 0 {
+	if w.faults&(Bank|Edits|Documents) != 0 {
 		settings.Memory *= 6 // values of keys take a stretch in each company
 	}
 	w.plan = ring.Plan(settings, nil)
@@ -126,6 +133,7 @@ func (w *world) found() {
 		n.start()
 	}
 	w.admin = w.newSession("the admin")
+	w.openDesk()
 }
 
 // has says whether a class of faults is on, now.

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -27,6 +28,14 @@ func (r *Replica) left(h *hold) time.Duration {
 		return 0
 	}
 	return h.until - r.host.clock.Now()
+}
+
+// Confirmed waits until this owner has applied all that was acknowledged before the call. The leader has, while it holds its lease.
+func (r *Replica) Confirmed(ctx context.Context) error {
+	if r.leads() {
+		return nil
+	}
+	return r.CatchUp(ctx)
 }
 
 // confirmed takes in that a majority has acknowledged the leader since begin.
@@ -166,4 +175,15 @@ func (r *Replica) readTogether(batch []request) {
 			}
 		}
 	})
+}
+
+// Holds says whether nobody else can have led the company until this moment, as readAtOnce has to know it, and has the lease renewed in
+// time. A leader that nobody has asked for a while has none; any Read gives it one.
+func (r *Replica) Holds() bool {
+	left := r.left(r.hold.Load())
+	if left <= 0 {
+		return false
+	}
+	r.renew(left)
+	return true
 }

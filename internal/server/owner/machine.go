@@ -189,6 +189,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		if mine {
 			c.own()
 		}
+		c.did.Unasked = !mine
 		c.state.ApplyTo(&c.did, index, b)
 		c.keep.applied(index, c.state)
 		size := uint64(len(e.Cmd)) + entryOverhead

@@ -129,8 +129,11 @@ func (h *Host) plantSeed(seat Seat, state Machine) error {
 				"company %s started again from %s, and that file cannot be read: %v; restore it from a copy: no other node has it", seat.Company, path, err)}
 		}
 		install()
-		if h, ok := state.(*Heap); ok && seat.Seed != nil {
-			return h.Follow(seat.Tree)
+		if h, ok := state.(*Heap); ok {
+			h.Renew(FirstIndex(seat.Generation))
+			if seat.Seed != nil {
+				return h.Follow(seat.Tree)
+			}
 		}
 		return nil
 	})

@@ -40,6 +40,9 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	if err := t.flush(ctx); err != nil {
 		return message.Rows{}, err
 	}
+	if err := t.listDocuments(ctx, query); err != nil {
+		return message.Rows{}, err
+	}
 	rows, err := t.db.query(ctx, query, limit)
 	if err != nil {
 		if ctx.Err() != nil {

@@ -80,6 +80,20 @@ CREATE TABLE leases (
 	address    TEXT COLLATE address AS (printf('0x%012x', addr)),
 	PRIMARY KEY (company, token)
 ) WITHOUT ROWID;
+CREATE TABLE watches (             -- documents that are watched through this node
+	name     TEXT PRIMARY KEY,
+	company  INTEGER NOT NULL,
+	watchers INTEGER NOT NULL,
+	rev      INTEGER,              -- that this node knows; NULL: none, or the document is not there
+	fresh    INTEGER NOT NULL      -- 1: it is the newest
+) WITHOUT ROWID;
+CREATE TABLE documents (           -- in the companies that this node owns
+	name    TEXT PRIMARY KEY,
+	company INTEGER NOT NULL,
+	rev     INTEGER NOT NULL,
+	size    INTEGER NOT NULL,
+	dirty   INTEGER NOT NULL       -- 1: it is live, this node leads, and the log lacks this rev
+) WITHOUT ROWID;
 CREATE VIEW blocks AS
 	SELECT CAST(printf('0x%012x', alloc) AS TEXT) COLLATE address AS allocation, n,
 		CAST(printf('0x%012x', addr) AS TEXT) COLLATE address AS address, addr, size, company,
@@ -112,5 +126,9 @@ const (
 	sqlClearLeases  = `DELETE FROM leases WHERE company = ?`
 	sqlDropLease    = `DELETE FROM leases WHERE company = ? AND token = ?`
 	sqlPutLease     = `INSERT OR REPLACE INTO leases (company, addr, size, mode, token, holder, session, length_ms, write_back) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`
+	sqlClearWatches = `DELETE FROM watches`
+	sqlPutWatch     = `INSERT OR REPLACE INTO watches (name, company, watchers, rev, fresh) VALUES (?, ?, ?, nullif(?, 0), ?)`
+	sqlClearDocs    = `DELETE FROM documents`
+	sqlPutDoc       = `INSERT OR REPLACE INTO documents (name, company, rev, size, dirty) VALUES (?, ?, ?, ?, ?)`
 	sqlPutOwner     = `INSERT OR REPLACE INTO owners (company, node, replica, joining) VALUES (?, ?, ?, ?)`
 )

@@ -3,6 +3,7 @@ package pagetable
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,11 @@ type Table struct {
 	maxDirty int
 	maxLog   int
 	bytes    atomic.Uint64 // of the database, after the last flush
+
+	// Watched lists the documents that are watched through this node, and Documents those that it has. Each is called for queries that
+	// name its table; nil: there are none. Set them before anything else.
+	Watched   func() []message.Watched
+	Documents iter.Seq[Document]
 
 	mu        sync.Mutex
 	companies map[message.CompanyID]*notes

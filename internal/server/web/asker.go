@@ -12,22 +12,20 @@ import (
 // caller is the address of a connection's other side, by which the connection is found again through whatever wraps it.
 type caller struct {
 	net.Addr
-	tcp *net.TCPConn
+	tcp  *net.TCPConn
+	slot *slot // nil: it has none
 }
 
-type callerConn struct{ *net.TCPConn }
+type callerConn struct {
+	*net.TCPConn
+	slot *slot
+}
 
-func (c callerConn) RemoteAddr() net.Addr { return caller{c.TCPConn.RemoteAddr(), c.TCPConn} }
+func (c callerConn) RemoteAddr() net.Addr { return caller{c.TCPConn.RemoteAddr(), c.TCPConn, c.slot} }
 
-// callers is a listener whose connections say who calls.
-type callers struct{ net.Listener }
-
-func (l callers) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if tcp, ok := c.(*net.TCPConn); ok {
-		return callerConn{tcp}, err
-	}
-	return c, err
+func (c callerConn) Close() error {
+	defer c.slot.give()
+	return c.TCPConn.Close()
 }
 
 type callerKey struct{}

@@ -5,8 +5,6 @@ import (
 	"net"
 	"testing"
 
-	"golang.org/x/net/netutil"
-
 	"dmalloc/internal/gap"
 )
 
@@ -17,8 +15,8 @@ func TestCallerWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, l := range map[string]net.Listener{
-		"plain": netutil.LimitListener(callers{inner}, 10),
-		"TLS":   tls.NewListener(netutil.LimitListener(callers{inner}, 10), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
+		"plain": newSlots(inner, 10),
+		"TLS":   tls.NewListener(newSlots(inner, 10), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, err := net.Dial("tcp", inner.Addr().String())

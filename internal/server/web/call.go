@@ -30,6 +30,7 @@ type call struct {
 	answer  *answer
 	r       *http.Request
 	vars    []string // what the braces of the pattern stand for, in order
+	holder  *holder  // whose token the request shows
 	query   url.Values
 	timeout time.Duration
 	sums    []checksum // that the body must have

@@ -11,11 +11,13 @@
 //	WEB3  Everything that is kept has a limit: connections, open requests, large buffers, headers, bodies.
 //	WEB4  One table of routes (routes.go) feeds dispatch, the index, the OpenAPI description and the metrics.
 //	WEB5  A page of another site cannot reach the heap through a visitor's browser: Host and Origin are checked before
-//	    anything else.
+//	    anything else. Pages of Config.Origins may use documents, and nothing else.
 //	WEB6  No input makes a handler panic. If one does panic, the answer is 500 without a stack, and it is counted.
 //	WEB7  With Config.Tokens, a request without a token gets nothing but /healthz and the files of the page, which are the
 //	    same for every cluster. It does not learn which other paths exist. With a Config.TLS that requires certificates, no
 //	    byte of HTTP is read from a client that has none.
+//	WEB9  A token with scopes may do what they say. Each route says which scope it takes, and without one it takes only
+//	    tokens that may do everything.
 //	WEB8  What a request asks for in its headers, its query or its body is done or refused, and never passed over if
 //	    the result would differ.
 //
@@ -37,9 +39,15 @@
 // The page (GET /, page.go) is HTML, CSS and JavaScript from the folder page. It has no rules of its own: it draws the
 // picture that /v1/picture/watch sends, and breaks and heals through the same routes as everybody.
 //
+// Pages of others use documents through /client.js (client.go), whose parts are in the folder client. Such a page goes on at another
+// node if its own dies, and peers.go tells it where the others are. GET /list is an example.
+//
 // While somebody watches the picture (pictures.go), one goroutine follows the cluster for all viewers. Close ends it and those
 // of net/http, and waits for them. Accept is ignored, and so is Content-Type, unless it says that the body is a form of several
 // parts.
+//
+// Streams of documents (documentwatch.go) have a bound of their own, and their connections do not count among the others. With TLS, nodes
+// also speak HTTP/2, where one connection has all streams of a browser.
 //
 // Next: routes.go, then package client, which does the work.
 package web

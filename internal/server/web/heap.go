@@ -74,6 +74,8 @@ type Heap interface {
 	Snapshots
 	SnapshotFiles
 	Keys
+	DocumentStore
+	DocumentWatches
 	Proofs
 	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:
 	// done once, however often it is asked.

@@ -18,6 +18,7 @@ import (
 // fakeHeap is a heap in one map. It gives out whole pages, one after another.
 type fakeHeap struct {
 	fakeKeys
+	fakeDocuments
 	fakeProofs
 	fakeRegisters
 	mu          sync.Mutex // guards what follows

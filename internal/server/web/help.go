@@ -16,11 +16,12 @@ var help = map[string]string{
 	"dmalloc_disk_free_bytes": "Free space of the file system that has the node's data.",
 	"dmalloc_disk_size_bytes": "Size of the file system that has the node's data.",
 
-	"dmalloc_http_panics_total":    "HTTP requests that ended with a bug in dmalloc.",
-	"dmalloc_http_picture_viewers": "Streams of GET /v1/picture/watch that this node serves.",
-	"dmalloc_http_request_seconds": "How long HTTP requests took, by route.",
-	"dmalloc_http_requests_open":   "HTTP requests that are under way.",
-	"dmalloc_http_requests_total":  "HTTP requests by route and status. The code cut means that the answer broke off.",
+	"dmalloc_http_panics_total":     "HTTP requests that ended with a bug in dmalloc.",
+	"dmalloc_http_picture_viewers":  "Streams of GET /v1/picture/watch that this node serves.",
+	"dmalloc_http_document_streams": "Streams of documents that this node serves.",
+	"dmalloc_http_request_seconds":  "How long HTTP requests took, by route.",
+	"dmalloc_http_requests_open":    "HTTP requests that are under way.",
+	"dmalloc_http_requests_total":   "HTTP requests by route and status. The code cut means that the answer broke off.",
 
 	"dmalloc_companies_under_replicated": "Companies, with the directory, that have fewer live owners than they should, as far as this node knows.",
 	"dmalloc_company_allocations":        "Allocations of a company, as this owner has applied them.",

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
 
@@ -96,6 +98,11 @@ func parameters(rt *route) []object {
 			all = append(all, object{"name": "addr", "in": "path", "required": true,
 				"schema": object{"type": "string"}, "description": "an address or a register's number: 0x and hexadecimal digits, or decimal. For an address, the name of an allocation will do"})
 		case "{id}":
+			if rt.segments[i-1] == "{ns}" {
+				all = append(all, object{"name": "id", "in": "path", "required": true,
+					"schema": object{"type": "string", "minLength": 1, "maxLength": document.MaxID}, "description": "the document's id, without a /"})
+				continue
+			}
 			if rt.segments[i-1] == "snapshots" {
 				all = append(all, object{"name": "id", "in": "path", "required": true,
 					"schema": object{"type": "string"}, "description": "the first digits of a snapshot's id, or last, which is the newest"})
@@ -109,6 +116,11 @@ func parameters(rt *route) []object {
 		case "{receipt}":
 			all = append(all, object{"name": "receipt", "in": "path", "required": true, "schema": object{"type": "string", "pattern": "^[0-9]+-[0-9]+-[0-9]+$"},
 				"description": "what the header Receipt of a change's answer has, such as 1-0-17"})
+		case "{ns}":
+			all = append(all, object{"name": "ns", "in": "path", "required": true,
+				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, "description": "a namespace, as GET /v1/namespaces lists it"})
+		case "{tool}":
+			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "what to do"})
 		case "{name}":
 			all = append(all, object{"name": "name", "in": "path", "required": true,
 				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "description": "the name, as GET /v1/" + rt.segments[i-1] + " lists it"})
@@ -192,6 +204,11 @@ var (
 		reflect.TypeFor[message.Tag]():     tagShape,
 		reflect.TypeFor[json.RawMessage](): {"description": "any JSON value"},
 		reflect.TypeFor[[]byte]():          {"type": "string", "contentEncoding": "base64"},
+
+		reflect.TypeFor[client.Document]():       documentShape,
+		reflect.TypeFor[client.DocumentChange](): changeShape,
+		reflect.TypeFor[client.DocumentMet](): {"type": "object", "required": []string{"change"}, "properties": object{
+			"change": changeShape, "entry": entryShape, "link": linkShape, "refused": object{"type": "boolean"}}},
 	}
 )
 

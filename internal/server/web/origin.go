@@ -5,7 +5,10 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
+
+	"golang.org/x/net/idna"
 
 	"dmalloc/internal/here"
 	"dmalloc/message"
@@ -14,16 +17,80 @@ import (
 // sameSite refuses what a page of another site makes its visitor's browser send (WEB5). A browser says in Origin
 // where a request comes from. A page whose name was made to point here afterwards (DNS rebinding) has an Origin
 // that fits, but its own name in Host. Nobody can point an IP address elsewhere, so those are always taken.
-func (s *Server) sameSite(r *http.Request) error {
+//
+// Pages of Config.Origins and of the cluster's other nodes may use the routes for documents, and read the answers.
+func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
 	if r.Host != "" && !s.knownHost(r.Host) {
 		return message.Errorf(message.Forbidden, "the request names the host %s, and this node does not have that name; use its IP address, or start the node with that name", message.Quote(r.Host))
 	}
+	if rt.foreign() {
+		a.Header().Add("Vary", "Origin")
+	}
 	for _, origin := range r.Header.Values("Origin") {
-		if u, err := url.Parse(origin); err != nil || u.Host == "" || !strings.EqualFold(u.Host, r.Host) {
+		u, err := url.Parse(origin)
+		switch {
+		case err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
+		case !s.allows(r, origin):
 			return message.Errorf(message.Forbidden, "the request comes from a web page of %s, and this is %s; pages of other sites may not use the heap", message.Quote(origin), message.Quote(r.Host))
+		case !rt.foreign():
+			return message.Errorf(message.Forbidden, "the request comes from a web page of %s; pages of that site may use documents, and nothing else", message.Quote(origin))
+		default:
+			a.Header().Set("Access-Control-Allow-Origin", origin)
+			a.Header().Set("Access-Control-Expose-Headers", "ETag, Location, Retry-After, Rev")
 		}
 	}
 	return nil
+}
+
+// allows says whether pages of an origin may use documents.
+func (s *Server) allows(r *http.Request, origin string) bool {
+	return slices.Contains(s.origins, origin) || s.peer(r, origin)
+}
+
+// asks says whether a browser asks for permission to send a request for a page of another site, and with which method.
+func (s *Server) asks(r *http.Request) (method string, asks bool) {
+	wants := r.Header.Get("Access-Control-Request-Method")
+	if r.Method != http.MethodOptions || wants == "" || !s.allows(r, r.Header.Get("Origin")) {
+		return r.Method, false
+	}
+	return wants, true
+}
+
+// permit answers a browser that asks. What the request itself may do is judged when it comes, for only then it shows its token.
+func (s *Server) permit(a *answer, method string) error {
+	h := a.Header()
+	h.Set("Access-Control-Allow-Methods", method)
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match")
+	h.Set("Access-Control-Max-Age", "600") // seconds
+	a.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// ParseOrigin reads the address of a site, and writes it as browsers do in the header Origin.
+func ParseOrigin(s string) (string, error) {
+	u, err := url.Parse(strings.TrimSpace(s))
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Contains(s, "*") {
+		return "", message.Errorf(message.InvalidArgument, "%s is not the address of one site, such as https://app.example", message.Quote(s))
+	}
+	host, port := strings.ToLower(u.Hostname()), u.Port()
+	if _, err := netip.ParseAddr(host); err != nil {
+		if host, err = idna.Lookup.ToASCII(host); err != nil {
+			return "", message.Errorf(message.InvalidArgument, "%s is not the address of a site: %v", message.Quote(s), err)
+		}
+	} else if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	if port == map[string]string{"http": "80", "https": "443"}[u.Scheme] {
+		port = ""
+	}
+	origin := u.Scheme + "://" + host
+	if port != "" {
+		origin += ":" + port
+	}
+	if u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
+		return "", message.Errorf(message.InvalidArgument, "%s is the address of a page; an origin is a whole site: write %s", message.Quote(s), origin)
+	}
+	return origin, nil
 }
 
 // knownHost says whether a Host header names this node: an IP address, localhost, a configured name, or a name that this

@@ -30,20 +30,23 @@ type pageFile struct {
 	kind          string
 	plain, zipped []byte
 	tag           string
+	inline        [sha256.Size]byte // of the script that stands in it, if there is one
 }
 
 // pageFiles are the files of the page by their path. They are the same for every cluster and tell nothing of it, so they need no
 // token (WEB7).
 var pageFiles = sync.OnceValue(func() map[string]*pageFile {
-	return map[string]*pageFile{
-		"/":              newPageFile("text/html; charset=utf-8", source("index.html")),
-		"/page/page.css": newPageFile("text/css; charset=utf-8", source("page.css")),
-		"/page/page.js":  newPageFile("text/javascript; charset=utf-8", bundle()),
-	}
+	files := clientFiles()
+	files["/"] = newPageFile("text/html; charset=utf-8", source("index.html"))
+	files["/page/page.css"] = newPageFile("text/css; charset=utf-8", source("page.css"))
+	files["/page/page.js"] = newPageFile("text/javascript; charset=utf-8", bundle(pageSource, "page", modules))
+	return files
 })
 
-func source(name string) []byte {
-	b, err := pageSource.ReadFile("page/" + name)
+func source(name string) []byte { return embedded(pageSource, "page/"+name) }
+
+func embedded(from embed.FS, name string) []byte {
+	b, err := from.ReadFile(name)
 	if err != nil {
 		panic(fmt.Sprintf("a file of the page is not embedded: %v", err)) // a programmer's mistake, which every test meets
 	}
@@ -56,7 +59,7 @@ func newPageFile(kind string, b []byte) *pageFile {
 	z := gzip.NewWriter(&zipped)
 	_, _ = z.Write(b) // into memory
 	_ = z.Close()
-	return &pageFile{kind, b, zipped.Bytes(), `"` + hex.EncodeToString(sum[:16]) + `"`}
+	return &pageFile{kind: kind, plain: b, zipped: zipped.Bytes(), tag: `"` + hex.EncodeToString(sum[:16]) + `"`}
 }
 
 var (
@@ -67,10 +70,10 @@ var (
 
 // bundle is all modules as one, without the comments that stand in lines of their own: one request fetches it, and the page can
 // write itself into a single file. Names are unique over all modules, which the linter checks.
-func bundle() []byte {
+func bundle(from embed.FS, folder string, modules []string) []byte {
 	var all bytes.Buffer
 	for _, m := range modules {
-		b := source(m + ".js")
+		b := embedded(from, folder+"/"+m+".js")
 		b = remarks.ReplaceAll(b, nil)
 		b = imports.ReplaceAll(b, nil)
 		all.Write(exports.ReplaceAll(b, nil))
@@ -78,16 +81,14 @@ func bundle() []byte {
 	return all.Bytes()
 }
 
-// open says whether a path can be asked for without a token.
-func open(path string) bool {
-	return path == openPath || pageFiles()[path] != nil
-}
-
 func (c *call) page() error {
 	f := pageFiles()[c.route.path]
 	h := c.answer.Header()
 	h.Set("Cache-Control", "no-cache") // kept, and asked for again: a newer version comes at once
 	h.Set("Content-Security-Policy", pagePolicy)
+	if f.inline != ([sha256.Size]byte{}) {
+		h.Set("Content-Security-Policy", c.listPolicy(f))
+	}
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")

@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"compress/gzip"
+	"embed"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -33,7 +34,9 @@ func TestPageIsKept(t *testing.T) {
 			}
 		}
 		zipped := ask(s, "GET", path, "", "Accept-Encoding: gzip, br", `If-None-Match: "old"`)
-		size += zipped.Body.Len()
+		if path == "/" || strings.HasPrefix(path, "/page/") {
+			size += zipped.Body.Len()
+		}
 		r, err := gzip.NewReader(zipped.Body)
 		if err != nil || zipped.Header().Get("Content-Encoding") != "gzip" {
 			t.Fatalf("%s: %v %v", path, err, zipped.Header())
@@ -71,9 +74,17 @@ func TestPagePolicy(t *testing.T) {
 
 // All modules become one, so a name that two of them declare would stop the page.
 func TestPageModules(t *testing.T) {
+	checkModules(t, pageSource, "page", modules)
+	if all, err := pageSource.ReadDir("page"); err != nil || len(all) != len(modules)+2 {
+		t.Errorf("%d files are embedded, %v; the page has %d modules, its HTML and its style", len(all), err, len(modules))
+	}
+}
+
+func checkModules(t *testing.T, from embed.FS, folder string, modules []string) {
+	t.Helper()
 	declared := map[string]string{}
 	for _, m := range modules {
-		b := source(m + ".js")
+		b := embedded(from, folder+"/"+m+".js")
 		for _, name := range regexp.MustCompile(`(?m)^(?:export )?(?:async )?(?:const|let|function|class) (\w+)`).FindAllSubmatch(b, -1) {
 			if other := declared[string(name[1])]; other != "" {
 				t.Errorf("%s.js and %s.js both declare %s", other, m, name[1])
@@ -87,10 +98,7 @@ func TestPageModules(t *testing.T) {
 			}
 		}
 	}
-	if all, err := pageSource.ReadDir("page"); err != nil || len(all) != len(modules)+2 {
-		t.Errorf("%d files are embedded, %v; the page has %d modules, its HTML and its style", len(all), err, len(modules))
-	}
-	if left := regexp.MustCompile(`(?m)^(import|export|/\*\*|//).*`).Find(bundle()); left != nil {
+	if left := regexp.MustCompile(`(?m)^(import|export|/\*\*|//).*`).Find(bundle(from, folder, modules)); left != nil {
 		t.Errorf("the bundle still has %s", left)
 	}
 }

@@ -38,22 +38,34 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.stats.observe(rt, a.status, time.Since(begin), cut)
 }
 
-// serve judges a request and runs its route, which is nil where there is none.
+// serve judges a request and runs its route, which is nil where there is none. Nobody without a token learns which.
 func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
-	if err := s.sameSite(r); err != nil {
+	method, asks := s.asks(r)
+	rt, vars, allowed := s.find(method, r.URL)
+	if err := s.sameSite(a, r, rt); err != nil {
 		return nil, err
 	}
-	if err := s.admit(a, r); err != nil {
-		return nil, err
+	if asks {
+		return nil, s.permit(a, method)
 	}
-	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
-		return nil, s.run(&call{s: s, route: &route{always: true, handle: (*call).profile}, answer: a, r: r})
-	}
-	rt, vars, err := s.find(a, r)
+	who, err := s.admit(a, r, rt)
 	if err != nil {
 		return nil, err
 	}
-	c := &call{s: s, route: rt, answer: a, r: r, vars: vars}
+	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
+		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: full, always: true, handle: (*call).profile}
+		if err := who.may(profile, nil); err != nil {
+			return nil, err
+		}
+		return nil, s.run(&call{s: s, route: profile, answer: a, r: r})
+	}
+	if rt == nil {
+		return nil, missing(a, r, allowed)
+	}
+	if err := who.may(rt, vars); err != nil {
+		return rt, err
+	}
+	c := &call{s: s, route: rt, answer: a, r: r, vars: vars, holder: who}
 	if err := c.parseQuery(); err != nil {
 		return rt, err
 	}
@@ -68,7 +80,7 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 
 // run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.
 func (s *Server) run(c *call) (err error) {
-	counts := !c.route.always
+	counts := !c.route.always && !c.route.streams
 	if err := s.gate.enter(counts); err != nil {
 		return err
 	}

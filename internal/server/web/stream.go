@@ -13,7 +13,7 @@ import (
 const (
 	eventStream = "text/event-stream"
 	watchTime   = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
-	keepAlive   = 15 * time.Second // of silence, after which a comment shows that the stream lives
+	keepAlive   = 10 * time.Second // of silence, after which a comment shows that the stream lives
 )
 
 // stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.

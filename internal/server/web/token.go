@@ -3,11 +3,10 @@ package web
 import (
 	"bytes"
 	"crypto/sha256"
-	"crypto/subtle"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"strings"
 
@@ -22,8 +21,8 @@ const (
 	unauthorized = "unauthorized"
 )
 
-// ReadTokens reads a file of tokens, one a line, and gives their SHA-256: what a Server compares with is no
-// secret. Others must not be able to read the file.
+// ReadTokens reads a file of tokens, one a line, each with its scopes if it has any. Of each it gives the SHA-256, and behind
+// that the scopes: what a Server compares with is no secret. Others must not be able to read the file.
 func ReadTokens(path string) ([][]byte, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,30 +46,45 @@ func ReadTokens(path string) ([][]byte, error) {
 	return parseTokens(path, b)
 }
 
-// parseTokens reads one token a line, of visible ASCII as a header can carry; empty lines are passed over.
-func parseTokens(path string, b []byte) (digests [][]byte, err error) {
+// parseTokens reads lines of a token and its scopes, with blanks or commas between them. A token is visible ASCII, as a header
+// can carry it; empty lines are passed over.
+func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
 	if len(b) > maxTokenFile {
 		return nil, message.Errorf(message.InvalidArgument, "the token file %s is longer than %d bytes", path, maxTokenFile)
 	}
-	n := 0
+	n, lines := 0, map[string]int{}
 	for line := range bytes.SplitSeq(b, []byte("\n")) {
 		n++
-		token := string(bytes.Trim(line, " \t\r"))
+		token, rest, _ := strings.Cut(strings.ReplaceAll(string(bytes.Trim(line, " \t\r")), "\t", " "), " ")
 		if token == "" {
 			continue
 		}
 		if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: a token must be visible ASCII without spaces", path, n)
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: a token must be visible ASCII", path, n)
 		}
-		if len(digests) == maxTokens {
+		scopes := strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == ',' })
+		for _, s := range scopes {
+			if err := parseScope(s); err != nil {
+				return nil, fmt.Errorf("%s:%d: %w", path, n, err)
+			}
+		}
+		if len(scopes) == 0 && rest != "" {
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: behind the token stands a comma and no scope; write documents:NAMESPACE, or the token alone if it may do everything", path, n)
+		}
+		if len(tokens) == maxTokens {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: more than %d tokens", path, n, maxTokens)
 		}
-		digests = append(digests, digest(token))
+		one := append(digest(token), strings.Join(scopes, " ")...)
+		if before := lines[token]; before != 0 && !bytes.Equal(one, tokens[before-1]) {
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token has other scopes further up; write all of them on one line", path, n)
+		}
+		tokens = append(tokens, one)
+		lines[token] = len(tokens)
 	}
-	if len(digests) == 0 {
+	if len(tokens) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "the token file %s contains no token: write one on each line", path)
 	}
-	return digests, nil
+	return tokens, nil
 }
 
 func digest(token string) []byte {
@@ -78,23 +92,19 @@ func digest(token string) []byte {
 	return sum[:]
 }
 
-// admit refuses a request that shows no token where one is needed (WEB7). All of them are compared, so that the
-// time it takes says nothing.
-func (s *Server) admit(a *answer, r *http.Request) error {
-	if len(s.cfg.Tokens) == 0 || open(r.URL.Path) {
-		return nil
-	}
-	shown := r.Header.Values("Authorization")
-	if len(shown) == 1 {
-		scheme, token, _ := strings.Cut(shown[0], " ")
-		own, fits := digest(strings.Trim(token, " ")), 0
-		for _, d := range s.cfg.Tokens {
-			fits |= subtle.ConstantTimeCompare(own, d)
+// holders takes apart what parseTokens has put together.
+func holders(tokens [][]byte) ([]holder, error) {
+	out := make([]holder, len(tokens))
+	for i, t := range tokens {
+		if len(t) < sha256.Size {
+			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a digest of %d bytes; SHA-256 has %d", len(t), sha256.Size)
 		}
-		if strings.EqualFold(scheme, "Bearer") && fits == 1 {
-			return nil
+		out[i] = holder{digest: t[:sha256.Size], scopes: strings.Fields(string(t[sha256.Size:]))}
+		for _, s := range out[i].scopes {
+			if err := parseScope(s); err != nil {
+				return nil, err
+			}
 		}
 	}
-	a.Header().Set("WWW-Authenticate", "Bearer")
-	return &failure{http.StatusUnauthorized, unauthorized, "this node needs a token: send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+	return out, nil
 }

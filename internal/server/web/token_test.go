@@ -3,7 +3,6 @@ package web
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +33,14 @@ func TestReadTokens(t *testing.T) {
 		{tokenFile(t, "one", 0o640), message.Forbidden, "mode 0640"},
 		{tokenFile(t, "one", 0o604), message.Forbidden, "chmod 600"},
 		{tokenFile(t, " \n\r\n", 0o600), message.InvalidArgument, "contains no token"},
-		{tokenFile(t, "one\ntwo words\n", 0o600), message.InvalidArgument, ":2: a token must be visible"},
+		{tokenFile(t, "one\ntwo words\n", 0o600), message.InvalidArgument, `:2: "words" is no scope: write documents:NAMESPACE`},
+		{tokenFile(t, "one document:todo\n", 0o600), message.InvalidArgument, `:1: "document:todo" is no scope`},
+		{tokenFile(t, "one documents:\n", 0o600), message.InvalidArgument, "is no scope"},
+		{tokenFile(t, "one documents:to/do\n", 0o600), message.InvalidArgument, "is no scope"},
+		{tokenFile(t, "one documents:todo:write\n", 0o600), message.InvalidArgument, "is no scope"},
+		{tokenFile(t, "one documents:todo documents:*\n", 0o600), message.InvalidArgument, `"documents:*" is no scope`},
+		{tokenFile(t, "one ,\n", 0o600), message.InvalidArgument, ":1: behind the token stands a comma"},
+		{tokenFile(t, "one documents:a\ntwo\none\n", 0o600), message.InvalidArgument, ":3: this token has other scopes further up"},
 		{tokenFile(t, "h\xc3\xa4", 0o600), message.InvalidArgument, "visible ASCII"},
 		{tokenFile(t, strings.Repeat("x\n", maxTokens+1), 0o600), message.InvalidArgument, ":1001: more than 1000"},
 		{tokenFile(t, strings.Repeat("x", maxTokenFile+1), 0o600), message.InvalidArgument, "longer than"},
@@ -94,36 +100,41 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// Whatever the file and the header hold, only who shows one of the file's lines is let in.
+// Whatever the file and the header hold, only who shows the first word of one of the file's lines is let in, and only who shows
+// a line without a scope may do everything.
 func FuzzTokens(f *testing.F) {
 	f.Add([]byte("one\ntwo\n"), "Bearer two")
 	f.Add([]byte("one two"), "Bearer one")
 	f.Add([]byte("\r\n one\t\r\n"), "bearer one")
+	f.Add([]byte("one documents:a, documents:b:read\ntwo"), "bearer one")
 	f.Add([]byte("\xff\n"), "Bearer \xff")
 	s, _ := newServer(f, nil)
 	f.Fuzz(func(t *testing.T, file []byte, header string) {
-		digests, err := parseTokens("tokens", file)
+		tokens, err := parseTokens("tokens", file)
 		if err != nil {
 			return
 		}
-		if len(digests) == 0 || len(digests) > maxTokens {
-			t.Fatalf("%d tokens", len(digests))
+		if len(tokens) == 0 || len(tokens) > maxTokens {
+			t.Fatalf("%d tokens", len(tokens))
 		}
-		s.cfg.Tokens = digests
-		let := ask(s, "GET", "/v1/nodes", "", "Authorization: "+header).Code != 401
+		if s.tokens, err = holders(tokens); err != nil {
+			t.Fatalf("%q is read, and not taken: %v", file, err)
+		}
+		status := ask(s, "GET", "/v1/nodes", "", "Authorization: "+header).Code
 		scheme, token, _ := strings.Cut(header, " ")
 		token = strings.Trim(token, " ")
-		known := token != "" && slices.Contains(strings.Split(strings.Map(plain, string(file)), "\n"), token)
-		if let != (known && strings.EqualFold(scheme, "bearer")) {
-			t.Fatalf("with %q, %q is let in: %v", file, header, let)
+		want := 401
+		for line := range strings.SplitSeq(string(file), "\n") {
+			words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' || r == '\r' })
+			if len(words) == 0 || words[0] != token || !strings.EqualFold(scheme, "bearer") {
+				continue
+			}
+			if want = 200; len(words) > 1 {
+				want = 403
+			}
+		}
+		if status != want {
+			t.Fatalf("with %q, %q gets %d, not %d", file, header, status, want)
 		}
 	})
-}
-
-// plain drops what tokens do not have, but for the ends of lines.
-func plain(r rune) rune {
-	if r == '\n' || r > ' ' && r <= '~' {
-		return r
-	}
-	return -1
 }

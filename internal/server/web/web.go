@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -12,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"dmalloc/client"
 	"dmalloc/message"
 )
@@ -22,6 +19,7 @@ import (
 type Limits struct {
 	Open        int           // requests under way, 256; beyond it the answer is 503. Probes and metrics do not count
 	Connections int           // 1024; beyond it new ones wait in the system's queue
+	Streams     int           // of documents, 4096; beyond it the answer is 503. Their connections do not count
 	Transfers   int           // MiB of the buffers over 64 KiB that requests hold, 32; beyond it they wait as long as their timeout
 	JSON        int64         // bytes of a JSON body, 64 KiB, where the route has no limit of its own; beyond it the answer is 413
 	Body        int64         // bytes of one write, 64 MiB; beyond it the answer is 413
@@ -30,11 +28,12 @@ type Limits struct {
 
 // WithDefaults fills in what is zero and judges the rest.
 func (l Limits) WithDefaults() (Limits, error) {
-	if l.Open < 0 || l.Connections < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
+	if l.Open < 0 || l.Connections < 0 || l.Streams < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
 		return l, message.Errorf(message.InvalidArgument, "a limit of HTTP is negative in %+v; use 0 for the default", l)
 	}
 	setDefault(&l.Open, 256)
 	setDefault(&l.Connections, 1024)
+	setDefault(&l.Streams, 4096)
 	setDefault(&l.Transfers, 32)
 	setDefault(&l.JSON, 64<<10)
 	setDefault(&l.Body, 64<<20)
@@ -59,7 +58,8 @@ type Config struct {
 	Listener net.Listener                                           // Serve accepts here, and Close closes it
 	Names    []string                                               // host names that requests may be for, besides IP addresses and localhost
 	TLS      *tls.Config                                            // of what Serve accepts; nil: plain HTTP
-	Tokens   [][]byte                                               // SHA-256 of the tokens of which a request must show one; empty: it needs none
+	Tokens   [][]byte                                               // what ReadTokens has read: a request must show one of the tokens; empty: it needs none
+	Origins  []string                                               // sites whose pages may use documents, as ParseOrigin has them
 	Limits   Limits
 	Debug    bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report   func(err error, stack []byte) // told of each error that is dmalloc's own fault, with a stack if it was a panic; may be nil
@@ -71,11 +71,15 @@ type Server struct {
 	cfg       Config
 	routes    []route
 	names     map[string]bool
+	tokens    []holder
+	origins   []string
 	gate      *gate
 	transfers chan struct{} // a slot for each MiB of large buffers
 	gathering chan struct{} // a slot for the one call that takes several of those
 	stats     *stats
 	pictures  *pictures
+	streams   *streams
+	peers     peers
 	debug     http.Handler // nil unless Config.Debug
 	http      *http.Server
 	end       context.CancelFunc // ends what handlers wait for
@@ -86,22 +90,27 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Heap == nil {
 		return nil, message.Errorf(message.InvalidArgument, "web.New needs a heap in Config.Heap")
 	}
-	for _, d := range cfg.Tokens {
-		if len(d) != sha256.Size {
-			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a digest of %d bytes; SHA-256 has %d", len(d), sha256.Size)
+	tokens, err := holders(cfg.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	origins := make([]string, len(cfg.Origins))
+	for i, o := range cfg.Origins {
+		if origins[i], err = ParseOrigin(o); err != nil {
+			return nil, err
 		}
 	}
-	var err error
 	if cfg.Limits, err = cfg.Limits.WithDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, routes: routes(), names: map[string]bool{"localhost": true}, gate: newGate(cfg.Limits.Open),
+	s := &Server{cfg: cfg, routes: routes(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(cfg.Limits.Open),
 		transfers: make(chan struct{}, cfg.Limits.Transfers), gathering: make(chan struct{}, 1)}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
 	s.pictures = &pictures{heap: cfg.Heap, report: s.report}
-	s.stats = newStats(s.routes, s.gate, s.pictures)
+	s.streams = newStreams(cfg.Limits.Streams)
+	s.stats = newStats(s.routes, s.gate, s.pictures, s.streams)
 	if cfg.Debug {
 		s.debug = profiles()
 	}
@@ -126,9 +135,9 @@ func (s *Server) Serve() error {
 	if s.cfg.Listener == nil {
 		return message.Errorf(message.InvalidArgument, "web.Serve needs Config.Listener")
 	}
-	l := netutil.LimitListener(callers{s.cfg.Listener}, s.cfg.Limits.Connections)
+	l := net.Listener(newSlots(s.cfg.Listener, s.cfg.Limits.Connections))
 	if s.cfg.TLS != nil {
-		l = tls.NewListener(l, s.cfg.TLS) // which shakes hands in the connection's goroutine, within the time for a header
+		l = tls.NewListener(l, withProtocols(s.cfg.TLS)) // which shakes hands in the connection's goroutine, within the time for a header
 	}
 	err := s.http.Serve(l)
 	if errors.Is(err, http.ErrServerClosed) {
@@ -140,6 +149,7 @@ func (s *Server) Serve() error {
 // Close stops accepting, ends streams, lets requests end until ctx does, cuts those that are left, and returns when the last
 // handler has. It may be called without Serve, and again.
 func (s *Server) Close(ctx context.Context) error {
+	s.streams.end()
 	s.pictures.close()
 	err := s.http.Shutdown(ctx)
 	s.end()

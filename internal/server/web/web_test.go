@@ -117,6 +117,9 @@ func TestGoodRequests(t *testing.T) {
 		{"removeNode", "DELETE", "/v1/nodes/2", "", 200, `{"node":2,"done":true,"left":0,"of":2,"text":""}`},
 		{"kill", "POST", "/v1/nodes/0/kill", "", 200, `{"node":0,"ms":…,"took_over":[{"company":1,"node":1,"gap_ms":431}],"without_leader":[]}`},
 		{"revive", "POST", "/v1/nodes/1/revive", "{}", 200, `{"node":1,"ms":…}`},
+		{"watchDocument", "HEAD", "/v1/documents/todo/a/watch", "", 200, ""},
+		{"watchDocument", "GET", "/v1/documents/todo/a/watch?timeout=10ms", "", 200, "retry: 1000\n"},
+		{"watchDocuments", "POST", "/v1/watch?timeout=10ms", `{"documents":["todo/a"]}`, 200, "retry: 1000\n"},
 		{"pause", "POST", "/v1/nodes/2/pause", "", 200, `{"node":2,…`},
 		{"kill", "POST", "/v1/nodes/0/kill", `{"for":"5s"}`, 200, `{"node":0,"ms":…}`},
 		{"pause", "POST", "/v1/nodes/2/pause", `{"for":"50ms"}`, 200, `{"node":2,…`},
@@ -132,7 +135,7 @@ func TestGoodRequests(t *testing.T) {
 		{"openapi", "GET", "/openapi.json", "", 200, `…"openapi": "3.1.0"…`},
 	}
 	s, _ := newServer(t, nil)
-	rows = slices.Concat(rows, goodRegisterRequests, goodFaultRequests, goodLeaseRequests, goodRecoverRequests, goodNameRequests, goodTransactionRequests, goodMasterRequests, goodSnapshotRequests, goodSnapshotFileRequests, goodTableRequests, goodReceiptRequests)
+	rows = slices.Concat(rows, goodRegisterRequests, goodFaultRequests, goodLeaseRequests, goodRecoverRequests, goodNameRequests, goodTransactionRequests, goodMasterRequests, goodSnapshotRequests, goodSnapshotFileRequests, goodTableRequests, goodReceiptRequests, goodClientRequests, goodToolRequests, goodDocumentRequests)
 	seen := map[string]bool{}
 	for _, row := range rows {
 		seen[row.name] = true
@@ -144,9 +147,9 @@ func TestGoodRequests(t *testing.T) {
 		if w.Code == 200 && w.Header().Get("Content-Type") != eventStream && row.name != "saveSnapshot" && w.Header().Get("Content-Length") != fmt.Sprint(w.Body.Len()) {
 			t.Errorf("%s %s: Content-Length %q of %d bytes", row.method, row.path, w.Header().Get("Content-Length"), w.Body.Len())
 		}
-		rt, _, err := s.find(newAnswer(httptest.NewRecorder(), 0), httptest.NewRequest(row.method, strings.Split(row.path, "?")[0], nil))
-		if err != nil || rt.name != row.name {
-			t.Errorf("%s %s goes to %v, %v; want %s", row.method, row.path, rt, err, row.name)
+		rt, _, _ := s.find(row.method, httptest.NewRequest(row.method, strings.Split(row.path, "?")[0], nil).URL)
+		if rt == nil || rt.name != row.name {
+			t.Errorf("%s %s goes to %v; want %s", row.method, row.path, rt, row.name)
 			continue
 		}
 		if rt.answer != nil {

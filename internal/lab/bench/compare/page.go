@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
 
@@ -64,11 +66,25 @@ func (r *Report) count() (met, missed, rest int) {
 
 // shape says in words how a task is done.
 func (t Task) shape() string {
+	switch {
+	case t.Peer == Mapped && slices.Contains(peer.Programs, t.Work):
+		return t.Work + ", " + t.Peer
+	case t.Peer == Mapped || t.Peer == Plain:
+		return t.Work
+	}
 	switch t.Work {
 	case Upload, Download, Receive:
 		return fmt.Sprintf("%s, %s, %s in one process", t.Peer, t.Work, message.SizeText(t.Size))
 	case Failover:
 		return t.Peer + ", one client that knows all members, one write at a time"
+	case peer.Event:
+		return fmt.Sprintf("%s, a change each millisecond through one client, and another client that watches", t.Peer)
+	case peer.Crowd:
+		return fmt.Sprintf("%s, one change after the other, and %d watchers in one process", t.Peer, t.InFlight)
+	case peer.SyncFirst, peer.SyncNext:
+		return t.Peer + ", one process that keeps the documents in files"
+	case EventFailover:
+		return t.Peer + ", one client that changes, and another that watches, both at nodes that live"
 	case SnapFirst, SnapNext, SnapRemove:
 		return fmt.Sprintf("%s, %s, %s", t.Peer, t.Work, message.SizeText(t.Size))
 	case SnapWait:
@@ -121,11 +137,18 @@ const howFair = `
 * Files: "through the shell" is ` + "`dmalloc shell -c 'm SIZE; w _ FILE'`" + ` and ` + "`r ADDRESS FILE`" + `. The time is that of the whole process, from
   start to end, and so is the peer's. A write that has ended is durable on a majority; the peer syncs every copy. A file that is read back is not synced.
 * Failover: the leader gets SIGKILL. The clock stops when a client that knows all members has a write acknowledged.
+* Events: the clock starts when a client sends an edit, or a put, and stops when a client with a connection of its own has been told of it, or of
+  a later one. After a SIGKILL it starts with that. etcd tells of each put; a document's watcher may be told of several edits at once. The 4000 watchers
+  at one node have an HTTP connection each; those of etcd have a gRPC stream each, 100 of which share a connection.
+* PouchDB is measured only when it is asked for, with ` + "`--peers pouchdb`" + `: npm installs it then. The first sync is
+  into a new file, or a new database. Then it is opened and synced again; opening it counts.
 * Snapshots: the heap has one allocation, of bytes that cannot be compressed. restic and borg get a file with the same bytes, and have as many
   repositories as the heap has replicas, all at work at once. restic always encrypts; borg does not here. Between two snapshots 1 % changes, in
   one stretch, which suits them best. Times are those of whole processes, as of ` + "`dmalloc shell -c snap`" + `. A snapshot is removed when no node has it.
 * The wait for a snapshot is the time in which a write can be held up, from the first company that is held to the last that goes on: the
   median of the snapshots of a round.
+* Programs: each measurement has a new shared memory, whose home is node 0. Stores to it are not replicated, so its peers are volatile, too.
+  Debian's Redis has jemalloc as its own allocator. No process is pinned to a processor.
 
 | row | dmalloc | peer |
 | --- | --- | --- |

@@ -15,6 +15,7 @@ type Unit string
 const (
 	PerSecond    Unit = "ops/s"
 	Microseconds Unit = "µs (p50)"
+	Tail         Unit = "µs (p99)"
 	Seconds      Unit = "s"
 )
 
@@ -25,6 +26,8 @@ const (
 	Download = "read into a file"      // through the shell; the peer gets it through a connection
 	Receive  = "receive"               // through a connection, into nothing
 	Failover = "failover"
+
+	EventFailover = "failover to the next event"
 
 	SnapWait   = "writers' wait for a snapshot" // under the load that the peer's side has without snapshots
 	SnapFirst  = "first snapshot"               // through the shell; the peer makes as many backups of a file with the same bytes
@@ -57,11 +60,15 @@ type Row struct {
 	Most    bool    // the ratio is to be at most the aim, not at least
 	Ours    Task
 	Theirs  Task
-	Rounds  int // at most; 0: as many as there are
+	Rounds  int  // at most; 0: as many as there are
+	Asked   bool // it is measured only if it, or its group, is named
 }
 
 // Groups are what --peers takes.
-var Groups = []string{"etcd", "raw", "redis", "machine", "dmalloc", "restic", "borg"}
+var Groups = []string{"etcd", "raw", "redis", "machine", "dmalloc", "restic", "borg", "pouchdb", "mapped"}
+
+// crowd is almost as many watchers as a node takes.
+const crowd = 4000
 
 // fewRounds is for work that takes long.
 const fewRounds = 3
@@ -135,6 +142,16 @@ func Rows(bulk, held uint64) []Row {
 			in(heap, peer.TablePut, word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
 		rate("table-get-etcd", "16 B values read from a table, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
 			in(heap, peer.TableGet, word, 8, 256), in(peer.Etcd, "read", word, 8, 256)),
+		rate("document-edit", "edits of one entry, documents of 10 entries, 256 in flight", "durable 16 B writes", "dmalloc", "", 0.6,
+			in(heap, peer.DocumentEdit, word, 8, 256), in(heap, "write", word, 8, 256)),
+		rate("document-edit-etcd", "edits of one entry, documents of 10 entries, 256 in flight", "etcd put", "etcd", peer.Etcd, 2.5,
+			in(heap, peer.DocumentEdit, word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
+		{Name: "document-event-etcd", Work: "edit of a document to its event at another client, 1000 edits a second", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
+			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(heap, peer.Event, word, 2, 256), Theirs: in(peer.Etcd, peer.Event, word, 2, 256)},
+		{Name: "document-crowd-etcd", Work: "edit of a document to the last of 4000 watchers at one node", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
+			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(heap, peer.Crowd, word, 1, crowd), Theirs: in(peer.Etcd, peer.Crowd, word, 1, crowd)},
+		rate("document-edit-large", "edits of one entry, documents of 1000 entries, 64 in flight", "durable 16 B writes", "dmalloc", "", 0,
+			in(heap, peer.DocumentEditLarge, word, 8, 64), in(heap, "write", word, 8, 64)),
 
 		{Name: "file-write", Work: size + " file written through the shell", Against: "dd conv=fsync of as many copies", Group: "machine",
 			Unit: Seconds, Aim: 2, Most: true, Rounds: fewRounds, Ours: in(heap, Upload, bulk, 1, 1), Theirs: in(peer.Disk, Upload, bulk, 1, 1)},
@@ -152,13 +169,23 @@ func Rows(bulk, held uint64) []Row {
 		// Last, for it leaves other leaders behind than the rest was measured with.
 		Row{Name: "failover-etcd", Work: "SIGKILL of a leader to the next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
 			Unit: Seconds, Aim: 0.5, Most: true, Ours: in(heap, Failover, word, 1, 1), Theirs: in(peer.Etcd, Failover, word, 1, 1)},
+		Row{Name: "event-failover-etcd", Work: "SIGKILL of a leader to the next event of a document, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
+			Unit: Seconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(peer.HeapOne, EventFailover, word, 2, 1), Theirs: in(peer.Etcd, EventFailover, word, 2, 1)},
 	)
+	rows = append(rows, syncRow("documents-first", "first sync of 10,000 documents of 3 KB into a file", peer.SyncFirst), syncRow("documents-next", "the same again, with nothing new", peer.SyncNext))
 	for i := range rows {
 		if rows[i].Ours.Work != Inside { // which has a cluster of its own
 			rows[i].Heap = rows[i].Ours.Peer
 		}
 	}
-	return rows
+	return append(rows, mappedRows(bulk)...)
+}
+
+// syncRow compares how documents come to a device.
+func syncRow(name, text, work string) Row {
+	const size = peer.SyncedSize
+	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB, from its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: 0.05, Most: true,
+		Rounds: fewRounds, Asked: true, Ours: in(peer.Heap, work, size, 1, 1), Theirs: in(peer.PouchDB, work, size, 1, 1)}
 }
 
 // snapRows compare snapshots with the backups of another program.
@@ -175,7 +202,7 @@ func snapRows(held uint64, program, backup, remove string) []Row {
 	}
 }
 
-// Select keeps the rows with these names and groups; none means all.
+// Select keeps the rows with these names and groups; none means all but those that have to be asked for.
 func Select(all []Row, names, groups []string) ([]Row, error) {
 	var known []string
 	for _, r := range all {
@@ -192,7 +219,7 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 		}
 	}
 	kept := slices.DeleteFunc(slices.Clone(all), func(r Row) bool {
-		return len(names) > 0 && !slices.Contains(names, r.Name) || len(groups) > 0 && !slices.Contains(groups, r.Group)
+		return r.Asked && len(names)+len(groups) == 0 || len(names) > 0 && !slices.Contains(names, r.Name) || len(groups) > 0 && !slices.Contains(groups, r.Group)
 	})
 	if len(kept) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "none of the rows %s compares with %s", strings.Join(names, ", "), strings.Join(groups, ", "))

@@ -95,7 +95,7 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 				continue
 			}
 			if err := o.measure(ctx, b, round); err != nil {
-				o.Skipped = err.Error()
+				o.Skipped, o.Missing = err.Error(), missing(err)
 			}
 			if err := context.Cause(ctx); err != nil {
 				return err

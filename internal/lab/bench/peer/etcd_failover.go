@@ -13,34 +13,67 @@ const (
 	tryAgain = 2 * time.Millisecond   // after a refusal
 )
 
-// Failover kills the member that leads, measures the time until a write is acknowledged, and starts the
-// member again. The client knows all members and asks one after the other.
-func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
+// members connects to all members of etcd, and says which of them leads.
+func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err error) {
 	if s.kind.name != Etcd {
-		return 0, message.Errorf(message.Unsupported, "%s is not killed here", s.kind.name)
+		return nil, 0, message.Errorf(message.Unsupported, "%s is not killed here", s.kind.name)
 	}
-	var conns []*etcdConn
-	defer func() {
-		for _, c := range conns {
-			_ = c.Close()
-		}
-	}()
 	var leader, self uint64
 	ids := map[uint64]int{}
 	for i, a := range s.Addresses {
 		c, err := dialMember(ctx, a)
 		if err != nil {
-			return 0, fmt.Errorf("connect to etcd: %w", err)
+			return conns, 0, fmt.Errorf("connect to etcd: %w", err)
 		}
 		conns = append(conns, c)
 		if self, leader, err = c.status(ctx); err != nil {
-			return 0, fmt.Errorf("ask etcd who leads: %w", err)
+			return conns, 0, fmt.Errorf("ask etcd who leads: %w", err)
 		}
 		ids[self] = i
 	}
 	at, ok := ids[leader]
 	if !ok {
-		return 0, message.Errorf(message.Unavailable, "etcd has no leader")
+		return conns, 0, message.Errorf(message.Unavailable, "etcd has no leader")
+	}
+	return conns, at, nil
+}
+
+// again starts a member that was killed.
+func (s *Server) again(ctx context.Context, at int) error {
+	if err := s.processes[at].start(); err != nil {
+		return err
+	}
+	return s.await(ctx, func(ctx context.Context) error { return memberReady(ctx, s.Addresses[at]) })
+}
+
+// NextEvent kills the member that leads, measures the time until a watcher at another one is told of a change, and starts the member again.
+func (s *Server) NextEvent(ctx context.Context) (time.Duration, error) {
+	conns, at, err := s.members(ctx)
+	defer closeAll(conns)
+	if err != nil {
+		return 0, err
+	}
+	others := []Conn{conns[(at+1)%len(conns)], conns[(at+2)%len(conns)]}
+	took, err := NextEvent(ctx, others, func() error { s.processes[at].kill(); return nil })
+	if err != nil {
+		return 0, err
+	}
+	return took, s.again(ctx, at)
+}
+
+func closeAll(conns []*etcdConn) {
+	for _, c := range conns {
+		_ = c.Close()
+	}
+}
+
+// Failover kills the member that leads, measures the time until a write is acknowledged, and starts the
+// member again. The client knows all members and asks one after the other.
+func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
+	conns, at, err := s.members(ctx)
+	defer closeAll(conns)
+	if err != nil {
+		return 0, err
 	}
 	if err := conns[at].put(ctx, 1, []byte("before the kill!")); err != nil {
 		return 0, fmt.Errorf("write to etcd: %w", err)
@@ -60,8 +93,5 @@ func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
 		time.Sleep(tryAgain)
 	}
 	took := time.Since(begin)
-	if err := s.processes[at].start(); err != nil {
-		return 0, err
-	}
-	return took, s.await(ctx, func(ctx context.Context) error { return memberReady(ctx, s.Addresses[at]) })
+	return took, s.again(ctx, at)
 }

@@ -30,6 +30,7 @@ const (
 	Etcd          = "etcd"
 	Redis         = "redis"          // durable: append-only files, synced at once, and replicas that are waited for
 	RedisVolatile = "redis-volatile" // one process without files
+	Memcached     = "memcached"
 	Raw           = "raw"            // Dragonboat, a process a replica
 	RawGroups     = "raw-groups"     // as many groups of it as replicas, led by different ones
 	RawInside     = "raw-in-process" // the same in the client's process; needs no server
@@ -37,6 +38,7 @@ const (
 	TCP           = "tcp"            // bytes through a connection
 	Restic        = "restic"         // repositories, as many as replicas; it cannot be dialed
 	Borg          = "borg"           // likewise
+	PouchDB       = "pouchdb"        // with the server of its makers; it cannot be dialed
 )
 
 // Works that are reads under other conditions; all others are the kinds of package bench.
@@ -81,7 +83,7 @@ type Result struct {
 // dialers make the i-th connection of an order.
 func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
 	return map[string]func(context.Context, *Order, int) (Conn, error){
-		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
+		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
 	}
 }
 
@@ -105,6 +107,14 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	}()
 	if err != nil {
 		return Result{}, err
+	}
+	switch o.Work {
+	case Event:
+		return events(ctx, &o, conns)
+	case Crowd:
+		return crowd(ctx, &o, conns)
+	case SyncFirst, SyncNext:
+		return syncCopy(ctx, &o, conns)
 	}
 	if o.Work == LeasedRead {
 		under, release, err := lease(ctx, &o, conns)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ type Config struct {
 	Program  string   // that is this one
 	RawArgs  []string // which make it a replica of raw Dragonboat; a raw.ServerConfig in JSON follows
 	Raft     Raft     // its times
+	Before   []string // a command that runs each of the peer's, such as dmalloc run
 }
 
 // kind is a peer that can be started.
@@ -45,10 +47,12 @@ func kinds() []kind {
 		{Etcd, "etcd", "--version", "etcd-server", etcdVersion, launchEtcd, readyEtcd},
 		{Redis, "redis-server", "--version", "redis-server", redisVersion, launchRedis, readyRedis},
 		{RedisVolatile, "redis-server", "--version", "redis-server", redisVersion, launchVolatile, readyRedis},
+		{Memcached, "memcached", "--version", "memcached", secondWord, launchMemcached, readyMemcached},
 		{Raw, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyRaw},
 		{RawGroups, "", "", "", func(string) string { return raw.Version() }, launchRawGroups, readyRawGroups},
 		{Restic, "restic", "version", "restic", secondWord, launchRepositories, readyRepositories},
 		{Borg, "borg", "--version", "borgbackup", secondWord, launchRepositories, readyRepositories},
+		{PouchDB, "npm", "--version", "npm", pouchVersionOf, launchPouch, readyPouch},
 	}
 }
 
@@ -57,9 +61,13 @@ type Missing struct {
 	Peer    string
 	Program string
 	Package string // of Debian
+	Why     string // instead of these: what else the measurement lacks
 }
 
 func (m *Missing) Error() string {
+	if m.Why != "" {
+		return m.Why
+	}
 	return fmt.Sprintf("%s is not installed: there is no %s in PATH; on Debian: apt-get install %s", m.Peer, m.Program, m.Package)
 }
 
@@ -69,6 +77,7 @@ type Server struct {
 	Addresses []string // where clients connect
 
 	kind      kind
+	before    []string
 	dir       string
 	processes []*process
 
@@ -121,7 +130,7 @@ func (k kind) installed(ctx context.Context) (string, error) {
 }
 
 func (k kind) startOnce(ctx context.Context, cfg Config) (s *Server, err error) {
-	s = &Server{kind: k}
+	s = &Server{kind: k, before: cfg.Before}
 	if s.dir, err = os.MkdirTemp(cfg.Dir, k.name+"-"); err != nil {
 		return nil, err
 	}
@@ -162,7 +171,8 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 
 // run starts one process of the peer.
 func (s *Server) run(name, program string, args ...string) error {
-	p := &process{name: name, program: program, args: args, log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
+	words := slices.Concat(s.before, []string{program}, args)
+	p := &process{name: name, program: words[0], args: words[1:], log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
 	if err := p.start(); err != nil {
 		return err
 	}

@@ -42,6 +42,14 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		}
 		release = func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }
 		as = func(c Conn) Conn { return &tableConn{c.(*client.Conn), newKeys()} }
+	case DocumentEdit, DocumentEditLarge:
+		entries := 10
+		if o.Work == DocumentEditLarge {
+			entries = 1000
+		}
+		if as, release, err = documents(ctx, conns, entries); err != nil {
+			return nil, "", release, err
+		}
 	default:
 		kind = o.Work
 	}
@@ -131,13 +139,18 @@ func (c *tableConn) Free(context.Context, message.Addr) error { return nil } // 
 
 // WriteAt puts as many letters as there are bytes.
 func (c *tableConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
+	row, err := c.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
+	return row.Version, err
+}
+
+// letters is a text in JSON.
+func letters(p []byte) []byte {
 	text := make([]byte, 0, len(p)+2)
 	text = append(text, '"')
 	for _, b := range p {
 		text = append(text, 'a'+b%16)
 	}
-	row, err := c.TablePut(ctx, measured, name(a), append(text, '"'), client.AnyVersion)
-	return row.Version, err
+	return append(text, '"')
 }
 
 func (c *tableConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {

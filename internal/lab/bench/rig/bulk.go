@@ -160,6 +160,40 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 	return time.Duration(row.Max * float64(time.Microsecond)), err
 }
 
+// nextEvent kills the leader of a system, and measures the time until somebody who watches at another node is told of a change.
+func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Duration, error) {
+	heap := c.heaps[t.Peer]
+	if heap == nil {
+		return c.servers[t.Peer].NextEvent(ctx)
+	}
+	conn, err := client.Dial(ctx, c.addresses(t.Peer)[0])
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	node, err := leaderOf(conn.Heap)(ctx, message.CompanyID(1).Base()) // there is one company, which has all documents
+	if err != nil {
+		return 0, err
+	}
+	var others []peer.Conn
+	for _, n := range heap.Directory().Present() {
+		if n.ID == node || len(others) == 2 {
+			continue
+		}
+		o, err := client.Dial(ctx, n.Address)
+		if err != nil {
+			return 0, err
+		}
+		defer o.Close()
+		others = append(others, o)
+	}
+	took, err := peer.NextEvent(ctx, others, func() error { return heap.Kill(ctx, node) })
+	if err != nil {
+		return 0, err
+	}
+	return took, heap.Revive(ctx, node, false, func(string) {})
+}
+
 // fill makes a file of bytes that nothing can make smaller.
 func fill(name string, bytes uint64) error {
 	f, err := os.Create(name)

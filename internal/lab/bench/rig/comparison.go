@@ -31,6 +31,7 @@ type Comparison struct {
 	servers map[string]*peer.Server
 	file    bulk
 	kept    map[string]*kept // snapshots, by the program that keeps them
+	filled  bool             // the heap has the documents that are synced
 }
 
 // Compare makes room for what is going to run. The caller ends it with End.
@@ -100,6 +101,7 @@ func (c *Comparison) Close(server string) {
 	delete(c.kept, server)
 	if h := c.heaps[server]; h != nil {
 		h.Close()
+		c.filled = false
 		delete(c.heaps, server)
 		c.file.at = 0
 		return
@@ -123,6 +125,10 @@ func (c *Comparison) addresses(who string) []string {
 
 // Measure has a process do one task.
 func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
+	if t.Peer == compare.Mapped || t.Peer == compare.Plain {
+		value, err := c.programs(ctx, t, u)
+		return compare.Sample{Value: value}, err
+	}
 	switch t.Work {
 	case compare.Upload, compare.Download, compare.Receive:
 		took, err := c.bulk(ctx, t)
@@ -132,6 +138,12 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		return compare.Sample{Value: took.Seconds()}, err
 	case compare.SnapWait:
 		return c.snapWait(ctx, t)
+	case peer.SyncFirst, peer.SyncNext:
+		took, err := c.sync(ctx, t)
+		return compare.Sample{Value: took.Seconds()}, err
+	case compare.EventFailover:
+		took, err := c.nextEvent(ctx, t)
+		return compare.Sample{Value: took.Seconds()}, err
 	case compare.Failover:
 		took, err := c.failover(ctx, t)
 		return compare.Sample{Value: took.Seconds()}, err
@@ -142,6 +154,25 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		s.Value = r.P50
 	}
 	return s, err
+}
+
+// sync has a device get documents that it does not have, or ask whether there is anything new.
+func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, error) {
+	if s := c.servers[t.Peer]; s != nil {
+		first, next, err := s.Sync(ctx)
+		if t.Work == peer.SyncNext {
+			return next, err
+		}
+		return first, err
+	}
+	if !c.filled {
+		if err := peer.FillDocuments(ctx, c.heaps[t.Peer].Heap()); err != nil {
+			return 0, err
+		}
+		c.filled = true
+	}
+	r, err := c.client(ctx, c.order(t, t.Work))
+	return time.Duration(r.P50 * float64(time.Microsecond)), err
 }
 
 // order tells a client process to do some work as a task has it.

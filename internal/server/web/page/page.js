@@ -187,6 +187,10 @@ async function follow() {
         await askToken(token ? "The cluster does not know this token." : "");
         continue;
       }
+      if (error instanceof Refusal && error.status === 403 && token) { // it is limited to documents
+        await askToken(error.message);
+        continue;
+      }
       excuse = "not connected";
       draw();
       if (error instanceof Refusal) {

@@ -1,0 +1,441 @@
+package copy
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+// Upstream is where documents come from, and where edits go. *client.Heap is one, and so is what HTTP returns.
+type Upstream interface {
+	// Directory says which cluster this is, in Settings.Cluster.
+	Directory(ctx context.Context) (*message.Directory, error)
+	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
+	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, when uint64) error
+}
+
+// Options of a copy. The zero value is good.
+type Options struct {
+	// Event hears what becomes of the copy. It is called by one goroutine at a time, and may call the copy's methods, except for Close.
+	Event func(Event)
+	// Yield: edits that waited longer than this replace and remove nothing that others have changed since. 0 means a day.
+	Yield time.Duration
+	// Lazy has Edit return before the file is synced. A crash of the machine may cost the last edits then; one of the program does not.
+	Lazy bool
+	// Mend opens a damaged file without what is damaged in it. The file as it was stays beside it, with .damaged behind its name.
+	Mend bool
+}
+
+// Keeper is where a copy keeps its documents. Open has it be a file; nodes keep those of a namespace in their cluster. Several goroutines call
+// its methods, but only one at a time for the same document.
+type Keeper interface {
+	// Do has a step happen to a document, and returns the document afterwards, with what else has become of it where it is kept. If the step is
+	// to last, no crash takes it back when Do has returned.
+	Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error)
+	// Forget ends that a document is kept, or that a namespace, NAMESPACE/, is watched.
+	Forget(name string) error
+	// Follow has a namespace be watched whole.
+	Follow(ns string) error
+	// Belong notes whose documents these are.
+	Belong(cluster string) error
+	Close() error
+}
+
+// Kept is what a Keeper has when a copy is opened.
+type Kept struct {
+	Documents map[string]*offline.Copy
+	Spaces    map[string]bool // namespaces that are watched whole
+	Cluster   string          // whose documents these are
+}
+
+// Copy is documents that are kept here. All methods may be called by several goroutines.
+type Copy struct {
+	up     Upstream
+	keeper Keeper
+	o      Options
+	ctx    context.Context
+	cancel context.CancelFunc
+	all    sync.WaitGroup
+	places chan struct{} // for edits that are sent at once
+	alarm  chan struct{} // wakes tell
+	hears  chan struct{} // has a token for each event that is being heard
+
+	turns [64]sync.Mutex // by a document's name: its steps happen one after another
+
+	renew chan struct{} // has the next stream begin, which has what is missing
+
+	mu      sync.Mutex // guards what follows
+	docs    map[string]*offline.Copy
+	waiting int // of docs: those that are not as the cluster has them
+	spaces  map[string]bool
+	cluster string
+	stream  stream
+	inbox   map[string][]said // what the streams have told of documents, and was not heard yet
+	sending map[string]bool   // documents whose edits are under way
+	changed map[string]bool   // they show something new, and nobody was told
+	losing  map[string]bool   // they have losses that nobody was told of
+	due     []Event
+	moved   chan struct{} // closed by the next change
+	done    doneEdits
+	fallen  map[string]*fallen // documents of which the cluster has lost versions, until they have come anew
+}
+
+// Open opens a copy, or makes one. It needs no connection. Busy means that another process has the file, and Corrupt that it is damaged:
+// see Options.Mend. ctx ends the work behind the scenes, as Close does.
+func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, error) {
+	f, err := openFile(path, o.Mend)
+	if err != nil {
+		return nil, err
+	}
+	return OpenIn(ctx, f, f.kept(), up, o), nil
+}
+
+// OpenIn opens a copy whose documents are not in a file.
+func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Copy {
+	if o.Yield == 0 {
+		o.Yield = 24 * time.Hour
+	}
+	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, places: make(chan struct{}, 16),
+		alarm: make(chan struct{}, 1), hears: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]said{},
+		sending: map[string]bool{}, changed: map[string]bool{}, losing: map[string]bool{}, moved: make(chan struct{}), fallen: map[string]*fallen{}}
+	c.ctx, c.cancel = context.WithCancel(ctx)
+	for name, x := range c.docs {
+		if !x.Settled() {
+			c.waiting++
+		}
+		if len(x.Lost) > 0 {
+			c.losing[name] = true
+		}
+	}
+	c.all.Go(c.follow)
+	c.all.Go(c.tell)
+	return c
+}
+
+// Close stops syncing and releases the file. Edits that are not sent yet are sent after the next Open.
+func (c *Copy) Close() error {
+	c.mu.Lock()
+	c.cancel() // nobody begins anything from here on
+	c.mu.Unlock()
+	c.all.Wait()
+	return c.keeper.Close()
+}
+
+// find is a document as it is kept, nil if it is not.
+func (c *Copy) find(name string) *offline.Copy {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.docs[name]
+}
+
+// turn is the lock of a document's steps.
+func (c *Copy) turn(name string) *sync.Mutex {
+	return &c.turns[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.turns))]
+}
+
+// Most is how many documents a copy keeps at most.
+const Most = 10_000
+
+// Entry is a new entry of a document, with an id and a sig of its own. Members of v become its members, as in JSON.
+func Entry(v any) client.DocumentEntry {
+	body, err := json.Marshal(v)
+	if err != nil {
+		body = []byte(err.Error()) // Edit says that this is no JSON object
+	}
+	return client.DocumentEntry{ID: client.NewDocumentID(), Sig: client.NewDocumentID(), Body: body}
+}
+
+// Watch has the copy keep documents, whether they are there yet or not. NAMESPACE/ stands for all documents of a namespace.
+func (c *Copy) Watch(names ...string) error {
+	for _, name := range names {
+		if err := wrongName(name); err != nil {
+			return err
+		}
+	}
+	more, err := c.watch(names)
+	if more {
+		signal(c.renew)
+	}
+	return err
+}
+
+// watch says whether there is something new among the names.
+func (c *Copy) watch(names []string) (more bool, err error) {
+	for _, name := range names {
+		some, err := c.watchOne(name)
+		if more = more || some; err != nil {
+			return more, err
+		}
+	}
+	return more, nil
+}
+
+func (c *Copy) watchOne(name string) (more bool, err error) {
+	turn := c.turn(name)
+	turn.Lock()
+	defer turn.Unlock()
+	if c.watches(name) {
+		return false, nil
+	}
+	c.mu.Lock()
+	n := len(c.docs)
+	c.mu.Unlock()
+	ns, id, _ := strings.Cut(name, "/")
+	if id != "" && n >= Most {
+		return false, message.Errorf(message.InvalidArgument, "a copy keeps %d documents at most, so %s does not fit; open another one for it", Most, message.Quote(name))
+	}
+	if id == "" {
+		if err := c.keeper.Follow(ns); err != nil {
+			return false, err
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.spaces[ns] = true
+		return true, nil
+	}
+	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, false)
+	if err != nil {
+		return false, err
+	}
+	c.put(name, x, true)
+	return true, nil
+}
+
+// wrongName judges the name of a document, or NAMESPACE/.
+func wrongName(name string) error {
+	if ns, whole := strings.CutSuffix(name, "/"); whole && message.IsName(ns) {
+		return nil
+	}
+	_, _, err := document.SplitName(name)
+	return err
+}
+
+// Forget has the copy keep documents no longer. It fails if one has edits that are not saved; Discard gives them up.
+func (c *Copy) Forget(names ...string) error {
+	defer signal(c.renew)
+	for _, name := range names {
+		if err := c.forget(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Copy) forget(name string) error {
+	turn := c.turn(name)
+	turn.Lock()
+	defer turn.Unlock()
+	if !c.watches(name) {
+		return nil
+	}
+	if x := c.find(name); x != nil && x.Unsent() > 0 {
+		return message.Errorf(message.Conflict, "%s has %d changes that are not saved; Sync saves them, and Discard gives them up", message.Quote(name), x.Unsent())
+	}
+	if err := c.keeper.Forget(name); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x := c.docs[name]; x != nil && !x.Settled() {
+		c.waiting--
+	}
+	delete(c.docs, name)
+	delete(c.stream.names, name)
+	delete(c.spaces, strings.TrimSuffix(name, "/"))
+	return nil
+}
+
+// watches says whether the copy keeps a document, or follows a namespace.
+func (c *Copy) watches(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.docs[name] != nil || c.spaces[strings.TrimSuffix(name, "/")] && strings.HasSuffix(name, "/")
+}
+
+// Names lists the documents that the copy keeps.
+func (c *Copy) Names() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := make([]string, 0, len(c.docs))
+	for name := range c.docs {
+		all = append(all, name)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// Document is a document with everything that was done to it here. Missing means that there is none, or that it has not come yet: Sync
+// waits for it.
+func (c *Copy) Document(name string) (*client.Document, error) {
+	x := c.find(name)
+	switch {
+	case x == nil:
+		return nil, message.Errorf(message.Missing, "the copy does not keep the document %s; call Watch first", message.Quote(name))
+	case !x.There() && !x.Asked:
+		return nil, message.Errorf(message.Missing, "the document %s has not come yet; Sync waits for it", message.Quote(name))
+	case !x.There():
+		return nil, message.Errorf(message.Missing, "there is no document %s; Edit makes it", message.Quote(name))
+	}
+	return x.Shown(), nil
+}
+
+// Edit changes a document: f gets it as Document returns it, or empty if there is none, and returns what shall be there. f changes nothing
+// in place, and calls no methods of the copy. Entries without an id or a sig get one, and so do those whose body is another one. When Edit returns,
+// the change is shown and kept, and it is on its way.
+func (c *Copy) Edit(name string, f func(d *client.Document) *client.Document) error {
+	return c.change(name, offline.Edited, f)
+}
+
+// Put replaces a document by d. If others have removed it, this brings it back.
+func (c *Copy) Put(name string, d *client.Document) error {
+	return c.change(name, offline.Put, func(*client.Document) *client.Document { return d })
+}
+
+// Drop removes a document, unless others have changed it since this copy has heard of it: then it stays, and an Event tells.
+func (c *Copy) Drop(name string) error {
+	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
+		if !x.There() {
+			return nil, message.Errorf(message.Missing, "there is no document %s", message.Quote(name))
+		}
+		return &offline.Step{Kind: offline.Dropped}, nil
+	})
+}
+
+func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document) *client.Document) error {
+	if _, _, err := document.SplitName(name); err != nil {
+		return err
+	}
+	if err := c.Watch(name); err != nil {
+		return err
+	}
+	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
+		shown := x.Shown()
+		d := f(shown)
+		if d == nil || d == shown && kind == offline.Edited {
+			return nil, nil
+		}
+		next := d.Copy()
+		if next.ID == "" {
+			next.ID = shown.ID
+		}
+		switch {
+		case next.ID != shown.ID:
+			return nil, message.Errorf(message.InvalidArgument, "the document %s cannot get the id %s", message.Quote(name), message.Quote(next.ID))
+		case next.Keyed != shown.Keyed && x.There() && !x.Gone:
+			return nil, message.Errorf(message.InvalidArgument, "the document %s is there, and cannot change its type", message.Quote(name))
+		}
+		next = document.Sign(next, shown, client.NewDocumentID)
+		if err := next.Check(); err != nil {
+			return nil, err
+		}
+		s := &offline.Step{Kind: kind, When: now()}
+		if next.Keyed != shown.Keyed {
+			s.Kind = offline.Put
+		}
+		if s.Kind == offline.Put {
+			s.Document = next
+		} else if s.Changes = offline.Changes(shown, next); len(s.Changes) == 0 {
+			return nil, nil
+		}
+		return s, nil
+	})
+}
+
+// Discard gives up the edits of a document that are not saved.
+func (c *Copy) Discard(name string) error {
+	return c.do(name, !c.o.Lazy, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Discarded}, nil })
+}
+
+// Pending is a document with edits that no majority has yet, as far as the copy knows.
+type Pending struct {
+	Name    string
+	Changes int
+	Gone    bool  // others have removed the document: Put brings it back, and Discard gives the edits up
+	Err     error // why the cluster does not take them; Sync asks again
+}
+
+// Pending lists the documents with edits that are not saved by a majority, in the order of their names.
+func (c *Copy) Pending() (all []Pending) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, x := range c.docs {
+		if n := x.Unsent(); n > 0 {
+			p := Pending{Name: name, Changes: n, Gone: x.Gone}
+			if x.Refused != nil {
+				p.Err = x.Refused
+			}
+			all = append(all, p)
+		}
+	}
+	slices.SortFunc(all, func(a, b Pending) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// Sync waits until a majority has all edits, and the copy all documents as they were when it was called or later. Edits that were refused are
+// sent again. If ctx ends before, the error says what is missing; edits are kept and sent all the same.
+func (c *Copy) Sync(ctx context.Context) error {
+	for _, p := range c.Pending() {
+		if p.Err != nil {
+			if err := c.do(p.Name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Again}, nil }); err != nil {
+				return err
+			}
+		}
+	}
+	c.mu.Lock()
+	next := c.stream.number + 1
+	c.mu.Unlock()
+	signal(c.renew)
+	for {
+		c.mu.Lock()
+		moved, lost, waiting := c.moved, c.stream.lost, c.waiting
+		done := waiting == 0 && c.stream.whole >= next
+		c.mu.Unlock()
+		if done {
+			break
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return unfinished(waiting, lost, ctx.Err())
+		case <-c.ctx.Done():
+			return message.Errorf(message.Canceled, "the copy was closed")
+		}
+	}
+	for _, p := range c.Pending() {
+		if p.Gone {
+			return message.Errorf(message.Missing, "the document %s was removed by others, and %d changes of it are kept here; Put brings it back, and Discard gives them up", message.Quote(p.Name), p.Changes)
+		}
+		if p.Err != nil {
+			return &message.Error{Code: message.CodeOf(p.Err), Text: fmt.Sprintf("%d changes of %s were refused", p.Changes, message.Quote(p.Name)), Err: p.Err}
+		}
+	}
+	return nil
+}
+
+// unfinished says what Sync has waited for.
+func unfinished(waiting int, lost, why error) error {
+	code := message.Timeout
+	if errors.Is(why, context.Canceled) {
+		code = message.Canceled
+	}
+	if lost != nil {
+		return &message.Error{Code: code, Text: fmt.Sprintf("the cluster cannot be reached, so %d documents are not up to date; edits are kept, and sent when it can", waiting), Err: lost}
+	}
+	return message.Errorf(code, "%d documents are not up to date yet; edits are kept, and sent all the same", waiting)
+}
+
+func now() int64 { return time.Now().UnixMilli() }

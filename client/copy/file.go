@@ -1,0 +1,432 @@
+package copy
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/gofrs/flock"
+
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+// A file has a line that says its version, and then records, of which each stands behind
+//
+//	mark    4 bytes, by which the next record is found behind damage
+//	length  4 bytes, little endian: of what follows the head
+//	sum     4 bytes: CRC-32C of that
+//
+// and is
+//
+//	synced  8 bytes: up to where the file was synced when the record was written
+//	name    a byte with its length, and a document's name, NAMESPACE/, or nothing
+//	rest    a step of the document (internal/core/offline). Nothing: it is not kept any more. Without a name: whose documents these are
+//
+// What is damaged behind the last sync is the end of a write that nobody was told of, and is cut off.
+const (
+	version1 = "dmalloc copy 1\n"
+	headSize = 12
+	mark     = "\xc0\xd0\xc5\x01"
+	most     = 64 << 20 // bytes of a record
+	spare    = 4 << 20  // bytes of the file that may be out of date, beside as many as are not
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// file keeps steps.
+type file struct {
+	path string
+	lock *flock.Flock
+
+	syncing sync.Mutex // one syncs, and those who wait for the same are done then
+
+	mu     sync.Mutex // guards what follows
+	has    Kept
+	live   map[string]int // bytes that a document needs
+	used   int            // bytes that all need
+	rest   int64          // no use in making the file anew before it has so many bytes
+	f      *os.File
+	size   int64
+	synced int64
+	broken error // a sync has failed: nobody knows what is on the disk
+}
+
+// openFile opens a file or makes one, and reads what is there.
+func openFile(path string, mend bool) (*file, error) {
+	j := &file{path: path, lock: flock.New(path + ".lock"), live: map[string]int{}, has: Kept{Documents: map[string]*offline.Copy{}, Spaces: map[string]bool{}}}
+	if ok, err := j.lock.TryLock(); err != nil {
+		return nil, err
+	} else if !ok {
+		return nil, message.Errorf(message.Busy, "another process has the copy %s open; close it, or use another file", path)
+	}
+	if err := j.open(mend); err != nil {
+		j.lock.Unlock()
+		if j.f != nil {
+			j.f.Close()
+		}
+		return nil, err
+	}
+	return j, nil
+}
+
+// kept is what the file has, for the copy to own.
+func (j *file) kept() Kept {
+	return Kept{Documents: maps.Clone(j.has.Documents), Spaces: maps.Clone(j.has.Spaces), Cluster: j.has.Cluster}
+}
+
+func (j *file) open(mend bool) (err error) {
+	if j.f, err = os.OpenFile(j.path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+		return err
+	}
+	head := make([]byte, len(version1))
+	switch n, err := io.ReadFull(j.f, head); {
+	case err != nil && err != io.EOF && err != io.ErrUnexpectedEOF:
+		return err
+	case strings.HasPrefix(version1, string(head[:n])): // or it was being made
+		if n < len(head) {
+			return j.rewrite()
+		}
+	case strings.HasPrefix(string(head[:n]), version1[:len(version1)-3]):
+		return message.Errorf(message.Unsupported, "the copy %s was written by a newer program: it begins with %s", j.path, message.Quote(string(head[:n])))
+	default:
+		return message.Errorf(message.InvalidArgument, "%s is no copy of documents, and is left as it is; choose another file", j.path)
+	}
+	r := bufio.NewReaderSize(j.f, 1<<20)
+	j.size = int64(len(version1))
+	for {
+		payload, err := read(r)
+		if err == io.EOF {
+			break
+		}
+		if err == nil {
+			err = j.replay(payload)
+		}
+		if err != nil && message.CodeOf(err) != message.Corrupt {
+			return err
+		}
+		if err != nil {
+			return j.damaged(mend)
+		}
+		j.size += headSize + int64(len(payload))
+	}
+	j.synced = j.size
+	return j.f.Sync() // what was read may be in the cache of a system that has not written it yet
+}
+
+var errDamaged = message.Errorf(message.Corrupt, "a record is damaged")
+
+// read reads the next record. io.EOF is the end between two.
+func read(r io.Reader) ([]byte, error) {
+	var head [headSize]byte
+	if _, err := io.ReadFull(r, head[:]); err == io.ErrUnexpectedEOF {
+		return nil, errDamaged
+	} else if err != nil {
+		return nil, err
+	}
+	size := binary.LittleEndian.Uint32(head[4:])
+	if string(head[:4]) != mark || size < 9 || size > most {
+		return nil, errDamaged
+	}
+	payload := make([]byte, size)
+	if _, err := io.ReadFull(r, payload); err == io.EOF || err == io.ErrUnexpectedEOF {
+		return nil, errDamaged
+	} else if err != nil {
+		return nil, err
+	}
+	if crc32.Checksum(payload, castagnoli) != binary.LittleEndian.Uint32(head[8:]) {
+		return nil, errDamaged
+	}
+	return payload, nil
+}
+
+// replay does what a record says.
+func (j *file) replay(payload []byte) error {
+	s := &j.has
+	n := 9 + int(payload[8])
+	if n > len(payload) {
+		return errDamaged
+	}
+	name, rest := string(payload[9:n]), payload[n:]
+	ns, isSpace := strings.CutSuffix(name, "/")
+	switch {
+	case name == "":
+		s.Cluster = string(rest)
+	case len(rest) == 0:
+		delete(s.Documents, name)
+		delete(s.Spaces, ns)
+		j.use(name, 0)
+	case isSpace:
+		s.Spaces[ns] = true
+	default:
+		step, err := offline.ParseStep(rest)
+		if err != nil {
+			return err
+		}
+		x := s.Documents[name]
+		if x == nil {
+			x = offline.New(name[strings.Index(name, "/")+1:])
+		}
+		s.Documents[name] = x.Do(step)
+		j.count(name, step, len(payload))
+	}
+	return nil
+}
+
+// count notes how much of the file is needed: the last step that has all of a document.
+func (j *file) count(name string, s *offline.Step, size int) {
+	if s.Document != nil || s.Whole != nil {
+		j.use(name, size)
+	}
+}
+
+func (j *file) use(name string, size int) {
+	j.used += size - j.live[name]
+	if j.live[name] = size; size == 0 {
+		delete(j.live, name)
+	}
+}
+
+// damaged decides what is behind j.size, where a record cannot be read.
+func (j *file) damaged(mend bool) error {
+	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, 1<<62))
+	if err != nil {
+		return err
+	}
+	good, lost := [][]byte{}, int64(0) // the records that can be read, and up to where something was there
+	for at := 1; at < len(rest); {
+		next := bytes.Index(rest[at:], []byte(mark))
+		if next < 0 {
+			break
+		}
+		at += next
+		payload, err := read(bytes.NewReader(rest[at:]))
+		if err != nil {
+			at++
+			continue
+		}
+		good = append(good, payload)
+		lost = max(lost, int64(binary.LittleEndian.Uint64(payload)))
+		at += headSize + len(payload)
+	}
+	if lost <= j.size { // it was never synced
+		if err := j.f.Truncate(j.size); err != nil {
+			return err
+		}
+		j.synced = j.size
+		return j.f.Sync()
+	}
+	if !mend {
+		return message.Errorf(message.Corrupt, "the copy %s is damaged at byte %d, and %d records behind that can be read. Options.Mend opens it without what is damaged, and keeps the file as it is beside it", j.path, j.size, len(good))
+	}
+	for _, payload := range good {
+		if err := j.replay(payload); err != nil && message.CodeOf(err) != message.Corrupt {
+			return err
+		}
+	}
+	for name, x := range j.has.Documents { // a change may be missing
+		j.has.Documents[name] = x.Do(&offline.Step{Kind: offline.Strange})
+	}
+	if err := os.Rename(j.path, j.path+".damaged"); err != nil {
+		return err
+	}
+	return j.rewrite()
+}
+
+// encode puts a record behind others.
+func encode(b []byte, synced int64, name string, rest func(b []byte) []byte) []byte {
+	from := len(b)
+	b = append(append(b, mark...), make([]byte, headSize-len(mark))...)
+	b = binary.LittleEndian.AppendUint64(b, uint64(synced))
+	b = append(append(b, byte(len(name))), name...)
+	if rest != nil {
+		b = rest(b)
+	}
+	payload := b[from+headSize:]
+	binary.LittleEndian.PutUint32(b[from+4:], uint32(len(payload)))
+	binary.LittleEndian.PutUint32(b[from+8:], crc32.Checksum(payload, castagnoli))
+	return b
+}
+
+// append writes a record, and says up to where the file has to be synced for it to last. j.mu is held.
+func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err error) {
+	if j.broken != nil {
+		return 0, j.broken
+	}
+	b := encode(nil, j.synced, name, rest)
+	if _, err := j.f.WriteAt(b, j.size); err != nil {
+		if cut := j.f.Truncate(j.size); cut != nil {
+			j.broken = errors.Join(err, cut)
+		}
+		return 0, err
+	}
+	j.size += int64(len(b))
+	return j.size, nil
+}
+
+// Do keeps a step of a document.
+func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error) {
+	x = x.Do(s)
+	end, wasteful, err := j.keep(name, x, s)
+	if err == nil && wasteful {
+		j.tidy()
+	}
+	if err == nil && lasting {
+		err = j.sync(end)
+	}
+	return x, err
+}
+
+func (j *file) keep(name string, x *offline.Copy, s *offline.Step) (end int64, wasteful bool, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	from := j.size
+	if end, err = j.append(name, s.Append); err != nil {
+		return 0, false, err
+	}
+	j.has.Documents[name] = x
+	j.count(name, s, int(end-from))
+	return end, j.wasteful(), nil
+}
+
+func (j *file) Forget(name string) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	_, err := j.append(name, nil)
+	if err == nil {
+		delete(j.has.Documents, name)
+		delete(j.has.Spaces, strings.TrimSuffix(name, "/"))
+		j.use(name, 0)
+	}
+	return err
+}
+
+func (j *file) Follow(ns string) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	_, err := j.append(ns+"/", aSpace)
+	if err == nil {
+		j.has.Spaces[ns] = true
+	}
+	return err
+}
+
+func (j *file) Belong(cluster string) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.has.Cluster = cluster
+	_, err := j.append("", j.whose)
+	return err
+}
+
+// sync returns when the file is on the disk up to end.
+func (j *file) sync(end int64) error {
+	j.syncing.Lock()
+	defer j.syncing.Unlock()
+	j.mu.Lock()
+	f, size, done, err := j.f, j.size, j.synced >= end, j.broken
+	j.mu.Unlock()
+	if done || err != nil {
+		return err
+	}
+	err = f.Sync()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err != nil {
+		j.broken = message.Errorf(message.Internal, "nobody knows whether the last edits are on the disk; open the copy %s again: %s", j.path, err)
+		return j.broken
+	}
+	j.synced = size
+	return nil
+}
+
+// wasteful says whether most of the file is out of date.
+func (j *file) wasteful() bool { return j.size > max(2*int64(j.used)+spare, j.rest) }
+
+// tidy makes the file anew if most of it is out of date. If that does not work, the old one goes on.
+func (j *file) tidy() {
+	j.syncing.Lock()
+	defer j.syncing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.broken == nil && j.wasteful() && j.rewrite() != nil {
+		j.rest = 2 * j.size
+	}
+}
+
+// rewrite makes the file anew, with nothing in it that is out of date. Both locks are held.
+func (j *file) rewrite() (err error) {
+	f, err := os.CreateTemp(filepath.Dir(j.path), filepath.Base(j.path)+".new")
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			f.Close()
+			os.Remove(f.Name())
+		}
+	}()
+	w, size := bufio.NewWriterSize(f, 1<<20), int64(len(version1))
+	w.WriteString(version1) // Flush returns its error
+	var b []byte
+	write := func(name string, rest func(b []byte) []byte) {
+		b = encode(b[:0], size, name, rest) // all before it will be synced before the file has its name
+		w.Write(b)
+		size += int64(len(b))
+	}
+	for ns := range j.has.Spaces {
+		write(ns+"/", aSpace)
+	}
+	for name, x := range j.has.Documents {
+		write(name, (&offline.Step{Kind: offline.Kept, Whole: x}).Append)
+		j.use(name, len(b))
+	}
+	write("", j.whose) // last, so that it tells when something before it is damaged
+	if err = w.Flush(); err != nil {
+		return err
+	}
+	if err = f.Sync(); err != nil {
+		return err
+	}
+	if err = os.Rename(f.Name(), j.path); err != nil {
+		return err
+	}
+	if d, err := os.Open(filepath.Dir(j.path)); err == nil {
+		_ = d.Sync() // some systems cannot, and then the name lasts without it
+		d.Close()
+	}
+	if j.f != nil {
+		j.f.Close()
+	}
+	j.f, j.size, j.synced = f, size, size
+	return nil
+}
+
+// aSpace is the rest of a record of a namespace, and whose that of one without a name.
+func aSpace(b []byte) []byte { return append(b, 1) }
+
+func (j *file) whose(b []byte) []byte { return append(b, j.has.Cluster...) }
+
+// Close ends with a record that tells when something before it is damaged.
+func (j *file) Close() error {
+	err := j.sync(1 << 62)
+	j.mu.Lock()
+	end, failed := j.append("", j.whose)
+	j.mu.Unlock()
+	if failed == nil {
+		err = errors.Join(err, j.sync(end))
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	err = errors.Join(err, j.f.Close(), j.lock.Unlock())
+	j.broken = message.Errorf(message.Canceled, "the copy %s is closed", j.path)
+	return err
+}

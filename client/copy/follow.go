@@ -1,0 +1,466 @@
+package copy
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+const (
+	firstPause = 100 * time.Millisecond // between two tries; it doubles
+	lastPause  = 15 * time.Second
+	answerMost = 10 * time.Second // for an answer
+	roundMost  = time.Second      // that a stream has to come round once before the next one takes its place
+	listEvery  = 30 * time.Second // that a namespace is looked at for new documents
+	listed     = 1000             // documents at once
+)
+
+// stream is the connection that tells of all documents.
+type stream struct {
+	number int             // of it: they count from 1
+	whole  int             // the last one that has told of every document
+	names  map[string]bool // the documents that it tells of
+	waits  map[string]bool // those of which it has not told yet
+	round  chan struct{}   // closed when there are none
+	state  Kind            // Online or Offline, as was told
+	lost   error           // why the cluster cannot be reached
+	up     bool            // it has begun
+	end    context.CancelCauseFunc
+}
+
+// said is an event of a stream.
+type said struct {
+	stream int
+	client.DocumentEvent
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// pause waits, with jitter or until early, and says whether there is still something to do.
+func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
+	t := time.NewTimer(d/2 + rand.N(d/2+1))
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-early:
+	case <-c.ctx.Done():
+	}
+	return c.ctx.Err() == nil
+}
+
+// follow keeps a stream open.
+func (c *Copy) follow() {
+	for wait := firstPause; c.ctx.Err() == nil; {
+		began := time.Now()
+		err := c.connect()
+		if err == nil { // the next one is wanted
+			continue
+		}
+		c.reach(err)
+		if time.Since(began) > lastPause {
+			wait = firstPause
+		}
+		if !c.pause(wait, c.renew) {
+			return
+		}
+		wait = min(2*wait, lastPause)
+	}
+}
+
+// reach notes whether the cluster can be reached: err is nil, or says why not.
+func (c *Copy) reach(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	kind := Online
+	if err != nil {
+		kind = Offline
+	}
+	if c.stream.lost = err; kind == c.stream.state || c.ctx.Err() != nil {
+		return
+	}
+	c.stream.state = kind
+	c.due = append(c.due, Event{Kind: kind, Err: err})
+	c.move()
+}
+
+// connect opens a stream and hears it until it fails, or until another one is wanted: nil.
+func (c *Copy) connect() error {
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	defer cancel(nil)
+	select {
+	case <-c.renew: // this one will do
+	default:
+	}
+	c.mu.Lock()
+	c.stream.number++
+	c.stream.end = cancel
+	c.mu.Unlock()
+	revs, err := c.ask(ctx)
+	if err != nil {
+		return err
+	}
+	seen := c.begin(revs)
+	c.all.Go(func() {
+		list := time.NewTicker(listEvery)
+		defer list.Stop()
+		for {
+			select {
+			case <-list.C:
+				if _, more, _ := c.list(ctx); more { // an error means nothing: it is asked for again
+					signal(c.renew)
+				}
+				continue
+			case <-ctx.Done():
+				return
+			case <-c.renew:
+				switch able, same := c.confirm(ctx); {
+				case same:
+					continue
+				case able:
+					cancel(errRenewed)
+					return
+				}
+			}
+			break
+		}
+		late := time.NewTimer(roundMost)
+		defer late.Stop()
+		select {
+		case <-c.round():
+		case <-late.C:
+		case <-ctx.Done():
+		}
+		cancel(errRenewed)
+	})
+	c.reach(nil)
+	c.sendAll()
+	defer c.end()
+	if len(seen) == 0 {
+		<-ctx.Done()
+	} else if err = c.up.WatchDocuments(ctx, seen, c.hear); err == nil {
+		err = message.Errorf(message.Unavailable, "the stream has ended")
+	}
+	switch cause := context.Cause(ctx); cause {
+	case nil:
+		return err
+	case errRenewed:
+		return nil
+	default:
+		return cause
+	}
+}
+
+var errRenewed = errors.New("another stream has what is missing")
+
+// ask finds out which cluster this is, and which versions the documents have in the namespaces that are watched.
+func (c *Copy) ask(ctx context.Context) (revs map[string]uint64, err error) {
+	brief, cancel := context.WithTimeout(ctx, answerMost)
+	defer cancel()
+	d, err := c.up.Directory(brief)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.belong(d.Settings.Cluster); err != nil {
+		return nil, err
+	}
+	revs, _, err = c.list(ctx)
+	return revs, err
+}
+
+// belong notes which cluster the copy is of. If it was another one, nothing is known of the documents.
+func (c *Copy) belong(cluster string) error {
+	c.mu.Lock()
+	old := c.cluster
+	c.mu.Unlock()
+	if cluster == old {
+		return nil
+	}
+	if old != "" {
+		for _, name := range c.Names() {
+			if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Strange}, nil }); err != nil {
+				return err
+			}
+		}
+	}
+	c.mu.Lock()
+	c.cluster = cluster
+	c.mu.Unlock()
+	return c.keeper.Belong(cluster)
+}
+
+// list looks for new documents in the namespaces that are watched, and says whether there are any. revs are the versions of all.
+func (c *Copy) list(ctx context.Context) (revs map[string]uint64, more bool, err error) {
+	revs = map[string]uint64{}
+	c.mu.Lock()
+	var spaces []string
+	for ns := range c.spaces {
+		spaces = append(spaces, ns)
+	}
+	c.mu.Unlock()
+	for _, ns := range spaces {
+		for from, on := "", true; on; on = from != "" {
+			brief, cancel := context.WithTimeout(ctx, answerMost)
+			rows, next, err := c.up.Documents(brief, ns, from, listed)
+			cancel()
+			if message.CodeOf(err) == message.Missing { // it may be made later
+				break
+			} else if err != nil {
+				return nil, more, err
+			}
+			names := make([]string, len(rows))
+			for i, r := range rows {
+				names[i] = ns + "/" + r.ID
+				revs[names[i]] = r.Rev
+			}
+			some, err := c.watch(names)
+			if more = more || some; err != nil {
+				return nil, more, err
+			}
+			from = next
+		}
+	}
+	return revs, more, nil
+}
+
+// begin begins a stream of all documents, and returns what is known of them. Sync does not wait for those that have the version in revs.
+func (c *Copy) begin(revs map[string]uint64) []client.Seen {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	seen := make([]client.Seen, 0, len(c.docs))
+	c.stream.waits, c.stream.round, c.stream.up = make(map[string]bool, len(c.docs)), make(chan struct{}), true
+	c.stream.names = make(map[string]bool, len(c.docs))
+	for name, x := range c.docs {
+		s := client.Seen{Name: name}
+		if x.Asked && !x.Stale && x.Rev != 0 {
+			s.Rev, s.Hash = x.Rev, document.Hash(x.Document)
+		}
+		seen = append(seen, s)
+		c.stream.names[name] = true
+		if s.Rev == 0 || s.Rev != revs[name] {
+			c.stream.waits[name] = true
+		}
+	}
+	c.rounded()
+	return seen
+}
+
+func (c *Copy) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stream.up = false
+}
+
+func (c *Copy) round() chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stream.round
+}
+
+// rounded notes when the stream has told of every document. c.mu is held.
+func (c *Copy) rounded() {
+	if len(c.stream.waits) == 0 && c.stream.whole < c.stream.number {
+		c.stream.whole = c.stream.number
+		close(c.stream.round)
+		c.move()
+	}
+}
+
+// hear takes an event of the stream. Those of one document are heard one after another, and those of several at once.
+func (c *Copy) hear(e client.DocumentEvent) error {
+	if e.Kind == "state" {
+		if e.Fresh {
+			c.reach(nil)
+		} else {
+			c.reach(message.Errorf(message.Unavailable, "no majority has answered for %s", time.Duration(e.SinceMS)*time.Millisecond))
+		}
+		return nil
+	}
+	select {
+	case c.hears <- struct{}{}:
+	case <-c.ctx.Done():
+		return c.ctx.Err()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	waiting, busy := c.inbox[e.Name]
+	c.inbox[e.Name] = append(waiting, said{c.stream.number, e})
+	if !busy {
+		c.all.Go(func() { c.hearAll(e.Name) })
+	}
+	return nil
+}
+
+// hearAll hears what was told of a document.
+func (c *Copy) hearAll(name string) {
+	for {
+		c.mu.Lock()
+		waiting := c.inbox[name]
+		if len(waiting) == 0 {
+			delete(c.inbox, name)
+			c.mu.Unlock()
+			return
+		}
+		c.inbox[name] = waiting[1:]
+		c.mu.Unlock()
+		c.hearOne(waiting[0])
+		<-c.hears
+	}
+}
+
+func (c *Copy) hearOne(e said) {
+	s := &offline.Step{Kind: offline.Heard, Rev: e.Rev, From: e.From, Hash: e.Hash, Edits: e.Edits, Changes: e.Changes, Document: e.Document}
+	switch e.Kind {
+	case "gone":
+		s.Kind = offline.Removed
+	case "fell_back":
+		s = &offline.Step{Kind: offline.Strange}
+	}
+	err := c.step(e.Name, false, func(x *offline.Copy) (*offline.Step, error) {
+		if e.Kind == "fell_back" {
+			c.fall(e.Name, x, e.From, e.Rev)
+		} else if e.Document != nil && !e.Fresh && c.fell(e.Name) { // it may have what is lost
+			return nil, nil
+		}
+		if s.Kind == offline.Heard && s.Rev == x.Rev && x.Asked && !x.Stale && x.Sent == nil && !x.Gone || s.Kind == offline.Removed && x.Asked && !x.There() {
+			return nil, nil // it is known
+		}
+		return s, nil
+	})
+	if err == nil && e.Document != nil && e.Fresh {
+		err = c.redo(e.Name, e.Edits)
+	}
+	if x := c.find(e.Name); x != nil && x.Stale {
+		signal(c.renew)
+	}
+	c.mu.Lock()
+	if err != nil {
+		c.stream.end(err) // the next one tells it again
+	} else if e.stream == c.stream.number && (e.Fresh || e.Kind != "document") {
+		delete(c.stream.waits, e.Name)
+		c.rounded()
+	}
+	c.mu.Unlock()
+	c.send(e.Name)
+}
+
+// sendAll sends what waits.
+func (c *Copy) sendAll() {
+	c.mu.Lock()
+	var names []string
+	for name, x := range c.docs {
+		if x.Ready() {
+			names = append(names, name)
+		}
+	}
+	c.mu.Unlock()
+	for _, name := range names {
+		c.send(name)
+	}
+}
+
+// send has the edits of a document be sent, unless they are being sent.
+func (c *Copy) send(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x := c.docs[name]; x == nil || !x.Ready() || c.sending[name] || !c.stream.up || c.ctx.Err() != nil {
+		return
+	}
+	c.sending[name] = true
+	c.all.Go(func() {
+		select {
+		case c.places <- struct{}{}:
+			defer func() { <-c.places }()
+		case <-c.ctx.Done():
+			return
+		}
+		err := c.sendOne(name)
+		c.mu.Lock()
+		delete(c.sending, name)
+		c.mu.Unlock()
+		if err == nil {
+			c.send(name) // what has come at the last moment
+		}
+	})
+}
+
+// sendOne sends a document's edits, one set after another, until there are none or there is no stream. An
+// error is one of the file.
+func (c *Copy) sendOne(name string) error {
+	for wait := firstPause; c.ctx.Err() == nil; {
+		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
+			if !x.Ready() || x.Sent != nil {
+				return nil, nil
+			}
+			return &offline.Step{Kind: offline.Taken, ID: client.NewDocumentID()}, nil
+		})
+		c.mu.Lock()
+		x, up := c.docs[name], c.stream.up
+		c.mu.Unlock()
+		if err != nil || x == nil || !x.Ready() || x.Sent == nil || !up {
+			return err
+		}
+		s, err := c.edit(name, x)
+		if err != nil {
+			c.pause(wait, nil)
+			wait = min(2*wait, lastPause)
+			continue
+		}
+		wait = firstPause
+		if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return s, nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// edit asks for what is under way, and returns what has become of it. An error says that it is to be asked for again.
+func (c *Copy) edit(name string, x *offline.Copy) (*offline.Step, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, answerMost)
+	defer cancel()
+	if x.Sent.Removal {
+		if err := c.up.DropDocument(ctx, name, x.Sent.Rev); err != nil && message.CodeOf(err) != message.Missing {
+			return refusal(x, err)
+		}
+		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
+	}
+	if x.Document.Keyed && x.Sent.Rev == 0 { // an edit would make one whose entries have an order
+		empty := &client.Document{ID: x.Document.ID, Keyed: true}
+		if _, err := c.up.PutDocument(ctx, name, empty, client.NoVersion); err != nil && message.CodeOf(err) != message.Conflict {
+			return refusal(x, err)
+		}
+	}
+	e, err := c.up.EditDocument(ctx, name, x.Sent.Edit(now()-c.o.Yield.Milliseconds()), client.AnyVersion)
+	if err != nil {
+		return refusal(x, err)
+	}
+	c.mu.Lock()
+	c.done.add(name, x.Sent, e.Rev)
+	c.mu.Unlock()
+	return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID, Rev: e.Rev, Hash: e.Hash, Met: e.Met, Dropped: e.Dropped}, nil
+}
+
+// refusal is the step that an error is, unless another node, or the same one later, may say something else.
+func refusal(x *offline.Copy, err error) (*offline.Step, error) {
+	var said *message.Error
+	status := message.CodeOf(err).HTTPStatus()
+	if x.Sent.Removal && status == http.StatusPreconditionFailed {
+		return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: message.Conflict}, nil
+	}
+	if !errors.As(err, &said) || status >= 499 && said.Code != message.OutOfMemory && said.Code != message.Unsupported || status == http.StatusConflict || status == http.StatusPreconditionFailed {
+		return nil, err
+	}
+	return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: said.Code, Text: strings.TrimSpace(err.Error())}, nil
+}

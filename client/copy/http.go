@@ -1,0 +1,345 @@
+package copy
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+const (
+	silence  = 25 * time.Second // after which a stream is dead: it says something every 10 s
+	mostLine = 8 << 20          // bytes of an event
+	mostText = 1 << 20          // bytes of another answer that is no document's
+	cutOff   = 30 * time.Second // after which a node is tried again that did not reach the others
+)
+
+// Web is a cluster as its nodes offer it over HTTP, or another service that speaks the same.
+type Web struct {
+	// Client makes the requests. Set it before the first one, for certificates or a proxy. It must not follow redirects, and that of HTTP does not.
+	Client *http.Client
+
+	token string
+
+	mu    sync.Mutex // guards what follows
+	nodes []string   // the one that answers first
+	left  map[string]time.Time
+}
+
+// HTTP is an upstream at the addresses of one node or several, such as http://127.0.0.1:8000. token may be empty.
+func HTTP(nodes []string, token string) *Web {
+	w := &Web{token: token, Client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	for _, node := range nodes {
+		w.nodes = append(w.nodes, strings.TrimRight(node, "/"))
+	}
+	return w
+}
+
+func (w *Web) node() (string, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.nodes) == 0 {
+		return "", message.Errorf(message.InvalidArgument, "there is no address to sync with; give that of a node, such as http://127.0.0.1:8000")
+	}
+	return w.nodes[0], nil
+}
+
+// skip has the next request go to another node.
+func (w *Web) skip(node string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.nodes[0] == node {
+		w.nodes = append(w.nodes[1:len(w.nodes):len(w.nodes)], node)
+	}
+}
+
+// leave has the next request go to another node if there is one: this one does not reach the others. It says false if it has done so lately.
+func (w *Web) leave(node string) bool {
+	w.mu.Lock()
+	if len(w.nodes) < 2 || time.Since(w.left[node]) < cutOff {
+		w.mu.Unlock()
+		return false
+	}
+	if w.left == nil {
+		w.left = map[string]time.Time{}
+	}
+	w.left[node] = time.Now()
+	w.mu.Unlock()
+	w.skip(node)
+	return true
+}
+
+// ask sends a request to a node, and returns the answer if it is one that says yes. Its body has to be closed.
+func (w *Web) ask(ctx context.Context, method, path string, head http.Header, body []byte) (*http.Response, error) {
+	node, err := w.node()
+	if err != nil {
+		return nil, err
+	}
+	r, err := http.NewRequestWithContext(ctx, method, node+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%s is no address of a node: %s", message.Quote(node), err)
+	}
+	for name, values := range head {
+		r.Header[name] = values
+	}
+	if w.token != "" {
+		r.Header.Set("Authorization", "Bearer "+w.token)
+	}
+	if len(body) > 0 {
+		r.Header.Set("Content-Type", "application/json")
+	}
+	a, err := w.Client.Do(r)
+	if err != nil {
+		w.skip(node)
+		return nil, err
+	}
+	if a.StatusCode/100 == 2 {
+		return a, nil
+	}
+	defer a.Body.Close()
+	var said struct {
+		Error struct{ Code, Message string }
+	}
+	text, _ := io.ReadAll(io.LimitReader(a.Body, mostText))
+	code, known := message.Code(0), false
+	if json.Unmarshal(text, &said) == nil {
+		code, known = message.ParseCode(said.Error.Code)
+	}
+	if !known || code == message.Done {
+		w.skip(node)
+		return nil, message.Errorf(message.Unavailable, "%s does not answer as a node does, but with the status %s", node, a.Status)
+	}
+	if code.HTTPStatus() >= 500 {
+		w.skip(node)
+	}
+	return nil, message.Errorf(code, "%s", said.Error.Message)
+}
+
+// get reads an answer that is JSON.
+func (w *Web) get(ctx context.Context, method, path string, head http.Header, body []byte, answer any) error {
+	a, err := w.ask(ctx, method, path, head, body)
+	if err != nil {
+		return err
+	}
+	defer a.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(a.Body, mostLine))
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(text, answer); err != nil {
+		return message.Errorf(message.Unavailable, "the answer to %s %s is none of a node: %s", method, path, err)
+	}
+	return nil
+}
+
+// Directory has no more than the cluster's name.
+func (w *Web) Directory(ctx context.Context) (*message.Directory, error) {
+	var a struct {
+		Cluster string
+	}
+	if err := w.get(ctx, http.MethodGet, "/v1/origins", nil, nil, &a); err != nil {
+		return nil, err
+	}
+	d := &message.Directory{}
+	d.Settings.Cluster = a.Cluster
+	return d, nil
+}
+
+func pathOf(name string) string {
+	ns, id, _ := strings.Cut(name, "/")
+	return "/v1/documents/" + url.PathEscape(ns) + "/" + url.PathEscape(id)
+}
+
+// EditDocument is Heap.EditDocument with the condition client.AnyVersion.
+func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (done client.Edited, err error) {
+	if when != client.AnyVersion {
+		return done, message.Errorf(message.Unsupported, "an edit over HTTP has no condition here")
+	}
+	id, _ := json.Marshal(e.ID)
+	body := append(append([]byte(`{"changes_id":`), id...), `,"rev":"`...)
+	body = append(strconv.AppendUint(body, e.Rev, 10), `","changes":`...)
+	body = append(document.AppendChanges(body, e.Changes), '}')
+	return done, w.get(ctx, http.MethodPatch, pathOf(name), nil, body, &done)
+}
+
+// PutDocument is Heap.PutDocument with the condition client.AnyVersion or client.NoVersion.
+func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (done client.Edited, err error) {
+	head := http.Header{}
+	switch when {
+	case client.AnyVersion:
+	case client.NoVersion:
+		head.Set("If-None-Match", "*")
+	default:
+		return done, message.Errorf(message.Unsupported, "a document over HTTP is put whatever its version is, or if there is none")
+	}
+	return done, w.get(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, false), &done)
+}
+
+// DropDocument is Heap.DropDocument.
+func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error {
+	head := http.Header{}
+	if when != client.AnyVersion {
+		a, err := w.ask(ctx, http.MethodGet, pathOf(name), nil, nil)
+		if err != nil {
+			return err
+		}
+		a.Body.Close()
+		if rev := a.Header.Get("Rev"); rev != strconv.FormatUint(when, 10) {
+			return message.Errorf(message.Conflict, "the document %s is at version %s, not %d; nothing was done", message.Quote(name), message.Quote(rev), when)
+		}
+		head.Set("If-Match", a.Header.Get("ETag"))
+	}
+	a, err := w.ask(ctx, http.MethodDelete, pathOf(name), head, nil)
+	if err != nil {
+		return err
+	}
+	return a.Body.Close()
+}
+
+// Documents is Heap.Documents.
+func (w *Web) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	var a struct {
+		Documents []client.DocumentRow
+		Next      string
+	}
+	q := url.Values{"from": {from}, "limit": {strconv.Itoa(most)}}
+	if from == "" {
+		q.Del("from")
+	}
+	err = w.get(ctx, http.MethodGet, "/v1/documents/"+url.PathEscape(ns)+"?"+q.Encode(), nil, nil, &a)
+	return a.Documents, a.Next, err
+}
+
+// WatchDocuments is Heap.WatchDocuments.
+func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	list := make([][]string, len(seen))
+	for i, s := range seen {
+		if list[i] = []string{s.Name}; s.Rev != 0 {
+			list[i] = append(list[i], s.Hash, strconv.FormatUint(s.Rev, 10))
+		}
+	}
+	ask, err := json.Marshal(map[string]any{"documents": list})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	quiet := time.AfterFunc(silence, func() { cancel(errSilent) })
+	defer quiet.Stop()
+	node, err := w.node()
+	if err != nil {
+		return err
+	}
+	a, err := w.ask(ctx, http.MethodPost, "/v1/watch", nil, ask)
+	if err != nil {
+		return because(ctx, err)
+	}
+	defer a.Body.Close()
+	if err := events(a.Body, func() { quiet.Reset(silence) }, func(e client.DocumentEvent) error {
+		if e.Kind == client.DocumentState && !e.Fresh && w.leave(node) {
+			return message.Errorf(message.Unavailable, "node %s does not reach the others", node)
+		}
+		return f(e)
+	}); err != nil {
+		return because(ctx, err)
+	}
+	return message.Errorf(message.Unavailable, "the node has ended the stream")
+}
+
+var errSilent = message.Errorf(message.Unavailable, "the node has said nothing for %s", silence)
+
+// because is the reason why a request was broken off, if it was that.
+func because(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause == errSilent {
+		return errSilent
+	}
+	return err
+}
+
+// events reads a stream of events until its end. alive is called whenever something comes.
+func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
+	lines := bufio.NewReaderSize(r, 64<<10)
+	kind, data := "", []byte(nil)
+	for first := true; ; first = false {
+		line, err := readLine(lines)
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		alive()
+		if first {
+			line = bytes.TrimPrefix(line, []byte("\ufeff"))
+		}
+		field, value, _ := bytes.Cut(line, []byte(":"))
+		value = bytes.TrimPrefix(value, []byte(" "))
+		switch {
+		case len(line) == 0:
+			if kind != "" && len(data) > 0 {
+				e, err := event(kind, data)
+				if err == nil {
+					err = f(e)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			kind, data = "", nil
+		case string(field) == "event":
+			kind = string(value)
+		case string(field) == "data":
+			if data == nil {
+				data = value
+			} else { // it goes on
+				data = append(append(data, '\n'), value...)
+			}
+			if len(data) > mostLine {
+				return message.Errorf(message.Unavailable, "an event of the stream has more than %d bytes", mostLine)
+			}
+		}
+	}
+}
+
+// readLine reads a line without its end. It is the caller's.
+func readLine(r *bufio.Reader) (line []byte, err error) {
+	for {
+		part, err := r.ReadSlice('\n')
+		line = append(line, part...)
+		switch {
+		case len(line) > mostLine:
+			return nil, message.Errorf(message.Unavailable, "a line of the stream has more than %d bytes", mostLine)
+		case err == nil:
+			return bytes.TrimSuffix(line[:len(line)-1], []byte("\r")), nil
+		case !errors.Is(err, bufio.ErrBufferFull):
+			return nil, err
+		}
+	}
+}
+
+func event(kind string, data []byte) (client.DocumentEvent, error) {
+	var x struct {
+		Name, Hash string
+		Rev, From  uint64 `json:",string"`
+		Edits      []string
+		Changes    []client.DocumentChange
+		Document   *client.Document
+		Fresh      bool
+		SinceMS    int64 `json:"since_ms"`
+	}
+	if err := json.Unmarshal(data, &x); err != nil {
+		return client.DocumentEvent{}, message.Errorf(message.Unavailable, "an event of the stream cannot be read: %s", err)
+	}
+	return client.DocumentEvent{Name: x.Name, Kind: kind, Rev: x.Rev, From: x.From, Hash: x.Hash, Edits: x.Edits, Changes: x.Changes, Document: x.Document, Fresh: x.Fresh, SinceMS: x.SinceMS}, nil
+}

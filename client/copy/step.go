@@ -1,0 +1,154 @@
+package copy
+
+import (
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/offline"
+)
+
+// Kind says what an Event is about.
+type Kind string
+
+const (
+	Changed Kind = "changed" // others have changed what Document returns
+	Saved   Kind = "saved"   // a majority has all edits of the document
+	Lost    Kind = "lost"    // edits have cost something: see Loss
+	Refused Kind = "refused" // the cluster does not take the edits of the document, as Err says. Sync sends them again, Discard gives them up
+	Online  Kind = "online"  // the cluster can be reached
+	Offline Kind = "offline" // it cannot, as Err says. Everything else goes on
+)
+
+// Event tells what becomes of a copy.
+type Event struct {
+	Kind Kind
+	Name string // of the document; empty if the event is about the connection
+	Loss Loss
+	Err  error
+}
+
+// Held and Step are what a Keeper works with: a document as it is kept, and what happens to it.
+type (
+	Held = offline.Copy
+	Step = offline.Step
+)
+
+// Loss is what edits have cost somebody, with the entries as they were, so that a program can offer to bring them back.
+type Loss = offline.Loss
+
+// do has a step happen to a document, and sends what there is to be sent then. f decides which; nil: none.
+func (c *Copy) do(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
+	err := c.step(name, lasting, f)
+	c.send(name)
+	return err
+}
+
+func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
+	turn := c.turn(name)
+	turn.Lock()
+	defer turn.Unlock()
+	x := c.find(name)
+	if x == nil {
+		return nil
+	}
+	s, err := f(x)
+	if s == nil || err != nil {
+		return err
+	}
+	if x, err = c.keeper.Do(name, x, s, lasting); err != nil {
+		return err
+	}
+	c.put(name, x, s.Kind == offline.Edited || s.Kind == offline.Put || s.Kind == offline.Dropped || s.Kind == offline.Discarded)
+	return nil
+}
+
+// Look has the copy see what has become of a document where it is kept, if that changes without the copy.
+func (c *Copy) Look(name string) error {
+	if err := c.Watch(name); err != nil {
+		return err
+	}
+	return c.do(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told}, nil })
+}
+
+// put has a document be as it is kept. own says that the program has changed it.
+func (c *Copy) put(name string, x *offline.Copy, own bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	old := c.docs[name]
+	c.docs[name] = x
+	if old != nil && !old.Settled() {
+		c.waiting--
+	}
+	if !x.Settled() {
+		c.waiting++
+	}
+	if old != nil {
+		if !own && (old.There() != x.There() || old.Shown() != x.Shown() && document.Hash(old.Shown()) != document.Hash(x.Shown())) {
+			c.changed[name] = true
+		}
+		if !own && old.Unsent() > 0 && x.Unsent() == 0 {
+			c.due = append(c.due, Event{Kind: Saved, Name: name})
+		}
+		if old.Refused == nil && x.Refused != nil {
+			c.due = append(c.due, Event{Kind: Refused, Name: name, Err: x.Refused})
+		}
+	}
+	if len(x.Lost) > 0 {
+		c.losing[name] = true
+	}
+	c.move()
+}
+
+// move wakes those who wait for something. c.mu is held.
+func (c *Copy) move() {
+	close(c.moved)
+	c.moved = make(chan struct{})
+	signal(c.alarm)
+}
+
+// tell tells the program what has become of the copy.
+func (c *Copy) tell() {
+	for {
+		c.mu.Lock()
+		due, changed, losing := c.due, c.changed, c.losing
+		c.due, c.changed, c.losing = nil, map[string]bool{}, map[string]bool{}
+		c.mu.Unlock()
+		for name := range changed {
+			c.event(Event{Kind: Changed, Name: name})
+		}
+		for name := range losing {
+			c.lose(name)
+		}
+		for _, e := range due {
+			c.event(e)
+		}
+		select {
+		case <-c.alarm:
+		case <-c.ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *Copy) event(e Event) {
+	if c.o.Event != nil && c.ctx.Err() == nil {
+		c.o.Event(e)
+	}
+}
+
+// lose tells of a document's losses, and forgets each when the program knows it.
+func (c *Copy) lose(name string) {
+	x := c.find(name)
+	if x == nil {
+		return
+	}
+	for _, l := range x.Lost {
+		if c.event(Event{Kind: Lost, Name: name, Loss: l}); c.ctx.Err() != nil {
+			return
+		}
+		if c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told, Rev: 1}, nil }) != nil {
+			return // it is told again when the copy is opened again
+		}
+	}
+}
+
+var _ Upstream = (*client.Heap)(nil)

@@ -1,0 +1,76 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// DocumentPager hears which documents are watched through a Heap: V39, V40. Calls come one after another, and watchers wait for them. So they
+// have to return at once, and may not use the Heap.
+type DocumentPager interface {
+	// Watch says that a document is watched now. seen is what the first watcher has of it. It is not called again before Unwatch.
+	Watch(name string, seen Seen)
+	// Unwatch says that the last watcher has left.
+	Unwatch(name string)
+}
+
+// hearing says how many watch a document, and tells those who want to know when the first one comes and when the last one has left.
+type hearing struct {
+	all      []DocumentPager
+	watchers map[string]int // by document
+}
+
+func (p *hearing) join(s Seen) {
+	if p.watchers[s.Name]++; p.watchers[s.Name] == 1 {
+		for _, x := range p.all {
+			x.Watch(s.Name, s)
+		}
+	}
+}
+
+func (p *hearing) leave(name string) {
+	if p.watchers[name]--; p.watchers[name] == 0 {
+		delete(p.watchers, name)
+		for _, x := range p.all {
+			x.Unwatch(name)
+		}
+	}
+}
+
+// seeker is the DocumentPager of namespaces that mirror those of another service. It has the leader of a document's company ask for the document
+// over there as soon as somebody watches it here, and not when the namespace is listed next.
+type seeker struct{ a *watching }
+
+func (s seeker) Watch(name string, _ Seen) {
+	h := s.a.h
+	ns, id, _ := strings.Cut(name, "/")
+	in, err := h.namespaced(h.directory(), ns)
+	if err != nil || !in.Pager.Mirrors() {
+		return
+	}
+	if x, err := in.document(name, id); err == nil {
+		if f := s.a.followed[x.feed()]; f != nil {
+			f.sought = append(f.sought, x.key)
+		}
+	}
+}
+
+func (s seeker) Unwatch(string) {} // the leader forgets by itself what nobody has made
+
+// seek has the leader look for documents. If it does not answer, they are found when the namespace is listed next.
+func (f *followed) seek(keys [][]byte) {
+	ctx, cancel := context.WithTimeout(f.ctx, feedWait+feedLost)
+	defer cancel()
+	for some := range slices.Chunk(keys, feedMost) {
+		m := message.New(message.SEEK)
+		for _, key := range some {
+			m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: key})
+		}
+		if _, err := f.all.h.do(ctx, companyOf(f.id), m); err != nil {
+			return
+		}
+	}
+}

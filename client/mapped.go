@@ -1,0 +1,305 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/message"
+)
+
+// Map makes the shared memory with a name, which programs then open: see package mem. It has at least a page. If the name stands
+// for an allocation that is large enough, that is mapped.
+func (h *Heap) Map(ctx context.Context, name string, size uint64) (message.Mapped, error) {
+	return h.MapWith(ctx, name, size, false)
+}
+
+// MapWith is Map that, with only, refuses a name that is taken. With only, the name may be empty.
+func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bool) (m message.Mapped, err error) {
+	h := f.h
+	if size == 0 {
+		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
+	}
+	var x message.Allocation
+	if name == "" && only {
+		x, err = h.allocate(ctx, max(size, message.PageSize), message.AcksAsSet)
+	} else {
+		x, err = h.MallocNamed(ctx, max(size, message.PageSize), name)
+	}
+	made := err == nil
+	if message.CodeOf(err) == message.Taken && !only {
+		if x.Address, err = h.Named(ctx, name); err == nil {
+			x, err = h.Lookup(ctx, x.Address)
+		}
+		if err == nil && x.Size < size {
+			err = message.Errorf(message.Taken, "%s is there already with %s, and %s were asked for; choose another name, or free it first", name, message.SizeText(x.Size), message.SizeText(size))
+		}
+	}
+	if err != nil {
+		return m, err
+	}
+	m, err = h.MapAt(ctx, x.Address)
+	if c := message.CodeOf(err); made && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
+		_ = h.Free(ctx, x.Address) // the refusal is what the caller has to hear of
+	}
+	return m, err
+}
+
+// MapAt maps the allocation that holds an address.
+func (h *Heap) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
+	x, err := h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: message.Mapper{Node: h.holder()}})
+	if err != nil {
+		return message.Mapped{}, err
+	}
+	return h.shownMapping(x), nil
+}
+
+func (h *Heap) shownMapping(x *message.Mapping) message.Mapped {
+	return message.Mapped{Name: h.directory().NameOf(x.Address), Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
+		Unlinked: x.Unlinked, Programs: []message.Program{}}
+}
+
+// Unmap brings what programs have written to the log, and ends the mapping. The allocation stays. InUse means that programs still
+// have it mapped, and Lost that pages are lost: see AcceptLoss.
+func (h *Heap) Unmap(ctx context.Context, a message.Addr) error {
+	return h.mapStepIfMapped(ctx, a, message.MapClose)
+}
+
+// AcceptLoss lets the lost pages of a shared memory go on with the newest bytes that are left of them.
+func (h *Heap) AcceptLoss(ctx context.Context, a message.Addr) error {
+	return h.mapStepIfMapped(ctx, a, message.MapAccept)
+}
+
+// mapStepIfMapped does a step that an allocation without a mapping does not need. Mappings end by themselves at any time.
+func (h *Heap) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
+	if _, err := h.Lookup(ctx, a); err != nil {
+		return err
+	}
+	if _, err := h.MapStep(ctx, &message.Mapping{Address: a}, step, message.MapStep{}); message.CodeOf(err) != message.Missing {
+		return err
+	}
+	return nil
+}
+
+// MapStep has the log do a step of MAP. What it returns has neither members nor units.
+func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
+	m := message.New(message.MAP)
+	m.Address, m.Token, m.Length, m.Value, m.Data = x.Address, x.Token, x.Epoch, step, message.JSON(s)
+	a, err := f.AtAddress(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	return &message.Mapping{Address: a.Address, Size: a.Size, Token: a.Token, Epoch: a.Length, Home: message.NodeID(a.Value)}, nil
+}
+
+// AtAddress has the leader of the company answer in whose window the message's address lies.
+func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.Message, error) {
+	c, err := f.h.window(ctx, m.Address)
+	if err != nil {
+		return nil, err
+	}
+	a, err := f.h.do(ctx, c, m)
+	if err != nil {
+		return nil, err
+	}
+	return a, a.Err()
+}
+
+// mappings lists those of a company.
+func (h *Heap) mappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
+	for from := c.Base(); from != 0; {
+		m := message.New(message.MAPS)
+		m.Address = from
+		var some []*message.Mapping
+		a, err := h.AtAddress(ctx, m)
+		if err == nil {
+			err = json.Unmarshal(a.Data, &some)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all, from = append(all, some...), message.Addr(a.Value)
+	}
+	return all, nil
+}
+
+// saveMapped brings to the log what programs have written, where that takes longer than a snapshot waits. It says whether the
+// companies have mappings, and all of them were saved.
+func (h *Heap) saveMapped(ctx context.Context, of []message.Company) (saved bool) {
+	for _, c := range of {
+		list, cancel := context.WithTimeout(ctx, time.Second)
+		all, err := h.mappings(list, c.ID)
+		if cancel(); err != nil {
+			return false
+		}
+		for _, x := range all {
+			for _, unit := range grant.Unsaved(x) { // a read recalls it
+				read, cancel := context.WithTimeout(ctx, holdWait)
+				err := h.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
+				if cancel(); err != nil {
+					return false
+				}
+			}
+			saved = true
+		}
+	}
+	return saved
+}
+
+// Mapd is what the mapd of a node has, with the page at an address or, for 0, the busiest. With start it is started if it does not run.
+func (f ForNodes) Mapd(ctx context.Context, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
+	m := message.New(message.MAPD)
+	if m.Address = page; start {
+		m.Value = 1
+	}
+	a, err := f.Ask(ctx, n, m)
+	if err == nil {
+		err = json.Unmarshal(a.Data, &r)
+	}
+	return r, err
+}
+
+// mapds asks all nodes. One that does not answer has an empty report.
+func (h *Heap) mapds(ctx context.Context, page message.Addr) []message.MapdReport {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	nodes := h.directory().Nodes
+	all := make([]message.MapdReport, len(nodes))
+	var asking sync.WaitGroup
+	for i, n := range nodes {
+		if !n.Gone {
+			asking.Go(func() { all[i], _ = h.Mapd(ctx, n.ID, false, page) })
+		}
+	}
+	asking.Wait()
+	return all
+}
+
+// Mapds is what the mapd of each node has. It lacks the nodes that have none running, or do not answer.
+func (f ForNodes) Mapds(ctx context.Context) map[message.NodeID]message.MapdReport {
+	all := map[message.NodeID]message.MapdReport{}
+	for i, r := range f.h.mapds(ctx, 0) {
+		if r.Pid != 0 {
+			all[f.h.directory().Nodes[i].ID] = r
+		}
+	}
+	return all
+}
+
+// Maps lists the shared memories by address, and then the private heaps. It lacks the programs of nodes that do not answer.
+func (h *Heap) Maps(ctx context.Context) ([]message.Mapped, error) {
+	all, at := []message.Mapped{}, map[message.Addr]int{}
+	for _, c := range h.current(ctx).Companies[1:] {
+		some, err := h.mappings(ctx, c.ID)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range some {
+			m := h.shownMapping(x)
+			if !x.Attended() {
+				m.Lost = uint64(min(len(grant.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
+			}
+			at[x.Address], all = len(all), append(all, m)
+		}
+	}
+	for _, r := range h.mapds(ctx, 0) {
+		for _, x := range r.Memories {
+			if i, known := at[x.Address]; x.Kind == message.PrivateMemory {
+				all = append(all, x)
+			} else if known {
+				m := &all[i]
+				m.Here, m.Elsewhere, m.Lost, m.Programs = m.Here+x.Here, m.Elsewhere+x.Elsewhere, max(m.Lost, x.Lost), append(m.Programs, x.Programs...)
+			}
+		}
+	}
+	return all, nil
+}
+
+// SharedPage is what the nodes have seen of a page of a shared memory.
+type SharedPage struct {
+	Address message.Addr      `json:"address"`
+	Memory  string            `json:"memory"`
+	Home    message.NodeID    `json:"home"`
+	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if it was seen nowhere
+	Holders []message.NodeID  `json:"holders"`
+	Version uint64            `json:"version"`
+	Faults  uint64            `json:"faults"`
+	Rate    uint64            `json:"handovers_per_second"`
+	WaitUS  int64             `json:"wait_p50_us"` // at the node that waits longest
+	Uses    []message.PageUse `json:"nodes"`
+}
+
+func (h *Heap) sharedPage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
+	p := SharedPage{Address: a, Memory: h.directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
+	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
+		p.State = "lost"
+	}
+	for _, u := range uses {
+		p.Faults, p.Rate, p.WaitUS = p.Faults+u.Faults, p.Rate+u.Rate, max(p.WaitUS, u.WaitUS)
+		switch { // the nodes have not answered at the same moment
+		case u.State == "lost":
+			p.State = u.State
+		case u.State == "shared" && p.State == "shared":
+			p.Holders = append(p.Holders, u.Node)
+		case u.State != "absent" && (len(p.Holders) == 0 || u.Version > p.Version):
+			p.State, p.Holders = u.State, []message.NodeID{u.Node}
+		}
+		p.Version = max(p.Version, u.Version)
+	}
+	if p.State == "logged" && p.Rate > 1 {
+		p.State = "moving"
+	}
+	return p
+}
+
+// sharedPages describes pages, of which uses has what the nodes say. It leaves out those that are not mapped.
+func (h *Heap) sharedPages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
+	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
+	h.current(ctx) // for the names
+	for a, u := range uses {
+		c, err := h.window(ctx, a)
+		if err == nil && known[c] == nil {
+			known[c], err = h.mappings(ctx, c)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
+			all = append(all, h.sharedPage(known[c][i], u, a))
+		}
+	}
+	return all, nil
+}
+
+func (h *Heap) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
+	uses := map[message.Addr][]message.PageUse{}
+	for _, r := range h.mapds(ctx, page) {
+		for _, u := range r.Pages {
+			uses[u.Address] = append(uses[u.Address], u)
+		}
+	}
+	return uses
+}
+
+// Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
+func (h *Heap) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
+	page := a &^ (message.PageSize - 1)
+	all, err := h.sharedPages(ctx, map[message.Addr][]message.PageUse{page: h.pageUses(ctx, page)[page]})
+	if err != nil || len(all) == 0 {
+		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is in no shared memory; maps lists them", a)))
+	}
+	return all[0], nil
+}
+
+// Hot lists the shared pages that have changed hands most often in the last second, ten at most.
+func (h *Heap) Hot(ctx context.Context) ([]SharedPage, error) {
+	all, err := h.sharedPages(ctx, h.pageUses(ctx, 0))
+	slices.SortFunc(all, func(a, b SharedPage) int {
+		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Address, b.Address))
+	})
+	return all[:min(len(all), 10)], err
+}

@@ -1,0 +1,17 @@
+// Package mem maps shared memory of a dmalloc cluster into a Go program, on Linux. The memory has the same address in all
+// programs on all nodes, C programs too. Loads, stores and sync/atomic work as they do between goroutines.
+//
+//	r, err := mem.Open(ctx, "counters", 64<<10)
+//	c, err := mem.At[Counters](r, 0)
+//	err = c.Acquire(ctx, mem.Write)
+//	atomic.AddUint64(&c.Get().Hits, 1)
+//	err = c.Release(ctx)
+//
+// A node of the cluster must run on the same machine, as the same user. `dmalloc run --node N` chooses among several.
+//
+//	MEM1  Where Region.Explicit is nil, Acquire and Release are optional. Acquire is faster than a touch, because a goroutine that
+//	      waits in a fault keeps its processor, and holds up the garbage collector.
+//	MEM2  Otherwise bytes can be touched only between the two, for one second at most, and a Region has one Acquire at a time.
+//	MEM3  A lost page is the error message.Lost of Acquire, and a SIGBUS for a touch: see runtime/debug.SetPanicOnFault.
+//	MEM4  The garbage collector does not look into shared memory, so At refuses types with pointers. A Ptr can be stored there.
+package mem

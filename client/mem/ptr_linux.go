@@ -1,0 +1,76 @@
+package mem
+
+import (
+	"context"
+	"reflect"
+	"unsafe"
+
+	"dmalloc/message"
+)
+
+// Ptr points to a T in shared memory. It is valid in every process that has the memory open, and has the layout of a C pointer.
+// Its zero value is nil.
+type Ptr[T any] struct{ address message.Addr }
+
+// At is the T at an offset of a memory.
+func At[T any](r *Region, offset uint64) (Ptr[T], error) {
+	t := reflect.TypeFor[T]()
+	if bad := pointing(t); bad != nil {
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot lie in shared memory, because %v points into one process; use numbers, arrays and mem.Ptr", t, bad)
+	}
+	if offset%uint64(t.Align()) != 0 {
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot lie at offset %d; use a multiple of %d", t, offset, t.Align())
+	}
+	if err := r.inside(offset, uint64(t.Size())); err != nil {
+		return Ptr[T]{}, err
+	}
+	return Ptr[T]{r.address + message.Addr(offset)}, nil
+}
+
+// pointing finds a part of a type that has a pointer: MEM4.
+func pointing(t reflect.Type) reflect.Type {
+	switch k := t.Kind(); {
+	case k == reflect.Array:
+		return pointing(t.Elem())
+	case k == reflect.Struct:
+		for i := range t.NumField() {
+			if bad := pointing(t.Field(i).Type); bad != nil {
+				return bad
+			}
+		}
+	case k > reflect.Complex128:
+		return t
+	}
+	return nil
+}
+
+// Address is where the T lies, in this process and in the cluster's heap.
+func (p Ptr[T]) Address() message.Addr { return p.address }
+
+// Get is the T itself.
+func (p Ptr[T]) Get() *T { return (*T)(pointer(p.address)) }
+
+func (p Ptr[T]) in(f func(r *Region, offset, size uint64) error) error {
+	regions.RLock()
+	r := regionAt(p.address)
+	regions.RUnlock()
+	if r == nil {
+		return message.Errorf(message.NotAllocated, "%s is in no shared memory that this program has open", p.address)
+	}
+	return f(r, uint64(p.address-r.address), uint64(unsafe.Sizeof(*p.Get())))
+}
+
+// Acquire is Region.Acquire for the T.
+func (p Ptr[T]) Acquire(ctx context.Context, mode Mode) error {
+	return p.in(func(r *Region, offset, size uint64) error { return r.Acquire(ctx, offset, size, mode) })
+}
+
+// Release is Region.Release.
+func (p Ptr[T]) Release(ctx context.Context) error {
+	return p.in(func(r *Region, _, _ uint64) error { return r.Release(ctx) })
+}
+
+// Sync is Region.Sync for the T.
+func (p Ptr[T]) Sync(ctx context.Context) error {
+	return p.in(func(r *Region, offset, size uint64) error { return r.Sync(ctx, offset, size) })
+}

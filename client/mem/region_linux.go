@@ -1,0 +1,259 @@
+package mem
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/door"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+// Mode is what pages are acquired for.
+type Mode uint64
+
+const (
+	Read  Mode = 0
+	Write Mode = door.Write
+)
+
+// Region is a shared memory in this process. Its methods may be called from many goroutines at once.
+type Region struct {
+	socket       string
+	address      message.Addr
+	token, claim uint64
+	bytes        []byte
+	file         int
+	faults       uffd.FD // stays open: without any descriptor of it, missing pages would read as zeros
+	explicit     error
+	opens        int // regions guards it
+
+	turn chan struct{} // has room for one: MEM2
+	held chan hold     // likewise
+}
+
+// hold is bytes that were copied in.
+type hold struct {
+	conn         *door.Conn
+	offset, size uint64
+	mode         Mode
+}
+
+var regions struct {
+	sync.RWMutex
+	all []*Region
+}
+
+func regionAt(a message.Addr) *Region {
+	if i := slices.IndexFunc(regions.all, func(r *Region) bool { return uint64(a-r.address) < uint64(len(r.bytes)) }); i >= 0 {
+		return regions.all[i]
+	}
+	return nil
+}
+
+// Open maps the memory with a name, or the allocation at an address such as "0x500000001000". With a size other than 0 it
+// makes a memory that is not there, full of zeros. Each Open needs its Close.
+func Open(ctx context.Context, name string, size uint64) (*Region, error) {
+	socket, err := door.Find("", message.NoNode)
+	if err != nil {
+		return nil, err
+	}
+	q := door.Letter{Op: door.Open, Data: []byte(name)}
+	if size > 0 {
+		q.Args[2], q.Args[3] = size, door.Create
+	}
+	a, err := door.Call(ctx, socket, q)
+	if err == nil && len(a.FDs) == 0 {
+		err = unix.EMFILE
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the shared memory %s: %w", message.Quote(name), err)
+	}
+	r := &Region{socket: socket, address: message.Addr(a.Args[0]), token: a.Args[1], claim: a.Args[3], file: a.FDs[0], opens: 1,
+		turn: make(chan struct{}, 1), held: make(chan hold, 1)}
+	regions.Lock()
+	defer regions.Unlock()
+	if has := regionAt(r.address); has != nil && has.token == r.token {
+		a.Close()
+		has.opens++
+		return has, nil
+	}
+	if err := r.attach(ctx, a.Args[2]); err != nil {
+		r.detach()
+		return nil, fmt.Errorf("map the shared memory %s at %s: %w", message.Quote(name), r.address, err)
+	}
+	regions.all = append(regions.all, r)
+	return r, nil
+}
+
+// pointer is an address of shared memory, which the garbage collector neither moves nor frees.
+func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
+
+func (r *Region) attach(ctx context.Context, size uint64) (err error) {
+	kind := unix.MAP_SHARED
+	if r.faults, err = uffd.New(door.DeviceOf(ctx, r.socket)); err != nil {
+		r.explicit = message.Errorf(message.Unsupported, "shared memory cannot be used by touch here: %v; it works between Acquire and Release", err)
+		kind = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS
+	}
+	p, err := unix.MmapPtr(r.file, 0, pointer(r.address), uintptr(size), unix.PROT_NONE, kind|unix.MAP_FIXED_NOREPLACE)
+	if err != nil {
+		return err
+	}
+	if r.bytes = unsafe.Slice((*byte)(p), size); r.explicit != nil {
+		return ctx.Err()
+	}
+	_ = unix.Madvise(r.bytes, unix.MADV_NOHUGEPAGE) // a kernel may have no huge pages
+	whole := (size + message.PageSize - 1) &^ (message.PageSize - 1)
+	if err := errors.Join(unix.Madvise(r.bytes, unix.MADV_DONTFORK), unix.Madvise(r.bytes, unix.MADV_DONTDUMP), r.faults.Register(uint64(r.address), whole)); err != nil {
+		return err
+	}
+	q := r.letter(door.Watch, 0, size, uint64(r.address))
+	q.FDs = []int{int(r.faults)}
+	if err := r.call(ctx, q); err != nil {
+		return err
+	}
+	return unix.Mprotect(r.bytes, unix.PROT_READ|unix.PROT_WRITE)
+}
+
+func (r *Region) detach() {
+	if r.bytes != nil {
+		_ = unix.MunmapPtr(pointer(r.address), uintptr(len(r.bytes))) // it is mapped
+	}
+	r.faults.Close()
+	_ = unix.Close(r.file)
+}
+
+// Close unmaps the memory. What was written stays in the cluster.
+func (r *Region) Close() error {
+	regions.Lock()
+	defer regions.Unlock()
+	if r.opens == 0 {
+		return message.Errorf(message.InvalidArgument, "the shared memory at %s is closed already", r.address)
+	}
+	if r.opens--; r.opens == 0 {
+		regions.all = slices.DeleteFunc(regions.all, func(x *Region) bool { return x == r })
+		r.detach()
+	}
+	return nil
+}
+
+// Address is where the memory lies, in this process and in the cluster's heap.
+func (r *Region) Address() message.Addr { return r.address }
+
+// Bytes is the memory itself.
+func (r *Region) Bytes() []byte { return r.bytes }
+
+// Explicit says why the memory needs Acquire and Release on this machine; nil if it does not.
+func (r *Region) Explicit() error { return r.explicit }
+
+func (r *Region) letter(op uint32, offset, size, value uint64) door.Letter {
+	return door.Letter{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
+}
+
+func (r *Region) call(ctx context.Context, q door.Letter) error {
+	_, err := door.Call(ctx, r.socket, q)
+	return err
+}
+
+func (r *Region) inside(offset, size uint64) error {
+	if n := uint64(len(r.bytes)); size == 0 || offset >= n || size > n-offset {
+		return message.Errorf(message.OutOfBounds, "%d bytes at offset %d were asked for, and the memory at %s has %d", size, offset, r.address, n)
+	}
+	return nil
+}
+
+func (r *Region) pages(offset, size uint64) []byte {
+	return r.bytes[offset&^(message.PageSize-1) : offset+size]
+}
+
+// Acquire brings the pages of size bytes at an offset to this node. It is no lock: others may take them at any time.
+func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) error {
+	if err := r.inside(offset, size); err != nil {
+		return err
+	}
+	if mode &= Write; r.explicit != nil {
+		return r.copyIn(ctx, hold{offset: offset, size: size, mode: mode})
+	}
+	advice := unix.MADV_POPULATE_READ + int(mode)
+	if ctx.Done() == nil && size <= message.PageSize && unix.Madvise(r.pages(offset, size), advice) == nil { // nothing can interrupt this
+		return nil
+	}
+	return r.call(ctx, r.letter(door.Get, offset, size, uint64(mode)))
+}
+
+func (r *Region) copyIn(ctx context.Context, h hold) error {
+	select {
+	case r.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	conn, a, err := door.Begin(ctx, r.socket, r.letter(door.Hold, h.offset, h.size, uint64(h.mode)|door.Copy))
+	if err == nil {
+		if err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE); err != nil {
+			_ = conn.Close()
+		}
+	}
+	if err != nil {
+		<-r.turn
+		return err
+	}
+	if copy(r.bytes[h.offset:], a.Data); h.mode == Read {
+		_ = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ) // the same pages as a moment ago
+	}
+	h.conn = conn
+	r.held <- h
+	return nil
+}
+
+// Release ends an Acquire. Fenced means that it has lasted too long, and nothing was stored (MEM2).
+func (r *Region) Release(ctx context.Context) error {
+	if r.explicit == nil {
+		return nil
+	}
+	var h hold
+	select {
+	case h = <-r.held:
+	default:
+		return message.Errorf(message.InvalidArgument, "nothing of the memory at %s is acquired", r.address)
+	}
+	defer func() { _ = h.conn.Close(); <-r.turn }()
+	q, pages := door.Letter{Op: door.Put}, r.pages(h.offset, h.size)
+	if h.mode == Write {
+		q.Data = r.bytes[h.offset:][:h.size]
+	}
+	_, err := h.conn.Ask(ctx, q)
+	if err == door.ErrBroken {
+		err = message.Errorf(message.Unavailable, "mapd has started again, so it is not known whether the bytes at %s were stored; acquire them and look", r.address+message.Addr(h.offset))
+	}
+	return errors.Join(err, unix.Mprotect(pages, unix.PROT_NONE), unix.Madvise(pages, unix.MADV_DONTNEED))
+}
+
+// Sync returns when a majority has size bytes at an offset on disk.
+func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
+	return r.call(ctx, r.letter(door.Sync, offset, size, 0))
+}
+
+// Fence returns nil if nobody has taken over what this machine holds. Ask before you tell the outside world of what you have written.
+func (r *Region) Fence(ctx context.Context) error { return r.call(ctx, r.letter(door.Fence, 0, 1, 0)) }
+
+// Accept lets lost pages go on with the older bytes that are left of them.
+func (r *Region) Accept(ctx context.Context) error {
+	return r.call(ctx, r.letter(door.Accept, 0, 1, 0))
+}
+
+// Wait sleeps if the 4 bytes at an offset have a value, until Wake on any node. Like a futex it may return early.
+func (r *Region) Wait(ctx context.Context, offset uint64, value uint32) error {
+	return r.call(ctx, r.letter(door.Wait, offset, 4, uint64(value)))
+}
+
+// Wake wakes up to n sleepers at an offset on each node.
+func (r *Region) Wake(ctx context.Context, offset uint64, n int) error {
+	return r.call(ctx, r.letter(door.Wake, offset, 4, uint64(n)))
+}

@@ -1,0 +1,276 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"math"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// A namespace with the pager remote has a note beside each document: what the other service has of it, and what that does not have yet. A
+// note lies in the company of its document, so both change at one instant. Its type says what it is.
+const (
+	pagerRemote = "remote"
+	pagerSim    = "sim" // the other side is a namespace of the same cluster, behind a bad line
+
+	noteSynced  = 1
+	notePending = 2 // the other service does not have everything
+)
+
+// Mirror has f decide what becomes of a document of a namespace with the pager remote, and of the note about it: both change at one instant,
+// or nothing does. f gets nil for what is not there, and returns nil for what shall go. pending says that the other service does not have everything.
+// f may run several times.
+func (f ForNodes) Mirror(ctx context.Context, name string, do func(d *Document, note []byte) (next *Document, noted []byte, pending bool, err error)) error {
+	return f.h.Atomically(ctx, func(tx *Tx) error {
+		return f.h.onDocument(tx, name, func(x *aDocument) error {
+			k, s, err := f.h.stored(tx, x)
+			if err != nil {
+				return err
+			}
+			var d *Document
+			if s != nil {
+				d = &s.Document
+			} else {
+				k.value = nil
+			}
+			key := noteKey(x)
+			note, err := tx.getKey(x.in, key)
+			if err != nil {
+				return err
+			}
+			next, noted, pending, err := do(d, note.value)
+			if err != nil {
+				return err
+			}
+			switch {
+			case next == nil && d != nil:
+				tx.dropKey(x.in, x.key)
+			case next != nil && next != d:
+				value, err := document.Put(k.value, next)
+				if err != nil {
+					return err
+				}
+				tx.setKey(x.in, x.key, value, 1)
+			}
+			kind := uint64(noteSynced)
+			if pending {
+				kind = notePending
+			}
+			if noted == nil && note.version != 0 {
+				tx.dropKey(x.in, key)
+			} else if noted != nil && (kind != note.kind || !bytes.Equal(noted, note.value)) {
+				tx.setKey(x.in, key, noted, kind)
+			}
+			return nil
+		})
+	})
+}
+
+func noteKey(x *aDocument) []byte {
+	key := bytes.Clone(x.key)
+	key[len(x.shelf.id)] = spaceNotes
+	return key
+}
+
+// Mirrored reads the notes about the documents of a namespace that a company has. Documents without one have nil. The note about no document, "", is
+// what NoteMirror has set.
+func (f ForNodes) Mirrored(ctx context.Context, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
+	err = f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
+		notes = map[string][]byte{}
+		var keys [][]byte
+		for _, space := range []byte{spaceKeys, spaceNotes} {
+			rows, err := f.h.scanOne(ctx, nil, s, c, append([]byte(s.id), space), append([]byte(s.id), space+1), math.MaxInt32)
+			if err != nil {
+				return err
+			}
+			for _, r := range rows {
+				id, err := s.idOf(r.Key)
+				if err != nil {
+					return err
+				}
+				if notes[id] = nil; space == spaceNotes {
+					keys = append(keys, r.Key)
+				}
+			}
+		}
+		return f.h.readNotes(ctx, s, c, keys, notes)
+	})
+	return notes, err
+}
+
+// readNotes reads notes, several at once.
+func (h *Heap) readNotes(ctx context.Context, s *shelf, c message.CompanyID, keys [][]byte, notes map[string][]byte) error {
+	var mu sync.Mutex // guards notes
+	parts := make([][][]byte, 32)
+	for i, key := range keys {
+		parts[i%len(parts)] = append(parts[i%len(parts)], key)
+	}
+	return each(parts, func(keys [][]byte) error {
+		for _, key := range keys {
+			k, err := h.getKey(ctx, c, key)
+			if err != nil {
+				return err
+			}
+			id, err := s.idOf(key)
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			notes[id] = k.value
+			mu.Unlock()
+		}
+		return nil
+	})
+}
+
+// idOf is the id of the document that a key or a note belongs to.
+func (s *shelf) idOf(key []byte) (string, error) {
+	if len(key) == len(s.id)+1 {
+		return "", nil
+	}
+	return s.key.Text(key[len(s.id)+1:])
+}
+
+// MirrorPlace is the company that has a document and the note about it.
+func (f ForNodes) MirrorPlace(ctx context.Context, name string) (c message.CompanyID, err error) {
+	err = f.h.onDocument(ctx, name, func(x *aDocument) error {
+		c = x.in
+		return nil
+	})
+	return c, err
+}
+
+// MirrorName is the name of the document that has a key of a company, empty if none has it.
+func (f ForNodes) MirrorName(ns string, key []byte) string {
+	s, err := f.h.namespaced(f.h.directory(), ns)
+	if err != nil || len(key) < len(s.id)+2 || string(key[:len(s.id)]) != s.id || key[len(s.id)] != spaceKeys {
+		return ""
+	}
+	id, err := s.idOf(key)
+	if err != nil {
+		return ""
+	}
+	return ns + "/" + id
+}
+
+// NoteMirror sets the note about no document that a company has for a namespace.
+func (f ForNodes) NoteMirror(ctx context.Context, ns string, c message.CompanyID, note []byte) error {
+	return f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
+		_, err := f.h.changeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.gone()},
+			message.Item{Kind: message.SetKey, Key: append([]byte(s.id), spaceNotes), Value: noteSynced, Data: note})
+		return err
+	})
+}
+
+// Remote is what the options of a namespace with the pager remote say.
+type Remote struct {
+	// URL has the addresses of nodes of another cluster, or of a service that speaks the same, with commas between them.
+	URL string `json:"url"`
+	// Namespace is what the namespace is called there. Empty: as here.
+	Namespace string `json:"namespace,omitempty"`
+}
+
+// ParseRemote reads the options of a namespace with the pager remote.
+func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
+	d := json.NewDecoder(bytes.NewReader(options))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&r); err != nil || r.URL == "" {
+		return r, nil, message.Errorf(message.InvalidArgument, `the pager remote needs the address of another service in its options, such as {"url":"http://hq.example:8000"}, and can have a namespace beside it; this is %s`, message.Quote(string(options)))
+	}
+	if r.Namespace != "" && !message.IsName(r.Namespace) {
+		return r, nil, message.Errorf(message.InvalidArgument, "%s cannot be the name of a namespace", message.Quote(r.Namespace))
+	}
+	for node := range strings.SplitSeq(r.URL, ",") {
+		u, err := url.Parse(strings.TrimSpace(node))
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
+			return r, nil, message.Errorf(message.InvalidArgument, "%s is no address of a node; it is http:// or https://, a host and a port, such as http://hq.example:8000", message.Quote(node))
+		}
+		nodes = append(nodes, u)
+	}
+	return r, nodes, nil
+}
+
+// Simulated is what the options of a namespace with the pager sim say of its other side and of the way there.
+type Simulated struct {
+	// Namespace is the other side. Empty: the name of this one with -far behind it.
+	Namespace string `json:"namespace,omitempty"`
+	// Delay is for how long each request, answer and event is under way, such as 200ms.
+	Delay string `json:"delay,omitempty"`
+	// Loss is the share of requests and answers that get lost, such as 10%.
+	Loss string `json:"loss,omitempty"`
+}
+
+// maxSimDelay is less than what a copy waits for an answer.
+const maxSimDelay = 4 * time.Second
+
+// ParseSimulated reads the options of the namespace ns, which has the pager sim. loss is between 0 and 1.
+func ParseSimulated(ns string, options []byte) (far string, delay time.Duration, loss float64, err error) {
+	var s Simulated
+	if len(options) > 0 {
+		d := json.NewDecoder(bytes.NewReader(options))
+		d.DisallowUnknownFields()
+		if err := d.Decode(&s); err != nil {
+			return "", 0, 0, message.Errorf(message.InvalidArgument, `the pager sim takes options such as {"delay":"200ms","loss":"10%%"}, and can have a namespace beside them; this is %s`, message.Quote(string(options)))
+		}
+	}
+	far = cmp.Or(s.Namespace, ns+"-far")
+	if !message.IsName(far) || far == ns {
+		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the other side of %s; name another namespace in the options, such as {"namespace":"far"}`, message.Quote(far), ns)
+	}
+	if s.Delay != "" {
+		if delay, err = time.ParseDuration(s.Delay); err != nil || delay < 0 || delay > maxSimDelay {
+			return "", 0, 0, message.Errorf(message.InvalidArgument, "%s is no delay: use one of up to %s with its unit, such as 200ms", message.Quote(s.Delay), maxSimDelay)
+		}
+	}
+	if s.Loss != "" {
+		number, ok := strings.CutSuffix(s.Loss, "%")
+		loss, err = strconv.ParseFloat(number, 64)
+		if !ok || err != nil || !(loss >= 0 && loss <= 100) {
+			return "", 0, 0, message.Errorf(message.InvalidArgument, "%s is no share of messages: use a percentage, such as 10%%", message.Quote(s.Loss))
+		}
+	}
+	return far, delay, loss / 100, nil
+}
+
+// makeFar makes the other side of a namespace with the pager sim, if it is not there.
+func (h *Heap) makeFar(ctx context.Context, ns string, p *message.Pager) error {
+	far, _, _, err := ParseSimulated(ns, p.Options)
+	if err != nil {
+		return err
+	}
+	d, err := h.decided(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err = h.namespaced(d, far); message.CodeOf(err) == message.Missing {
+		_, err = h.MakeNamespace(ctx, far, message.Pager{})
+	}
+	return err
+}
+
+// Unsent counts the documents of a namespace with edits that the service which it mirrors does not have yet. It is 0 for other pagers.
+func (h *Heap) Unsent(ctx context.Context, ns string) (documents int, err error) {
+	err = h.onShelf(ctx, ns, h.namespaced, func(s *shelf) error {
+		documents = 0
+		if !s.Pager.Mirrors() {
+			return nil
+		}
+		rows, err := h.scanAll(ctx, s, spaceNotes)
+		for _, r := range rows {
+			if r.Kind == notePending {
+				documents++
+			}
+		}
+		return err
+	})
+	return documents, err
+}

@@ -1,0 +1,243 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/door"
+	"dmalloc/internal/preload"
+	"dmalloc/internal/server/mapd"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+// The exit statuses of a program that does not start, as shells have them.
+const (
+	exitCannotRun = 126
+	exitNotFound  = 127
+)
+
+const (
+	leastKeep = 1 << 20
+	runTime   = 10 * time.Second // to reach the node and start its mapd
+)
+
+type runFlags struct {
+	connect, certs string
+	node           int
+	keep           size
+	shm            bool
+}
+
+func runCommand() *cobra.Command {
+	var f runFlags
+	cmd := &cobra.Command{
+		Use:   "run [--keep SIZE] [--shm] [--node ID] -- PROGRAM [ARG...]",
+		Short: "run an unmodified program on cluster memory",
+		Long: `run replaces itself by a program, whose heap is then cluster memory, and so are those of its children. Output and exit
+status are the program's own. A node of the cluster must run on this machine, as the same user.
+
+  dmalloc run -- redis-server                 maps in the shell shows it; pages leave the machine when its memory is short
+  dmalloc run --keep 512MiB -- redis-server   the coldest pages beyond 512 MiB lie in the memory of other nodes
+  dmalloc run --shm -- python3 worker.py      shm_open, and so Python's SharedMemory, reaches all nodes
+
+The heap is what malloc gives. Programs that bring an allocator of their own, or load libraries with RTLD_DEEPBIND, keep that
+memory here or fail. Semaphores and pthread's mutexes work within one node only. docs/programs.md has the rest.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch changed := cmd.Flags().Changed; {
+			case len(args) == 0:
+				return usage("run needs a program, as in: dmalloc run -- redis-server")
+			case changed("keep") && f.keep < leastKeep:
+				return usage("--keep %s is too little for a program to work; give at least 1MiB", &f.keep)
+			case f.node < 0 || f.node >= message.MaxNodes:
+				return usage("--node %d is no node; nodes in the shell lists them", f.node)
+			case !changed("node"):
+				f.node = -1
+			}
+			return f.run(cmd.Context(), args)
+		},
+	}
+	fl := cmd.Flags()
+	fl.SetInterspersed(false)
+	fl.Var(&f.keep, "keep", "keep so much of each process's heap on this machine, and the rest on other nodes")
+	fl.BoolVar(&f.shm, "shm", false, "make the names of shm_open those of the cluster")
+	fl.IntVar(&f.node, "node", 0, "which node of this machine serves the program (default: that of --connect, or the lowest)")
+	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
+	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	return cmd
+}
+
+func (f runFlags) run(ctx context.Context, args []string) error {
+	program, err := exec.LookPath(args[0])
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		return exit{exitNotFound, fmt.Errorf("there is no program %s; give its path, or install it", message.Quote(args[0]))}
+	}
+	if err != nil {
+		return exit{exitCannotRun, fmt.Errorf("%s cannot be run: %w", message.Quote(args[0]), errors.Unwrap(err))}
+	}
+	options := f.options()
+	ignores := preload.Ignores(program)
+	if ignores != nil && (ignores != preload.ErrGo || options != "") {
+		return usage("%s cannot run on cluster memory: %v", message.Quote(args[0]), ignores)
+	}
+	socket, err := f.socket(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.try(ctx, socket); err != nil {
+		return exit{exitNone, err}
+	}
+	set := map[string]string{door.Variable: socket, "DMALLOC": options}
+	if ignores == nil {
+		library, err := preload.Library(ctx)
+		if err != nil {
+			return exit{exitNone, err}
+		}
+		set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
+	}
+	env := os.Environ()
+	for name, value := range set {
+		if value != "" {
+			env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), name+"="+value)
+		}
+	}
+	if err = syscall.Exec(program, args, env); err == syscall.ENOEXEC { // a script without #!
+		err = syscall.Exec("/bin/sh", append([]string{"sh", program}, args[1:]...), env)
+	}
+	return exit{exitCannotRun, fmt.Errorf("%s cannot be run: %w", message.Quote(args[0]), err)}
+}
+
+// options are those of the library.
+func (f runFlags) options() string {
+	var words []string
+	if f.keep > 0 {
+		words = append(words, fmt.Sprintf("keep=%d", uint64(f.keep)))
+	}
+	if f.shm {
+		words = append(words, "shm")
+	}
+	return strings.Join(words, ",")
+}
+
+// socket finds that of the node which serves the program.
+func (f runFlags) socket(ctx context.Context) (string, error) {
+	cluster := ""
+	if f.connect != "" {
+		c, _, _, err := attach(ctx, f.connect, f.certs, runTime)
+		if err != nil {
+			return "", err
+		}
+		defer c.Close()
+		d, err := c.Directory(ctx)
+		if err != nil {
+			return "", exit{exitNone, err}
+		}
+		cluster = d.Settings.Cluster
+		if path, err := door.Find(cluster, c.Home()); err == nil && f.node < 0 {
+			return path, nil
+		}
+	}
+	node := message.NoNode
+	if f.node >= 0 {
+		node = message.NodeID(f.node)
+	}
+	path, err := door.Find(cluster, node)
+	if err != nil {
+		return "", exit{exitNone, err}
+	}
+	return path, nil
+}
+
+// try starts the node's mapd, and refuses options that this machine cannot serve. Falling back to local memory would make two
+// memories of one name.
+func (f runFlags) try(ctx context.Context, socket string) error {
+	ctx, cancel := context.WithTimeout(ctx, runTime)
+	defer cancel()
+	if _, err := door.Report(ctx, socket, true, 0); err != nil {
+		return fmt.Errorf("start the mapd of the node: %w", err)
+	}
+	if f.options() == "" {
+		return nil
+	}
+	u, err := uffd.New(door.DeviceOf(ctx, socket))
+	if err != nil {
+		return fmt.Errorf("--shm and --keep need userfaultfd: %w. Without it these work: dmalloc run alone, mem.Acquire and Release, dm_get and dm_put, r and w", err)
+	}
+	u.Close()
+	return nil
+}
+
+func preloadCommand() *cobra.Command {
+	var header bool
+	cmd := &cobra.Command{
+		Use:   "preload [--header]",
+		Short: "print the path of the C library for programs, or its header",
+		Long: `preload prints the path of the library that run puts into programs.
+
+  LD_PRELOAD=$(dmalloc preload) redis-server   as dmalloc run; options stand in DMALLOC=keep=512MiB,shm
+  dmalloc preload --header > dmalloc.h         the calls for shared memory
+  cc -I. prog.c $(dmalloc preload)             a program that uses them`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if header {
+				fmt.Print(preload.Header)
+				return nil
+			}
+			path, err := preload.Library(cmd.Context())
+			if err != nil {
+				return exit{exitFailed, err}
+			}
+			fmt.Println(path)
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&header, "header", false, "print dmalloc.h")
+	return cmd
+}
+
+func mapdCommand() *cobra.Command {
+	var worker bool
+	cmd := &cobra.Command{
+		Use:    "mapd",
+		Short:  "serve the programs of one node (started when the first one comes)",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			runtime.GOMAXPROCS(1) // waking a second thread costs more than a fault
+			run := mapd.Keep
+			if worker {
+				run = mapd.Work
+			}
+			if err := run(); err != nil {
+				return exit{exitFailed, err}
+			}
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&worker, "worker", false, "be the worker of a keeper")
+	return cmd
+}
+
+// openDoor lets programs in at a node that no warden has started. A node without a door, which is nil, serves all but programs.
+func openDoor(id string, node message.NodeID, messages net.Listener, certs string) *door.Porter {
+	address := messages.Addr().String()
+	b := door.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
+	if n, ok := messages.(named); ok {
+		b.Listen = n.Listener.Addr().String()
+		b.Called, _, _ = net.SplitHostPort(address)
+	}
+	p, _ := door.Listen(b) // `dmalloc run` says what is wrong
+	return p
+}

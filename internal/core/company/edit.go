@@ -1,0 +1,99 @@
+package company
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// An EditKey merges an edit into a document, which is the value of a key. All owners merge in the log's order, so they agree, and what is
+// set is placed like any other value.
+//
+//	EDIT1  An edit is done once, however often and by whomever it is sent: the document remembers it, and the client's answer is kept, too.
+//	EDIT2  An edit that is refused changes nothing, and costs no room.
+
+// mostScratch is how many bytes are used again for what is read and merged. There may be many companies.
+const mostScratch = 128 << 10
+
+// editOf is the place of the EditKey among the items of a CHANGE, -1 if there is none.
+func editOf(items []message.Item) int {
+	return slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.EditKey })
+}
+
+// editable refuses an EditKey that is not the one change of its CHANGE.
+func editable(m *message.Message, items []message.Item) *Result {
+	at := editOf(items)
+	if at < 0 {
+		return nil
+	}
+	for i := range items {
+		if x := &items[i]; i != at && x.Kind != message.CheckKey && x.Kind != message.CheckKeys || m.Op != message.CHANGE || !m.Txn.IsZero() {
+			return wrong("an edit is the one change of its CHANGE, in one company, beside checks of keys; in a larger transaction merge it yourself, and set the key")
+		}
+	}
+	return nil
+}
+
+// edit is a CHANGE with an EditKey.
+func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Result {
+	x := &items[editOf(items)]
+	if refused := c.pledgedKeys(m, x); refused != nil {
+		return *refused
+	}
+	version, stored := c.valueOf(x.Key)
+	next, report, err := document.MergeTo(c.tables.merged, stored, version, x.Data, e.Unasked)
+	if err == nil && next == nil { // EDIT1. What is checked was so before the edit was done
+		return Result{Value: 1, Length: version, Data: report}
+	}
+	c.tables.merged = next
+	for i := range items {
+		if items[i].Kind != message.EditKey {
+			if refused := c.judgeKey(m, i, &items[i]); refused != nil {
+				return *refused
+			}
+		}
+	}
+	if err != nil {
+		return refuse(message.CodeOf(err), "%s", err.Error())
+	}
+	edit := x.Data
+	x.Kind, x.Data = message.SetKey, next
+	places, refused := c.placeNow(items) // EDIT2
+	if refused != nil {
+		return *refused
+	}
+	c.perform(e, m, items, places)
+	if cap(next) > mostScratch {
+		c.tables.read, c.tables.merged = nil, nil
+	}
+	e.Keys[len(e.Keys)-1].Edit = edit
+	return Result{Value: 1, Length: c.tables.newest, Data: report}
+}
+
+// valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
+func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
+	k, found := c.tables.cells.Get(&cell{key: string(key)})
+	if !found {
+		return 0, nil
+	}
+	c.tables.read = slices.Grow(c.tables.read[:0], int(k.size)+1)[:k.size]
+	c.pages.ReadAt(c.off(k.at), c.tables.read)
+	return k.version, c.tables.read
+}
+
+// recall puts the report of an edit into the answer that was kept without it, if the document still has it.
+func (c *Company) recall(m *message.Message, r *Result) {
+	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
+		return
+	}
+	items, err := message.ParseItems(m.Data)
+	at := editOf(items)
+	if err != nil || at < 0 {
+		return
+	}
+	version, stored := c.valueOf(items[at].Key)
+	if next, report, err := document.Merge(stored, version, items[at].Data); err == nil && next == nil {
+		r.Data = report
+	}
+}

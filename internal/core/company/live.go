@@ -1,0 +1,102 @@
+package company
+
+import (
+	"strings"
+
+	"dmalloc/message"
+)
+
+// What a leader has answered from its memory comes into the log with PAGEOUT: section 20 of package message.
+//
+//	PAGEOUT1  A document that is written back gets the version that its readers were told, and replaces only the one that it was made of (V20).
+//	PAGEOUT2  Versions that a leader hands out are nobody else's, and those of a later leader are greater.
+
+// MaxAhead is how many versions a leader can get at once.
+const MaxAhead = 1 << 20
+
+// What has become of a row.
+const (
+	PagedOut    = iota // the log has it
+	PageChanged        // the log has another version than the leader thinks, or a transaction needs the key as it is
+	PageNoRoom         // nothing was done
+)
+
+// pageOut is PAGEOUT.
+func (c *Company) pageOut(e *entry, m *message.Message) Result {
+	if refused := c.deposed(m); refused != nil {
+		return *refused
+	}
+	rows, _ := message.ParseFeedRows(m.Data) // they are good: see arguments
+	said, renewed := make([]byte, len(rows)), []byte(nil)
+	for i := range rows {
+		if x := &rows[i]; len(x.Key) == message.TableID {
+			renewed = c.renewTable(e, string(x.Key), renewed)
+		} else {
+			said[i] = c.writeBack(e, m, x)
+		}
+	}
+	r := Result{Value: c.tables.newest, Length: c.tables.newest, Data: append(said, renewed...)}
+	if m.Size > 0 {
+		r.Value = max(c.tables.newest, e.index)
+		c.tables.newest = r.Value + m.Size
+		r.Length = c.tables.newest
+	}
+	return r
+}
+
+// writeBack puts a document into the log, or removes it: PAGEOUT1.
+func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) byte {
+	old, found := c.tables.cells.Get(&cell{key: string(r.Key)})
+	is := uint64(0)
+	if found {
+		is = old.version
+	}
+	if is == r.Version { // it was done before, though its leader does not know
+		return PagedOut
+	}
+	items := []message.Item{{Kind: message.SetKey, Key: r.Key, Value: 1, Data: r.Edit}}
+	if r.Version == 0 {
+		items[0] = message.Item{Kind: message.DropKey, Key: r.Key}
+	}
+	if is != r.Before || r.Version != 0 && r.Version <= is || r.Version > c.tables.newest || c.pledgedKeys(m, &items[0]) != nil {
+		return PageChanged
+	}
+	places, refused := c.placeNow(items)
+	if refused != nil {
+		return PageNoRoom
+	}
+	c.setKeyAs(e, &items[0], append(places, 0)[0], r.Version)
+	c.log(e, m, 0, uint64(len(r.Edit)))
+	return PagedOut
+}
+
+// renewTable gives all keys of a table new versions, and adds a row for each to said, as long as there is room.
+func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
+	var all []*cell
+	c.tables.cells.AscendGreaterOrEqual(&cell{key: id}, func(k *cell) bool {
+		if !strings.HasPrefix(k.key, id) {
+			return false
+		}
+		all = append(all, k)
+		return true
+	})
+	for _, k := range all {
+		next := *k
+		c.tables.newest = max(c.tables.newest+1, e.index)
+		next.version = c.tables.newest
+		c.tables.cells.ReplaceOrInsert(&next)
+		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.version, Before: k.version})
+		if len(said) < message.MaxData/2 {
+			said = message.AppendFeedRow(said, &message.FeedRow{Key: []byte(k.key), Index: next.version, Version: next.version, Before: k.version})
+		}
+	}
+	return said
+}
+
+// Version is that of a key, 0 if it is not there. free says that no transaction is under way that needs or changes the key.
+func (c *Company) Version(key []byte) (version uint64, free bool) {
+	if k, found := c.tables.cells.Get(&cell{key: string(key)}); found {
+		version = k.version
+	}
+	return version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil
+}

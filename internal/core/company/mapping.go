@@ -1,0 +1,271 @@
+package company
+
+import (
+	"encoding/json"
+
+	"github.com/google/btree"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/internal/core/lease"
+	"dmalloc/message"
+)
+
+// Section 21 of package message: allocations that programs have mapped. Package grant has the steps.
+//
+//	MAP1  Nothing reads a unit that is lent to write, and nothing changes one that is lent at all, but its home.
+//	MAP2  A loan meets leases and pledges as a lease does.
+//	MAP3  An allocation is not freed while a member of its mapping is present.
+
+// Closing is the Value of a refusal that needs the end of a mapping. Other refusals have the Loan that would do.
+const Closing = uint64(message.LentToWrite) + 1
+
+const (
+	maxStep    = 1 << 10   // bytes of a MapStep
+	maxMapping = 512 << 10 // and of a Mapping
+)
+
+func newMaps() *btree.BTreeG[*message.Mapping] {
+	return btree.NewG(treeDegree, func(a, b *message.Mapping) bool { return a.Address < b.Address })
+}
+
+// Mapping is the one that has an address, nil if there is none. The caller may keep it, and must not change it.
+func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
+	if c.maps.Len() == 0 {
+		return nil
+	}
+	c.maps.DescendLessOrEqual(&message.Mapping{Address: a}, func(x *message.Mapping) bool {
+		if uint64(a-x.Address) < x.Size {
+			found = x
+		}
+		return false
+	})
+	return found
+}
+
+// Mappings lists them by address.
+func (c *Company) Mappings() (all []*message.Mapping) {
+	c.maps.Ascend(func(x *message.Mapping) bool {
+		all = append(all, x)
+		return true
+	})
+	return all
+}
+
+// lent refuses an operation on n bytes at off if one of them is lent further than most: MAP1. The refusal has the bytes.
+func (c *Company) lent(op message.Op, off, n uint64, most message.Loan) (refused *Result) {
+	if c.maps.Len() == 0 {
+		return nil
+	}
+	a := c.cfg.Base + message.Addr(off)
+	c.maps.DescendLessOrEqual(&message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
+		first, end := x.UnitsOf(a, n)
+		if !grant.Met(x, message.Recall{First: first, End: end, Loan: most}) {
+			refused = c.mapped(op, x, uint64(most))
+			refused.Address, refused.Size = a, n
+		}
+		return refused == nil && x.Address > a
+	})
+	return refused
+}
+
+func (c *Company) mapped(op message.Op, x *message.Mapping, need uint64) *Result {
+	r := refuse(message.Leased, "%s is refused: programs have pages of the memory at %s; nothing was done, try again", op, x.Address)
+	r.Address, r.Size, r.Value, r.Leases = x.Address, x.Size, need, []message.Lease{c.asLease(x)}
+	return &r
+}
+
+func (c *Company) asLease(x *message.Mapping) message.Lease {
+	return message.Lease{Company: c.cfg.ID, Address: x.Address, Size: uint64(x.Pages()) * message.PageSize, Mode: "w", Token: x.Token,
+		Holder: x.Home, LengthMS: message.MapperLease, WriteBack: true, Mapped: true}
+}
+
+// freeable is fence for an allocation that is to go. Its lost pages do not matter then (MAP3).
+func (c *Company) freeable(m *message.Message, off, n uint64) *Result {
+	if x := c.Mapping(c.cfg.Base + message.Addr(off)); x != nil && x.Attended() {
+		return c.mapped(m.Op, x, Closing)
+	}
+	return c.unleased(m, off, n)
+}
+
+// mapStep is MAP.
+func (c *Company) mapStep(e *entry, m *message.Message) Result {
+	var s message.MapStep
+	if m.Value < message.MapOpen || m.Value > message.MapExpire || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
+		return *wrong("MAP at %s has step %d, which there is not, or data that cannot be read", m.Address, m.Value)
+	}
+	old, refused := c.mappingFor(e, m, s)
+	if refused != nil {
+		return *refused
+	}
+	x, err := grant.Step(old, m.Value, m.Length, s)
+	if err != nil {
+		return Result{Code: err.Code, Text: err.Text}
+	}
+	if refused := c.mayStep(m, old, s); refused != nil {
+		return *refused
+	}
+	if m.Value == message.MapSave {
+		return c.save(x, m)
+	}
+	e.Mapped = true
+	c.maps.ReplaceOrInsert(x)
+	if m.Value != message.MapLend && m.Value != message.MapReturn {
+		c.log(e, m, x.Address, x.Size)
+	}
+	if m.Value != message.MapOpen && m.Value != message.MapAccept && !x.Attended() {
+		c.endMapping(e, x)
+	}
+	return Result{Address: x.Address, Size: x.Size, Token: x.Token, Length: x.Epoch, Value: uint64(x.Home)}
+}
+
+// mappingFor finds the mapping that a step is for. Some steps begin one.
+func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*message.Mapping, *Result) {
+	fail := func(r Result) (*message.Mapping, *Result) { return nil, &r }
+	x := c.Mapping(m.Address)
+	if x != nil && (m.Token == 0 || m.Token == x.Token) {
+		return x, nil
+	}
+	if m.Token != 0 || m.Value != message.MapOpen && m.Value != message.MapJoin && m.Value != message.MapUnlink {
+		return fail(refuse(message.Missing, "%s is not mapped; maps lists what is", m.Address))
+	}
+	r, ok := c.holder(m.Address)
+	switch {
+	case !ok || r.state != message.Allocated || !r.live():
+		return fail(c.nothingAt(m.Op, m.Address))
+	case r.size < message.PageSize || r.mark != noMark:
+		return nil, wrong("the allocation at %s has %s and no page of its own, so it cannot be mapped; allocate at least 4KiB, or use map NAME SIZE", c.addr(r.at), message.SizeText(r.size))
+	case r.home:
+		return nil, wrong("the allocation at %s spans companies, so it cannot be mapped; use several smaller ones, or start the cluster with more --memory", c.addr(r.at))
+	case c.maps.Len() >= message.MaxMappings:
+		return fail(refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len()))
+	}
+	return grant.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
+}
+
+// mayStep refuses a step that has to wait for something else in the company.
+func (c *Company) mayStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
+	off := c.off(x.Address)
+	switch {
+	case m.Value == message.MapExpire:
+		return c.deposed(m)
+	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
+		return c.pledged(m, off, x.Size, false)
+	case m.Value == message.MapClose && x.Attended():
+		return c.mapped(m.Op, x, Closing)
+	case m.Value == message.MapClose:
+		return c.lent(m.Op, off, x.Size, message.NotLent)
+	case m.Value == message.MapLend && s.End > s.First: // MAP2
+		unit, write := uint64(x.UnitPages())*message.PageSize, s.Unit.Loan == message.LentToWrite
+		from, to := uint64(s.First)*unit, min(uint64(s.End)*unit, x.Size)
+		if refused := c.pledged(m, off+from, to-from, write); refused != nil {
+			return refused
+		}
+		first, pages := pagesOf(off+from, to-from)
+		return c.leased(m.Op, first, pages, func(l lease.Lease) bool { return write || l.Exclusive })
+	}
+	return nil
+}
+
+// save writes pages that programs have written. What lies behind the end of the allocation is left out.
+func (c *Company) save(x *message.Mapping, m *message.Message) Result {
+	if m.Size >= x.Size {
+		return *wrong("the memory at %s has no byte %d", x.Address, m.Size)
+	}
+	a, data := x.Address+message.Addr(m.Size), m.Data[:min(uint64(len(m.Data)), x.Size-m.Size)]
+	first, end := x.UnitsOf(a, uint64(len(data)))
+	for _, u := range x.Units[first:end] {
+		if u.Loan != message.LentToWrite {
+			return refuse(message.Fenced, "the pages at %s are not lent to write; nothing was done", a)
+		}
+	}
+	if err := c.pages.WriteAt(c.off(a), data); err != nil {
+		return refuse(message.Internal, "%v", err) // they lie in the allocation
+	}
+	r, _ := c.holder(a)
+	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
+}
+
+// endMapping ends a mapping without members, unless one may come back, or it has to remember lost pages.
+func (c *Company) endMapping(e *entry, x *message.Mapping) {
+	if len(x.Awaited) > 0 || len(grant.Unsaved(x)) > 0 && x.Unlinked == "" {
+		return
+	}
+	if x.Unlinked == "" {
+		c.maps.Delete(x)
+	} else if c.hold.token == 0 {
+		c.free(e, &message.Message{Op: message.FREE, Address: x.Address}) // if a lease forbids it, maps goes on showing it
+	}
+}
+
+// readMaps answers MAPS.
+func (c *Company) readMaps(m *message.Message) *message.Message {
+	a := (&Result{Index: c.index}).Answer(m)
+	switch m.Value {
+	case message.MapsTerm:
+		a.Value = c.lead.term
+	case message.MapsLoad:
+		x := c.Mapping(m.Address)
+		if x == nil || x.Token != m.Token || m.Size > message.MaxData {
+			return m.Answer(message.Missing, m.Address.String()+" is not mapped under this token, or more was asked for than a message carries")
+		}
+		a.Data = make([]byte, m.Size)
+		c.pages.ReadAt(c.off(m.Address), a.Data[:min(m.Size, x.Size-uint64(m.Address-x.Address))])
+	default:
+		all, size := []json.RawMessage{}, 0
+		c.maps.AscendGreaterOrEqual(&message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
+			if size > message.MaxData-maxMapping {
+				a.Value = uint64(x.Address)
+				return false
+			}
+			all = append(all, message.JSON(x))
+			size += len(all[len(all)-1]) + 1
+			return true
+		})
+		a.Data = message.JSON(all)
+	}
+	return a
+}
+
+func (c *Company) orphanMaps(token uint64) {
+	for _, x := range c.Mappings() {
+		c.maps.ReplaceOrInsert(grant.Orphan(x, token))
+	}
+}
+
+func (s *Snapshot) writeMaps(w *writer) {
+	w.num(uint64(s.maps.Len()))
+	s.maps.Ascend(func(x *message.Mapping) bool {
+		w.text(string(message.JSON(x)))
+		return w.err == nil
+	})
+}
+
+func (c *Company) loadMaps(r *reader) {
+	last := message.Addr(0)
+	for range r.num(message.MaxMappings, "number of mappings") {
+		x, text := new(message.Mapping), r.text(maxMapping, "mapping")
+		if r.err == nil && (json.Unmarshal([]byte(text), x) != nil || string(message.JSON(x)) != text || x.Address <= last) {
+			r.fail("a mapping cannot be read, or is out of order")
+		}
+		if r.err != nil {
+			return
+		}
+		c.maps.ReplaceOrInsert(x)
+		last = x.Address
+	}
+	if r.err == nil && c.maps.Len() == 0 {
+		r.fail("it has no mappings, and is of version %d", snapshotVersion)
+	}
+}
+
+func (c *Company) verifyMaps() error {
+	for _, x := range c.Mappings() {
+		if err := grant.Check(x); err != nil || !c.cfg.inside(x.Address) {
+			return defect("the mapping at %s lies outside the window, or: %v", x.Address, err)
+		}
+		if r, ok := c.holder(x.Address); !ok || c.addr(r.at) != x.Address || r.size != x.Size {
+			return defect("MAP3: the mapping at %s has no allocation", x.Address)
+		}
+	}
+	return nil
+}

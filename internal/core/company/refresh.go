@@ -1,0 +1,48 @@
+package company
+
+import "dmalloc/message"
+
+// refreshRow is what a row takes beside its value, at most.
+const refreshRow = 32
+
+// refresh is REFRESH: which keys have other versions than its items say, and their values, as many as fit. Value says how many items were
+// looked at, and Length is the newest version of all keys.
+func (c *Company) refresh(m *message.Message) *message.Message {
+	items, _ := message.ParseItems(m.Data) // see changeable
+	x := Result{Index: c.index, Length: c.tables.newest}
+	room := int(min(m.Size, message.MaxData))
+	cells := make([]*cell, 0, len(items))
+	size := 0
+	for i := range items {
+		k, found := c.tables.cells.Get(&cell{key: string(items[i].Key)})
+		if !found {
+			k = &cell{}
+		}
+		n := refreshRow
+		if room > 0 && k.version != items[i].Value {
+			n += int(k.size)
+		}
+		if size += n; size > message.MaxData || room > 0 && size > room && i > 0 {
+			size -= n
+			break
+		}
+		cells = append(cells, k)
+	}
+	a := x.Answer(m)
+	a.Data = make([]byte, 0, size)
+	for i, k := range cells {
+		row := message.RefreshRow{Item: uint64(i), Version: k.version}
+		switch {
+		case c.pledgedKeys(&message.Message{}, &items[i]) != nil: // nobody knows here whether that has committed
+			row.Alone = true
+		case k.version == items[i].Value:
+			continue
+		case room > 0 && k.size > 0:
+			row.Value = make([]byte, k.size)
+			c.pages.ReadAt(c.off(k.at), row.Value)
+		}
+		a.Data = message.AppendRefreshRow(a.Data, &row)
+	}
+	a.Value = uint64(len(cells))
+	return a
+}

@@ -1,0 +1,148 @@
+package document
+
+import (
+	"encoding/binary"
+	"math/bits"
+
+	"dmalloc/message"
+)
+
+// A text is a byte with its length and its bytes. An entry is the lengths of id and sig as a byte each, that of the body as a varint, and
+// the three behind each other, so that entries are found and copied without being read.
+
+func appendText(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
+
+func appendEntry(b []byte, e *Entry) []byte {
+	b = binary.AppendUvarint(append(b, byte(len(e.ID)), byte(len(e.Sig))), uint64(len(e.Body)))
+	return append(append(append(b, e.ID...), e.Sig...), e.Body...)
+}
+
+// parser takes fields off bytes. What cannot be makes it fail, and then all that it gives is empty.
+type parser struct {
+	b      []byte
+	at     int
+	text   string // the bytes once more, so that texts share them; empty: each text is a copy
+	failed bool
+}
+
+func (p *parser) fail() {
+	p.failed, p.at = true, len(p.b)
+}
+
+func (p *parser) take(n int) []byte {
+	if n < 0 || n > len(p.b)-p.at {
+		p.fail()
+		return nil
+	}
+	p.at += n
+	return p.b[p.at-n : p.at : p.at]
+}
+
+func (p *parser) byte() byte {
+	if p.at == len(p.b) {
+		p.fail()
+		return 0
+	}
+	p.at++
+	return p.b[p.at-1]
+}
+
+// num takes a varint in its shortest form.
+func (p *parser) num() uint64 {
+	v, n := binary.Uvarint(p.b[p.at:])
+	if n <= 0 || n != max(1, (bits.Len64(v)+6)/7) {
+		p.fail()
+		return 0
+	}
+	p.at += n
+	return v
+}
+
+// count takes a number that is at most most.
+func (p *parser) count(most int) int {
+	v := p.num()
+	if v > uint64(most) {
+		p.fail()
+		return 0
+	}
+	return int(v)
+}
+
+func (p *parser) string(n int) string {
+	from := p.at
+	b := p.take(n)
+	if p.text != "" && b != nil {
+		return p.text[from:p.at]
+	}
+	return string(b)
+}
+
+// id takes a text that is no longer than an id can be.
+func (p *parser) id() string {
+	n := int(p.byte())
+	if n > MaxID {
+		p.fail()
+		return ""
+	}
+	return p.string(n)
+}
+
+// spans finds entries without reading them, and says where each ends. The first begins at 0.
+func (p *parser) spans(n int) (ends []uint32) {
+	ends = make([]uint32, n)
+	b := p.b[p.at:]
+	at := 0
+	for i := range ends {
+		if at+3 > len(b) {
+			p.fail()
+			return nil
+		}
+		id, sig, body, next := int(b[at]), int(b[at+1]), int(b[at+2]), at+3
+		if body >= 0x80 {
+			q := parser{b: b, at: at + 2}
+			body, next = q.count(message.MaxData), q.at
+			p.failed = p.failed || q.failed
+		}
+		if at = next + id + sig + body; id == 0 || id > MaxID || sig > MaxID || at > len(b) {
+			p.fail()
+			return nil
+		}
+		ends[i] = uint32(at)
+	}
+	p.at += at
+	return ends
+}
+
+func (p *parser) entry() (e Entry) {
+	id, sig := int(p.byte()), int(p.byte())
+	body := p.count(message.MaxData)
+	if id == 0 || id > MaxID || sig > MaxID {
+		p.fail()
+		return Entry{}
+	}
+	e.ID, e.Sig = p.string(id), p.string(sig)
+	if body > 0 {
+		e.Body = p.take(body)
+	}
+	return e
+}
+
+// idOf and sigOf are parts of an encoded entry.
+func idOf(entry []byte) []byte {
+	from := headOf(entry)
+	return entry[from : from+int(entry[0])]
+}
+
+func sigOf(entry []byte) []byte {
+	from := headOf(entry) + int(entry[0])
+	return entry[from : from+int(entry[1])]
+}
+
+// headOf is how many bytes the lengths take.
+func headOf(entry []byte) int {
+	n := 3
+	for entry[n-1] >= 0x80 {
+		n++
+	}
+	return n
+}

@@ -1,0 +1,54 @@
+package document
+
+// Commit is newer, with the changes that make it of what the cluster has: older, or what older was made of. They get the id, which
+// the caller draws. If older has changes already, these may be under way, so it becomes the base of the new ones.
+func Commit(older, newer *Document, id string) *Document {
+	x := *newer
+	x.ChangesID, x.Base = id, nil
+	from := older
+	if older.isAhead() {
+		if older.Base != nil {
+			from = older.Base
+		}
+		x.Base = from
+	}
+	x.Changes = Diff(from, newer)
+	return &x
+}
+
+// isAhead says whether the document has changes that the cluster may not have.
+func (d *Document) isAhead() bool { return d.ChangesID != "" || len(d.Changes) > 0 }
+
+// Rebase is older, which comes from the cluster, with the changes that newer has beyond it. The caller draws the id for changes that
+// have to be found anew.
+func Rebase(newer, older *Document, id string) *Document {
+	if !newer.isAhead() {
+		return older
+	}
+	if newer.Base == nil {
+		x := *Replay(older, newer.Changes)
+		x.Changes, x.ChangesID, x.Base = newer.Changes, newer.ChangesID, nil
+		return &x
+	}
+	base := *Replay(older, newer.Base.Changes)
+	base.Changes, base.ChangesID, base.Base = newer.Base.Changes, newer.Base.ChangesID, nil
+	x := *Replay(&base, newer.Changes)
+	x.Changes, x.ChangesID, x.Base = Diff(&base, &x), id, &base
+	return &x
+}
+
+// MarkSynced is the document without the changes that the cluster has acknowledged under the id. Do it before Rebase.
+func MarkSynced(d *Document, id string) *Document {
+	x := *d
+	switch {
+	case !d.isAhead():
+		return d
+	case d.Base == nil && d.ChangesID == id:
+		x.Changes, x.ChangesID = nil, ""
+	case d.Base != nil && d.Base.ChangesID == id:
+		x.Base = nil
+	default:
+		return d
+	}
+	return &x
+}

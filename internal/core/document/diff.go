@@ -1,0 +1,106 @@
+package document
+
+import "slices"
+
+// Diff lists what makes one document of another: links, then what is removed, modified, moved and inserted. Places of insertions are
+// those in the new document. Both are documents of one type, array or hash.
+func Diff(from, to *Document) []Change {
+	var changes []Change
+	if from.Head != to.Head {
+		changes = append(changes, Change{Kind: SetHead, Link: to.Head})
+	}
+	if from.Next != to.Next {
+		changes = append(changes, Change{Kind: SetNext, Link: to.Next})
+	}
+	a, b := from.Entries, to.Entries
+	same := 0 // entries that both begin with, by their ids; most edits are small
+	for same < len(a) && same < len(b) && a[same].ID == b[same].ID {
+		same++
+	}
+	tail := 0 // and that both end with
+	for tail < min(len(a), len(b))-same && a[len(a)-1-tail].ID == b[len(b)-1-tail].ID {
+		tail++
+	}
+	oldPart, newPart := a[same:len(a)-tail], b[same:len(b)-tail]
+	left := make(map[string]int, len(newPart)) // where each entry is in the new part
+	for i := range newPart {
+		left[newPart[i].ID] = i
+	}
+	var modified, inserted []Change
+	modify := func(was, is *Entry) {
+		if was.Sig != is.Sig {
+			modified = append(modified, Change{Kind: Modify, Entry: *is})
+		}
+	}
+	for i := range same {
+		modify(&a[i], &b[i])
+	}
+	var places []int32 // of the entries that both have, in the old order: where they are in the new one
+	for i := range oldPart {
+		at, stays := left[oldPart[i].ID]
+		if !stays {
+			changes = append(changes, Change{Kind: Remove, Entry: Entry{ID: oldPart[i].ID}})
+			continue
+		}
+		modify(&oldPart[i], &newPart[at])
+		places = append(places, int32(at))
+	}
+	for i := range tail {
+		modify(&a[len(a)-tail+i], &b[len(b)-tail+i])
+	}
+	changes = append(changes, modified...)
+	common := slices.Sorted(slices.Values(places))
+	if !from.Keyed {
+		ranks := make([]int32, len(newPart))
+		for rank, at := range common {
+			ranks[at] = int32(rank)
+		}
+		for i, at := range places {
+			places[i] = ranks[at]
+		}
+		for _, m := range moves(places, 8*len(places)) {
+			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
+		}
+	}
+	for i := range newPart {
+		if len(common) > 0 && common[0] == int32(i) {
+			common = common[1:]
+			continue
+		}
+		inserted = append(inserted, Change{Kind: Insert, Index: same + i, Entry: newPart[i]})
+	}
+	return append(changes, inserted...)
+}
+
+// moves sorts a permutation and returns which elements it moves, each to its own place: the one that is furthest from its place, the
+// first of several. If that takes more than most moves, the rest is put in order from the beginning on, which always ends.
+func moves(p []int32, most int) (moved []int32) {
+	move := func(at int) {
+		x := p[at]
+		if to := int(x); to > at {
+			copy(p[at:to], p[at+1:to+1])
+		} else {
+			copy(p[to+1:at+1], p[to:at])
+		}
+		p[x] = x
+		moved = append(moved, x)
+	}
+	for len(moved) < most {
+		far, furthest := int32(0), 0
+		for i, x := range p {
+			if d := max(x-int32(i), int32(i)-x); d > far {
+				far, furthest = d, i
+			}
+		}
+		if far == 0 {
+			return moved
+		}
+		move(furthest)
+	}
+	for i := range p {
+		if at := slices.Index(p, int32(i)); at != i {
+			move(at)
+		}
+	}
+	return moved
+}

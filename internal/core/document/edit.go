@@ -1,0 +1,177 @@
+package document
+
+import (
+	"encoding/binary"
+	"math"
+	"unicode/utf8"
+
+	"dmalloc/message"
+)
+
+// Edit is what somebody asks to be changed in a document.
+type Edit struct {
+	ID      string // drawn by the writer, who sends the edit again under it until there is an answer; up to MaxEditID bytes
+	Of      string // the id of the document, for one that has to be made
+	Rev     uint64 // the version that the edit was made on; 0: none was seen, and the document is made if it is not there
+	Changes []Change
+	Fresh   bool // the id was drawn for this very request, so the edit repeats none that the document may have forgotten
+}
+
+const (
+	editVersion = 1
+	isFresh     = 0x80 // in the byte of the version
+)
+
+const ( // in the byte of a change's kind
+	hasWas   = 0x40
+	hasAfter = 0x80
+)
+
+// AppendEdit encodes an edit:
+//
+//	version 1, id, of   a byte, with 0x80 if the edit is fresh; two texts
+//	rev, n              varints: n changes follow
+//	kind                a byte, with 0x40 if Was and 0x80 if After follow
+//	  + M               an entry; + has its place before it, a varint
+//	  - >               the entry's id; > has its place before it
+//	  HEAD_M NEXT_M     the link
+//	  was, after        texts
+func AppendEdit(b []byte, e *Edit) []byte {
+	version := byte(editVersion)
+	if e.Fresh {
+		version |= isFresh
+	}
+	b = appendText(appendText(append(b, version), e.ID), e.Of)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, e.Rev), uint64(len(e.Changes)))
+	for i := range e.Changes {
+		c := &e.Changes[i]
+		kind := byte(c.Kind)
+		if c.Was != "" {
+			kind |= hasWas
+		}
+		if c.After != nil {
+			kind |= hasAfter
+		}
+		b = append(b, kind)
+		if c.Kind == Insert || c.Kind == Move {
+			b = binary.AppendUvarint(b, uint64(min(max(c.Index, 0), math.MaxInt32)))
+		}
+		switch c.Kind {
+		case Insert, Modify:
+			b = appendEntry(b, &c.Entry)
+		case Remove, Move:
+			b = appendText(b, c.Entry.ID)
+		default:
+			b = appendText(b, c.Link)
+		}
+		if c.Was != "" {
+			b = appendText(b, c.Was)
+		}
+		if c.After != nil {
+			b = appendText(b, *c.After)
+		}
+	}
+	return b
+}
+
+// ParseEdit reads an edit. Bodies of entries are slices of b.
+func ParseEdit(b []byte) (*Edit, error) {
+	p := parser{b: b, text: string(b)}
+	v := p.byte()
+	if v&^isFresh != editVersion {
+		return nil, invalid("the edit has format %d, and this program reads format %d", v, editVersion)
+	}
+	e := &Edit{Fresh: v&isFresh != 0, ID: p.id(), Of: p.id(), Rev: p.num()}
+	n := p.num()
+	if n > MaxChanges {
+		return nil, tooManyChanges(n)
+	}
+	if n > uint64(len(b)) {
+		p.fail()
+		n = 0
+	}
+	e.Changes = make([]Change, n)
+	for i := range e.Changes {
+		c, kind := &e.Changes[i], p.byte()
+		if c.Kind = Kind(kind &^ (hasWas | hasAfter)); c.Kind == 0 || c.Kind >= kindEnd {
+			p.fail()
+		}
+		if c.Kind == Insert || c.Kind == Move {
+			c.Index = p.count(math.MaxInt32)
+		}
+		switch c.Kind {
+		case Insert, Modify:
+			c.Entry = p.entry()
+		case Remove, Move:
+			c.Entry.ID = p.id()
+		default:
+			c.Link = p.id()
+		}
+		if kind&hasWas != 0 {
+			c.Was = p.id()
+		}
+		if kind&hasAfter != 0 {
+			after := p.id()
+			c.After = &after
+		}
+	}
+	if p.failed || p.at < len(b) {
+		return nil, invalid("the edit is damaged: %d bytes do not end where its last change does", len(b))
+	}
+	return e, e.bounds()
+}
+
+func tooManyChanges(n uint64) error {
+	return invalid("the edit has %d changes, and %d are the most; make several edits of it, or put the whole document", n, MaxChanges)
+}
+
+// bounds says why the edit cannot be done on any document, nil if it can. The node that takes an edit asks Check, which reads the
+// bodies, too.
+func (e *Edit) bounds() error {
+	switch {
+	case e.ID == "" || len(e.ID) > MaxEditID || !utf8.ValidString(e.ID):
+		return invalid("an edit needs an id (changes_id) of 1 to %d bytes in UTF-8, not %s", MaxEditID, message.Quote(e.ID))
+	case len(e.Changes) > MaxChanges:
+		return tooManyChanges(uint64(len(e.Changes)))
+	}
+	if err := wrongID("the document's id", e.Of); err != nil {
+		return err
+	}
+	for i := range e.Changes {
+		if err := e.Changes[i].check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Change) check() error {
+	if c.Kind == 0 || c.Kind >= kindEnd {
+		return invalid("a change of kind %d is none", uint8(c.Kind))
+	}
+	var err error
+	switch c.Kind {
+	case Modify, Remove, Move:
+		if c.Entry.ID == "" {
+			return invalid("a change %s names no entry; it needs the _id of the one that is meant", c.Kind)
+		}
+	}
+	switch c.Kind {
+	case Insert, Modify:
+		err = c.Entry.check()
+	case Remove, Move:
+		err = c.Entry.checkID()
+	default:
+		err = wrongID("the link", c.Link)
+	}
+	if err != nil {
+		return err
+	}
+	if err := wrongID("the _sig that was there", c.Was); err != nil {
+		return err
+	}
+	if c.After != nil {
+		return wrongID("the _id of the entry before", *c.After)
+	}
+	return nil
+}

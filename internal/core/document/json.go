@@ -1,0 +1,168 @@
+package document
+
+import (
+	"strconv"
+	"unicode/utf8"
+)
+
+// MarshalJSON writes the document with its hash and the places of its entries (__index).
+func (d Document) MarshalJSON() ([]byte, error) { return d.AppendJSON(nil, true), nil }
+
+// AppendJSON writes the document with its hash, and the places of its entries if index says so.
+func (d *Document) AppendJSON(b []byte, index bool) []byte {
+	b = appendQuoted(append(b, `{"_id":`...), d.ID)
+	if d.Keyed {
+		b = append(b, `,"_type":"hash"`...)
+	}
+	b = appendLink(append(b, `,"_head":`...), d.Head)
+	b = appendLink(append(b, `,"_next":`...), d.Next)
+	if d.Prev != "" {
+		b = appendQuoted(append(b, `,"_prev":`...), d.Prev)
+	}
+	b = append(append(append(b, `,"_hash":"`...), Hash(d)...), `","entries":[`...)
+	for i := range d.Entries {
+		b = d.Entries[i].appendJSON(comma(b, i))
+	}
+	b = append(b, ']')
+	if index {
+		b = d.appendIndex(append(b, `,"__index":`...))
+	}
+	if d.isAhead() {
+		b = AppendChanges(append(b, `,"__changes":`...), d.Changes)
+		b = appendQuoted(append(b, `,"__changes_id":`...), d.ChangesID)
+	}
+	if d.Base != nil {
+		b = d.Base.AppendJSON(append(b, `,"__base":`...), index)
+	}
+	return append(b, '}')
+}
+
+// appendIndex writes where each entry stands.
+func (d *Document) appendIndex(b []byte) []byte {
+	b = append(b, '{')
+	for i := range d.Entries {
+		b = append(appendQuoted(comma(b, i), d.Entries[i].ID), ':')
+		b = strconv.AppendInt(b, int64(i), 10)
+	}
+	return append(b, '}')
+}
+
+func comma(b []byte, i int) []byte {
+	if i > 0 {
+		b = append(b, ',')
+	}
+	return b
+}
+
+// MarshalJSON writes the entry as documents have it.
+func (e Entry) MarshalJSON() ([]byte, error) { return e.appendJSON(nil), nil }
+
+func (e *Entry) appendJSON(b []byte) []byte {
+	b = appendQuoted(append(b, `{"_id":`...), e.ID)
+	if e.Sig != "" {
+		b = appendQuoted(append(b, `,"_sig":`...), e.Sig)
+	}
+	if len(e.Body) > 2 {
+		return append(append(b, ','), e.Body[1:]...)
+	}
+	return append(b, '}')
+}
+
+// AppendChanges writes changes as a JSON list.
+func AppendChanges(b []byte, changes []Change) []byte {
+	b = append(b, '[')
+	for i := range changes {
+		b = changes[i].appendJSON(comma(b, i))
+	}
+	return append(b, ']')
+}
+
+// MarshalJSON writes the change as a list that begins with its kind, such as ["+",0,{"_id":"x","_sig":"k3"}]. Notes stand at its end.
+func (c Change) MarshalJSON() ([]byte, error) { return c.appendJSON(nil), nil }
+
+func (c *Change) appendJSON(b []byte) []byte {
+	b = append(appendQuoted(append(b, '['), c.Kind.String()), ',')
+	switch c.Kind {
+	case Insert, Move:
+		b = append(strconv.AppendInt(b, int64(c.Index), 10), ',')
+	case SetHead, SetNext:
+		b = appendLink(b, c.Link)
+	}
+	switch c.Kind {
+	case Insert, Modify:
+		b = c.Entry.appendJSON(b)
+	case Remove, Move:
+		b = appendQuoted(b, c.Entry.ID)
+	}
+	if c.Was != "" {
+		b = appendQuoted(append(b, ','), c.Was)
+	}
+	if c.After != nil {
+		b = appendLink(append(b, ','), *c.After)
+	}
+	return append(b, ']')
+}
+
+// MarshalJSON writes {"change":["M",…],"entry":{…}}, with link in the place of entry where the change is one of a link.
+func (m Met) MarshalJSON() ([]byte, error) {
+	b := m.Change.appendJSON([]byte(`{"change":`))
+	if m.Change.Kind == SetHead || m.Change.Kind == SetNext {
+		b = appendLink(append(b, `,"link":`...), m.Link)
+	} else {
+		b = m.Entry.appendJSON(append(b, `,"entry":`...))
+	}
+	if m.Refused {
+		b = append(b, `,"refused":true`...)
+	}
+	return append(b, '}'), nil
+}
+
+// appendLink writes a text, or null if it is empty.
+func appendLink(b []byte, s string) []byte {
+	if s == "" {
+		return append(b, "null"...)
+	}
+	return appendQuoted(b, s)
+}
+
+const hex = "0123456789abcdef"
+
+// appendQuoted writes a text as JSON, with no more escapes than JSON needs.
+func appendQuoted(b []byte, s string) []byte {
+	b = append(b, '"')
+	for i := 0; i < len(s); {
+		c := s[i]
+		switch {
+		case c == '"' || c == '\\':
+			b = append(b, '\\', c)
+		case c >= ' ' && c < utf8.RuneSelf:
+			b = append(b, c)
+		case c >= utf8.RuneSelf:
+			r, n := utf8.DecodeRuneInString(s[i:])
+			b = utf8.AppendRune(b, r)
+			i += n
+			continue
+		default:
+			b = appendEscape(b, rune(c))
+		}
+		i++
+	}
+	return append(b, '"')
+}
+
+// appendEscape writes a unit of UTF-16 that cannot stand for itself.
+func appendEscape(b []byte, u rune) []byte {
+	switch u {
+	case '\n':
+		return append(b, '\\', 'n')
+	case '\r':
+		return append(b, '\\', 'r')
+	case '\t':
+		return append(b, '\\', 't')
+	case '\b':
+		return append(b, '\\', 'b')
+	case '\f':
+		return append(b, '\\', 'f')
+	}
+	return append(b, '\\', 'u', hex[u>>12&15], hex[u>>8&15], hex[u>>4&15], hex[u&15])
+}

@@ -1,0 +1,162 @@
+package document
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"reflect"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"dmalloc/message"
+)
+
+const seen = `{"_id":"p","_head":"h","_next":null,"_hash":"4108050209","entries":[{"_id":"a","_sig":"1","text":"é \"x\"","n":9007199254740993},{"_id":"b","_sig":"2"}]}`
+
+// A document is the same however a program has saved it.
+func TestParse(t *testing.T) {
+	want, err := Parse([]byte(seen))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wide := []byte{0xff, 0xfe}
+	for _, u := range utf16.Encode([]rune(seen)) {
+		wide = binary.LittleEndian.AppendUint16(wide, u)
+	}
+	for name, b := range map[string]string{
+		"byte-order mark":      "\ufeff" + seen,
+		"CRLF and blanks":      strings.ReplaceAll(seen, `,"`, " ,\r\n\t \"") + " \r\n\r\n",
+		"UTF-16":               string(wide),
+		"escapes":              strings.NewReplacer("é", `\u00e9`, `"text"`, `"\u0074ext"`, `\"x`, `\u0022x`).Replace(seen),
+		"an index":             strings.Replace(seen, `"entries"`, `"__index":{"a":0,"b":1},"entries"`, 1),
+		"entries by their ids": `{"_id":"p","_head":"h","entries":{"a":{"_sig":"1","text":"é \"x\"","n":9007199254740993},"b":{"_sig":"2"}}}`,
+	} {
+		if got, err := Parse([]byte(b)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+	if got, err := Parse([]byte(` [{"text":"milk"}, {"text":"eggs"}]`)); err != nil || len(got.Entries) != 2 || string(got.Entries[1].Body) != `{"text":"eggs"}` {
+		t.Errorf("a list alone: %+v, %v", got, err)
+	}
+	if got := want.AppendJSON(nil, false); string(got) != strings.Replace(seen, "4108050209", Hash(want), 1) {
+		t.Errorf("it is written as %s", got)
+	}
+	b, err := json.Marshal(struct{ D Document }{*want})
+	if err != nil || !strings.Contains(string(b), `"__index":{"a":0,"b":1}`) {
+		t.Errorf("%s, %v", b, err)
+	}
+}
+
+func TestParseRefuses(t *testing.T) {
+	for text, want := range map[string]string{
+		``:                                  "the text is empty",
+		"{\n\"_id\":\"p\",\n  oops}":        "line 3, column 3",
+		`{"_id":"p"} x`:                     "column 13",
+		"{\"_id\":\"caf\xe9\"}":             "line 1, column 12 is broken",
+		`{"_id":"p","_id":"q"}`:             `the member "_id" is there twice in one object, so one of the two would be lost (line 1, column 12)`,
+		`{"entries":[{"a":1,"\u0061":2}]}`:  `the member "a" is there twice`,
+		`{"entries":[{"x":{"a":1,"a":2}}]}`: `the member "a" is there twice`,
+		`{"entries":[{"_id":"x"},{"_id":"y"},{"_id":"x"}]}`: `two entries have the _id "x"`,
+		`{"_id":7}`:            `_id is a text in quotes, not "7"`,
+		`{"_id":"\ud800"}`:     "half a character",
+		`{"entries":"milk"}`:   `entries is a list, not "\"milk\""`,
+		`{"__base":"x"}`:       "__base is a document",
+		`{“entries”:[]}`:       `“ is a quotation mark for readers, and JSON takes only ", in line 1, column 2`,
+		`{"_id":é}`:            `é cannot stand there, in line 1, column 8`,
+		`{"title":"x"}`:        `no member "title"`,
+		`{"_type":"set"}`:      "array or hash",
+		`7`:                    "a document is an object",
+		`{"entries":["milk"]}`: "an entry is an object",
+		`{"entries":[` + strings.Repeat("[", 100000):                                    "no JSON",
+		`{"entries":[{"a":` + strings.Repeat("[", 70) + strings.Repeat("]", 70) + `}]}`: "more than 64",
+	} {
+		_, err := Parse([]byte(text))
+		if err == nil || !strings.Contains(err.Error(), want) || message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("%.60q: %v", text, err)
+		}
+	}
+	for text, want := range map[string]string{
+		`{"changes":[["?","x"]]}`:         "no kind of change",
+		`{"changes":[["+",-1,{}]]}`:       "a place is missing behind \"+\"; it counts from 0 (line 1, column 18)",
+		`{"changes":[["+",0]]}`:           "has 3 parts, not 2",
+		`{"changes":[["-","x","s","y"]]}`: "more parts",
+		`{"changes":"-"}`:                 "changes is a list",
+		`{"changes":["-"]}`:               "a change is a list",
+		`{"rev":"800"}`:                   "no changes",
+		`{"rev":"x","changes":[]}`:        `digits in quotes, not "x"`,
+		`{"revision":"1","changes":[]}`:   `no member "revision"`,
+		`{"changes":[[]]}`:                "has",
+	} {
+		if _, err := ParseRequest([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestParseRequest(t *testing.T) {
+	after := ""
+	want := &Edit{ID: "g1", Rev: 18446744073709551615, Changes: []Change{
+		{Kind: Insert, Index: 1, Entry: Entry{Body: json.RawMessage(`{"text":"milk"}`)}, After: &after},
+		{Kind: Modify, Entry: Entry{ID: "a", Sig: "2"}, Was: "1"}, {Kind: SetNext},
+	}}
+	for _, rev := range []string{`"18446744073709551615"`, `18446744073709551615`} {
+		e, err := ParseRequest([]byte(`{"rev":` + rev + `,"changes_id":"g1","changes":[["+",1,{"text":"milk"},null],["M",{"_id":"a","_sig":"2"},"1"],["NEXT_M",null]]}`))
+		if err != nil || !reflect.DeepEqual(e, want) {
+			t.Errorf("%+v, %v", e, err)
+		}
+	}
+}
+
+// What a copy has that is ahead of the cluster survives being written.
+func TestCopyAsJSON(t *testing.T) {
+	w1 := Commit(short("a:1"), short("a:2 b:1"), "g1")
+	w2 := Commit(w1, short("b:1"), "g2")
+	b, err := json.Marshal(w2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var back *Document
+	if err := json.Unmarshal(b, &back); err != nil || !reflect.DeepEqual(back, w2) {
+		t.Errorf("%s became %+v, %v", b, back, err)
+	}
+}
+
+// Who changes an entry by hand and leaves its sig gets a new one. The order of members and escapes is no change.
+func TestSign(t *testing.T) {
+	was, err := Parse([]byte(`{"_id":"p","entries":[{"_id":"a","_sig":"1","x":1,"y":"é"},{"_id":"b","_sig":"1","x":1}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := Parse([]byte(`{"_id":"p","entries":[{"_id":"a","_sig":"1","y":"\u00e9","x":1},{"_id":"b","_sig":"1","x":2},{"_id":"c"},{"x":3}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := 0
+	draw := func() string { n++; return "new" + string(rune('0'+n)) }
+	if got := brief(Sign(d, was, draw)); got != "a:1 b:new1 c:new2 new3:new4" {
+		t.Error(got)
+	}
+	if d.Entries[1].Sig != "1" {
+		t.Error("Sign has changed what it was handed")
+	}
+	n = 0
+	signed := SignChanges(changes(t, `[["M",{"_id":"b","_sig":"1","x":2}],["+",0,{"x":1}],["-","a"]]`), was, draw)
+	if got := string(AppendChanges(nil, signed)); got != `[["M",{"_id":"b","_sig":"new1","x":2}],["+",0,{"_id":"new2","_sig":"new3","x":1}],["-","a"]]` {
+		t.Error(got)
+	}
+}
+
+func TestCheck(t *testing.T) {
+	for body, want := range map[string]string{`{"a":1}`: "", `[1]`: "no JSON object", `{"a":}`: "no JSON object", `{"_id":"x"}`: "beside the body", `null`: "no JSON object"} {
+		e := Entry{ID: "a", Sig: "1", Body: json.RawMessage(body)}
+		for _, err := range []error{(&Document{ID: "p", Entries: []Entry{e}}).Check(), (&Edit{ID: "e", Changes: []Change{{Kind: Insert, Entry: e}}}).Check()} {
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v", body, err)
+			}
+		}
+	}
+	two := &Document{ID: "p", Entries: []Entry{{ID: "a", Sig: "1"}, {ID: "a", Sig: "2"}}}
+	if err := two.Check(); err == nil || !strings.Contains(err.Error(), `two entries with the _id "a"`) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,285 @@
+package document
+
+import (
+	"encoding/json"
+	"math"
+	"strconv"
+
+	"dmalloc/message"
+)
+
+// Parse reads a document as people and programs write it: UTF-8 or UTF-16, with a byte-order mark or without, with any blanks. _hash and
+// __index are not read, for they follow from the rest. Entries may lack _id and _sig: see Sign. A list alone is one of entries.
+func Parse(b []byte) (*Document, error) {
+	b, err := valid(b)
+	if err != nil {
+		return nil, err
+	}
+	w := walker{b: b}
+	d := w.document()
+	return d, w.err
+}
+
+// UnmarshalJSON is Parse.
+func (d *Document) UnmarshalJSON(b []byte) error {
+	x, err := Parse(b)
+	if err == nil {
+		*d = *x
+	}
+	return err
+}
+
+func (w *walker) document() *Document {
+	d := &Document{}
+	switch w.peek() {
+	case '[':
+		d.Entries = w.entries()
+		return d
+	case '{':
+	default:
+		w.fail(`a document is an object such as {"_id":"groceries","entries":[{"text":"milk"}]}`)
+		return d
+	}
+	w.object(func(name string) {
+		switch name = name[1 : len(name)-1]; name {
+		case "_id":
+			d.ID = w.text(name)
+		case "_head":
+			d.Head = w.text(name)
+		case "_next":
+			d.Next = w.text(name)
+		case "_prev":
+			d.Prev = w.text(name)
+		case "_type":
+			switch kind := w.text(name); kind {
+			case "hash":
+				d.Keyed = true
+			case "", "array":
+			default:
+				w.fail("_type is array or hash, not %s", message.Quote(kind))
+			}
+		case "entries":
+			d.Entries = w.entries()
+		case "__changes":
+			d.Changes = w.changes()
+		case "__changes_id":
+			d.ChangesID = w.text(name)
+		case "__base":
+			if w.peek() == '{' {
+				d.Base = w.document()
+			} else {
+				w.none(name, "a document")
+			}
+		case "_hash", "__index", "__base_sync":
+			w.value(nil)
+		default:
+			w.fail("a document has no member %s; what belongs to it stands in its entries", message.Quote(name))
+		}
+	})
+	if d.Keyed {
+		d.sort()
+	}
+	return d
+}
+
+func (w *walker) entries() (all []Entry) {
+	seen := map[string]bool{}
+	add := func(e Entry) {
+		if e.ID != "" && seen[e.ID] {
+			w.fail("two entries have the _id %s; give each its own, or leave _id out of new ones", message.Quote(e.ID))
+		}
+		seen[e.ID] = true
+		all = append(all, e)
+	}
+	switch w.peek() {
+	case '[':
+		w.list(func() { add(w.entry("")) })
+	case '{': // by their ids, as documents of the type hash may be written
+		w.object(func(name string) {
+			var id string
+			_ = json.Unmarshal([]byte(name), &id)
+			add(w.entry(id))
+		})
+	default:
+		w.none("entries", "a list")
+	}
+	return all
+}
+
+// entry reads an entry. id is the one that stands before it, if it does.
+func (w *walker) entry(id string) (e Entry) {
+	e.ID = id
+	if w.peek() != '{' {
+		w.fail(`an entry is an object such as {"text":"milk"}`)
+		return e
+	}
+	var body []byte
+	w.object(func(name string) {
+		switch name {
+		case `"_id"`:
+			e.ID = w.text("_id")
+		case `"_sig"`:
+			e.Sig = w.text("_sig")
+		default:
+			if body == nil {
+				body = append(body, '{')
+			} else {
+				body = append(body, ',')
+			}
+			body = w.value(append(append(body, name...), ':'))
+		}
+	})
+	if body != nil {
+		e.Body = append(body, '}')
+	}
+	return e
+}
+
+// UnmarshalJSON reads an entry as documents have it.
+func (e *Entry) UnmarshalJSON(b []byte) error {
+	b, err := valid(b)
+	if err == nil {
+		w := walker{b: b}
+		*e, err = w.entry(""), w.err
+	}
+	return err
+}
+
+func (w *walker) changes() (all []Change) {
+	if w.peek() != '[' {
+		w.none("changes", "a list")
+		return nil
+	}
+	w.list(func() { all = append(all, w.change()) })
+	return all
+}
+
+// change reads a change as MarshalJSON writes it.
+func (w *walker) change() (c Change) {
+	if w.peek() != '[' {
+		w.fail(`a change is a list such as ["-","x1"] or ["+",0,{"text":"milk"}]`)
+		return c
+	}
+	i := 0
+	w.list(func() {
+		w.part(&c, i)
+		i++
+	})
+	if least := c.parts(); i < least {
+		w.fail("a change %s has %d parts, not %d", c.Kind, least, i)
+	}
+	return c
+}
+
+// parts is how many there are without notes.
+func (c *Change) parts() int {
+	if c.Kind == Insert || c.Kind == Move {
+		return 3
+	}
+	return 2
+}
+
+func (w *walker) part(c *Change, i int) {
+	switch {
+	case i == 0:
+		word := w.text("the kind of a change")
+		for k := Insert; k < kindEnd; k++ {
+			if k.String() == word {
+				c.Kind = k
+			}
+		}
+		if c.Kind == 0 {
+			w.fail("%s is no kind of change; it is +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
+		}
+	case i == c.parts():
+		if note := w.text("what the writer of a change saw"); c.Kind == Insert || c.Kind == Move {
+			c.After = &note
+		} else {
+			c.Was = note
+		}
+	case i > c.parts():
+		w.fail("a change %s has more parts than it can have", c.Kind)
+	case i == 1 && c.parts() == 3:
+		w.peek()
+		from := w.at
+		n, err := strconv.ParseUint(string(w.value(nil)), 10, 64)
+		if err != nil {
+			w.at = from
+			w.fail(`a place is missing behind "%s"; it counts from 0`, c.Kind)
+		}
+		c.Index = int(min(n, math.MaxInt32))
+	case c.Kind == Insert || c.Kind == Modify:
+		c.Entry = w.entry("")
+	case c.Kind == Remove || c.Kind == Move:
+		c.Entry.ID = w.text("the _id of an entry")
+	default:
+		c.Link = w.text("a link")
+	}
+}
+
+// UnmarshalJSON reads a change as MarshalJSON writes it.
+func (c *Change) UnmarshalJSON(b []byte) error {
+	b, err := valid(b)
+	if err == nil {
+		w := walker{b: b}
+		*c, err = w.change(), w.err
+	}
+	return err
+}
+
+// ParseChanges reads a list of changes, as Parse reads a document.
+func ParseChanges(b []byte) ([]Change, error) {
+	b, err := valid(b)
+	if err != nil {
+		return nil, err
+	}
+	w := walker{b: b}
+	all := w.changes()
+	return all, w.err
+}
+
+// ParseRequest reads an edit as people and programs ask for it: {"rev":"812","changes":[…],"changes_id":"…"}. changes_id and rev may be
+// missing.
+func ParseRequest(b []byte) (*Edit, error) {
+	b, err := valid(b)
+	if err != nil {
+		return nil, err
+	}
+	w, e, there := walker{b: b}, &Edit{}, false
+	if w.peek() != '{' {
+		w.fail(`an edit is an object such as {"changes":[["+",0,{"text":"milk"}]]}`)
+		return nil, w.err
+	}
+	w.object(func(name string) {
+		switch name = name[1 : len(name)-1]; name {
+		case "changes":
+			e.Changes, there = w.changes(), true
+		case "changes_id":
+			e.ID = w.text(name)
+		case "rev":
+			e.Rev = w.rev()
+		default:
+			w.fail("an edit has no member %s; it has changes, changes_id and rev", message.Quote(name))
+		}
+	})
+	if !there {
+		w.fail("the edit has no changes")
+	}
+	return e, w.err
+}
+
+// rev reads a version: digits, with quotes or without.
+func (w *walker) rev() uint64 {
+	w.peek()
+	from := w.at
+	s := string(w.value(nil))
+	if len(s) > 2 && s[0] == '"' {
+		s = s[1 : len(s)-1]
+	}
+	v, err := strconv.ParseUint(s, 10, 64)
+	if err != nil && s != "null" {
+		w.at = from
+		w.fail("rev is the version of a document, digits in quotes, not %s", message.Quote(s))
+	}
+	return v
+}

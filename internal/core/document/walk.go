@@ -1,0 +1,268 @@
+package document
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// maxNest is how many lists and objects there are within each other at most.
+const maxNest = 64
+
+// valid gives JSON as people save it as JSON that the walker can walk over: in UTF-8 and without mistakes.
+func valid(b []byte) ([]byte, error) {
+	b, err := text.Decode(b)
+	if err != nil {
+		return nil, err
+	}
+	if len(bytes.TrimSpace(b)) == 0 {
+		return nil, invalid("there is no JSON: the text is empty")
+	}
+	if !utf8.Valid(b) {
+		at := 0
+		for r, n := rune(0), 0; r != utf8.RuneError || n != 1; at += n {
+			r, n = utf8.DecodeRune(b[at:])
+		}
+		return nil, invalid("the text is not in UTF-8: a character in %s is broken; save it as UTF-8", place(b, at-1))
+	}
+	if !json.Valid(b) {
+		var raw json.RawMessage
+		var s *json.SyntaxError
+		if err := json.Unmarshal(b, &raw); errors.As(err, &s) {
+			at := int(s.Offset) - 1
+			why := s.Error()
+			if r, _ := utf8.DecodeRune(b[max(at, 0):]); r >= utf8.RuneSelf { // the error has a part of it
+				if why = string(r) + " cannot stand there"; strings.ContainsRune("“”„‟«»‘’‚″", r) {
+					why = string(r) + " is a quotation mark for readers, and JSON takes only \""
+				}
+			}
+			return nil, invalid("the text is no JSON: %s, in %s", why, place(b, at))
+		}
+		return nil, invalid("the text is no JSON")
+	}
+	return b, nil
+}
+
+// place is the line and the column of a byte, as editors count them.
+func place(b []byte, at int) string {
+	before := b[:min(max(at, 0), len(b))]
+	line := 1 + bytes.Count(before, []byte("\n"))
+	column := 1 + utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])
+	return "line " + strconv.Itoa(line) + ", column " + strconv.Itoa(column)
+}
+
+// walker reads JSON that is known to be valid. It reports only what documents forbid, such as two members of one name.
+type walker struct {
+	b     []byte
+	at    int
+	depth int
+	err   error
+}
+
+func (w *walker) fail(format string, args ...any) {
+	if w.err == nil {
+		w.err = message.Errorf(message.InvalidArgument, format+" (%s)", append(args, place(w.b, w.at))...)
+	}
+}
+
+// peek skips blanks and says what begins there.
+func (w *walker) peek() byte {
+	for w.b[w.at] <= ' ' {
+		w.at++
+	}
+	return w.b[w.at]
+}
+
+// list calls f at the beginning of each element.
+func (w *walker) list(f func()) {
+	if w.nest(); w.err != nil {
+		return
+	}
+	for w.at++; w.err == nil && w.peek() != ']'; {
+		if f(); w.err == nil && w.peek() == ',' {
+			w.at++
+		}
+	}
+	w.at++
+	w.depth--
+}
+
+// object calls f behind the name of each member, which has its quotes.
+func (w *walker) object(f func(name string)) {
+	if w.nest(); w.err != nil {
+		return
+	}
+	var few [8]string
+	seen, more := few[:0], map[string]bool(nil)
+	for w.at++; w.err == nil && w.peek() != '}'; {
+		w.peek()
+		from := w.at
+		name := w.name()
+		if slices.Contains(seen, name) || more[name] {
+			w.at = from
+			w.fail("the member %s is there twice in one object, so one of the two would be lost", name)
+			return
+		}
+		if len(seen) < len(few) {
+			seen = append(seen, name)
+		} else {
+			if more == nil {
+				more = map[string]bool{}
+			}
+			more[name] = true
+		}
+		w.peek()
+		w.at++ // the colon
+		if f(name); w.err == nil && w.peek() == ',' {
+			w.at++
+		}
+	}
+	w.at++
+	w.depth--
+}
+
+func (w *walker) nest() {
+	if w.depth++; w.depth > maxNest {
+		w.fail("there are more than %d lists and objects within each other", maxNest)
+	}
+}
+
+// name reads the name of a member, with its quotes.
+func (w *walker) name() string {
+	end := bytes.IndexByte(w.b[w.at+1:], '"') + w.at + 2
+	if name := w.b[w.at:end]; bytes.IndexByte(name, '\\') < 0 {
+		w.at = end
+		return string(name)
+	}
+	return string(w.quoted(nil))
+}
+
+// value copies a value without blanks.
+func (w *walker) value(b []byte) []byte {
+	switch w.peek() {
+	case '{':
+		b = append(b, '{')
+		i := 0
+		w.object(func(name string) {
+			b = append(append(comma(b, i), name...), ':')
+			b = w.value(b)
+			i++
+		})
+		return append(b, '}')
+	case '[':
+		b = append(b, '[')
+		i := 0
+		w.list(func() {
+			b = w.value(comma(b, i))
+			i++
+		})
+		return append(b, ']')
+	case '"':
+		return w.quoted(b)
+	}
+	return append(b, w.word()...)
+}
+
+// word reads a number, true, false or null.
+func (w *walker) word() []byte {
+	from := w.at
+	for w.at < len(w.b) && !strings.ContainsRune(",]} \t\r\n", rune(w.b[w.at])) {
+		w.at++
+	}
+	return w.b[from:w.at]
+}
+
+// quoted copies a text with its quotes, and without escapes that it does not need: however a program has written it, equal texts are
+// equal bytes. Half a character, which JavaScript can have in a text, stays an escape.
+func (w *walker) quoted(b []byte) []byte {
+	from := w.at
+	for w.at++; w.b[w.at] != '"'; w.at++ {
+		if w.b[w.at] != '\\' {
+			continue
+		}
+		b = append(b, w.b[from:w.at]...)
+		b = w.escape(b)
+		from = w.at + 1
+	}
+	w.at++
+	return append(b, w.b[from:w.at]...)
+}
+
+// escape copies what an escape stands for, and ends on its last byte.
+func (w *walker) escape(b []byte) []byte {
+	w.at++
+	switch c := w.b[w.at]; c {
+	case '"', '\\':
+		return append(b, '\\', c)
+	case '/':
+		return append(b, '/')
+	case 'u':
+		r := w.unit()
+		if utf16.IsSurrogate(r) {
+			if w.b[w.at+1] == '\\' && w.b[w.at+2] == 'u' {
+				half := w.at
+				w.at += 2
+				if whole := utf16.DecodeRune(r, w.unit()); whole != utf8.RuneError {
+					return utf8.AppendRune(b, whole)
+				}
+				w.at = half
+			}
+			return appendEscape(b, r)
+		}
+		if r == '"' || r == '\\' {
+			return append(b, '\\', byte(r))
+		}
+		if r < ' ' {
+			return appendEscape(b, r)
+		}
+		return utf8.AppendRune(b, r)
+	default:
+		return append(b, '\\', c)
+	}
+}
+
+// unit reads the digits of \u and ends on the last one.
+func (w *walker) unit() rune {
+	v, _ := strconv.ParseUint(string(w.b[w.at+1:w.at+5]), 16, 16)
+	w.at += 4
+	return rune(v)
+}
+
+// text reads a text, or null as an empty one.
+func (w *walker) text(what string) (s string) {
+	if w.peek() != '"' {
+		if from := w.at; string(w.value(nil)) != "null" {
+			w.at = from
+			w.fail("%s is a text in quotes, not %s", what, message.Quote(string(w.value(nil))))
+		}
+		return ""
+	}
+	from := w.at
+	b := w.quoted(nil)
+	if bytes.IndexByte(b, '\\') < 0 {
+		return string(b[1 : len(b)-1])
+	}
+	if err := json.Unmarshal(b, &s); err != nil || strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError) {
+		w.at = from
+		w.fail("%s has half a character in it", what)
+	}
+	return s
+}
+
+// none takes null where something else could stand.
+func (w *walker) none(what, is string) {
+	w.peek()
+	from := w.at
+	if got := string(w.value(nil)); got != "null" {
+		w.at = from
+		w.fail("%s is %s, not %s", what, is, message.Quote(got))
+	}
+}

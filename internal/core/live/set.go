@@ -1,0 +1,222 @@
+package live
+
+import (
+	"container/list"
+	"iter"
+	"maps"
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// Set has a company's documents. The zero Set is empty, and has no versions to hand out.
+type Set struct {
+	docs  map[string]*doc
+	used  list.List // of docs, those that were asked for last at the end
+	clock uint64    // the version that was handed out last, or a later one
+	top   uint64    // the last one that may be
+	bytes int
+
+	queue   []*doc // that the log lacks
+	queued  uint64 // how many were ever put into the queue
+	settled uint64 // how many of those have left it
+	out     int    // of the queue, that are under way
+
+	answers map[name]uint64 // the lengths of answers to requests that would do harm if they were done twice
+	order   []name          // of answers, the oldest first
+}
+
+// doc is a document, or that there is none.
+type doc struct {
+	key     string
+	version uint64   // 0: it is not there
+	logged  uint64   // the same in the log
+	value   []byte   // as companies store it. It never changes
+	sent    uint64   // the version in the last row that went out
+	tried   []uint64 // versions that the log may have instead of logged: it is not known what has become of their rows
+	full    bool     // the log had no room for it
+	in      bool     // the queue
+	place   *list.Element
+}
+
+const overhead = 256 // bytes that a document takes beside its key and value
+
+func (d *doc) size() int { return overhead + len(d.key) + len(d.value) }
+
+// Open gives the Set versions to hand out: those behind first, up to last.
+func (s *Set) Open(first, last uint64) { s.clock, s.top = max(s.clock, first), last }
+
+// Clock is the greatest version handed out so far. A read of the set is true at that version.
+func (s *Set) Clock() uint64 { return s.clock }
+
+// Tick hands out a version that no document gets.
+func (s *Set) Tick() uint64 {
+	s.clock++
+	return s.clock
+}
+
+// Left is how many versions there are.
+func (s *Set) Left() uint64 { return s.top - min(s.clock, s.top) }
+
+// Bytes is how much memory the documents take.
+func (s *Set) Bytes() int { return s.bytes }
+
+// Dirty says whether the log lacks something.
+func (s *Set) Dirty() bool { return len(s.queue) > 0 }
+
+// Unwritten lists the documents that the log lacks, by their keys. One that was removed has version 0.
+func (s *Set) Unwritten() map[string]message.Row {
+	rows := make(map[string]message.Row, len(s.queue))
+	for _, d := range s.queue {
+		rows[d.key] = message.Row{Key: []byte(d.key), Version: d.version, Size: uint64(len(d.value))}
+	}
+	return rows
+}
+
+// Load takes in a document as the log has it. Version 0 means that it is not there.
+func (s *Set) Load(key string, version uint64, value []byte) {
+	if s.docs == nil {
+		s.docs = map[string]*doc{}
+	}
+	if s.docs[key] != nil {
+		return
+	}
+	d := &doc{key: key, version: version, logged: version, value: value}
+	d.place = s.used.PushBack(d)
+	s.docs[key] = d
+	s.bytes += d.size()
+}
+
+// Get is a document; known says whether the Set has it, or knows that it is not there.
+func (s *Set) Get(key []byte) (version uint64, value []byte, known bool) {
+	d := s.docs[string(key)]
+	if d == nil {
+		return 0, nil, false
+	}
+	s.used.MoveToBack(d.place)
+	return d.version, d.value, true
+}
+
+// Keys are those of the documents that the Set has, in no order.
+func (s *Set) Keys() iter.Seq[string] { return maps.Keys(s.docs) }
+
+// Shrink forgets documents that the log has, too, the ones that were not asked for longest first, until the Set takes no more than limit
+// bytes or has no such.
+func (s *Set) Shrink(limit int) {
+	for e := s.used.Front(); e != nil && s.bytes > limit; {
+		d := e.Value.(*doc)
+		if e = e.Next(); !d.in {
+			s.forget(d)
+		}
+	}
+}
+
+func (s *Set) forget(d *doc) {
+	s.used.Remove(d.place)
+	delete(s.docs, d.key)
+	s.bytes -= d.size()
+}
+
+// Out returns documents that are not in the log yet, the oldest changes first: up to most bytes, and at least one document. The caller
+// reports the outcome to Kept or Failed before it calls Out again.
+func (s *Set) Out(most int) (rows []byte, n int) {
+	for _, d := range s.queue {
+		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged, Edit: d.value}
+		row := message.AppendFeedRow(nil, &r)
+		if n > 0 && len(rows)+len(row) > most {
+			break
+		}
+		rows = append(rows, row...)
+		d.sent = d.version
+		n++
+	}
+	s.out = n
+	return rows, n
+}
+
+// Kept takes in what has become of the rows that Out gave last. It gives the keys of documents that somebody else has changed in the log. again
+// says that the log may lack something of them yet.
+func (s *Set) Kept(said []byte) (lost []string, again bool) {
+	sent := s.queue[:s.out]
+	s.queue = append([]*doc(nil), s.queue[s.out:]...)
+	s.settled += uint64(s.out)
+	s.out = 0
+	for i, d := range sent {
+		d.in = false
+		switch said[i] {
+		case company.PagedOut:
+			d.logged, d.full, d.tried = d.sent, false, nil
+		case company.PageNoRoom:
+			d.full = true
+		default:
+			d.tried = slices.DeleteFunc(d.tried, func(v uint64) bool { return v == d.sent }) // that would be no refusal
+			if n := len(d.tried); n > 0 {                                                    // one of those rows may have been done after all
+				d.logged, d.tried, again = d.tried[n-1], d.tried[:n-1], true
+				break
+			}
+			s.forget(d) // LIVE3
+			lost = append(lost, d.key)
+			continue
+		}
+		s.enqueue(d) // LIVE2
+	}
+	return lost, again
+}
+
+// Sent is how many rows are under way.
+func (s *Set) Sent() int { return s.out }
+
+// Failed takes in that nobody knows whether the rows are in the log.
+func (s *Set) Failed() {
+	for _, d := range s.queue[:s.out] {
+		if !slices.Contains(d.tried, d.sent) {
+			d.tried = append(d.tried, d.sent)
+		}
+	}
+	s.out = 0
+}
+
+// enqueue has a document written back, if the log lacks what it is.
+func (s *Set) enqueue(d *doc) {
+	if !d.in && d.version != d.logged {
+		d.in = true
+		s.queue = append(s.queue, d)
+		s.queued++
+	}
+}
+
+// Mark names all that the log lacks now. Passed says whether each such document has been in the log since, or there was no room for it.
+func (s *Set) Mark() uint64            { return s.queued }
+func (s *Set) Passed(mark uint64) bool { return s.settled >= mark }
+
+// name is that of a request.
+type name struct {
+	client message.ClientID
+	seq    uint64
+}
+
+const mostAnswers = 4096
+
+func (s *Set) remember(m *message.Message, length uint64) {
+	if m.Client == (message.ClientID{}) {
+		return
+	}
+	if s.answers == nil {
+		s.answers = map[name]uint64{}
+	}
+	if len(s.order) == mostAnswers {
+		delete(s.answers, s.order[0])
+		s.order = append(s.order[:0], s.order[1:]...)
+	}
+	n := name{m.Client, m.Seq}
+	s.answers[n], s.order = length, append(s.order, n)
+}
+
+// become has a document be another one.
+func (s *Set) become(d *doc, version uint64, value []byte) {
+	s.bytes -= d.size()
+	d.version, d.value = version, value
+	s.bytes += d.size()
+	s.enqueue(d)
+}

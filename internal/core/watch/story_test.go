@@ -1,0 +1,298 @@
+package watch
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// play is a Board with one company, whose feed has begun at entry 10.
+func play() *Board {
+	b := &Board{}
+	b.Begin(1, 10)
+	return b
+}
+
+func stored(t *testing.T, id string, sigs ...string) []byte {
+	t.Helper()
+	d := &document.Document{ID: id}
+	for i, s := range sigs {
+		d.Entries = append(d.Entries, document.Entry{ID: fmt.Sprint(i), Sig: s})
+	}
+	b, err := document.Put(nil, d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// told is all that there is for a watcher, in words.
+func told(b *Board, w *Watcher) string {
+	var all []string
+	for {
+		e, ok := b.Next(w)
+		if !ok {
+			return strings.Join(all, ", ")
+		}
+		words := [...]string{Whole: "whole", Changes: "changes", Current: "current", Gone: "gone", Reach: "reach"}[e.Kind]
+		if e.State != nil {
+			words = fmt.Sprintf("%s %s %d", e.Name, words, e.State.Rev)
+		}
+		if !e.Fresh {
+			words += " perhaps old"
+		}
+		all = append(all, words)
+	}
+}
+
+func expect(t *testing.T, what, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: %q, wanted %q", what, got, want)
+	}
+}
+
+// V8, V11, V12, WATCH4 (D8): a document is read for its first watcher, and others have the copy at once. Nothing is asked when all have left.
+// Who comes back has the copy at once, marked as perhaps old, and hears what is true then. Who wants nothing old gets no copy before.
+func TestShared(t *testing.T) {
+	b := play()
+	one, two, three, strict := &Watcher{}, &Watcher{}, &Watcher{}, &Watcher{}
+	b.Join(one, []Seen{{Company: 1, Key: "k", Name: "a"}})
+	expect(t, "nothing is known", told(b, one), "")
+	reads := b.Reads(1, 9)
+	b.Join(two, []Seen{{Company: 1, Key: "k", Name: "a"}})
+	expect(t, "it is being read", told(b, two), "")
+	if len(reads) != 1 || len(b.Reads(1, 9)) != 0 || len(b.Checks(1, 9)) != 0 {
+		t.Fatal("one watcher is one read, and so are two")
+	}
+	b.Got(reads[0], 12, must(t)(Read(7, stored(t, "a", "x"))))
+	expect(t, "one", told(b, one), "a whole 7")
+	expect(t, "two", told(b, two), "a whole 7")
+	b.Join(three, []Seen{{Company: 1, Key: "k", Name: "a"}})
+	expect(t, "three", told(b, three), "a whole 7")
+	b.Join(strict, []Seen{{Company: 1, Key: "k", Name: "a", Sync: true}})
+	expect(t, "who wants it as it is now", told(b, strict), "")
+	k := b.Checks(1, 9)
+	if len(k) != 1 || k[0].Rev != 7 {
+		t.Fatalf("%+v", k)
+	}
+	b.Checked(k[0], 12, true)
+	expect(t, "who wanted it as it is now", told(b, strict), "a whole 7")
+	expect(t, "the others", told(b, one)+told(b, two)+told(b, three), "")
+
+	for i, w := range []*Watcher{one, two, three, strict} {
+		if n := b.Watched(1); n != 4-i {
+			t.Errorf("%d watch, and there are %d", n, 4-i)
+		}
+		b.Leave(w)
+		b.Leave(w) // again: nothing
+	}
+	b.End(1)
+	if len(b.Rows()) != 0 {
+		t.Error("somebody watches")
+	}
+	b.Begin(1, 50)
+	b.Join(one, []Seen{{Company: 1, Key: "k", Name: "a"}})
+	expect(t, "back again", told(b, one), "a whole 7 perhaps old")
+	b.Checked(b.Checks(1, 9)[0], 50, true)
+	expect(t, "and sure", told(b, one), "a current 7")
+}
+
+// V16, V18: what shows the same as before is no event. V13: a watcher that leaves takes all its documents along.
+func TestSilence(t *testing.T) {
+	b := play()
+	w := &Watcher{}
+	b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a"}, {Company: 1, Key: "l", Name: "b"}, {Company: 1, Key: "m", Name: "c", Rev: 5, Hash: "1"}})
+	told(b, w)
+	for _, c := range b.Reads(1, 9) {
+		b.Got(c, 10, must(t)(Read(7, stored(t, c.Key, "x"))))
+	}
+	for _, k := range b.Checks(1, 9) {
+		b.Checked(k, 10, true)
+	}
+	expect(t, "the first time", told(b, w), "a whole 7, b whole 7, c current 5")
+	set := func(index uint64, sig string) {
+		b.Heard(1, []message.FeedRow{{Key: []byte("k"), Index: index, Version: index, Before: 7}}, index)
+		told(b, w)
+		b.Got(b.Reads(1, 9)[0], index, must(t)(Read(index, stored(t, "k", sig))))
+	}
+	set(20, "x")
+	expect(t, "the same again", told(b, w), "")
+	set(21, "y")
+	expect(t, "something else", told(b, w), "a changes 21")
+	b.Silent(1, true, 1000)
+	expect(t, "nobody answers", told(b, w), "reach perhaps old")
+	b.Silent(1, false, 0)
+	expect(t, "and again", told(b, w), "reach")
+	b.Leave(w)
+	if b.Watched(1) != 0 || len(b.Rows()) != 0 || b.idle.Len() != 2 {
+		t.Errorf("%d are watched, %d copies are kept", b.Watched(1), b.idle.Len())
+	}
+}
+
+// WATCH5: at most Window large documents are read at once for a watcher, and more if they are small.
+func TestWindow(t *testing.T) {
+	for _, size := range []int{1, WindowBytes / Window} {
+		b, w := play(), &Watcher{}
+		const all = 3 * WindowMost
+		seen := make([]Seen, all)
+		for i := range seen {
+			seen[i] = Seen{Company: 1, Key: fmt.Sprint(i), Name: fmt.Sprint(i)}
+		}
+		b.Join(w, seen)
+		value, count, rounds, most := make([]byte, size), 0, 0, Window
+		for ; ; rounds++ {
+			for _, ok := b.Next(w); ok; _, ok = b.Next(w) {
+				count++
+			}
+			if !b.Asks() {
+				break
+			}
+			reads := b.Reads(1, all)
+			if len(reads) > most {
+				t.Fatalf("%d documents of %d bytes are read at once", len(reads), size)
+			}
+			for _, c := range reads {
+				b.Got(c, 10, &State{Rev: 7, Hash: "1", Stored: value})
+			}
+			if size == 1 {
+				most = WindowMost
+			}
+		}
+		if want := map[bool]int{true: 4, false: all / Window}[size == 1]; count != all || rounds != want {
+			t.Errorf("%d of %d documents of %d bytes were told, in %d rounds instead of %d", count, all, size, rounds, want)
+		}
+	}
+}
+
+// WATCH5: a slow watcher has one event a document, however often it has changed. V10 is dropped: updates are never synchronous, so nobody waits for it.
+func TestSlow(t *testing.T) {
+	b := play()
+	w := &Watcher{}
+	var seen []Seen
+	for i := range 100 {
+		seen = append(seen, Seen{Company: 1, Key: fmt.Sprint(i), Name: fmt.Sprint(i)})
+	}
+	b.Join(w, seen)
+	count := 0
+	for told(b, w); ; told(b, w) {
+		reads := b.Reads(1, 1000)
+		if len(reads) == 0 {
+			break
+		}
+		count += len(reads)
+		for _, c := range reads {
+			b.Got(c, 10, must(t)(Read(7, stored(t, c.Key, "x"))))
+		}
+	}
+	if count != 100 {
+		t.Errorf("%d documents were read", count)
+	}
+	e := document.Edit{ID: "e", Of: "3"}
+	for i := range uint64(50) {
+		e.ID = fmt.Sprint(i)
+		e.Changes = []document.Change{{Kind: document.Modify, Entry: document.Entry{ID: "0", Sig: fmt.Sprint(i)}}}
+		before := uint64(7)
+		if i > 0 {
+			before = 19 + i
+		}
+		b.Heard(1, []message.FeedRow{{Key: []byte("3"), Index: 20 + i, Version: 20 + i, Before: before, Edit: document.AppendEdit(nil, &e)}}, 20+i)
+	}
+	if c := b.copies["3"]; len(c.earlier) > mostEarlier || len(w.queue) != 1 {
+		t.Errorf("%d states and %d events wait", len(c.earlier), len(w.queue))
+	}
+	expect(t, "fifty changes", told(b, w), "3 whole 69")
+}
+
+// WATCH6: copies that nobody watches go first, the oldest before the others; then content that all watchers have.
+func TestRoom(t *testing.T) {
+	b := play()
+	b.Limit = 2000
+	watch := func(key string) *Watcher {
+		w := &Watcher{}
+		b.Join(w, []Seen{{Company: 1, Key: key, Name: key}})
+		told(b, w)
+		for _, c := range b.Reads(1, 9) {
+			b.Got(c, 10, must(t)(Read(7, stored(t, c.Key, strings.Repeat("x", 100)))))
+		}
+		if got := told(b, w); got != key+" whole 7" {
+			t.Fatalf("%s: %q", key, got)
+		}
+		return w
+	}
+	stay := watch("stay")
+	for i := range 10 {
+		b.Leave(watch(fmt.Sprint(i)))
+	}
+	var kept []string
+	for k := range b.copies {
+		kept = append(kept, k)
+	}
+	slices.Sort(kept)
+	expect(t, "kept", strings.Join(kept, " "), "6 7 8 9 stay")
+	if b.copies["stay"].state.Stored == nil {
+		t.Error("a watched copy went before those that nobody watches")
+	}
+	for i := range 10 {
+		watch(fmt.Sprint("w", i))
+	}
+	if b.copies["stay"].state.Stored != nil || b.bytes > b.Limit {
+		t.Errorf("%d bytes, and the oldest is still there", b.bytes)
+	}
+	e := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "stay"})
+	b.Heard(1, []message.FeedRow{{Key: []byte("stay"), Index: 20, Version: 20, Before: 7, Edit: e}}, 20)
+	told(b, stay)
+	b.Got(b.Reads(1, 9)[0], 20, must(t)(Read(20, stored(t, "stay", "z"))))
+	expect(t, "what was given up is read again", told(b, stay), "stay whole 20")
+}
+
+// What a change costs grows with its watchers, and not with their square.
+func BenchmarkCrowd(b *testing.B) {
+	for _, n := range []int{100, 10_000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			board := play()
+			all := make([]*Watcher, n)
+			for i := range all {
+				all[i] = &Watcher{}
+				board.Join(all[i], []Seen{{Company: 1, Key: "k", Name: "a"}})
+			}
+			for i := 0; b.Loop(); i++ {
+				index := uint64(20 + i)
+				e := document.AppendEdit(nil, &document.Edit{ID: fmt.Sprint(i), Of: "k", Changes: []document.Change{{Kind: document.SetNext, Link: fmt.Sprint(i)}}})
+				row := message.FeedRow{Key: []byte("k"), Index: index, Version: index, Before: index - 1, Edit: e}
+				if i == 0 {
+					row.Before = 0
+				}
+				board.Heard(1, []message.FeedRow{row}, index)
+				told := 0
+				for _, w := range board.Woken() {
+					for _, ok := board.Next(w); ok; _, ok = board.Next(w) {
+						told++
+					}
+				}
+				if told != n {
+					b.Fatalf("%d are told", told)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/watcher")
+		})
+	}
+}
+
+// A watcher may resume with a rev that the document never had, such as one of another cluster. Others are not told that one: they would ignore
+// all that is less.
+func TestClaimedRevStaysWithItsWatcher(t *testing.T) {
+	b := play()
+	stray, other := &Watcher{}, &Watcher{}
+	b.Join(stray, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 9000}})
+	b.Join(other, []Seen{{Company: 1, Key: "k", Name: "a", Rev: 7}})
+	b.Checked(b.Checks(1, 9)[0], 12, false)
+	expect(t, "before it is read", told(b, stray)+told(b, other), "")
+	b.Got(b.Reads(1, 9)[0], 12, Missing(12, 11))
+	expect(t, "the stray one", told(b, stray), "a gone 9000")
+	expect(t, "the other", told(b, other), "a gone 12")
+}

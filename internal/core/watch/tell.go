@@ -1,0 +1,157 @@
+package watch
+
+// Kind is what an Event tells.
+type Kind uint8
+
+const (
+	Whole   Kind = iota + 1 // the document is State
+	Changes                 // it is State, and the watcher has From
+	Current                 // it is what the watcher has
+	Gone                    // it is not there
+	Fell                    // versions are lost, among them what the watcher was told last; what is there instead follows, if it shows something else
+	Reach                   // whether the owners of all documents can be reached: Fresh, and else Since
+)
+
+// Event is what a watcher is told.
+type Event struct {
+	Kind    Kind
+	Name    string
+	State   *State
+	Hash    string
+	From    *State
+	FromRev uint64 // under which the watcher knows From
+	Fresh   bool   // it is sure that nothing has changed since
+	Since   int64
+	Before  uint64 // and After: versions between the two are lost, if it fell
+	After   uint64
+	Memo    any  // of State
+	Shared  bool // others will be told of the same state
+}
+
+// queue has a watcher look at one of its documents.
+func (b *Board) queue(it *item) {
+	if !it.queued {
+		it.queued = true
+		it.w.queue = append(it.w.queue, it)
+		it.c.waiting++
+		if it.c.waiting == 1 && it.c.element != nil {
+			b.weigh(it.c)
+		}
+	}
+	b.wake(it.w)
+}
+
+func (b *Board) wake(w *Watcher) {
+	if !w.woken {
+		w.woken = true
+		b.woken = append(b.woken, w)
+	}
+}
+
+// Woken are the watchers for which there may be something, since the last call. Each is to call Next until that has nothing.
+func (b *Board) Woken() []*Watcher {
+	all := b.woken
+	b.woken = nil
+	return all
+}
+
+// Next is what a watcher is told next.
+func (b *Board) Next(w *Watcher) (Event, bool) {
+	if silent := w.silent > 0; silent != w.said {
+		w.said = silent
+		e := Event{Kind: Reach, Fresh: !silent}
+		for i := range w.items {
+			if f := b.feeds[w.items[i].c.Company]; f.silent && (e.Since == 0 || f.since < e.Since) {
+				e.Since = f.since
+			}
+		}
+		return e, true
+	}
+	for w.head < len(w.queue) || b.unpark(w) {
+		it := w.queue[w.head]
+		w.queue[w.head] = nil
+		if w.head++; 2*w.head >= len(w.queue) { // half of it is empty
+			w.queue, w.head = append(w.queue[:0], w.queue[w.head:]...), 0
+		}
+		if !it.queued {
+			continue
+		}
+		it.queued = false
+		it.c.waiting--
+		if fell := it.fell; fell.after != 0 {
+			it.fell = renewal{}
+			b.queue(it)
+			return Event{Kind: Fell, Name: it.name, Before: fell.before, After: fell.after}, true
+		}
+		e, ok := b.tell(it)
+		if it.c.waiting == 0 {
+			b.settle(it.c)
+			b.weigh(it.c)
+		}
+		if ok {
+			e.Shared = it.c.waiting > 0
+			return e, true
+		}
+	}
+	w.woken = false
+	return Event{}, false
+}
+
+// tell is what there is to tell of a document, if anything.
+func (b *Board) tell(it *item) (Event, bool) {
+	c, s := it.c, it.c.state
+	fresh := b.fresh(c) && !c.unsure(it)
+	if s == nil || c.behind {
+		b.want(it)
+	}
+	b.doubt(c)
+	if s == nil || !fresh && (it.sync || s.Gone || s.Stored == nil) {
+		return Event{}, false
+	}
+	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Memo: s.Memo}
+	has := it.knows && !it.gone
+	switch {
+	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.same == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && it.hash == s.Hash:
+		return b.current(it, e)
+	case s.Gone:
+		if e.Kind = Gone; it.rev > s.Rev { // it would take a lesser rev for old news
+			e.State, e.Memo = &State{Rev: it.rev, Gone: true}, nil
+		}
+		it.rev, it.same, it.knows, it.gone, it.fresh, it.sync = e.State.Rev, 0, true, true, true, false
+		return e, true
+	case s.Stored == nil:
+		b.want(it)
+		return Event{}, false
+	case it.knows && !fresh && (it.rev == 0 || it.rev > s.Rev):
+		return Event{}, false // what the watcher has may be newer
+	}
+	e.Kind = Whole
+	if has {
+		for _, old := range c.earlier {
+			if old.Rev != it.rev && old.Rev != it.same {
+				continue
+			}
+			if old.equal(s) {
+				it.same = s.Rev
+				return b.current(it, e)
+			}
+			e.Kind, e.From, e.FromRev = Changes, old, it.rev
+		}
+	}
+	it.rev, it.same, it.hash, it.knows, it.gone = s.Rev, 0, s.Hash, true, false
+	it.fresh, it.sync = it.fresh || fresh, false
+	return e, true
+}
+
+// current tells a watcher once that what it has is what there is.
+func (b *Board) current(it *item, e Event) (Event, bool) {
+	if it.fresh || !e.Fresh {
+		return Event{}, false
+	}
+	it.fresh, it.sync = true, false
+	it.rev, it.same = e.State.Rev, 0
+	if e.Kind = Current; e.Hash == "" {
+		e.Hash = it.hash
+	}
+	return e, true
+}

@@ -1,0 +1,100 @@
+package door
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/message"
+)
+
+// Variable names the socket that a program is to use. `dmalloc run` sets it.
+const Variable = "DMALLOC_SOCKET"
+
+// The bytes that are locked: DOOR2.
+const (
+	listening = iota
+	running
+)
+
+func directory() string {
+	if run := os.Getenv("XDG_RUNTIME_DIR"); run != "" {
+		return filepath.Join(run, "dmalloc")
+	}
+	return "/tmp/.dmalloc." + strconv.Itoa(os.Getuid())
+}
+
+// own refuses a directory in which somebody else could have put a socket (DOOR1).
+func own(dir string) error {
+	var s unix.Stat_t
+	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
+		return message.Errorf(message.Forbidden, "%s is not a directory of this user alone, so programs cannot meet their node there; remove it, or set XDG_RUNTIME_DIR", dir)
+	}
+	return nil
+}
+
+// Path is where the socket of a node lies.
+func Path(cluster string, node message.NodeID) string {
+	return filepath.Join(directory(), fmt.Sprintf("%s-%s.sock", cluster, node))
+}
+
+// Lock takes a lock on one byte of a file, or with F_UNLCK gives it back. It lasts while the file stays open or mapped.
+func Lock(fd int, at uint64, kind int16) error {
+	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: int64(at), Len: 1})
+}
+
+// Locked says whether a byte is locked through another opening of the file.
+func Locked(fd int, at uint64) bool {
+	l := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(at), Len: 1}
+	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &l) != nil || l.Type != unix.F_UNLCK
+}
+
+func locked(path string, at uint64) bool {
+	fd, err := unix.Open(path+".lock", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	return Locked(fd, at)
+}
+
+// Find is the socket of a node on this machine. Without a cluster it means the only one here, and with NoNode its lowest node here.
+func Find(cluster string, node message.NodeID) (string, error) {
+	if path := os.Getenv(Variable); path != "" && cluster == "" && node == message.NoNode {
+		return path, nil
+	}
+	if err := own(directory()); err != nil {
+		return "", err
+	}
+	here := map[string][]message.NodeID{}
+	files, _ := os.ReadDir(directory()) // none, if no node has ever run
+	for _, f := range files {
+		id, rest, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".sock"), "-")
+		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && locked(Path(id, message.NodeID(n)), listening) && (cluster == "" || id == cluster) {
+			here[id] = append(here[id], message.NodeID(n))
+		}
+	}
+	ids := slices.Sorted(maps.Keys(here))
+	switch {
+	case len(ids) == 0 && cluster != "":
+		return "", message.Errorf(message.Unavailable, "cluster %s has no node of this user on this machine, and programs need one; start one with dmalloc node --join", cluster)
+	case len(ids) == 0:
+		return "", message.Errorf(message.Unavailable, "no node of this user runs on this machine; start a cluster with dmalloc up, or a node with dmalloc node --join")
+	case len(ids) > 1:
+		return "", message.Errorf(message.InvalidArgument, "%d clusters run on this machine: %s; choose one with dmalloc run --connect HOST:PORT", len(ids), strings.Join(ids, ", "))
+	}
+	nodes := slices.Sorted(slices.Values(here[ids[0]]))
+	if node == message.NoNode {
+		node = nodes[0]
+	}
+	if !slices.Contains(nodes, node) {
+		return "", message.Errorf(message.NoSuchNode, "node %s does not run on this machine; choose one of %v", node, nodes)
+	}
+	return Path(ids[0], node), nil
+}

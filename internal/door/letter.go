@@ -1,0 +1,226 @@
+package door
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/message"
+)
+
+// What a request asks. Those from Watch to Accept have the address of a shared memory and a claim as their first two arguments,
+// and an offset and a size as the next. Numbers are shared with the C library: append only.
+const (
+	Open   = iota + 1 // address, token, size, flags; data: the name. Answers address, token, size, a claim, and the memory's file
+	Watch             // …, where the program has mapped them; with its userfaultfd
+	Get               // …, flags: bring the pages here
+	Hold              // …, flags: and keep them here until Put, HoldTime at most. With Copy it answers their bytes
+	Put               // behind Hold; data: the bytes, if they were copied to be written
+	Sync              // bring the pages to the log
+	Fence             // does this node still have what it was granted?
+	Wait              // …, value, milliseconds or -1: until Wake, if the 4 bytes have the value
+	Wake              // …, how many
+	Accept            // lost pages go on with what is left
+	Unlink            // data: the name
+	Device            // answers /dev/userfaultfd
+	Tell              // address of a page, or 0. Answers a message.MapdReport
+	Heap              // with the table of a private heap
+	Stash             // behind Heap: chunk; data: its bytes
+	Fetch             // behind Heap: chunk. Answers its bytes
+)
+
+// Flags of requests.
+const (
+	Write    = 1 << iota
+	Copy     // Hold: the program has no userfaultfd
+	Create   // Open: make the memory if it is not there
+	Only     // Open: and refuse if it is
+	Handle   // Open: the file stands for the memory, but can neither be read nor mapped
+	Nameless // Open: make a memory that ends with its last program
+	POSIX    // Open, Unlink: the name is one of shm_open
+)
+
+const (
+	// MaxData bounds the data of a letter, and so what is held at once.
+	MaxData = 64 << 20
+	// HoldTime is how long pages are held at most.
+	HoldTime = time.Second
+	headSize = 56
+)
+
+// Letter is a request or an answer.
+type Letter struct {
+	Op   uint32
+	Args [6]uint64
+	Data []byte
+	FDs  []int // at most one. Its receiver closes it
+}
+
+// errnos are what C programs hear of errors.
+var errnos = map[message.Code]unix.Errno{
+	message.InvalidArgument: unix.EINVAL, message.OutOfBounds: unix.EINVAL, message.NotAllocated: unix.ENOENT, message.Missing: unix.ENOENT,
+	message.Taken: unix.EEXIST, message.OutOfMemory: unix.ENOMEM, message.Timeout: unix.ETIMEDOUT, message.Unsupported: unix.ENOTSUP,
+	message.Forbidden: unix.EACCES, message.Fenced: unix.ESTALE, message.Lost: unix.EOWNERDEAD, message.Unavailable: unix.EHOSTUNREACH,
+}
+
+// Refusal is the answer that carries an error. Its first argument is an errno.
+func Refusal(err error) Letter {
+	code := message.CodeOf(err)
+	return Letter{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(errnos[code], unix.EIO))}, Data: []byte(err.Error())}
+}
+
+// Close closes the letter's descriptor.
+func (l *Letter) Close() {
+	for _, fd := range l.FDs {
+		_ = unix.Close(fd)
+	}
+	l.FDs = nil
+}
+
+// Conn is a connection at a door, from either side.
+type Conn struct {
+	*net.UnixConn
+	in, out []byte
+}
+
+// Send writes a letter.
+func (c *Conn) Send(l Letter) error {
+	b := binary.LittleEndian.AppendUint32(c.out[:0], l.Op)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Data)))
+	for _, a := range l.Args {
+		b = binary.LittleEndian.AppendUint64(b, a)
+	}
+	c.out = append(b, l.Data...)
+	var rights []byte
+	if len(l.FDs) > 0 {
+		rights = unix.UnixRights(l.FDs...)
+	}
+	n, _, err := c.WriteMsgUnix(c.out, rights, nil)
+	if err == nil && n < len(c.out) {
+		_, err = c.Write(c.out[n:])
+	}
+	return err
+}
+
+// Receive reads a letter. Its Data is good until the next call.
+func (c *Conn) Receive() (l Letter, err error) {
+	head, control := make([]byte, headSize), make([]byte, unix.CmsgSpace(4))
+	n, controls, _, _, err := c.ReadMsgUnix(head, control)
+	if err != nil {
+		return l, err
+	}
+	l.FDs = Rights(control[:controls])
+	defer func() {
+		if err != nil {
+			l.Close()
+		}
+	}()
+	if _, err := io.ReadFull(c, head[n:]); err != nil {
+		return l, err
+	}
+	l.Op = binary.LittleEndian.Uint32(head)
+	for i := range l.Args {
+		l.Args[i] = binary.LittleEndian.Uint64(head[8+8*i:])
+	}
+	size := int(binary.LittleEndian.Uint32(head[4:]))
+	if size > MaxData {
+		return l, errors.New("a letter is too long")
+	}
+	if size > cap(c.in) {
+		c.in = make([]byte, size)
+	}
+	l.Data = c.in[:size]
+	_, err = io.ReadFull(c, l.Data)
+	return l, err
+}
+
+// Rights are the descriptors in the control data of a socket.
+func Rights(control []byte) (fds []int) {
+	all, _ := unix.ParseSocketControlMessage(control) // the kernel has written it
+	for i := range all {
+		more, _ := unix.ParseUnixRights(&all[i])
+		fds = append(fds, more...)
+	}
+	return fds
+}
+
+// ErrBroken is a connection that has ended before its answer.
+var ErrBroken = errors.New("mapd has closed the connection")
+
+// Ask sends a request and waits for its answer.
+func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	if err = c.Send(q); err == nil {
+		a, err = c.Receive()
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return a, ctx.Err()
+	case err != nil:
+		return a, ErrBroken
+	case a.Op != 0:
+		return a, &message.Error{Code: message.Code(a.Op), Text: string(a.Data)}
+	}
+	return a, nil
+}
+
+// Begin connects and asks, again where the connection breaks (DOOR3). The caller closes the connection.
+func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
+	for {
+		nc, err := new(net.Dialer).DialContext(ctx, "unix", path)
+		if err != nil {
+			if ctx.Err() != nil {
+				return nil, Letter{}, ctx.Err()
+			}
+			return nil, Letter{}, message.Errorf(message.Unavailable, "no mapd answers at %s: %v; start the cluster, or revive its node", path, errors.Unwrap(err))
+		}
+		c := &Conn{UnixConn: nc.(*net.UnixConn)}
+		a, err := c.Ask(ctx, q)
+		if err == nil {
+			return c, a, nil
+		}
+		if _ = c.Close(); err != ErrBroken {
+			return nil, a, err
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// Call is Begin for one request.
+func Call(ctx context.Context, path string, q Letter) (Letter, error) {
+	c, a, err := Begin(ctx, path, q)
+	if err == nil {
+		_ = c.Close()
+	}
+	return a, err
+}
+
+// DeviceOf is for uffd.New: it asks mapd, which may have more rights than the program.
+func DeviceOf(ctx context.Context, path string) func() (int, error) {
+	return func() (int, error) {
+		a, err := Call(ctx, path, Letter{Op: Device})
+		if err != nil || len(a.FDs) == 0 {
+			return -1, cmp.Or(err, error(unix.EMFILE))
+		}
+		return a.FDs[0], nil
+	}
+}
+
+// Report asks a mapd what it has. Without start, one that does not run has nothing.
+func Report(ctx context.Context, path string, start bool, page message.Addr) (r message.MapdReport, err error) {
+	if !start && !locked(path, running) {
+		return r, nil
+	}
+	a, err := Call(ctx, path, Letter{Op: Tell, Args: [6]uint64{uint64(page)}})
+	if err == nil {
+		err = json.Unmarshal(a.Data, &r)
+	}
+	return r, err
+}

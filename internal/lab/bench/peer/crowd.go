@@ -1,0 +1,153 @@
+package peer
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Crowd is the work of telling many watchers of one thing at one member what has become of it. InFlight is how many they are.
+const Crowd = "crowd"
+
+const (
+	joinAtOnce  = 64  // watchers that connect at the same time
+	streamsEach = 100 // of a connection that they share
+)
+
+// crowdStation is a station with watchers that are all connected to one member.
+func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, release func(), err error) {
+	if e, ok := conns[0].(*etcdConn); ok {
+		x := &etcdCrowd{etcdStation: etcdStation{writer: e, at: e.take(16).Address}}
+		release := func() { closeAll(x.shared) }
+		for range o.InFlight/streamsEach + 1 {
+			c, err := dialMember(ctx, o.Addresses[0])
+			if err != nil {
+				release()
+				return nil, nil, err
+			}
+			x.shared = append(x.shared, c)
+		}
+		return x, release, nil
+	}
+	h, ok := conns[0].(*client.Conn)
+	if !ok {
+		return nil, nil, message.Errorf(message.Unsupported, "nothing can be watched here")
+	}
+	d, err := h.Directory(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, release, err = documents(ctx, conns, 0)
+	return &httpCrowd{documentStation{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
+}
+
+// etcdCrowd has watchers with a stream each, which share connections, as gRPC's do.
+type etcdCrowd struct {
+	etcdStation
+	shared []*etcdConn
+	next   atomic.Int64
+}
+
+func (s *etcdCrowd) watch(ctx context.Context, told func(rev uint64)) error {
+	c := s.shared[int(s.next.Add(1))%len(s.shared)]
+	return (&etcdStation{watcher: c, at: s.at}).watch(ctx, told)
+}
+
+// httpCrowd has watchers that read a stream of events, as browsers do.
+type httpCrowd struct {
+	documentStation
+	address string
+}
+
+func (s *httpCrowd) watch(ctx context.Context, told func(rev uint64)) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address+"/v1/documents/"+s.name+"/watch", nil)
+	if err != nil {
+		return err
+	}
+	t := &http.Transport{DialContext: (&net.Dialer{}).DialContext, DisableKeepAlives: true, DisableCompression: true, ReadBufferSize: 1 << 10, WriteBufferSize: 1 << 10}
+	a, err := t.RoundTrip(r)
+	if err != nil {
+		return err
+	}
+	defer a.Body.Close()
+	if a.StatusCode != http.StatusOK {
+		return message.Errorf(message.Unavailable, "the node answers %s", a.Status)
+	}
+	for lines := bufio.NewScanner(a.Body); lines.Scan(); {
+		if _, after, ok := bytes.Cut(lines.Bytes(), []byte(`"rev":"`)); ok {
+			digits, _, _ := bytes.Cut(after, []byte(`"`))
+			rev, err := strconv.ParseUint(string(digits), 10, 64)
+			if err != nil {
+				return err
+			}
+			told(rev)
+		}
+	}
+	return ctx.Err()
+}
+
+// crowd makes one change after the other, and measures how long each takes until the last watcher knows of it.
+func crowd(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
+	s, release, err := crowdStation(ctx, o, conns)
+	if err != nil {
+		return r, err
+	}
+	defer release()
+	if _, err := s.change(ctx, 0); err != nil {
+		return r, err
+	}
+	all := make([]*heard, o.InFlight)
+	var watching, joining sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	slots := make(chan struct{}, joinAtOnce)
+	for i := range all {
+		h := &heard{news: make(chan struct{}, 1)}
+		all[i] = h
+		slots <- struct{}{}
+		watching.Go(func() {
+			if err := s.watch(ctx, h.told); err != nil {
+				cancel(err) // the first one counts
+			}
+		})
+		joining.Go(func() {
+			defer func() { <-slots }()
+			_, _ = h.await(ctx, 1)
+		})
+	}
+	joining.Wait()
+	var took []float64
+	for n, until := 1, time.Now().Add(o.Length); ctx.Err() == nil && time.Now().Before(until); n++ {
+		begun, last := time.Now(), time.Time{}
+		rev, err := s.change(ctx, n)
+		if err != nil {
+			return r, err
+		}
+		for _, h := range all {
+			at, err := h.await(ctx, rev)
+			if err != nil {
+				return r, context.Cause(ctx)
+			}
+			if at.After(last) {
+				last = at
+			}
+		}
+		took = append(took, float64(last.Sub(begun).Microseconds()))
+	}
+	if len(took) == 0 {
+		return r, context.Cause(ctx)
+	}
+	slices.Sort(took)
+	return Result{Count: len(took), PerSecond: float64(len(took)) / o.Length.Seconds(), P50: took[len(took)/2], P99: took[len(took)*99/100]}, nil
+}

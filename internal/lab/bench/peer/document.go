@@ -1,0 +1,61 @@
+package peer
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Works that edit one entry of a document, as writes do to bytes.
+const (
+	DocumentEdit      = "document edit"       // of 10 entries
+	DocumentEditLarge = "large document edit" // of 1000 entries
+)
+
+const measuredDocuments = "measured-documents" // name of the namespace
+
+// documentConn has a document where others have an address.
+type documentConn struct {
+	*client.Conn
+	keys    *keys
+	entries int
+}
+
+// documents has connections edit documents of so many entries.
+func documents(ctx context.Context, conns []Conn, entries int) (as func(Conn) Conn, release func(), err error) {
+	h := conns[0].(*client.Conn)
+	if _, err := h.MakeNamespace(ctx, measuredDocuments, message.Pager{}); err != nil {
+		return nil, nil, err
+	}
+	return func(c Conn) Conn { return &documentConn{c.(*client.Conn), newKeys(), entries} },
+		func() { _ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments) }, nil
+}
+
+func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	a, d := c.keys.take(size), &client.Document{Entries: make([]client.DocumentEntry, c.entries)}
+	for i := range d.Entries {
+		d.Entries[i] = entryOf(i, make([]byte, size))
+	}
+	_, err := c.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), d, client.AnyVersion)
+	return a, err
+}
+
+func (c *documentConn) Free(context.Context, message.Addr) error { return nil } // with its namespace
+
+// WriteAt edits an entry, as a client does that has a copy of the document.
+func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
+	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%c.entries, p)}}}
+	done, err := c.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
+	if err == nil && len(done.Dropped) > 0 {
+		err = message.Errorf(message.Internal, "the document has lost an entry")
+	}
+	return done.Rev, err
+}
+
+// entryOf is an entry with as many letters as there are bytes.
+func entryOf(i int, p []byte) client.DocumentEntry {
+	return client.DocumentEntry{ID: "e" + strconv.Itoa(i), Body: json.RawMessage(`{"text":` + string(letters(p)) + `}`)}
+}

@@ -1,0 +1,310 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Event is the work of changing a thing at one member, with somebody who watches it at another.
+const Event = "event"
+
+const (
+	eventsEvery = time.Millisecond // a change begins
+	eventsLast  = 10 * time.Second // for the last event, once the changes are over
+)
+
+// station is a thing that is changed at one member and watched at another. Each change gives it a greater revision.
+type station interface {
+	change(ctx context.Context, n int) (rev uint64, err error)
+	// watch tells the revision that there is, and then those that follow, some of which it may skip, until ctx ends.
+	watch(ctx context.Context, told func(rev uint64)) error
+}
+
+// stationOf has one connection change and the next one watch.
+func stationOf(ctx context.Context, conns []Conn) (s station, release func(), err error) {
+	if len(conns) < 2 {
+		return nil, nil, message.Errorf(message.InvalidArgument, "events need two connections")
+	}
+	if e, ok := conns[0].(*etcdConn); ok {
+		return &etcdStation{e, conns[1].(*etcdConn), e.take(16).Address}, func() {}, nil
+	}
+	h, ok := conns[0].(*client.Conn)
+	if !ok {
+		return nil, nil, message.Errorf(message.Unsupported, "nothing can be watched here")
+	}
+	_, release, err = documents(ctx, conns, 0)
+	return &documentStation{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
+}
+
+// documentStation is a document with one entry.
+type documentStation struct {
+	writer, watcher *client.Conn
+	name            string
+}
+
+func (s *documentStation) change(ctx context.Context, n int) (uint64, error) {
+	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: entryOf(0, make([]byte, 16))}}}
+	if n > 0 {
+		e.Changes[0].Kind = client.DocumentModify
+	}
+	done, err := s.writer.EditDocument(ctx, s.name, e, client.AnyVersion)
+	return done.Rev, err
+}
+
+func (s *documentStation) watch(ctx context.Context, told func(rev uint64)) error {
+	return s.watcher.WatchDocuments(ctx, []client.Seen{{Name: s.name}}, func(e client.DocumentEvent) error {
+		if e.Kind != client.DocumentState {
+			told(e.Rev)
+		}
+		return nil
+	})
+}
+
+// etcdStation is a key.
+type etcdStation struct {
+	writer, watcher *etcdConn
+	at              message.Addr
+}
+
+const etcdWatch = "/etcdserverpb.Watch/Watch"
+
+func (s *etcdStation) change(ctx context.Context, _ int) (uint64, error) {
+	answer, err := s.writer.call(ctx, etcdPut, field(field(nil, 1, key(s.at)), 2, make([]byte, 16)))
+	return revisionOf(answer), err
+}
+
+// revisionOf is the revision in the header of an answer.
+func revisionOf(answer []byte) uint64 {
+	header, _ := find(answer, 1)
+	revision, _ := find(header.bytes, 3)
+	return revision.number
+}
+
+func (s *etcdStation) watch(ctx context.Context, told func(rev uint64)) error {
+	stream, err := s.watcher.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
+	if err != nil {
+		return err
+	}
+	create := field(nil, 1, field(nil, 1, key(s.at)))
+	if err := stream.SendMsg(&create); err != nil {
+		return err
+	}
+	for {
+		var answer []byte
+		if err := stream.RecvMsg(&answer); err != nil {
+			return err
+		}
+		if created, _ := find(answer, 3); created.number == 1 {
+			told(revisionOf(answer))
+		}
+		for _, e := range findAll(answer, 11) {
+			kv, _ := find(e, 2)
+			revision, _ := find(kv.bytes, 3)
+			told(revision.number)
+		}
+	}
+}
+
+// findAll are the values of a field that may be there several times.
+func findAll(b []byte, want protowire.Number) (all [][]byte) {
+	for len(b) > 0 {
+		number, kind, n := protowire.ConsumeField(b)
+		if n < 0 {
+			return all
+		}
+		if number == want && kind == protowire.BytesType {
+			_, _, head := protowire.ConsumeTag(b)
+			v, _ := protowire.ConsumeBytes(b[head:n])
+			all = append(all, v)
+		}
+		b = b[n:]
+	}
+	return all
+}
+
+// heard is when a watcher was told of revisions.
+type heard struct {
+	mu   sync.Mutex // guards what follows
+	revs []uint64   // they grow
+	at   []time.Time
+	news chan struct{} // has something after each
+}
+
+func (h *heard) told(rev uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if n := len(h.revs); n > 0 && h.revs[n-1] >= rev {
+		return
+	}
+	h.revs, h.at = append(h.revs, rev), append(h.at, time.Now())
+	select {
+	case h.news <- struct{}{}:
+	default:
+	}
+}
+
+// when is the time at which the watcher knew of a revision: it was told of it, or of a later one.
+func (h *heard) when(rev uint64) (at time.Time, told bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := sort.Search(len(h.revs), func(i int) bool { return h.revs[i] >= rev })
+	if i == len(h.revs) {
+		return at, false
+	}
+	return h.at[i], true
+}
+
+// await waits until the watcher knows of a revision.
+func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
+	for {
+		if at, told := h.when(rev); told {
+			return at, nil
+		}
+		select {
+		case <-h.news:
+		case <-ctx.Done():
+			return time.Time{}, message.Errorf(message.Timeout, "the watcher was not told of revision %d", rev)
+		}
+	}
+}
+
+// listen has a watcher begin, and waits until it hears of all that follows.
+func listen(ctx context.Context, s station) (h *heard, end func() error, err error) {
+	h = &heard{news: make(chan struct{}, 1)}
+	if _, err := s.change(ctx, 0); err != nil {
+		return nil, nil, err
+	}
+	watching, cancel := context.WithCancel(ctx)
+	failed := make(chan error, 1)
+	go func() { failed <- s.watch(watching, h.told) }()
+	end = func() error {
+		early := watching.Err() == nil
+		cancel()
+		if err := <-failed; early && err != nil && watching.Err() == nil {
+			return err
+		}
+		return nil
+	}
+	ready, stop := context.WithTimeout(ctx, eventsLast)
+	defer stop()
+	if _, err = h.await(ready, 1); err != nil {
+		_ = end()
+	}
+	return h, end, err
+}
+
+// changed is a change that was acknowledged.
+type changed struct {
+	begun time.Time
+	rev   uint64
+}
+
+// events makes a change each millisecond, and measures how long each takes until a watcher at another member knows of it.
+func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
+	s, release, err := stationOf(ctx, conns)
+	if err != nil {
+		return Result{}, err
+	}
+	defer release()
+	return follow(ctx, o, s)
+}
+
+func follow(ctx context.Context, o *Order, s station) (Result, error) {
+	h, end, err := listen(ctx, s)
+	if err != nil {
+		return Result{}, err
+	}
+	defer func() { _ = end() }()
+	var (
+		r     Result
+		mu    sync.Mutex // guards r and done
+		done  []changed
+		wg    sync.WaitGroup
+		slots = make(chan struct{}, o.InFlight)
+		count = time.Now().Add(o.Warmup)
+		until = count.Add(o.Length)
+	)
+	tick := time.NewTicker(eventsEvery)
+	defer tick.Stop()
+	for n := 1; ctx.Err() == nil && time.Now().Before(until); n++ {
+		<-tick.C
+		slots <- struct{}{}
+		begun := time.Now()
+		wg.Go(func() {
+			defer func() { <-slots }()
+			rev, err := s.change(ctx, n)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err != nil:
+				if r.Errors++; r.Error == "" {
+					r.Error = err.Error()
+				}
+			case begun.After(count):
+				done = append(done, changed{begun, rev})
+			}
+		})
+	}
+	wg.Wait()
+	if len(done) == 0 {
+		return r, message.Errorf(message.Timeout, "no change ended within %v: %s", o.Length, r.Error)
+	}
+	last, cancel := context.WithTimeout(ctx, eventsLast)
+	defer cancel()
+	took := make([]float64, len(done))
+	for i, c := range done {
+		at, err := h.await(last, c.rev)
+		if err != nil {
+			return r, err
+		}
+		took[i] = float64(at.Sub(c.begun).Microseconds())
+	}
+	slices.Sort(took)
+	r.Count, r.PerSecond, r.P50, r.P99 = len(took), float64(len(took))/o.Length.Seconds(), took[len(took)/2], took[len(took)*99/100]
+	return r, nil
+}
+
+// NextEvent has a member killed, and measures how long it takes until a watcher at another member is told of a change that was begun after
+// that. conns are to others than the one that is killed: the first changes, the second watches.
+func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Duration, error) {
+	s, release, err := stationOf(ctx, conns)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
+	h, end, err := listen(ctx, s)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = end() }()
+	begin := time.Now()
+	if err := kill(); err != nil {
+		return 0, err
+	}
+	for {
+		try, cancel := context.WithTimeout(ctx, tryFor)
+		if _, ours := s.(*documentStation); ours { // which asks all members by itself
+			try, cancel = context.WithCancel(ctx)
+		}
+		rev, err := s.change(try, 1)
+		cancel()
+		if err == nil {
+			at, err := h.await(ctx, rev)
+			return at.Sub(begin), err
+		}
+		if ctx.Err() != nil {
+			return 0, fmt.Errorf("nothing was changed after the leader was killed: %w", err)
+		}
+		time.Sleep(tryAgain)
+	}
+}

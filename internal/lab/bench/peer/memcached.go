@@ -1,0 +1,92 @@
+package peer
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os/user"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+// memcachedConn speaks the meta commands, one at a time.
+type memcachedConn struct {
+	*keys
+	noRegisters
+	net.Conn
+	mu sync.Mutex // guards in
+	in *bufio.Reader
+}
+
+func dialMemcached(ctx context.Context, o *Order, _ int) (Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", o.Addresses[0])
+	if err != nil {
+		return nil, err
+	}
+	return &memcachedConn{keys: newKeys(), Conn: c, in: bufio.NewReader(c)}, nil
+}
+
+// do sends a command, and reads the value of its answer into a buffer, if there is one.
+func (c *memcachedConn) do(into []byte, format string, args ...any) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_ = c.SetDeadline(time.Now().Add(redisPatience)) // the write meets the same error
+	if _, err := fmt.Fprintf(c, format, args...); err != nil {
+		return err
+	}
+	line, err := c.in.ReadString('\n')
+	if err != nil || into == nil && line == "HD\r\n" {
+		return err
+	}
+	if line != fmt.Sprintf("VA %d\r\n", len(into)) {
+		return message.Errorf(message.NotAllocated, "memcached answered %q", line)
+	}
+	if _, err = io.ReadFull(c.in, into); err == nil {
+		_, err = c.in.Discard(2)
+	}
+	return err
+}
+
+func (c *memcachedConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	a := c.take(size)
+	_, err := c.WriteAt(ctx, make([]byte, size), a.Address)
+	return a, err
+}
+
+func (c *memcachedConn) Free(_ context.Context, a message.Addr) error {
+	return c.do(nil, "md %d\r\n", uint64(a))
+}
+
+func (c *memcachedConn) WriteAt(_ context.Context, p []byte, a message.Addr) (uint64, error) {
+	return 0, c.do(nil, "ms %d %d\r\n%s\r\n", uint64(a), len(p), p)
+}
+
+func (c *memcachedConn) ReadAt(_ context.Context, p []byte, a message.Addr) error {
+	return c.do(p, "mg %d v\r\n", uint64(a))
+}
+
+func launchMemcached(s *Server, _ Config) error {
+	me, err := user.Current()
+	if err != nil {
+		return err
+	}
+	if s.Addresses, err = freeAddresses(1); err != nil {
+		return err
+	}
+	host, port, _ := net.SplitHostPort(s.Addresses[0])
+	return s.run("memcached", s.kind.program, "-l", host, "-p", port, "-u", me.Username)
+}
+
+func readyMemcached(ctx context.Context, s *Server) error {
+	c, err := dialMemcached(ctx, &Order{Addresses: s.Addresses}, 0)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	_, err = c.Malloc(ctx, 1)
+	return err
+}

@@ -1,0 +1,170 @@
+package peer
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/message"
+)
+
+// Works that bring documents to a device which keeps them in a file.
+const (
+	SyncFirst = "first sync"
+	SyncNext  = "next sync" // with nothing new
+
+	SyncedDocuments = 10_000
+	SyncedSize      = 3000 // bytes of each
+)
+
+// What npm installs for it, in the versions of its lock file.
+//
+//go:embed pouchdb/package.json pouchdb/package-lock.json pouchdb/sync.js
+var pouchFiles embed.FS
+
+const (
+	pouchVersion = "9.0.0"
+	syncedSpace  = "synced-documents" // name of the namespace
+	syncedRows   = 10                 // entries of a document
+	fillAtOnce   = 64
+)
+
+func pouchVersionOf(string) string { return pouchVersion }
+
+// launchPouch installs PouchDB into the directory of the server, and starts it.
+func launchPouch(s *Server, _ Config) error {
+	for _, name := range []string{"package.json", "package-lock.json", "sync.js"} {
+		b, err := pouchFiles.ReadFile("pouchdb/" + name)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(s.dir, name), b, 0o600)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	cmd := exec.Command("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
+	cmd.Dir, cmd.SysProcAttr = s.dir, Bound()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("npm ci: %w: %s", err, out[max(0, len(out)-500):])
+	}
+	address, err := freeAddresses(1)
+	if err != nil {
+		return err
+	}
+	s.Addresses = address
+	_, port, err := net.SplitHostPort(address[0])
+	if err != nil {
+		return err
+	}
+	return s.run("pouchdb", "node", filepath.Join(s.dir, "sync.js"), "serve", port, fmt.Sprint(SyncedDocuments), fmt.Sprint(SyncedSize))
+}
+
+// readyPouch waits until it listens, which is when it has all documents.
+func readyPouch(ctx context.Context, s *Server) error {
+	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", s.Addresses[0])
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+// Sync copies all documents of PouchDB into a new database, and then again, when there is nothing new.
+func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error) {
+	if s.kind.name != PouchDB {
+		return 0, 0, message.Errorf(message.Unsupported, "%s has no documents", s.kind.name)
+	}
+	dir, err := os.MkdirTemp(s.dir, "copy-")
+	if err != nil {
+		return 0, 0, err
+	}
+	defer os.RemoveAll(dir)
+	cmd := exec.CommandContext(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir)
+	var said strings.Builder
+	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, Bound(), &said
+	out, err := cmd.Output()
+	if err != nil {
+		return 0, 0, fmt.Errorf("copy documents of PouchDB: %w: %.500s", err, said.String())
+	}
+	var took struct{ First, Next float64 }
+	if err := json.Unmarshal(out, &took); err != nil {
+		return 0, 0, fmt.Errorf("PouchDB's copy says %.200q: %w", out, err)
+	}
+	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
+	return seconds(took.First), seconds(took.Next), nil
+}
+
+// FillDocuments gives a heap the documents that PouchDB has.
+func FillDocuments(ctx context.Context, h *client.Heap) error {
+	if _, err := h.MakeNamespace(ctx, syncedSpace, message.Pager{}); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	text := make([]byte, SyncedSize/syncedRows-40)
+	var next atomic.Int64
+	var all sync.WaitGroup
+	for range fillAtOnce {
+		all.Go(func() {
+			for i := next.Add(1); i <= SyncedDocuments && ctx.Err() == nil; i = next.Add(1) {
+				d := &client.Document{Entries: make([]client.DocumentEntry, syncedRows)}
+				for j := range d.Entries {
+					d.Entries[j] = entryOf(j, text)
+				}
+				if _, err := h.PutDocument(ctx, fmt.Sprintf("%s/d%d", syncedSpace, i), d, client.AnyVersion); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	return context.Cause(ctx)
+}
+
+// syncCopy has a new file get all documents, and then a copy that has them ask again. The time is that of what was ordered.
+func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
+	h, ok := conns[0].(*client.Conn)
+	if !ok {
+		return Result{}, message.Errorf(message.Unsupported, "there are no documents here")
+	}
+	dir, err := os.MkdirTemp(o.Dir, "copy-")
+	if err != nil {
+		return Result{}, err
+	}
+	defer os.RemoveAll(dir)
+	took, err := syncOnce(ctx, h, dir)
+	if err == nil && o.Work == SyncNext {
+		took, err = syncOnce(ctx, h, dir)
+	}
+	return Result{Count: 1, P50: float64(took.Microseconds())}, err
+}
+
+func syncOnce(ctx context.Context, h *client.Conn, dir string) (time.Duration, error) {
+	begin := time.Now()
+	c, err := copy.Open(ctx, filepath.Join(dir, "documents.copy"), h.Heap, copy.Options{})
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	if err := c.Watch(syncedSpace + "/"); err != nil {
+		return 0, err
+	}
+	if err := c.Sync(ctx); err != nil {
+		return 0, err
+	}
+	took := time.Since(begin)
+	if n := len(c.Names()); n != SyncedDocuments {
+		return 0, message.Errorf(message.Internal, "the copy has %d documents, and there are %d", n, SyncedDocuments)
+	}
+	return took, nil
+}

@@ -1,0 +1,139 @@
+package rig
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/lab/probe"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+// mappedLimit is for one measurement of programs, with the saving of their pages.
+const mappedLimit = 10 * time.Minute
+
+// programs measures a task of the group mapped.
+func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Unit) (value float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+mappedLimit)
+	defer cancel()
+	h := c.heaps[peer.HeapOne]
+	if t.Work == compare.Second {
+		return 1, nil
+	}
+	if slices.Contains(peer.Programs, t.Work) {
+		cfg := peer.Config{Dir: c.dir}
+		if t.Peer == compare.Mapped {
+			cfg.Before = []string{string(c.Program), "run", "--connect", addresses(h)[0], "--"}
+		}
+		return peer.RunProgram(ctx, t.Work, cfg, t.Size, c.cfg.Length)
+	}
+	s := &sharing{Comparison: c, cluster: h}
+	if err := s.possible(); err != nil {
+		return 0, err
+	}
+	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, h.Heap().Free(ctx, a.Address)) }()
+	for i := range s.on {
+		if s.on[i], err = probe.Start(ctx, h.Settings().Cluster, message.NodeID(i), a.Address); err != nil {
+			return 0, err
+		}
+		defer s.on[i].Close()
+	}
+	r, err := s.do(ctx, t)
+	switch u {
+	case compare.Microseconds:
+		return float64(r.P50) / 1e3, err
+	case compare.Tail:
+		return float64(r.P99) / 1e3, err
+	case compare.Seconds:
+		return r.Took.Seconds(), err
+	}
+	return float64(r.Value) / r.Took.Seconds(), err
+}
+
+// sharing is a memory with a program on each of three nodes.
+type sharing struct {
+	*Comparison
+	cluster Cluster
+	on      [3]*probe.Probe
+}
+
+func (s *sharing) possible() error {
+	if s.cfg.Replicas < len(s.on) {
+		return &peer.Missing{Why: "shared memory is measured on three nodes; use --replicas 3"}
+	}
+	u, err := uffd.New(uffd.OpenDevice)
+	if err != nil {
+		return &peer.Missing{Why: err.Error()}
+	}
+	u.Close()
+	return nil
+}
+
+func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err error) {
+	const mark = 7
+	writer, reader := s.on[0], s.on[1]
+	switch t.Work {
+	case compare.Count:
+		return s.count(ctx)
+	case compare.Trip:
+		if r, err = writer.Do(ctx, probe.Order{Verb: probe.Listen}); err != nil {
+			return r, err
+		}
+		return reader.Do(ctx, probe.Order{Verb: probe.Trips, Arg: r.Value})
+	case compare.Handover:
+		writer = s.on[2]
+	case compare.Held:
+		writer = reader
+	}
+	if _, err := writer.Do(ctx, probe.Order{Verb: probe.Fill, Arg: mark}); err != nil {
+		return r, err
+	}
+	o := probe.Order{Arg: mark, Length: s.cfg.Length, Verb: map[string]probe.Verb{compare.Held: probe.Spin, compare.HeldShm: probe.SpinLocal, compare.Fault: probe.Skip,
+		compare.Handover: probe.Skip, compare.Scan: probe.Scan, compare.Takeover: probe.Scan, compare.Acquire: probe.Acquire, compare.Touch: probe.Touch}[t.Work]}
+	switch t.Work {
+	case compare.Takeover:
+		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0)
+		if err != nil {
+			return r, err
+		}
+		if err := syscall.Kill(home.Pid, syscall.SIGKILL); err != nil {
+			return r, err
+		}
+	case compare.Acquire, compare.Touch:
+		if err := s.command(ctx, "slow 0 1 500us"); err != nil {
+			return r, err
+		}
+		defer func() { r.Value, err = t.Size/message.PageSize, errors.Join(err, s.command(ctx, "heal")) }()
+	}
+	return reader.Do(ctx, o)
+}
+
+func (s *sharing) command(ctx context.Context, line string) error {
+	_, err := s.process(ctx, s.dir, nil, "shell", "--connect", addresses(s.cluster)[0], "-c", line)
+	return err
+}
+
+func (s *sharing) count(ctx context.Context) (sum probe.Result, err error) {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, p := range s.on {
+		all.Go(func() {
+			r, failed := p.Do(ctx, probe.Order{Verb: probe.Count, Length: s.cfg.Length})
+			mu.Lock()
+			defer mu.Unlock()
+			sum.Value, sum.Took, err = sum.Value+r.Value, max(sum.Took, r.Took), errors.Join(err, failed)
+		})
+	}
+	all.Wait()
+	return sum, err
+}

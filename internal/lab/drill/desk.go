@@ -1,0 +1,359 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// Desk has documents. client.Heap has it.
+type Desk interface {
+	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
+	DropNamespace(ctx context.Context, name string) error
+	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
+	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
+}
+
+// DeskOf has a client of a cluster edit documents; nil if it cannot.
+func DeskOf(h Heap) Desk {
+	if c, ok := h.(*client.Heap); ok {
+		return c
+	}
+	return nil
+}
+
+// Papers is what became of the documents of a run.
+type Papers struct {
+	Documents int   `json:"documents"`
+	Edits     int   `json:"edits"`    // that were acknowledged
+	Repeated  int   `json:"repeated"` // of them, done by an attempt that had no answer
+	Watchers  int   `json:"watchers"`
+	Events    int   `json:"events"`    // that they were told
+	LongestMS int64 `json:"latest_ms"` // from the beginning of an edit until the last watcher knew of it, at most
+	wrong     bool
+}
+
+func (p *Papers) String() string {
+	text := fmt.Sprintf("%s of %s, %d of them answered at a second try", count(p.Edits, "edit"), count(p.Documents, "document"), p.Repeated)
+	if !p.wrong {
+		text += fmt.Sprintf("; %s heard of each, at the latest after %v", count(p.Watchers, "watcher"), time.Duration(p.LongestMS)*time.Millisecond)
+	}
+	return text
+}
+
+const (
+	editors    = 2
+	documents  = 8
+	mostSheets = 12 // entries that an editor leaves in a document
+)
+
+// desk is documents that editors fill while faults happen. One watcher a node writes down what it is told.
+type desk struct {
+	cfg      Config
+	do       Desk
+	name     string // of the namespace
+	names    []string
+	editors  []*editor
+	watchers []*reader
+	end      context.CancelFunc // of the watchers
+	reading  sync.WaitGroup
+	result   Papers
+	found    []Finding
+}
+
+// editor puts entries into documents, and takes its oldest away. It repeats an edit under its id until there is an answer (DRILL61).
+type editor struct {
+	do     Desk
+	dice   *rand.Rand
+	number int
+	acked  []sentEdit
+	there  map[string][]string // its entries, by document
+	taken  map[string]bool     // those that it has removed
+	again  int
+	err    error // why the last edit has no answer
+}
+
+type sentEdit struct {
+	name, id string
+	begun    time.Time
+}
+
+// reader is a watcher.
+type reader struct {
+	do   Desk
+	node message.NodeID
+
+	mu     sync.Mutex // guards what follows
+	docs   map[string]*heard
+	events int
+	found  []Finding
+	err    error
+}
+
+// heard is what a watcher was told of a document.
+type heard struct {
+	rev   uint64
+	hash  string
+	edits map[string]time.Time
+	gap   bool // more edits were done between two events than the document remembers
+}
+
+// newDesk makes the documents. Nothing else is under way.
+func (r *run) newDesk(ctx context.Context) error {
+	d := &desk{cfg: r.cfg, name: "drill-" + client.NewDocumentID()}
+	heaps := max(editors, len(r.cfg.IDs))
+	for i := range heaps {
+		heap, done, err := r.cluster.Dial(ctx, r.cfg.IDs[i%len(r.cfg.IDs)])
+		if err != nil {
+			return err
+		}
+		r.closers = append(r.closers, done)
+		do := r.cluster.Desk(heap)
+		if i == 0 {
+			d.do = do
+			if _, err := do.MakeNamespace(ctx, d.name, message.Pager{}); err != nil {
+				return err
+			}
+			r.desk = d
+		}
+		if i < editors {
+			d.editors = append(d.editors, &editor{do: do, dice: rand.New(rand.NewPCG(r.cfg.Seed, 0xd0c0+uint64(i))), there: map[string][]string{}, taken: map[string]bool{}, number: i << 32})
+		}
+		if i < len(r.cfg.IDs) {
+			d.watchers = append(d.watchers, &reader{do: do, node: r.cfg.IDs[i], docs: map[string]*heard{}})
+		}
+	}
+	for i := range documents {
+		name := fmt.Sprintf("%s/%d", d.name, i)
+		if _, err := d.do.EditDocument(ctx, name, &client.DocumentEdit{}, client.AnyVersion); err != nil {
+			return err
+		}
+		d.names = append(d.names, name)
+	}
+	d.result.Documents, d.result.Watchers = documents, len(d.watchers)
+	return nil
+}
+
+// watch has the watchers begin.
+func (d *desk) watch(ctx context.Context) {
+	ctx, d.end = context.WithCancel(context.WithoutCancel(ctx)) // a drill that is cut short is judged, too
+	seen := make([]client.Seen, len(d.names))
+	for i, name := range d.names {
+		seen[i].Name = name
+	}
+	for _, w := range d.watchers {
+		d.reading.Go(func() {
+			err := w.do.WatchDocuments(ctx, seen, w.hear)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if ctx.Err() == nil {
+				w.err = err
+			}
+		})
+	}
+}
+
+// hear writes down what the watcher is told.
+func (w *reader) hear(e client.DocumentEvent) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if e.Kind == client.DocumentState {
+		return nil
+	}
+	h := w.docs[e.Name]
+	if h == nil {
+		h = &heard{edits: map[string]time.Time{}}
+		w.docs[e.Name] = h
+	}
+	w.events++
+	switch {
+	case e.Kind == client.DocumentGone:
+		w.find(Lost, "node %s says that the document %s is gone after version %d, and nobody has removed it", w.node, e.Name, h.rev)
+	case e.Kind != client.DocumentCurrent && e.Rev <= h.rev:
+		w.find(Stale, "node %s tells version %d of the document %s after version %d", w.node, e.Rev, e.Name, h.rev)
+	}
+	if h.rev != 0 && len(e.Edits) >= document.Remembered {
+		h.gap = true
+	}
+	now := time.Now()
+	for _, id := range e.Edits {
+		if _, known := h.edits[id]; !known {
+			h.edits[id] = now
+		}
+	}
+	h.rev, h.hash = e.Rev, e.Hash
+	return nil
+}
+
+func (w *reader) find(check, format string, args ...any) {
+	if len(w.found) < mostFound {
+		w.found = append(w.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+	}
+}
+
+const mostFound = 5 // of one watcher: more of them say the same
+
+// work edits until stop is closed and the last edit has an answer, or for no longer than Stuck after that.
+func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *desk) {
+	for x.err == nil && rests(ctx, stop, calmer*time.Second/time.Duration(d.cfg.Rate)) {
+		name := d.names[x.dice.IntN(len(d.names))]
+		e, removes := x.next(name)
+		x.insist(ctx, stop, d.cfg, name, e)
+		if x.err == nil && removes {
+			x.taken[x.there[name][0]] = true
+			x.there[name] = x.there[name][1:]
+		}
+	}
+}
+
+// next is an edit that puts an entry behind the others, and takes the editor's oldest away if there are many.
+func (x *editor) next(name string) (e *client.DocumentEdit, removes bool) {
+	x.number++
+	id := fmt.Sprintf("%x", x.number)
+	e = &client.DocumentEdit{ID: client.NewDocumentID(), Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Index: document.End, Entry: client.DocumentEntry{ID: id, Sig: id}}}}
+	if mine := x.there[name]; len(mine) >= mostSheets {
+		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: mine[0]}, Was: mine[0]})
+		removes = true
+	}
+	x.there[name] = append(x.there[name], id)
+	return e, removes
+}
+
+// insist asks for an edit until there is an answer.
+func (x *editor) insist(ctx context.Context, stop <-chan struct{}, cfg Config, name string, e *client.DocumentEdit) {
+	begun, until := time.Now(), time.Time{}
+	for {
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), cfg.Timeout)
+		done, err := x.do.EditDocument(call, name, e, client.AnyVersion)
+		cancel()
+		if err == nil {
+			if x.acked = append(x.acked, sentEdit{name, e.ID, begun}); done.Repeated {
+				x.again++
+			}
+			return
+		}
+		if !rests(ctx, stop, lookAgain) {
+			if until.IsZero() {
+				until = time.Now().Add(cfg.Stuck)
+			}
+			if x.err = err; time.Now().After(until) {
+				return
+			}
+			x.err = nil
+			time.Sleep(lookAgain)
+		}
+	}
+}
+
+// judge compares what was acknowledged with what is there, and with what the watchers have heard. Nobody edits any more.
+func (d *desk) judge(ctx context.Context) []Finding {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Stuck)
+	defer cancel()
+	for _, x := range d.editors {
+		d.result.Edits += len(x.acked)
+		d.result.Repeated += x.again
+		if x.err != nil {
+			d.find(Stuck, "an edit of a document had no answer within %v after everything was healed: %v", d.cfg.Stuck, x.err)
+		}
+	}
+	for _, name := range d.names {
+		is, _, err := d.do.Document(ctx, name)
+		if err != nil {
+			d.find(Stuck, "the document %s cannot be read though all is healed: %v", name, err)
+			continue
+		}
+		d.compare(name, is)
+		hash := client.DocumentHash(is)
+		for _, w := range d.watchers {
+			for !w.knows(name, hash) {
+				if !wait(ctx, lookAgain) {
+					d.find(Lost, "node %s has not told the last state of the document %s within %v", w.node, name, d.cfg.Stuck)
+					break
+				}
+			}
+		}
+	}
+	d.end()
+	d.reading.Wait()
+	for _, w := range d.watchers {
+		if w.err != nil {
+			d.find(Stuck, "node %s does not tell of documents any more: %v", w.node, w.err)
+		}
+		d.result.Events += w.events
+		d.found = append(d.found, w.found...)
+		d.missed(w)
+	}
+	d.result.wrong = len(d.found) > 0
+	return atMost(d.found)
+}
+
+func (w *reader) knows(name, hash string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	h := w.docs[name]
+	return h != nil && h.hash == hash
+}
+
+// compare finds entries that are missing, and those that are back (DRILL61).
+func (d *desk) compare(name string, is *client.Document) {
+	for _, x := range d.editors {
+		if x.err != nil {
+			continue // nobody knows of its last edit
+		}
+		for _, id := range x.there[name] {
+			if is.Index(id) < 0 {
+				d.find(Lost, "the edit that has put entry %s into the document %s was acknowledged, and it is not there", id, name)
+			}
+		}
+		for _, e := range is.Entries {
+			if x.taken[e.ID] {
+				d.find(Twice, "entry %s was removed from the document %s, and is there again", e.ID, name)
+			}
+		}
+	}
+}
+
+// missed finds edits of which a watcher was not told (DRILL62).
+func (d *desk) missed(w *reader) {
+	for _, x := range d.editors {
+		for _, e := range x.acked {
+			h := w.docs[e.name]
+			if h == nil || h.gap {
+				continue
+			}
+			if at, told := h.edits[e.id]; !told {
+				d.find(Lost, "edit %s of the document %s was acknowledged, and node %s has never told of it", e.id, e.name, w.node)
+			} else {
+				d.result.LongestMS = max(d.result.LongestMS, at.Sub(e.begun).Milliseconds())
+			}
+		}
+	}
+}
+
+func (d *desk) find(check, format string, args ...any) {
+	d.found = append(d.found, Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+}
+
+// close removes the documents at the end.
+func (d *desk) close(ctx context.Context) []Finding {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Timeout)
+	defer cancel()
+	if err := d.do.DropNamespace(ctx, d.name); err != nil {
+		return []Finding{{Check: Stuck, Text: fmt.Sprintf("the documents of the drill could not be removed: %v", err)}}
+	}
+	return nil
+}
+
+// abandon removes what there is of a run that cannot begin.
+func (d *desk) abandon(ctx context.Context) {
+	if d != nil {
+		_ = d.close(ctx) // the error that is told is why the run cannot begin
+	}
+}

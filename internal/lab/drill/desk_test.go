@@ -1,0 +1,168 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// fakeDesk has the documents of a world, which all its clients share.
+type fakeDesk struct {
+	docs      map[string]*fakeDocument
+	wrong     string // what it does wrong
+	chances   int    // that it has had for it
+	forgotten string // the edit of which no watcher is told
+	spaces    int
+}
+
+// errs says whether the desk makes a mistake now. It counts, because dice that many goroutines share may never fall
+// on a rare chance. The world's lock is held.
+func (d *fakeDesk) errs(mistake string) bool {
+	if d.wrong != mistake {
+		return false
+	}
+	d.chances++
+	return d.chances%5 == 0
+}
+
+type fakeDocument struct {
+	version uint64
+	stored  []byte
+	removed string // the id of the entry that was removed last
+}
+
+// at is a client's way to it.
+type deskAt struct {
+	*fakeDesk
+	h *fakeHeap
+}
+
+func (d deskAt) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
+	d.spaces++
+	return message.Table{}, nil
+}
+
+func (d deskAt) DropNamespace(context.Context, string) error {
+	d.spaces--
+	return nil
+}
+
+func (d deskAt) Document(ctx context.Context, name string) (is *client.Document, rev uint64, err error) {
+	err = d.h.act(ctx, func() error {
+		s, err := document.ParseStored(d.docs[name].stored)
+		is, rev = &s.Document, d.docs[name].version
+		return err
+	})
+	return is, rev, err
+}
+
+func (d deskAt) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, _ uint64) (done client.Edited, err error) {
+	err = d.h.act(ctx, func() error {
+		x := d.docs[name]
+		if x == nil {
+			x = &fakeDocument{}
+			d.docs[name] = x
+		}
+		asked := *e
+		asked.Of, asked.ID = name, cmp.Or(e.ID, "first")
+		if len(e.Changes) > 0 && d.errs("drops an edit") {
+			return nil
+		}
+		if x.removed != "" && d.errs("brings an entry back") {
+			asked.Changes = append(slices.Clone(e.Changes), client.DocumentChange{Kind: client.DocumentInsert, Entry: client.DocumentEntry{ID: x.removed, Sig: "back"}})
+		}
+		for _, c := range e.Changes {
+			if c.Kind == client.DocumentRemove {
+				x.removed = c.Entry.ID
+			}
+		}
+		if d.forgotten == "" && e.ID != "" && d.errs("forgets an edit") {
+			d.forgotten = e.ID
+		}
+		next, report, err := document.Merge(x.stored, x.version, document.AppendEdit(nil, &asked))
+		if err != nil {
+			return err
+		}
+		if next != nil {
+			x.version++
+			x.stored = next
+		}
+		r, err := document.ParseReport(report, &asked)
+		done.Repeated = err == nil && r.Repeated
+		return err
+	})
+	return done, err
+}
+
+// WatchDocuments tells the whole document whenever it looks and finds another one, with the edits that are new.
+func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	told, named := map[string]uint64{}, map[string]bool{}
+	for wait(ctx, 5*time.Millisecond) {
+		var events []client.DocumentEvent
+		d.h.w.mu.Lock()
+		for _, s := range seen {
+			x := d.docs[s.Name]
+			if x.version == told[s.Name] || d.wrong == "does not tell the end" && x.version > 20 {
+				continue
+			}
+			is, err := document.ParseStored(x.stored)
+			if err != nil {
+				return err
+			}
+			e := client.DocumentEvent{Name: s.Name, Kind: client.DocumentWhole, Rev: x.version, Hash: client.DocumentHash(&is.Document), Edits: is.Edits()}
+			e.Edits = slices.DeleteFunc(e.Edits, func(id string) bool { return named[id] || id == d.forgotten })
+			for _, id := range e.Edits {
+				named[id] = true
+			}
+			if told[s.Name] > 1 && d.errs("goes back") {
+				e.Rev = told[s.Name] - 1
+			}
+			told[s.Name] = x.version
+			events = append(events, e)
+		}
+		d.h.w.mu.Unlock()
+		for _, e := range events {
+			if err := f(e); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// Documents are edited while nodes die, and the drill finds edits that are lost, done twice, or not told, and watchers that go back.
+func TestDocumentsOfADrill(t *testing.T) {
+	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", Lost}, {"brings an entry back", Twice}, {"does not tell the end", Lost}, {"goes back", Stale}, {"forgets an edit", Lost}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(5, correct)
+			cluster, cfg := w.cluster(), testConfig()
+			all := &fakeDesk{docs: map[string]*fakeDocument{}, wrong: c.wrong}
+			cluster.Desk = func(h Heap) Desk { return deskAt{all, h.(*fakeHeap)} }
+			res, err := Run(t.Context(), cluster, cfg, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Logf("%q: %+v %v", c.wrong, *res.Documents, res.Findings[:min(3, len(res.Findings))])
+			if c.wrong != "" {
+				if !slices.ContainsFunc(res.Findings, func(f Finding) bool { return f.Check == c.check }) {
+					t.Errorf("%q: %s", c.wrong, res.Story())
+				}
+				return
+			}
+			if !res.OK() || res.Documents.Edits < 200 || res.Documents.Events < 500 || !strings.Contains(res.Story(), "heard of each") {
+				t.Error(res.Story())
+			}
+			if all.spaces != 0 {
+				t.Errorf("%d namespaces are left", all.spaces)
+			}
+		})
+	}
+}

@@ -1,0 +1,187 @@
+package drill
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/probe"
+	"dmalloc/message"
+)
+
+// Program is a process that has a shared memory mapped. probe.Probe is one.
+type Program interface {
+	Do(ctx context.Context, o probe.Order) (probe.Result, error)
+	Close()
+}
+
+// Programs is what a drill needs for shared memory.
+type Programs struct {
+	// Start starts one. NoSuchNode means that the node runs on another machine.
+	Start func(ctx context.Context, node message.NodeID, memory message.Addr) (Program, error)
+	Unmap func(ctx context.Context, memory message.Addr) error
+}
+
+// Touches counts the answered calls to a drill's shared memory.
+type Touches struct {
+	Programs int `json:"by_programs"`
+	Clients  int `json:"by_clients"`
+}
+
+func (t *Touches) String() string {
+	return fmt.Sprintf("shared memory: %d calls by programs, and %d by clients to the same words", t.Programs, t.Clients)
+}
+
+const (
+	// MostPrograms is how many a drill starts at most.
+	MostPrograms = 64
+	sharedPages  = 128
+	clientShare  = 8 // programs call so many times as often as clients, whose every call takes a page from them
+)
+
+// commons is a shared memory in which programs and clients work on the same words: DRILL71.
+type commons struct {
+	r        *run
+	block    message.Allocation
+	keys     *keyring
+	words    atomic.Uint64 // that were given out
+	programs []Program
+	users    []*worker // a client and a program in turn
+	result   Touches
+}
+
+func (r *run) newCommons(ctx context.Context) (err error) {
+	if r.cluster.Programs == nil {
+		return message.Errorf(message.Unsupported, "this cluster's format has no shared memory; leave out --mapped, or upgrade it")
+	}
+	c := &commons{r: r, keys: &keyring{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
+	if c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize); err != nil {
+		return err
+	}
+	r.commons = c
+	for i := 0; len(c.programs) < r.cfg.Mapped; i++ {
+		node := r.cfg.IDs[i%len(r.cfg.IDs)]
+		p, err := r.cluster.Programs.Start(ctx, node, c.block.Address)
+		if message.CodeOf(err) == message.NoSuchNode && i < len(r.cfg.IDs)*r.cfg.Mapped {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		c.programs = append(c.programs, p)
+		heap, done, err := r.cluster.Dial(ctx, node)
+		if err != nil {
+			return err
+		}
+		r.closers = append(r.closers, done)
+		for _, h := range []Heap{heap, touching{heap, p}} {
+			c.users = append(c.users, &worker{caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout}, dice: rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users))))})
+		}
+	}
+	return nil
+}
+
+// fresh is a word that nobody has used, nil if none is left. Two in a row share a page.
+func (c *commons) fresh(s shape) *target {
+	n := c.words.Add(1) - 1
+	if n >= c.block.Size/8 {
+		return nil
+	}
+	offset := n/2%sharedPages*message.PageSize + (n/2/sharedPages*2+n%2)*8
+	return &target{shape: s, key: Key{Cells, c.r.work.numbers.Add(1)}, addr: c.block.Address + message.Addr(offset), mapped: true}
+}
+
+func (c *commons) work(ctx context.Context, stop <-chan struct{}, w *worker) {
+	interval := time.Second / time.Duration(c.r.cfg.Rate)
+	if _, program := w.heap.(touching); !program {
+		interval *= clientShare
+	}
+	for rests(ctx, stop, interval) {
+		i := w.dice.IntN(len(c.keys.slots))
+		if t, calm, make := c.keys.pick(i); make {
+			c.keys.put(i, c.fresh(c.keys.slots[i].shape))
+		} else if t != nil {
+			o, out, err := w.hot(ctx, t, calm)
+			if c.keys.done(i, t, calm, out == Unknown && o.changes()); errors.Is(err, errFull) {
+				return
+			}
+		}
+	}
+}
+
+// end kills the programs, has their pages saved, and reads each word from the log: DRILL72.
+func (c *commons) end(ctx context.Context, e *ending) {
+	for i, p := range c.programs {
+		p.Close()
+		c.result.Clients += len(c.users[2*i].log.ops) - unknowns(c.users[2*i].log.ops)
+		c.result.Programs += len(c.users[2*i+1].log.ops) - unknowns(c.users[2*i+1].log.ops)
+	}
+	err := e.insist(ctx, func() (Outcome, error) {
+		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
+		return Classify(err), err
+	})
+	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.lastLog(), timeout: e.cfg.Timeout}
+	for _, t := range c.keys.all() {
+		if err == nil {
+			err = e.insist(ctx, func() (Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
+		}
+	}
+	if err != nil {
+		e.find(Stuck, "the shared memory could not be unmapped and read though all is healed: %v", err)
+	}
+}
+
+// close frees the memory, if there is one.
+func (c *commons) close(ctx context.Context) []Finding {
+	if c == nil {
+		return nil
+	}
+	for _, p := range c.programs {
+		p.Close()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.Heal)
+	defer cancel()
+	if err := c.r.workers[0].heap.Free(ctx, c.block.Address); err != nil {
+		return []Finding{{Check: Leak, Text: fmt.Sprintf("the shared memory at %s could not be freed: %v", c.block.Address, err)}}
+	}
+	return nil
+}
+
+// touching is a heap whose words a program reads and writes in its own memory.
+type touching struct {
+	Heap
+	program Program
+}
+
+func (t touching) do(ctx context.Context, o probe.Order) (uint64, error) {
+	r, err := t.program.Do(ctx, o)
+	if message.CodeOf(err) == message.Lost { // an instruction that ends in SIGBUS has done nothing
+		err = message.Errorf(message.Busy, "%v", err)
+	}
+	return r.Value, err
+}
+
+func (t touching) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
+	v, err := t.do(ctx, probe.Order{Verb: probe.Load, Address: a})
+	fill(p, v)
+	return err
+}
+
+func (t touching) Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) {
+	_, err := t.do(ctx, probe.Order{Verb: probe.Store, Address: a, Arg: binary.LittleEndian.Uint64(p)})
+	return client.Written{}, err
+}
+
+func (t touching) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (uint64, bool, error) {
+	v, err := t.do(ctx, probe.Order{Verb: probe.Swap, Address: a, Arg: new, Old: old})
+	return v, v == old, err
+}
+
+func (t touching) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (uint64, error) {
+	return t.do(ctx, probe.Order{Verb: probe.Add, Address: a, Arg: delta})
+}

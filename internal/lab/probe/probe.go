@@ -1,0 +1,132 @@
+package probe
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/door"
+	"dmalloc/message"
+)
+
+// Verb is what an order asks.
+type Verb string
+
+const (
+	open Verb = "open"
+
+	// Of the word at Address. Value is what was there.
+	Load  Verb = "load"
+	Store Verb = "store" // Arg
+	Add   Verb = "add"   // Arg
+	Swap  Verb = "swap"  // Arg, if it has Old
+
+	// Of the first word of each page. All that read fail unless they find Arg.
+	Fill    Verb = "fill"    // stores Arg
+	Scan    Verb = "scan"    // reads in order
+	Skip    Verb = "skip"    // reads in no order, and times each
+	Touch   Verb = "touch"   // reads from eight goroutines on one processor
+	Acquire Verb = "acquire" // likewise, each page after Acquire
+
+	// For Length. Value is how many were done.
+	Spin      Verb = "spin"       // loads from the first page
+	SpinLocal Verb = "spin local" // the same on the kernel's own shared memory
+	Count     Verb = "count"      // adds 1 on random pages
+
+	// Without shared memory.
+	Listen Verb = "listen" // answers one connection's requests with a page each. Value is its port on loopback
+	Trips  Verb = "trips"  // asks at the port Arg as often as the memory has pages, and times each
+)
+
+// Order is something to do.
+type Order struct {
+	Verb     Verb
+	Address  message.Addr
+	Arg, Old uint64
+	Length   time.Duration
+}
+
+// Result is what came of it.
+type Result struct {
+	Value    uint64
+	Took     time.Duration
+	P50, P99 time.Duration
+	Failure  string
+	Lost     bool
+}
+
+// Probe is the process. One goroutine uses it at a time.
+type Probe struct {
+	cmd     *exec.Cmd
+	orders  *json.Encoder
+	results chan Result // has room for one; closed when the process has ended
+	busy    bool
+}
+
+// Start has a new process of this program map the allocation at an address, through a node of this machine.
+func Start(ctx context.Context, cluster string, node message.NodeID, a message.Addr) (*Probe, error) {
+	socket, err := door.Find(cluster, node)
+	if err != nil {
+		return nil, err
+	}
+	cmd := door.Self("probe")
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), door.Variable+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	p := &Probe{cmd: cmd, orders: json.NewEncoder(in), results: make(chan Result, 1)}
+	go func() { // ends with the process
+		defer close(p.results)
+		for d, r := json.NewDecoder(out), (Result{}); d.Decode(&r) == nil; {
+			p.results <- r
+		}
+	}()
+	if _, err := p.Do(ctx, Order{Verb: open, Address: a}); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// Do has an order done. Busy means that it was not sent: PROBE1.
+func (p *Probe) Do(ctx context.Context, o Order) (Result, error) {
+	if p.busy {
+		if _, _ = p.await(ctx); p.busy {
+			return Result{}, message.Errorf(message.Busy, "the program still waits for a page")
+		}
+	}
+	p.busy, _ = true, p.orders.Encode(o) // await notices a process that has ended
+	return p.await(ctx)
+}
+
+func (p *Probe) await(ctx context.Context) (Result, error) {
+	select {
+	case <-ctx.Done():
+		return Result{}, ctx.Err()
+	case r, lives := <-p.results:
+		switch p.busy = false; {
+		case !lives:
+			return r, message.Errorf(message.Internal, "a program on shared memory has ended by itself")
+		case r.Lost:
+			return r, message.Errorf(message.Lost, "a program on shared memory got a SIGBUS")
+		case r.Failure != "":
+			return r, errors.New(r.Failure)
+		}
+		return r, nil
+	}
+}
+
+// Close ends the process. It may be called again.
+func (p *Probe) Close() {
+	_ = p.cmd.Process.Kill()
+	_ = p.cmd.Wait()
+}

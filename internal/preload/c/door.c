@@ -1,0 +1,229 @@
+#include "door.h"
+
+#include <dirent.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+enum { HIGH = 900 }; /* shells use and close low descriptors */
+
+static struct sockaddr_un address = {.sun_family = AF_UNIX};
+static int anchor = -1; /* leads to the socket after the program has given up root */
+static ino_t anchored;
+static __thread char why[448];
+
+int fail(int error, const char *format, ...) {
+	char text[sizeof why]; /* an argument may be the last failure */
+	va_list args;
+	va_start(args, format);
+	vsnprintf(text, sizeof text, format, args);
+	va_end(args);
+	strcpy(why, text);
+	errno = error;
+	return -1;
+}
+
+const char *failure(void) { return why; }
+
+void say(int fd, const char *format, ...) {
+	int error = errno;
+	char line[768] = "dmalloc: ";
+	va_list args;
+	va_start(args, format);
+	vsnprintf(line + 9, sizeof line - 10, format, args);
+	va_end(args);
+	syscall(SYS_write, fd, line, strlen(strcat(line, "\n")));
+	errno = error;
+}
+
+void shut(int fd) {
+	int error = errno;
+	syscall(SYS_close, fd);
+	errno = error;
+}
+
+int high(int fd) {
+	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
+	if (moved < 0)
+		return fd;
+	shut(fd);
+	return moved;
+}
+
+static bool listens(DIR *dir, const char *lock) {
+	struct flock l = {.l_type = F_WRLCK, .l_len = 1};
+	int fd = openat(dirfd(dir), lock, O_RDONLY | O_CLOEXEC);
+	bool is = fcntl(fd, F_OFD_GETLK, &l) == 0 && l.l_type != F_UNLCK;
+	shut(fd);
+	return is;
+}
+
+/* search finds the lowest node of the only cluster on this machine. */
+static int search(char path[PATH_MAX]) {
+	const char *run = secure_getenv("XDG_RUNTIME_DIR");
+	int length = run && *run ? sprintf(path, "%.200s/dmalloc", run) : sprintf(path, "/tmp/.dmalloc.%u", getuid());
+	char cluster[17] = "", id[17];
+	unsigned lowest = UINT_MAX, node;
+	bool several = false;
+	struct stat s;
+	DIR *dir = lstat(path, &s) == 0 && s.st_uid == getuid() && (s.st_mode & (S_IFMT | 077)) == S_IFDIR ? opendir(path) : NULL;
+	for (struct dirent *e; dir && (e = readdir(dir));) {
+		if (!strstr(e->d_name, ".sock.lock") || sscanf(e->d_name, "%16[^-]-%4u", id, &node) != 2 || !listens(dir, e->d_name))
+			continue;
+		several |= *cluster && strcmp(cluster, id) != 0;
+		strcpy(cluster, id);
+		lowest = node < lowest ? node : lowest;
+	}
+	if (dir)
+		closedir(dir);
+	if (!*cluster)
+		return fail(ECONNREFUSED, "no node of this user runs on this machine; start a cluster with dmalloc up");
+	if (several)
+		return fail(ECONNREFUSED, "several clusters run on this machine; choose one with dmalloc run --connect HOST:PORT");
+	sprintf(path + length, "/%s-%u.sock", cluster, lowest);
+	return 0;
+}
+
+int door_find(void) {
+	if (*address.sun_path)
+		return 0;
+	char found[PATH_MAX];
+	const char *path = secure_getenv("DMALLOC_SOCKET");
+	if (!path || !*path) {
+		if (search(found))
+			return -1;
+		path = found;
+	}
+	if (strlen(path) >= sizeof address.sun_path)
+		return fail(ENAMETOOLONG, "the path of the node's socket has over 107 bytes; set XDG_RUNTIME_DIR to a shorter one");
+	strcpy(address.sun_path, path);
+	struct stat s;
+	if (geteuid() == 0 && fstat(anchor = high(open(path, O_PATH | O_CLOEXEC)), &s) == 0)
+		anchored = s.st_ino;
+	return 0;
+}
+
+int door_anchor(void) {
+	struct stat s;
+	return fstat(anchor, &s) == 0 && S_ISSOCK(s.st_mode) && s.st_ino == anchored ? anchor : -1;
+}
+
+/* Calls to mapd are plain system calls: a thread must not be cancelled inside malloc, mmap or fork. */
+static bool connected(int fd, const struct sockaddr_un *to) { return TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, to, sizeof *to)) == 0; }
+
+int door_dial(int flags) {
+	if (door_find())
+		return -1;
+	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
+	if (fd >= 0 && connected(fd, &address))
+		return fd;
+	int error = errno;
+	struct sockaddr_un other = {.sun_family = AF_UNIX};
+	sprintf(other.sun_path, "/proc/thread-self/fd/%d", door_anchor());
+	if (fd >= 0 && connected(fd, &other))
+		return fd;
+	shut(fd);
+	return fail(ECONNREFUSED, "no mapd answers at %s: %s; start the cluster, or revive its node", address.sun_path, strerrordesc_np(error));
+}
+
+union rights {
+	struct cmsghdr head;
+	char room[CMSG_SPACE(sizeof(int))];
+};
+
+int door_send(int socket, const struct call *c) {
+	struct iovec parts[] = {{(void *)&c->ask, sizeof c->ask}, {(void *)c->data, c->ask.length}};
+	struct msghdr m = {.msg_iov = parts, .msg_iovlen = 2};
+	union rights r = {.room = {0}};
+	if (c->give) {
+		r.head = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+		memcpy(r.room + CMSG_LEN(0), c->give, sizeof(int));
+		m.msg_control = &r;
+		m.msg_controllen = sizeof r;
+	}
+	for (; parts[0].iov_len + parts[1].iov_len > 0; m.msg_controllen = 0) {
+		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, &m, MSG_NOSIGNAL));
+		if (sent < 0)
+			return -1;
+		for (int i = 0; i < 2 && sent > 0; i++) {
+			size_t n = (size_t)sent < parts[i].iov_len ? (size_t)sent : parts[i].iov_len;
+			parts[i] = (struct iovec){(char *)parts[i].iov_base + n, parts[i].iov_len - n};
+			sent -= (long)n;
+		}
+	}
+	return 0;
+}
+
+static int receive(int socket, void *into, size_t size, int *fd) {
+	for (struct iovec rest = {into, size}; rest.iov_len > 0;) {
+		union rights r;
+		struct msghdr m = {.msg_iov = &rest, .msg_iovlen = 1, .msg_control = &r, .msg_controllen = fd ? sizeof r : 0};
+		long n = TEMP_FAILURE_RETRY(syscall(SYS_recvmsg, socket, &m, MSG_CMSG_CLOEXEC));
+		if (n == 0)
+			errno = EPIPE;
+		if (n <= 0)
+			return -1;
+		if (fd && m.msg_controllen >= CMSG_LEN(sizeof(int)))
+			memcpy(fd, r.room + CMSG_LEN(0), sizeof(int));
+		rest = (struct iovec){(char *)rest.iov_base + n, rest.iov_len - (size_t)n};
+	}
+	return 0;
+}
+
+static int broken(void) {
+	return fail(errno == ECONNRESET ? EPIPE : errno, "the connection to mapd broke before its answer: %s", strerrordesc_np(errno));
+}
+
+int door_ask(int socket, struct call *c) {
+	if (c->take)
+		*c->take = -1;
+	if (door_send(socket, c) || receive(socket, &c->answer, sizeof c->answer, c->take))
+		return broken();
+	if (c->answer.op == 0 && (c->answer.length != c->room || (c->take && *c->take < 0)))
+		return fail(EMFILE, "mapd's answer is not whole; the program may have too many files open");
+	if (c->answer.op == 0)
+		return receive(socket, c->into, c->room, NULL) ? broken() : 0;
+	size_t n = c->answer.length < sizeof why ? c->answer.length : sizeof why - 1; /* the caller closes the connection */
+	if (receive(socket, why, n, NULL))
+		return broken();
+	why[n] = 0;
+	errno = (int)c->answer.args[0];
+	return -1;
+}
+
+int door_begin(struct call *c) {
+	for (;;) {
+		int fd = door_dial(0);
+		if (fd < 0 || door_ask(fd, c) == 0)
+			return fd;
+		shut(fd);
+		if (errno != EPIPE)
+			return -1;
+	}
+}
+
+int door_call(struct call *c) {
+	int fd = door_begin(c);
+	shut(fd);
+	return fd < 0 ? -1 : 0;
+}
+
+int new_uffd(uint64_t features) {
+#ifndef __x86_64__
+	return fail(ENOTSUP, "faults are served on x86-64 only");
+#endif
+	int flags = O_CLOEXEC | O_NONBLOCK, fd = (int)syscall(SYS_userfaultfd, flags), device;
+	if (fd < 0) {
+		if (door_call(&(struct call){.ask.op = DEVICE, .take = &device}))
+			return -1;
+		fd = ioctl(device, _IO(UFFDIO, 0), flags);
+		shut(device);
+	}
+	if (fd < 0)
+		return fail(errno == EMFILE ? EMFILE : ENOTSUP, "/dev/userfaultfd makes no userfaultfd: %s (seccomp or SELinux rules may forbid it)", strerrordesc_np(errno));
+	if (ioctl(fd, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API, .features = features}) == 0)
+		return fd;
+	shut(fd);
+	return fail(ENOTSUP, "the userfaultfd of this kernel cannot protect and poison shared memory (Linux 6.6 or newer can)");
+}

@@ -1,0 +1,67 @@
+/* The way to mapd. Package door explains the letters, and has the same numbers. */
+#pragma once
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/userfaultfd.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#define PUBLIC __attribute__((visibility("default")))
+#define PAGE ((size_t)4096)
+#define ROUND(n, unit) (((n) + (unit)-1) / (unit) * (unit))
+
+enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, TELL, HEAP, STASH, FETCH };
+enum { WRITE = 1, COPY = 2, CREATE = 4, ONLY = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
+
+struct call {
+	struct letter {
+		uint32_t op, length;
+		uint64_t args[6];
+	} ask, answer;
+	const void *data; /* ask.length bytes */
+	void *into;       /* has room for the answer's data */
+	size_t room;
+	const int *give; /* descriptors; NULL: none */
+	int *take;
+};
+
+extern struct options {
+	size_t keep; /* bytes; 0: all */
+	bool shm;
+} options;
+
+int door_find(void);
+int door_anchor(void);
+int door_dial(int flags);
+int door_send(int socket, const struct call *c);
+int door_ask(int socket, struct call *c); /* EPIPE: the connection broke */
+int door_begin(struct call *c);           /* asks until there is an answer, and returns the connection */
+int door_call(struct call *c);
+
+int new_uffd(uint64_t features);
+int high(int fd);
+void shut(int fd); /* keeps errno */
+
+int fail(int error, const char *format, ...) __attribute__((format(printf, 2, 3)));
+const char *failure(void);
+void say(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/* The library has its own mmap and munmap, and these go round them. */
+static inline void *sys_mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
+	return (void *)syscall(SYS_mmap, at, size, (long)prot, (long)flags, (long)fd, offset);
+}
+static inline int sys_munmap(void *at, size_t size) { return (int)syscall(SYS_munmap, at, size); }
+
+/* The allocator of libc, whose memory never leaves the machine. */
+void *__libc_malloc(size_t), *__libc_calloc(size_t, size_t), *__libc_realloc(void *, size_t), *__libc_memalign(size_t, size_t);
+void __libc_free(void *);

@@ -1,0 +1,181 @@
+#include "heap.h"
+
+enum {
+	BINS = 96,    /* of free runs: four for each doubling */
+	LOOKS = 16,   /* at runs that may be too short */
+	GROWTH = 128, /* chunks that get addresses at a time */
+	SLACK = 1024, /* dirty free chunks that stay, beside a quarter of those in use */
+	PAGED_SLACK = 16,
+};
+
+struct chunk *chunks;
+pthread_mutex_t heap_lock = PTHREAD_MUTEX_INITIALIZER;
+_Atomic uint32_t heap_top, heap_used;
+
+static uint32_t bins[BINS];
+static size_t dirty; /* free chunks that are */
+
+int heap_start(void) {
+	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
+		return fail(ENOTSUP, "this kernel's pages do not have 4096 bytes");
+	int flags = MAP_PRIVATE | MAP_ANONYMOUS; /* the table of chunks, and that for mapd, lie behind the heap */
+	size_t size = CHUNKS * CHUNK + sizeof *table + CHUNKS * sizeof *chunks;
+	if (sys_mmap(HEAP_BASE, size, PROT_NONE, flags | MAP_FIXED_NOREPLACE, -1, 0) != HEAP_BASE)
+		return fail(ENOMEM, "the addresses from %p on are taken, or ulimit -v forbids 257 GiB of them", (void *)HEAP_BASE);
+	table = (struct table *)chunk_at(CHUNKS);
+	chunks = (struct chunk *)(table + 1);
+	return 0;
+}
+
+void list_add(uint32_t *list, uint32_t run) {
+	chunks[run].next = *list;
+	chunks[run].prev = 0;
+	if (*list)
+		chunks[*list].prev = run;
+	*list = run;
+}
+
+void list_remove(uint32_t *list, uint32_t run) {
+	struct chunk *c = &chunks[run];
+	*(c->prev ? &chunks[c->prev].next : list) = c->next;
+	if (c->next)
+		chunks[c->next].prev = c->prev;
+}
+
+static int bin_of(uint32_t length) {
+	int log = 31 - __builtin_clz(length);
+	return log < 2 ? (int)length : 4 * log + (int)(length >> (log - 2) & 3);
+}
+
+static bool is_free(uint32_t i) { return i < heap_top && chunks[i].kind == FREE; }
+
+static void unbin(uint32_t run) {
+	list_remove(&bins[bin_of(chunks[run].length)], run);
+	chunks[run].kind = chunks[run + chunks[run].length - 1].kind = INSIDE;
+}
+
+/* bin makes a free run of chunks and their free neighbours. */
+static uint32_t bin(uint32_t first, uint32_t end, bool soiled) {
+	if (is_free(first - 1)) {
+		unbin(first = chunks[first - 1].first);
+		soiled |= chunks[first].soiled;
+	}
+	if (is_free(end)) {
+		unbin(end);
+		soiled |= chunks[end].soiled;
+		end += chunks[end].length;
+	}
+	chunks[first].kind = chunks[end - 1].kind = FREE;
+	chunks[first].length = end - first;
+	chunks[first].soiled = soiled;
+	chunks[end - 1].first = first;
+	list_add(&bins[bin_of(end - first)], first);
+	return first;
+}
+
+/* grow adds at least length chunks, and returns the free run that has them. */
+static uint32_t grow(size_t length) {
+	size_t top = heap_top, end = ROUND(top + length + 1, GROWTH);
+	int rights = PROT_READ | PROT_WRITE;
+	if (end > CHUNKS || mprotect(chunk_at((uint32_t)top), (end - top) * CHUNK, rights) || mprotect(chunks, ROUND(end * sizeof *chunks, PAGE), rights))
+		return 0;
+	heap_top = (uint32_t)end;
+	return bin(top ? (uint32_t)top : 1, (uint32_t)end, false);
+}
+
+static uint32_t find(uint32_t length) {
+	for (int b = bin_of(length); b < BINS; b++) {
+		int looks = 0;
+		for (uint32_t run = bins[b]; run && looks < LOOKS; run = chunks[run].next, looks++)
+			if (chunks[run].length >= length)
+				return run;
+	}
+	return grow(length);
+}
+
+static void count(int64_t more) {
+	heap_used += (uint32_t)more;
+	if (!paging)
+		table->used = heap_used;
+}
+
+/* carve takes chunks out of a free run. */
+static void carve(uint32_t run, uint32_t first, uint32_t end) {
+	uint32_t behind = run + chunks[run].length;
+	bool soiled = chunks[run].soiled;
+	unbin(run);
+	if (run < first)
+		bin(run, first, soiled);
+	if (end < behind)
+		bin(end, behind, soiled);
+	for (uint32_t i = first; i < end; i++)
+		dirty -= chunks[i].dirty;
+	count(end - first);
+}
+
+/* purge gives the pages of free runs back to the kernel, those of long ones first. */
+static void purge(size_t most) {
+	for (int b = BINS - 1; b > 0; b--)
+		for (uint32_t run = bins[b]; run && dirty > most; run = chunks[run].next) {
+			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].soiled && i < end; i++) {
+				uint32_t from = i;
+				while (i < end && chunks[i].dirty)
+					i++;
+				if (i > from && pager_discard(from, i - from))
+					for (; from < i; dirty--)
+						chunks[from++].dirty = false;
+			}
+			chunks[run].soiled = false;
+		}
+}
+
+static void release(uint32_t first, uint32_t end) {
+	for (uint32_t i = first; i < end; i++) {
+		chunks[i].kind = INSIDE;
+		chunks[i].dirty = true;
+	}
+	dirty += end - first;
+	count(-(int64_t)(end - first));
+	bin(first, end, true);
+	size_t most = paging ? PAGED_SLACK + heap_top / 64 : SLACK + heap_used / 4;
+	if (dirty > most)
+		purge(most / 2);
+}
+
+uint32_t heap_take(size_t length, size_t align, bool zeroed) {
+	if (length + align >= CHUNKS)
+		return 0;
+	pthread_mutex_lock(&heap_lock);
+	uint32_t run = find((uint32_t)(length + align - 1)), first = (uint32_t)ROUND(run, align);
+	if (run) {
+		carve(run, first, first + (uint32_t)length);
+		chunks[first].kind = LARGE;
+		chunks[first].length = (uint32_t)length;
+	}
+	pthread_mutex_unlock(&heap_lock);
+	for (uint32_t i = first; run && zeroed && i < first + length; i++)
+		if (chunks[i].dirty)
+			memset(chunk_at(i), 0, CHUNK);
+	return first;
+}
+
+void heap_give(uint32_t first) {
+	pthread_mutex_lock(&heap_lock);
+	release(first, first + chunks[first].length);
+	pthread_mutex_unlock(&heap_lock);
+}
+
+bool heap_resize(uint32_t first, size_t length) {
+	pthread_mutex_lock(&heap_lock);
+	uint32_t end = first + chunks[first].length;
+	size_t wanted = first + length, reach = end + (is_free(end) ? chunks[end].length : 0);
+	bool fits = wanted <= reach || (reach == heap_top && grow(wanted - reach));
+	if (fits && wanted > end)
+		carve(end, end, (uint32_t)wanted);
+	if (wanted < end)
+		release((uint32_t)wanted, end);
+	if (fits)
+		chunks[first].length = (uint32_t)length;
+	pthread_mutex_unlock(&heap_lock);
+	return fits;
+}

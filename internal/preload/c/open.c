@@ -1,0 +1,215 @@
+/* The calls of dmalloc.h. */
+#include "view.h"
+
+#include <limits.h>
+
+#pragma GCC visibility push(default)
+#include "dmalloc.h"
+#pragma GCC visibility pop
+
+enum { POPULATE_READ = 22, POPULATE_WRITE = 23 };
+
+/* part is some bytes of a view. */
+struct part {
+	uint64_t address, claim, offset, size;
+	bool copied;
+};
+
+/* hold is pages between dm_get and dm_put. */
+static __thread struct hold {
+	const void *p;
+	size_t size;
+	int socket, flags;
+	struct hold *next;
+} *holds;
+
+/* Where pages are copied, one thread at a time has some. */
+static pthread_mutex_t copying = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
+
+const char *dm_error(void) { return failure(); }
+int dm_unlink(const char *name) { return view_unlink(name, 0); }
+
+static int no_view(const void *p) { return fail(EINVAL, "%p is in no shared memory of this program, or the size goes past its end", p); }
+
+static int find(const void *p, size_t size, struct part *x) {
+	pthread_mutex_lock(&views_lock);
+	struct view *v = view_at(p, 1);
+	size_t at = v ? (size_t)((const char *)p - v->start) : 0;
+	bool inside = v && size > 0 && size <= v->length - at;
+	*x = inside ? (struct part){v->address, v->claim, v->offset + at, size, v->uffd < 0} : (struct part){0};
+	pthread_mutex_unlock(&views_lock);
+	return inside ? 0 : no_view(p);
+}
+
+static int ask(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t b) {
+	struct part x;
+	return find(p, size, &x) ? -1 : door_call(&(struct call){.ask = {op, 0, {x.address, x.claim, x.offset, x.size, a, b}}});
+}
+
+void *dm_open(const char *name, size_t size, int flags) {
+	struct view v = {.prot = PROT_READ | PROT_WRITE, .opens = 1};
+	int fd = view_open(&v, name, size, flags & (CREATE | ONLY));
+	if (fd < 0)
+		return NULL;
+	v.start = (char *)v.address;
+	v.length = ROUND(v.size, PAGE);
+	pthread_mutex_lock(&views_lock);
+	struct view *has = view_at(v.start, 1);
+	if (has && has->opens && has->token == v.token)
+		has->opens++;
+	else if (view_map(&v, fd, MAP_FIXED_NOREPLACE))
+		v.start = NULL;
+	pthread_mutex_unlock(&views_lock);
+	shut(fd);
+	return v.start;
+}
+
+int dm_close(void *p) {
+	pthread_mutex_lock(&views_lock);
+	struct view *v = view_at(p, 1);
+	bool opened = v && v->opens;
+	if (opened && --v->opens == 0) {
+		sys_munmap(v->start, v->length);
+		view_drop(v);
+	}
+	pthread_mutex_unlock(&views_lock);
+	return opened ? 0 : no_view(p);
+}
+
+size_t dm_size(const void *p) {
+	pthread_mutex_lock(&views_lock);
+	struct view *v = view_at(p, 1);
+	size_t size = v ? v->size : 0;
+	pthread_mutex_unlock(&views_lock);
+	return size;
+}
+
+static int on_pages(int (*call)(void *, size_t, int), const void *p, size_t size, int how) {
+	size_t before = (uintptr_t)p % PAGE;
+	return call((char *)p - before, ROUND(before + size, PAGE), how);
+}
+
+/* reveal lets the thread touch the copies that it holds. All other pages of such a view are a SIGSEGV. */
+static void reveal(void) {
+	for (struct hold *h = holds; h; h = h->next)
+		if (h->flags & COPY)
+			on_pages(mprotect, h->p, h->size, h->flags & WRITE ? PROT_READ | PROT_WRITE : PROT_READ);
+}
+
+static void end_hold(struct hold *h) {
+	if (h->flags & COPY) {
+		on_pages(mprotect, h->p, h->size, PROT_NONE);
+		on_pages(madvise, h->p, h->size, holds ? MADV_NORMAL : MADV_DONTNEED);
+		reveal();
+		pthread_mutex_unlock(&copying);
+	}
+	shut(h->socket);
+	__libc_free(h);
+}
+
+int dm_pin(const void *p, size_t size, int mode) {
+	struct part x;
+	struct hold *h;
+	if (find(p, size, &x) || !(h = __libc_malloc(sizeof *h)))
+		return -1;
+	*h = (struct hold){p, size, -1, (mode & WRITE) | (x.copied ? COPY : 0), holds};
+	if (x.copied) {
+		pthread_mutex_lock(&copying);
+		on_pages(mprotect, p, size, PROT_READ | PROT_WRITE);
+	}
+	struct call c = {.ask = {HOLD, 0, {x.address, x.claim, x.offset, size, (uint64_t)h->flags}}, .into = (void *)p, .room = x.copied ? size : 0};
+	if ((h->socket = door_begin(&c)) < 0) {
+		end_hold(h);
+		return -1;
+	}
+	holds = h;
+	reveal();
+	return 0;
+}
+
+int dm_get(const void *p, size_t size, int mode) {
+	struct part x;
+	if (find(p, size, &x))
+		return -1;
+	if (x.copied)
+		return dm_pin(p, size, mode);
+	int populate = mode & WRITE ? POPULATE_WRITE : POPULATE_READ;
+	if (size <= PAGE && on_pages(madvise, p, size, populate) == 0)
+		return 0;
+	return ask(GET, p, size, mode & WRITE, 0);
+}
+
+int dm_put(const void *p, size_t size) {
+	struct hold **at = &holds, *h;
+	while (*at && ((*at)->p != p || (*at)->size != size))
+		at = &(*at)->next;
+	struct part x;
+	if (!(h = *at))
+		return find(p, size, &x) ? -1 : x.copied ? fail(EINVAL, "this thread has not called dm_get for %zu bytes at %p", size, p) : 0;
+	*at = h->next;
+	int result = door_ask(h->socket, &(struct call){.ask = {PUT, h->flags == (WRITE | COPY) ? (uint32_t)size : 0, {0}}, .data = p});
+	end_hold(h);
+	return result;
+}
+
+void holds_in_child(void) {
+	for (; holds; holds = holds->next)
+		shut(holds->socket);
+	copying = (pthread_mutex_t)PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
+}
+
+int dm_sync(const void *p, size_t size) { return ask(SYNC, p, size, 0, 0); }
+int dm_accept(const void *p) { return ask(ACCEPT, p, 1, 0, 0); }
+int dm_wake(const uint32_t *word, int count) { return ask(WAKE, word, sizeof *word, (uint64_t)count, 0); }
+int dm_wait(const uint32_t *word, uint32_t value, int milliseconds) { return ask(WAIT, word, sizeof *word, value, (uint64_t)milliseconds); }
+
+int dm_fence(void) {
+	int result = 0;
+	pthread_mutex_lock(&views_lock);
+	for (struct view *v = views; v && result == 0; v = v->next)
+		result = door_call(&(struct call){.ask = {FENCE, 0, {v->address, v->claim, 0, 1}}});
+	pthread_mutex_unlock(&views_lock);
+	return result;
+}
+
+/* change makes a word (word & keep) + add in one step, with or without userfaultfd. It returns the old word, or -1. */
+static int64_t change(uint32_t *word, uint32_t keep, uint32_t add) {
+	for (;;) {
+		if (dm_get(word, sizeof *word, DM_WRITE))
+			return -1;
+		uint32_t old = __atomic_load_n(word, __ATOMIC_SEQ_CST);
+		while (!__atomic_compare_exchange_n(word, &old, (old & keep) + add, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)) {
+		}
+		if (dm_put(word, sizeof *word) == 0)
+			return old;
+		if (errno != ESTALE)
+			return -1;
+	}
+}
+
+enum { LOCKED = 1, AWAITED = 2 };
+
+int dm_lock(dm_lock_t *lock) {
+	int64_t old = change(&lock->state, AWAITED, LOCKED);
+	while (old > 0 && (old = change(&lock->state, 0, LOCKED | AWAITED)) > 0)
+		if (dm_wait(&lock->state, LOCKED | AWAITED, -1))
+			return -1;
+	return (int)old;
+}
+
+int dm_unlock(dm_lock_t *lock) {
+	int64_t old = change(&lock->state, 0, 0);
+	return old < 0 ? -1 : old & AWAITED ? dm_wake(&lock->state, 1) : 0;
+}
+
+int dm_barrier(dm_barrier_t *barrier, uint32_t parties) {
+	int64_t round = change(&barrier->round, ~0U, 0), before = round < 0 ? -1 : change(&barrier->arrived, ~0U, 1), now;
+	if (before < 0)
+		return -1;
+	if (before + 1 >= parties)
+		return change(&barrier->arrived, 0, 0) < 0 || change(&barrier->round, ~0U, 1) < 0 ? -1 : dm_wake(&barrier->round, INT_MAX);
+	while ((now = change(&barrier->round, ~0U, 0)) == round)
+		if (dm_wait(&barrier->round, (uint32_t)round, -1))
+			return -1;
+	return now < 0 ? -1 : 0;
+}

@@ -1,0 +1,114 @@
+#include "view.h"
+
+/* As in package uffd. */
+#define FEATURES (1 << 0 | 1 << 5 | 1 << 8 | 1 << 10 | 1 << 11 | 1 << 12 | 1 << 14)
+#define ALL_FAULTS 7
+
+pthread_mutex_t views_lock = PTHREAD_MUTEX_INITIALIZER;
+struct view *_Atomic views;
+
+int view_open(struct view *v, const char *name, size_t size, int flags) {
+	int fd;
+	struct call c = {.ask = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}}, .data = name, .take = &fd};
+	if (door_call(&c))
+		return -1;
+	v->address = c.answer.args[0];
+	v->token = c.answer.args[1];
+	v->size = c.answer.args[2];
+	v->claim = c.answer.args[3];
+	return fd;
+}
+
+int view_unlink(const char *name, int flags) {
+	return door_call(&(struct call){.ask = {UNLINK, (uint32_t)strnlen(name, PAGE), {[3] = (uint64_t)flags}}, .data = name});
+}
+
+static void forget(struct view *v) {
+	struct stat s;
+	if (fstat(v->uffd, &s) == 0 && s.st_ino == v->inode)
+		shut(v->uffd);
+	if (v->file)
+		sys_munmap(v->file, PAGE);
+	v->uffd = -1;
+	v->file = NULL;
+}
+
+/* watch has mapd serve the faults of a view. Only then may the program touch it. */
+static int watch(struct view *v) {
+	size_t size = v->length < v->size - v->offset ? v->length : v->size - v->offset;
+	madvise(v->start, v->length, MADV_DONTDUMP);
+	madvise(v->start, v->length, MADV_NOHUGEPAGE);
+	if (ioctl(v->uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v->start, v->length}, .mode = ALL_FAULTS}))
+		return fail(errno, "userfaultfd does not take the memory: %s", strerrordesc_np(errno));
+	if (door_call(&(struct call){.ask = {WATCH, 0, {v->address, v->claim, v->offset, size, (uintptr_t)v->start}}, .give = &v->uffd}))
+		return -1;
+	return mprotect(v->start, v->length, v->prot);
+}
+
+static int attach(struct view *v, int fd, int place) {
+	static bool said;
+	struct stat s;
+	if ((v->uffd = new_uffd(FEATURES)) >= 0) {
+		fstat(v->uffd = high(v->uffd), &s);
+		v->inode = s.st_ino;
+	} else if (errno != ENOTSUP || !v->opens) {
+		return -1;
+	} else {
+		if (!said)
+			say(STDERR_FILENO, "shared memory cannot be used by touch here: %s; it works between dm_get and dm_put", failure());
+		said = true;
+		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
+	}
+	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, (off_t)v->offset);
+	if (start == MAP_FAILED)
+		fail(errno, "the memory cannot be mapped at %p: %s", (void *)v->start, strerrordesc_np(errno));
+	else if (madvise(v->start = start, v->length, MADV_DONTFORK) == 0 && (v->file || watch(v) == 0))
+		return 0;
+	int error = errno;
+	sys_munmap(start, v->length);
+	forget(v);
+	errno = error;
+	return -1;
+}
+
+int view_map(struct view *v, int fd, int place) {
+	struct view *kept = __libc_malloc(sizeof *kept);
+	if (!kept || attach(v, fd, place)) {
+		__libc_free(kept);
+		return -1;
+	}
+	v->next = views;
+	*kept = *v;
+	views = kept;
+	return 0;
+}
+
+struct view *view_at(const void *p, size_t size) {
+	struct view *v = views;
+	while (v && (uintptr_t)p - (uintptr_t)v->start >= v->length && (uintptr_t)v->start - (uintptr_t)p >= size)
+		v = v->next;
+	return v;
+}
+
+void view_drop(struct view *v) {
+	if (views == v)
+		views = v->next;
+	for (struct view *before = views; before; before = before->next)
+		if (before->next == v)
+			before->next = v->next;
+	forget(v);
+	__libc_free(v);
+}
+
+/* A child has holes where its parent has views, because its faults would reach nobody. It maps them anew. */
+void views_in_child(void) {
+	for (struct view *v = views; v; v = v->next)
+		sys_mmap(v->start, v->length, PROT_NONE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	for (struct view *v = views; v; v = v->next) {
+		forget(v);
+		int fd = view_open(v, "", 0, 0);
+		if (fd < 0 || attach(v, fd, MAP_FIXED))
+			say(STDERR_FILENO, "this child lacks the shared memory at %p: %s", (void *)v->start, failure());
+		shut(fd);
+	}
+}

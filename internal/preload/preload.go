@@ -1,0 +1,117 @@
+package preload
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"debug/elf"
+	"embed"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+//go:embed c all:lib
+var files embed.FS
+
+// Header is dmalloc.h.
+//
+//go:embed c/dmalloc.h
+var Header string
+
+func sources(pattern string) []string {
+	names, _ := fs.Glob(files, "c/"+pattern) // the patterns are good
+	return names
+}
+
+// fileName is as build.sh makes it: PRELOAD1.
+func fileName() string {
+	sum := sha256.New()
+	for _, name := range sources("*") {
+		text, _ := files.ReadFile(name)
+		sum.Write(text)
+	}
+	return fmt.Sprintf("%x.so", sum.Sum(nil)[:8])
+}
+
+// Library is the path of the library in the user's cache. It puts it there if it is missing (PRELOAD2).
+func Library(ctx context.Context) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err == nil && strings.ContainsAny(cache, " :") {
+		err = fmt.Errorf("LD_PRELOAD cannot name %q, which has a blank or a colon", cache)
+	}
+	path := filepath.Join(cache, "dmalloc", fileName())
+	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
+		return path, nil
+	}
+	var work string
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(path), 0o755)
+	}
+	if err == nil {
+		work, err = os.MkdirTemp(filepath.Dir(path), "build")
+	}
+	if err != nil {
+		return "", fmt.Errorf("the library for programs needs a place: %w; set XDG_CACHE_HOME to another directory", err)
+	}
+	defer os.RemoveAll(work)
+	made := filepath.Join(work, "lib", fileName())
+	if err := os.CopyFS(work, files); err != nil {
+		return "", fmt.Errorf("unpack the library for programs: %w", err)
+	}
+	if _, err := os.Stat(made); err != nil {
+		if err := compile(ctx, work, slices.Concat([]string{"@c/flags", "-shared", "-o", made}, sources("*.c"), []string{"-ldl"})...); err != nil {
+			return "", err
+		}
+	}
+	return path, os.Rename(made, path)
+}
+
+// compile runs the C compiler in a directory.
+func compile(ctx context.Context, dir string, args ...string) error {
+	cc := exec.CommandContext(ctx, "cc", args...)
+	cc.Dir = dir
+	said, err := cc.CombinedOutput()
+	switch {
+	case errors.Is(err, exec.ErrNotFound):
+		return errors.New("the library for programs needs a C compiler once: apt-get install gcc libc6-dev")
+	case err != nil:
+		return fmt.Errorf("cc has failed (it needs glibc 2.32 or newer, with its headers): %w\n%s", err, said)
+	}
+	return nil
+}
+
+// ErrGo is a Go program, which has a heap of its own and reaches shared memory with package mem.
+var ErrGo = errors.New("it is a Go program, which uses neither malloc nor shm_open; package dmalloc/client/mem gives it shared memory")
+
+// Ignores says why a program would not take the library, nil if it would or is a script.
+func Ignores(path string) error {
+	f, err := elf.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	var loader []byte
+	for _, p := range f.Progs {
+		if p.Type == elf.PT_INTERP {
+			loader, _ = io.ReadAll(io.LimitReader(p.Open(), 4096)) // the kernel will refuse a broken file
+		}
+	}
+	switch s, err := os.Stat(path); {
+	case f.Section(".go.buildinfo") != nil:
+		return ErrGo
+	case loader == nil:
+		return errors.New("it is linked statically, and so ignores LD_PRELOAD; use a build that is linked dynamically")
+	case f.Class != elf.ELFCLASS64 || bytes.Contains(loader, []byte("musl")):
+		return errors.New("it is built for 32 bits or for musl; use a 64-bit build for glibc")
+	case err == nil && s.Mode()&(os.ModeSetuid|os.ModeSetgid) != 0:
+		return errors.New("it is setuid or setgid, and so ignores LD_PRELOAD; put it before dmalloc run, as in sudo dmalloc run")
+	}
+	return nil
+}

@@ -1,0 +1,231 @@
+package mapd
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/internal/door"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+const (
+	maxClaims  = 4096 // on one memory
+	scanBegins = 16   // pages that a program touches in order before the next ones are fetched ahead
+	scanAhead  = 4 * grant.MaxRun
+)
+
+type claimNote struct {
+	ID     uint64 // the byte of the file that is locked: MAPD3
+	Memory message.Addr
+	Pid    int
+
+	Start        uint64 // where the program has mapped pages
+	First, Pages int    // and which; none without a userfaultfd
+	Poisoned     []int
+}
+
+// claim is a program's file of a shared memory, and its mapping of it.
+type claim struct {
+	claimNote
+	uffd   uffd.FD
+	faults *os.File // the same, for reading
+	next   int      // the page behind those that it was given last
+	streak int      // pages that it has touched in order
+}
+
+// where is the addresses at which the program has some of the pages.
+func (c *claim) where(first, n int) (start, size uint64) {
+	from, to := max(first, c.First), min(first+n, c.First+c.Pages)
+	return c.Start + uint64(from-c.First)*pageSize, uint64(max(to-from, 0)) * pageSize
+}
+
+func (c *claim) wake() {
+	if c.Pages > 0 {
+		c.uffd.Wake(c.where(c.First, c.Pages))
+	}
+}
+
+// claim opens the memory's file for a program.
+func (m *memory) claim(pid int, handle bool) (a door.Letter, err error) {
+	if len(m.claims) >= maxClaims {
+		if m.sweep(); len(m.claims) >= maxClaims {
+			return a, message.Errorf(message.OutOfMemory, "the memory at %s is open %d times on this node, as often as it can be; close some", m.Address, maxClaims)
+		}
+	}
+	flags := unix.O_RDWR
+	if handle {
+		flags = unix.O_WRONLY | unix.O_APPEND // and the file cannot grow
+	}
+	f, err := m.pages.reopen(flags)
+	if err != nil {
+		return a, err
+	}
+	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid}}
+	if err := door.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
+		f.close()
+		return a, err
+	}
+	m.note(c)
+	m.adopt(c)
+	return door.Letter{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
+}
+
+func (m *memory) note(c *claim) {
+	if c.Pages > 0 {
+		m.w.keep(keptClaim, c.ID, c.claimNote, int(c.uffd))
+	} else {
+		m.w.keep(keptClaim, c.ID, c.claimNote)
+	}
+}
+
+// adopt begins to serve a claim. Faults that a worker before has read come again when their threads are woken.
+func (m *memory) adopt(c *claim) {
+	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
+		return
+	}
+	c.faults = os.NewFile(uintptr(c.uffd), "userfaultfd")
+	c.wake()
+	go func() { // ends when the claim is dismissed
+		b := make([]byte, 16*uffd.MessageSize)
+		for {
+			n, err := c.faults.Read(b)
+			if err != nil {
+				return
+			}
+			m.do(func() {
+				for one := range slices.Chunk(b[:n], uffd.MessageSize) {
+					if f, ok := uffd.ParseFault(one); ok && f.Address-c.Start < uint64(c.Pages)*pageSize {
+						m.fault(c, f)
+					}
+				}
+			})
+		}
+	}()
+}
+
+// sweep dismisses the claims of programs that have ended, or have closed the memory.
+func (m *memory) sweep() {
+	for _, c := range m.claims {
+		if !door.Locked(int(m.pages), c.ID) {
+			m.dismiss(c)
+		}
+	}
+}
+
+func (m *memory) dismiss(c *claim) {
+	m.waiters = slices.DeleteFunc(m.waiters, func(w *waiter) bool { return w.claim == c })
+	if c.faults != nil {
+		_ = c.faults.Close()
+	}
+	c.Pages = 0
+	delete(m.claims, c.ID)
+	m.w.keep(keptClaim, c.ID, nil)
+}
+
+func (m *memory) programs() (all []message.Program) {
+	m.sweep()
+	for _, c := range m.claims {
+		all = append(all, message.Program{Node: m.w.self.Node, Pid: c.Pid})
+	}
+	slices.SortFunc(all, func(a, b message.Program) int { return cmp.Compare(a.Pid, b.Pid) })
+	all = slices.Compact(all)
+	for i := range all {
+		all[i].Name = programName(all[i].Pid)
+	}
+	return all
+}
+
+// fault answers a thread, at once or when its page has come.
+func (m *memory) fault(c *claim, f uffd.Fault) {
+	page := c.First + int((f.Address-c.Start)/pageSize)
+	if page != c.next && page != c.next-1 { // the latter writes what it has just read
+		c.streak = 0
+	}
+	ahead := 0
+	if c.streak >= scanBegins {
+		ahead = min(c.streak, scanAhead)
+	}
+	if m.usable(page, f.Write) {
+		m.allow(c, page)
+		m.want(c.next, ahead, f.Write)
+		return
+	}
+	if slices.ContainsFunc(m.waiters, func(w *waiter) bool {
+		return w.claim == c && uint(page-w.first) < uint(w.n) && w.write == f.Write && w.thread != 0
+	}) {
+		return // a signal has interrupted the thread, or another one waits for the same
+	}
+	began := time.Now()
+	u := m.missedPage(page, c.Pid, f, began)
+	first, n := m.fought(page, f, began)
+	// A thread keeps lower pages while it waits, so one instruction gets both of its pages, and no two threads wait for each other.
+	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
+	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, ahead: ahead, write: f.Write}
+	if h.growing = n > 1; h.growing {
+		w.hold, w.ahead = h, 0
+	}
+	w.then = func(err error) {
+		switch {
+		case err == nil:
+			m.allow(c, first)
+			u.arrived(began)
+		case n == 1:
+			m.poison(c, page, err)
+		}
+		if n > 1 { // if one of them is lost, the thread asks again for its page alone
+			c.wake()
+		}
+		if h.growing = false; n > 1 || u.stay > 0 {
+			m.hold(h, u.stay)
+		}
+	}
+	m.wait(w)
+}
+
+// allow lets a program reach a page, and those behind it that are alike.
+func (m *memory) allow(c *claim, page int) {
+	write, n := m.usable(page, true), 1
+	for n < grant.MaxRun && page+n < len(m.table) && m.usable(page+n, false) && m.usable(page+n, true) == write {
+		n++
+	}
+	if start, size := c.where(page, n); size > 0 {
+		c.uffd.Allow(start, size, write)
+	}
+	if page == c.next {
+		c.streak += min(n, c.streak+1)
+	}
+	c.next = page + n
+}
+
+func (m *memory) poison(c *claim, page int, why error) {
+	if len(c.Poisoned) == 0 {
+		say(c.Pid, why.Error())
+	}
+	c.Poisoned = append(c.Poisoned, page)
+	m.note(c)
+	start, _ := c.where(page, 1)
+	c.uffd.Poison(start)
+}
+
+// heal tries to bring the pages that are poisoned, for these cause no more faults.
+func (m *memory) heal() {
+	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).heals)
+	for _, c := range m.claims {
+		for _, page := range c.Poisoned {
+			m.waiters = append(m.waiters, &waiter{claim: c, first: page, n: 1, then: func(err error) {
+				if err == nil && door.Locked(int(m.pages), c.ID) {
+					m.allow(c, page)
+					c.Poisoned = slices.DeleteFunc(c.Poisoned, func(p int) bool { return p == page })
+					m.note(c)
+				}
+			}})
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package mapd
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// cluster is the worker's way to the nodes. It has the faults of its node's links, as it would on a real machine.
+type cluster struct {
+	*transport.Transport
+	w    *worker
+	heap atomic.Pointer[client.Heap]
+	dir  atomic.Pointer[message.Directory]
+	mu   sync.Mutex // one follow at a time
+}
+
+func newCluster(w *worker) (*cluster, error) {
+	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: client.Options{Certs: w.certs}.TLS()})
+	return &cluster{Transport: t, w: w}, err
+}
+
+// SetDirectory is for client.Carrier.
+func (c *cluster) SetDirectory(d *message.Directory) {
+	c.dir.Store(d)
+	c.follow()
+}
+
+// nodes are those of the directory, and behind them those of the brief, whose addresses are newer.
+func (c *cluster) nodes() (all []message.Node) {
+	if d := c.dir.Load(); d != nil {
+		all = append(all, d.Nodes...)
+	}
+	return append(all, c.w.brief.Load().Peers...)
+}
+
+func (c *cluster) follow() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	peers := map[message.NodeID]transport.Peer{}
+	for _, n := range c.nodes() {
+		if c.SetFault(n.ID, transport.LinkFault(c.w.fault(n.ID))); n.Address != "" {
+			peers[n.ID] = transport.Peer{Address: n.Address}
+		}
+	}
+	c.SetPeers(peers)
+}
+
+// fault is what is wrong on purpose with the way to a node.
+func (w *worker) fault(to message.NodeID) fault.Link {
+	b := w.brief.Load()
+	if b.Frozen {
+		return fault.Link{Cut: true}
+	}
+	return b.Faults.Links[to]
+}
+
+// client waits until a node has told the directory.
+func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
+	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
+		if nodes := c.nodes(); (len(nodes) == 0 || !c.meet(ctx, nodes[i%len(nodes)].ID)) && !rest(ctx, 10*time.Millisecond) {
+			return nil, message.Errorf(message.Unavailable, "the mapd of node %s reaches no node of its cluster; status in the shell says why", c.w.self.Node)
+		}
+	}
+	return c.heap.Load(), nil
+}
+
+func (c *cluster) meet(ctx context.Context, n message.NodeID) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var d message.Directory
+	if a, err := c.Call(ctx, n, message.New(message.DIRECTORY), nil); err != nil || json.Unmarshal(a.Data, &d) != nil || d.Settings.Cluster != c.w.brief.Load().Cluster {
+		return false
+	}
+	h, err := client.New(client.Config{Carrier: c, Home: c.w.self.Node, Directory: &d})
+	return err == nil && c.heap.CompareAndSwap(nil, h)
+}
+
+// ask has the leader of the company answer that has the message's address.
+func (c *cluster) ask(ctx context.Context, m *message.Message) (*message.Message, error) {
+	h, err := c.client(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return h.AtAddress(ctx, m)
+}

@@ -1,0 +1,283 @@
+package mapd
+
+import (
+	"context"
+	"math"
+	"net"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/internal/door"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+// guest is a connection of a program.
+type guest struct {
+	*door.Conn
+	w    *worker
+	pid  int
+	heap *heap
+	put  func(data []byte) error // ends what it holds; nil if that is nothing
+}
+
+// request is one about some bytes of a shared memory.
+type request struct {
+	*guest
+	m            *memory
+	offset, size uint64
+	first, n     int // pages
+}
+
+func (w *worker) serveProgram(c net.Conn) {
+	g := &guest{Conn: &door.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
+	g.control(func(fd int) {
+		if who, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+			g.pid = int(who.Pid)
+		}
+	})
+	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
+		a, err := g.answer(&q)
+		if q.Close(); err != nil {
+			a.Close()
+			a = door.Refusal(err)
+		}
+		_ = g.Send(a) // Receive notices a program that has gone
+		a.Close()
+	}
+	if g.put != nil {
+		_ = g.put(nil)
+	}
+}
+
+func (g *guest) control(f func(fd int)) {
+	if raw, err := g.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
+	}
+}
+
+// left says whether the program has hung up.
+func (g *guest) left() (is bool) {
+	g.control(func(fd int) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		is = n > 0
+	})
+	return is
+}
+
+func (g *guest) answer(q *door.Letter) (a door.Letter, err error) {
+	switch {
+	case g.put != nil && q.Op == door.Put:
+		err, g.put = g.put(q.Data), nil
+	case q.Op == door.Open || q.Op == door.Unlink:
+		ctx, cancel := context.WithTimeout(context.Background(), askTime)
+		defer cancel()
+		h, err := g.w.cluster.client(ctx)
+		if err != nil {
+			return a, err
+		}
+		if q.Op == door.Unlink {
+			return a, g.unlink(ctx, h, nameOf(*q))
+		}
+		return g.open(ctx, h, *q)
+	case q.Op >= door.Watch && q.Op <= door.Accept && q.Op != door.Put && g.put == nil:
+		a.Data, err = g.shared(q)
+	case q.Op == door.Device:
+		fd, err := uffd.OpenDevice()
+		if err != nil {
+			return a, message.Errorf(message.Unsupported, "%v", err)
+		}
+		a.FDs = []int{fd}
+	case q.Op == door.Tell:
+		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
+	case q.Op == door.Heap && len(q.FDs) == 1:
+		g.heap, err = g.w.heaps.meet(file(q.FDs[0]))
+	case q.Op == door.Stash && g.heap != nil && q.Args[0] < maxChunks && len(q.Data) == chunkSize:
+		err = g.w.heaps.stash(g.heap, q.Args[0], q.Data)
+	case q.Op == door.Fetch && g.heap != nil && q.Args[0] < maxChunks:
+		a.Data, err = g.w.heaps.fetch(g.heap, q.Args[0])
+	default:
+		err = message.Errorf(message.Unsupported, "mapd does not answer request %d here; use the library of the same dmalloc as the node", q.Op)
+	}
+	return a, err
+}
+
+// shared answers the requests about a shared memory.
+func (g *guest) shared(q *door.Letter) ([]byte, error) {
+	var c *claim
+	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
+	m := r.m
+	if m == nil || !m.do(func() { c = m.claims[q.Args[1]] }) || c == nil {
+		return nil, gone(message.Addr(q.Args[0]))
+	}
+	if r.size == 0 || r.offset >= m.Size || r.size > m.Size-r.offset {
+		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d were asked for, and the memory at %s has %d", r.size, r.offset, m.Address, m.Size)
+	}
+	r.first = int(r.offset / pageSize)
+	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
+	switch flags := q.Args[4]; q.Op {
+	case door.Watch:
+		return nil, r.watch(c, q)
+	case door.Get:
+		return nil, r.pages(&waiter{write: flags&door.Write != 0}, nil, func(done func(error)) { done(nil) })
+	case door.Hold:
+		return r.hold(&hold{first: r.first, write: flags&door.Write != 0, copied: flags&door.Copy != 0, growing: true})
+	case door.Sync:
+		return nil, r.await(nil, func(done func(error)) { m.flush(&flush{first: r.first, n: r.n, then: done}) })
+	case door.Fence:
+		return nil, r.until(useTime, func() bool { m.expire(); return m.until != 0 })
+	case door.Wait:
+		return nil, r.sleep(uint32(q.Args[4]), int64(q.Args[5]))
+	case door.Wake:
+		m.do(func() {
+			x := grant.Message{Kind: grant.Wake, Stamp: r.offset, Pages: int(min(q.Args[4], math.MaxInt32))}
+			for node := range m.links {
+				m.Send(node, x)
+			}
+			m.Send(g.w.self.Node, x)
+		})
+		return nil, nil
+	}
+	return nil, r.accept()
+}
+
+func (r request) watch(c *claim, q *door.Letter) error {
+	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
+		return message.Errorf(message.InvalidArgument, "mapd has got no userfaultfd of the program; it may have too many files open")
+	}
+	r.m.do(func() {
+		if c.faults == nil && r.m.claims[c.ID] == c { // or the request came twice
+			c.Start, c.First, c.Pages, c.uffd, q.FDs = q.Args[4], r.first, r.n, uffd.FD(q.FDs[0]), nil
+			r.m.note(c)
+			r.m.adopt(c)
+		}
+	})
+	return nil
+}
+
+// await begins something in the memory, and waits until that calls done.
+func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
+	result := make(chan error, 1)
+	r.m.do(func() { begin(func(err error) { result <- err }) })
+	for look := time.Tick(2 * tickTime); ; {
+		select {
+		case err := <-result:
+			return err
+		case <-r.m.ctx.Done():
+			return gone(r.m.Address)
+		case <-timeout:
+			return message.Errorf(message.Timeout, "nobody has woken those who wait at %s", r.m.Address+message.Addr(r.offset))
+		case <-look:
+			if r.left() {
+				return context.Canceled
+			}
+		}
+	}
+}
+
+// pages waits for the request's pages, and calls here when the last has come.
+func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(error))) error {
+	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
+	return r.await(timeout, func(done func(error)) {
+		w.first, w.n, w.then = r.first, r.n, func(err error) {
+			if err != nil {
+				done(err)
+			} else {
+				here(done)
+			}
+		}
+		r.m.expire()
+		r.m.wait(w)
+	})
+}
+
+func (r request) hold(h *hold) (data []byte, err error) {
+	m := r.m
+	if r.size > door.MaxData {
+		return nil, message.Errorf(message.InvalidArgument, "%s cannot be held at once; take at most %s", message.SizeText(r.size), message.SizeText(door.MaxData))
+	}
+	put := func(data []byte) error {
+		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was cut off; nothing was copied back, get them again", m.Address+message.Addr(r.offset), door.HoldTime))
+		m.do(func() {
+			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
+				m.pages.write(data, int(r.offset))
+			}
+			if m.release(func(x *hold) bool { return x == h }) {
+				err = nil
+			}
+		})
+		return err
+	}
+	err = r.pages(&waiter{write: h.write, hold: h}, nil, func(done func(error)) {
+		h.growing = false
+		if m.hold(h, door.HoldTime); h.copied {
+			m.Protect(r.first, r.n)
+			data = m.pages.read(make([]byte, r.size), int(r.offset))
+		}
+		done(nil)
+	})
+	if err != nil {
+		_ = put(nil)
+		return nil, err
+	}
+	r.put = put
+	return data, nil
+}
+
+// sleep looks at the word and lies down in one step, so a Wake that follows a write is not missed.
+func (r request) sleep(value uint32, ms int64) error {
+	if r.size != 4 || r.offset%4 != 0 {
+		return message.Errorf(message.InvalidArgument, "programs wait at words of 4 bytes whose address is a multiple of 4")
+	}
+	var timeout <-chan time.Time
+	if ms >= 0 {
+		timeout = time.After(time.Duration(min(max(ms, 1), math.MaxInt32)) * time.Millisecond)
+	}
+	m, s := r.m, &sleep{offset: r.offset}
+	err := r.pages(&waiter{}, timeout, func(done func(error)) {
+		if order.Uint32(m.pages.read(make([]byte, 4), int(r.offset))) != value {
+			done(nil)
+			return
+		}
+		s.then, m.sleeps = done, append(m.sleeps, s)
+	})
+	m.do(func() {
+		if i := slices.Index(m.sleeps, s); i >= 0 {
+			m.sleeps = slices.Delete(m.sleeps, i, i+1)
+		} else if err != nil && s.then != nil {
+			m.wake(r.offset, 1) // it has used up a Wake without hearing it
+		}
+	})
+	return err
+}
+
+// until waits for something that needs an answer of the company's leader.
+func (r request) until(most time.Duration, so func() bool) error {
+	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+		if !r.m.do(func() { is = so() }) {
+			return gone(r.m.Address)
+		}
+		if is {
+			return nil
+		}
+	}
+	return message.Errorf(message.Fenced, "node %s does not reach the company of the memory at %s, so others may go on without what was written here", r.w.self.Node, r.m.Address)
+}
+
+// accept returns when the programs of this node can touch the pages again.
+func (r request) accept() error {
+	ctx, cancel := context.WithTimeout(r.m.ctx, askTime)
+	defer cancel()
+	m, q := r.m, message.New(message.MAP)
+	q.Address, q.Token, q.Value, q.Data = m.Address, m.Token, message.MapAccept, []byte("{}")
+	a, err := r.w.cluster.ask(ctx, q)
+	if err != nil {
+		return err
+	}
+	return r.until(askTime, func() bool {
+		return m.epoch >= a.Length && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).heals)
+	})
+}

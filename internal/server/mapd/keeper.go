@@ -1,0 +1,252 @@
+package mapd
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/signal"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/boottime"
+	"dmalloc/internal/door"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+// The descriptors that a worker starts with. A keeper starts with the first.
+const (
+	doorFD = 3 + iota
+	peersFD
+	pulseFD
+	shelfFD
+)
+
+// pulse is a page that keeper and worker share.
+type pulse struct {
+	due     atomic.Int64 // on the clock of leases: the worker is replaced then (MAPD2)
+	session uint64
+}
+
+const (
+	guardLook = 100 * time.Millisecond
+	startTime = 5 * time.Second // of a worker, until its first pulse
+)
+
+// kept is something that outlives workers (MAPD1). Its kind is the Op of its letter, and the first argument tells it from others of
+// the kind. A letter without data takes it off the shelf.
+type kept struct {
+	kind uint32
+	id   uint64
+}
+
+// The kinds, in the order in which a worker gets them.
+const (
+	keptSpares = iota + 1
+	keptMemory
+	keptClaim
+	keptSlots
+	keptPeer
+	keptHeap
+	keptStash
+)
+
+type keeper struct {
+	brief  door.Brief
+	briefs <-chan door.Brief
+	files  []*os.File
+	pulse  *pulse
+	shelf  map[kept]door.Letter
+}
+
+// readBriefs reads until in ends.
+func readBriefs(in io.Reader) <-chan door.Brief {
+	all := make(chan door.Brief)
+	go func() { // ends with in, or with the process
+		defer close(all)
+		for d := json.NewDecoder(in); ; {
+			var b door.Brief
+			if d.Decode(&b) != nil {
+				return
+			}
+			all <- b
+		}
+	}()
+	return all
+}
+
+// Keep is the keeper's process. It ends after its standard input has.
+func Keep() error {
+	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // also for workers: whoever started the node says when to go
+	k := &keeper{briefs: readBriefs(os.Stdin), shelf: map[kept]door.Letter{}}
+	k.brief = <-k.briefs
+	if err := k.open(); err != nil {
+		return err
+	}
+	defer k.abandon()
+	for failures := 0; ; {
+		began := time.Now()
+		err := k.watch()
+		if err == nil || k.brief.Dead || k.briefs == nil {
+			return nil
+		}
+		var exit interface{ ExitCode() int }
+		if failures++; time.Since(began) > time.Second || errors.As(err, &exit) && exit.ExitCode() < 0 {
+			failures = 0
+		}
+		if failures == 10 {
+			return fmt.Errorf("its workers fail: %w", err)
+		}
+	}
+}
+
+func (k *keeper) open() error {
+	host, _, err := net.SplitHostPort(k.brief.Listen)
+	if err != nil {
+		return fmt.Errorf("mapd is started by its node, which says where to listen: %w", err)
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	peers, err := l.(*net.TCPListener).File()
+	if err != nil {
+		return err
+	}
+	f, err := newFile("dmalloc-pulse", message.PageSize)
+	if err != nil {
+		return err
+	}
+	page, err := f.mapped()
+	if err != nil {
+		return err
+	}
+	k.pulse = &as[pulse](page)[0]
+	k.pulse.session = rand.Uint64()>>12 + 1 // JSON carries it whole
+	k.files = []*os.File{os.NewFile(doorFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
+	return nil
+}
+
+// watch runs one worker until it ends.
+func (k *keeper) watch() error {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	theirs := os.NewFile(uintptr(pair[1]), "shelf")
+	defer theirs.Close()
+	line, err := door.Socket(pair[0])
+	if err != nil {
+		return err
+	}
+	defer line.Close()
+	cmd := door.Self("mapd", "--worker")
+	cmd.ExtraFiles, cmd.Stdout = append(slices.Clip(k.files), theirs), os.Stdout
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	k.pulse.due.Store(int64(boottime.Exact() + startTime))
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	_ = theirs.Close()
+	ended := make(chan struct{})
+	go func() { // ends with the worker
+		defer close(ended)
+		k.serveShelf(line)
+	}()
+	go k.guard(cmd.Process, ended)
+	for {
+		if _ = json.NewEncoder(in).Encode(k.brief); k.brief.Dead { // it fails when the worker has ended
+			_ = cmd.Process.Kill()
+		}
+		select {
+		case <-ended:
+			return cmd.Wait()
+		case b, more := <-k.briefs:
+			if more {
+				k.brief = b
+			} else {
+				k.briefs, _ = nil, in.Close()
+			}
+		}
+	}
+}
+
+// guard kills a worker that is late: MAPD2.
+func (k *keeper) guard(worker *os.Process, ended <-chan struct{}) {
+	for look := time.Tick(guardLook); ; {
+		select {
+		case <-ended:
+			return
+		case <-look:
+			if int64(boottime.Exact()) > k.pulse.due.Load() {
+				_ = worker.Kill()
+			}
+		}
+	}
+}
+
+// serveShelf hands a worker all that is kept, and then keeps what the worker sends.
+func (k *keeper) serveShelf(line *door.Conn) {
+	for _, key := range slices.SortedFunc(maps.Keys(k.shelf), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
+		_ = line.Send(k.shelf[key]) // Receive notices a worker that has ended
+	}
+	_ = line.Send(door.Letter{})
+	for {
+		l, err := line.Receive()
+		if err != nil {
+			return
+		}
+		key := kept{l.Op, l.Args[0]}
+		old := k.shelf[key]
+		old.Close()
+		if delete(k.shelf, key); len(l.Data) > 0 {
+			l.Data = slices.Clone(l.Data)
+			k.shelf[key] = l
+		}
+	}
+}
+
+// abandon ends the shared memories that no worker has ended: MAPD4.
+func (k *keeper) abandon() {
+	for key, l := range k.shelf {
+		var m memoryNote
+		if key.kind != keptMemory || len(l.FDs) == 0 || json.Unmarshal(l.Data, &m) != nil {
+			continue
+		}
+		var claims []claimNote
+		for key, c := range k.shelf {
+			var note claimNote
+			if key.kind == keptClaim && json.Unmarshal(c.Data, &note) == nil && note.Memory == m.Address {
+				if claims = append(claims, note); len(c.FDs) > 0 {
+					defer uffd.FD(c.FDs[0]).Wake(note.Start, uint64(note.Pages)*message.PageSize)
+				}
+			}
+		}
+		abandon(file(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s has died", k.brief.Node))
+	}
+}
+
+// abandon is MAPD4. The caller wakes the threads that wait.
+func abandon(pages file, m memoryNote, claims []claimNote, why string) {
+	told := map[int]bool{}
+	for _, c := range claims {
+		if !told[c.Pid] && door.Locked(int(pages), c.ID) {
+			told[c.Pid] = true
+			say(c.Pid, fmt.Sprintf("the shared memory %s is gone from this program, because %s; the next access is a SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
+		}
+	}
+	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file
+}

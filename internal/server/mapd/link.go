@@ -1,0 +1,294 @@
+package mapd
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/certs"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/grant"
+	"dmalloc/message"
+)
+
+// Workers talk over connections of their own, which lose nothing and are read by the goroutine that does the work. Both sides
+// begin with a hello. On a link, frames follow in one direction:
+//
+//	u32 length of the rest    u64 address and u64 token of the mapping    a grant.Message
+
+var order = binary.LittleEndian
+
+type hello struct {
+	Magic    [4]byte
+	Cluster  [16]byte
+	From, To message.NodeID
+	Session  uint64
+	Stash    bool // the connection is for chunks of private heaps
+}
+
+const (
+	helloTime = 3 * time.Second
+	frameHead = 20
+	maxQueued = 256 << 20             // bytes on a link; beyond them it breaks
+	resend    = 20 * time.Millisecond // that a dropped packet costs
+)
+
+var errStranger = errors.New("another mapd has answered")
+
+func (w *worker) hello(to message.NodeID, stash bool) hello {
+	h := hello{Magic: [4]byte{'M', 'A', 'P', 1}, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
+	copy(h.Cluster[:], w.brief.Load().Cluster)
+	return h
+}
+
+// greeted reads a hello, which must be for this node and, with certificates, from the node that it names.
+func (w *worker) greeted(c net.Conn) (h hello, err error) {
+	if err := binary.Read(c, order, &h); err != nil {
+		return h, err
+	}
+	if own := w.hello(0, false); h.Magic != own.Magic || h.Cluster != own.Cluster || h.To != own.From || h.From >= message.MaxNodes {
+		return h, errStranger
+	}
+	if s, ok := c.(*tls.Conn); ok {
+		if n, err := certs.Whose(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
+			return h, errStranger
+		}
+	}
+	return h, c.SetDeadline(time.Time{})
+}
+
+// dial connects to the mapd of a node, and says its session.
+func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, uint64, error) {
+	c, err := net.DialTimeout("tcp", address, helloTime)
+	if err != nil {
+		return nil, 0, err
+	}
+	if w.certs != nil {
+		config := w.certs.Client().Clone()
+		config.ServerName, _, _ = net.SplitHostPort(address)
+		c = tls.Client(c, config)
+	}
+	var h hello
+	if err = errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Write(c, order, w.hello(to, stash))); err == nil {
+		h, err = w.greeted(c)
+	}
+	if err != nil || h.From != to {
+		_ = c.Close()
+		return nil, 0, cmp.Or(err, errStranger)
+	}
+	return c, h.Session, nil
+}
+
+func (w *worker) servePeer(c net.Conn) {
+	if w.certs != nil {
+		c = tls.Server(c, w.certs.Server())
+	}
+	_ = c.SetDeadline(time.Now().Add(helloTime))
+	h, err := w.greeted(c)
+	switch {
+	case err != nil || binary.Write(c, order, w.hello(h.From, h.Stash)) != nil:
+	case h.Stash:
+		w.stash.serve(c, h)
+	default:
+		readFrames(c, func(a message.Addr, token uint64, x grant.Message) {
+			if m := w.memory(a); m != nil && m.Token == token {
+				m.do(func() { m.hear(h.From, x) })
+			}
+		})
+	}
+}
+
+// readFrames reads until the connection ends, or a frame is malformed.
+func readFrames(c io.Reader, f func(a message.Addr, token uint64, x grant.Message)) {
+	var body bytes.Buffer // grows with what arrives, whatever length was claimed
+	in, head := &io.LimitedReader{R: bufio.NewReaderSize(c, 32<<10)}, make([]byte, frameHead)
+	for {
+		if _, err := io.ReadFull(in.R, head); err != nil || order.Uint32(head) > maxQueued {
+			return
+		}
+		body.Reset()
+		in.N = int64(order.Uint32(head)) - (frameHead - 4)
+		if _, err := body.ReadFrom(in); err != nil || in.N != 0 {
+			return
+		}
+		x, err := grant.Parse(body.Bytes())
+		if err != nil {
+			return
+		}
+		f(message.Addr(order.Uint64(head[4:])), order.Uint64(head[12:]), x)
+	}
+}
+
+func appendFrame(b []byte, a message.Addr, token uint64, x *grant.Message) []byte {
+	at := len(b)
+	b = x.Append(order.AppendUint64(order.AppendUint64(append(b, 0, 0, 0, 0), uint64(a)), token))
+	order.PutUint32(b[at:], uint32(len(b)-at-4))
+	return b
+}
+
+// links has one link to each worker that shares a memory with this one.
+type links struct {
+	w   *worker
+	mu  sync.Mutex // guards all, and the users of each
+	all map[string]*link
+}
+
+// link is one connection. Once it has broken it swallows what is sent, so nothing arrives behind a loss. Memories take a new one
+// with their next epoch.
+type link struct {
+	w     *worker
+	to    message.Mapper
+	users int
+	ctx   context.Context // ends when it is broken
+	snap  context.CancelFunc
+	wake  chan struct{} // has room for one
+
+	mu     sync.Mutex      // guards what follows
+	raw    syscall.RawConn // nil with TLS, and until it is connected
+	next   []byte
+	queue  []parcel
+	queued int // bytes, with those that are being written
+}
+
+type parcel struct {
+	bytes []byte
+	due   time.Time
+}
+
+func (s *links) take(to message.Mapper) *link {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.all[to.Listens]
+	if l == nil || l.ctx.Err() != nil || l.to.Session != to.Session {
+		l = &link{w: s.w, to: to, wake: make(chan struct{}, 1)}
+		l.ctx, l.snap = context.WithCancel(context.Background())
+		if s.all == nil {
+			s.all = map[string]*link{}
+		}
+		s.all[to.Listens] = l
+		go l.run() // ends when the link breaks, or its last user gives it back
+	}
+	l.users++
+	return l
+}
+
+func (s *links) give(all map[message.NodeID]*link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range all {
+		if l.users--; l.users == 0 {
+			if l.snap(); s.all[l.to.Listens] == l {
+				delete(s.all, l.to.Listens)
+			}
+		}
+	}
+}
+
+func (l *link) put(a message.Addr, token uint64, x *grant.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.next = appendFrame(l.next, a, token, x)
+}
+
+// flush sends what was put, and never waits. Where the socket has room, no other goroutine has to be woken.
+func (l *link) flush() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b, f := l.next, l.w.fault(l.to.Node)
+	if l.next = b[:0]; len(b) == 0 || l.ctx.Err() != nil {
+		return
+	}
+	if l.raw != nil && l.queued == 0 && f == (fault.Link{}) {
+		_ = l.raw.Write(func(fd uintptr) bool { // run meets the same error
+			n, _ := unix.Write(int(fd), b)
+			b = b[max(n, 0):]
+			return true
+		})
+	}
+	if len(b) == 0 {
+		return
+	}
+	if l.queued += len(b); l.queued > maxQueued {
+		l.snap()
+	}
+	l.queue = append(l.queue, parcel{bytes.Clone(b), time.Now().Add(lag(f))})
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+// lag is what a fault costs a connection, which sends again what was dropped.
+func lag(f fault.Link) time.Duration {
+	for f.Drop < 1 && rand.Float64() < f.Drop {
+		f.Delay += resend
+	}
+	return f.Delay
+}
+
+func (w *worker) cut(to message.NodeID) bool {
+	f := w.fault(to)
+	return f.Cut || f.Drop >= 1
+}
+
+func (l *link) run() {
+	defer l.snap()
+	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
+	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // nothing is lost yet
+		if !rest(l.ctx, tickTime) {
+			return
+		}
+	}
+	context.AfterFunc(l.ctx, func() { _ = c.Close() })
+	go func() { // nothing ever comes, but the end
+		_, _ = c.Read(make([]byte, 1))
+		l.snap()
+	}()
+	l.mu.Lock()
+	if plain, ok := c.(*net.TCPConn); ok {
+		l.raw, _ = plain.SyscallConn()
+	}
+	l.mu.Unlock()
+	for l.drain(c) {
+		select {
+		case <-l.wake:
+		case <-l.ctx.Done():
+			return
+		}
+	}
+}
+
+// drain writes what waits; false if the link is broken.
+func (l *link) drain(c net.Conn) bool {
+	l.mu.Lock()
+	queue := l.queue
+	l.queue = nil
+	l.mu.Unlock()
+	for _, p := range queue {
+		time.Sleep(time.Until(p.due))
+		for l.w.cut(l.to.Node) {
+			if !rest(l.ctx, resend) {
+				return false
+			}
+		}
+		if _, err := c.Write(p.bytes); err != nil {
+			return false
+		}
+		l.mu.Lock()
+		l.queued -= len(p.bytes)
+		l.mu.Unlock()
+	}
+	return true
+}

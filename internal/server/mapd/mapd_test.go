@@ -1,0 +1,63 @@
+package mapd
+
+import (
+	"bytes"
+	"math"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/internal/door"
+	"dmalloc/message"
+)
+
+// The frames that are read are those that the bytes begin with.
+func FuzzFrames(f *testing.F) {
+	one := appendFrame(nil, message.HeapBase, 9, &grant.Message{Kind: grant.Bytes, Epoch: 2, Pages: 1, Data: []byte("page")})
+	two := bytes.Repeat(one, 2)
+	f.Add(two)
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var again []byte
+		readFrames(bytes.NewReader(b), func(a message.Addr, token uint64, x grant.Message) { again = appendFrame(again, a, token, &x) })
+		if !bytes.HasPrefix(b, again) || bytes.HasPrefix(b, two) && len(again) < len(two) {
+			t.Fatalf("%x was read as %x", b, again)
+		}
+	})
+}
+
+// Every name of shm_open has a name of its own in the cluster.
+func FuzzNames(f *testing.F) {
+	for _, name := range []string{"psm_1a2b", "12", "0x500000000000", "node", "a b", "\x1b[2J", strings.Repeat("ü", 120)} {
+		f.Add(name)
+	}
+	posix := func(name string) string {
+		return nameOf(door.Letter{Args: [6]uint64{3: door.POSIX}, Data: []byte(name)})
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		if err := message.CheckName(posix(name)); name != "" && (err != nil || posix(name+" ") == posix(name+"!")) {
+			t.Fatalf("%q is %q: %v", name, posix(name), err)
+		}
+	})
+}
+
+func TestShortMemory(t *testing.T) {
+	root := fstest.MapFS{}
+	for _, step := range []struct {
+		file, text string
+		share      float64
+		wish       uint64
+	}{
+		{"proc/7/cgroup", "0::/a/b\n", 1, 0},
+		{"proc/meminfo", "MemTotal:    1000 kB\nMemFree: 1 kB\nMemAvailable:   500 kB\n", 0.5, 0},
+		{"sys/fs/cgroup/a/b/memory.max", "max\n", 0.5, 0},
+		{"sys/fs/cgroup/a/memory.current", "98\n", 0.5, 0},
+		{"sys/fs/cgroup/a/memory.max", "100\n", 0.02, 15000},
+		{"sys/fs/cgroup/a/memory.stat", "anon 92\ninactive_file 4\nactive_file 2\n", 0.08, 17000},
+	} {
+		root[step.file] = &fstest.MapFile{Data: []byte(step.text)}
+		if share := freeShare(root, 7); math.Abs(share-step.share) > 1e-9 || wish(17000, 16000, share) != step.wish {
+			t.Errorf("with %s: %v is left, and the wish is %d", step.file, share, wish(17000, 16000, share))
+		}
+	}
+}

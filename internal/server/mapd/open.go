@@ -1,0 +1,129 @@
+package mapd
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/door"
+	"dmalloc/message"
+)
+
+// nameOf is the cluster's name for what a request names. shm_open allows more names than the cluster does: these keep what
+// they can, and a hash tells them apart.
+func nameOf(q door.Letter) string {
+	name := string(q.Data)
+	if q.Args[3]&door.POSIX == 0 || name == "" || message.CheckName(name) == nil {
+		return name
+	}
+	plain := strings.Map(func(r rune) rune {
+		if message.IsName("a" + string(r)) {
+			return r
+		}
+		return '_'
+	}, name)
+	sum := sha256.Sum256(q.Data)
+	return fmt.Sprintf("shm-%.40s-%x", plain, sum[:8])
+}
+
+func (g *guest) String() string {
+	return fmt.Sprintf("%s (%d) on node %s", programName(g.pid), g.pid, g.w.self.Node)
+}
+
+// open answers Open.
+func (g *guest) open(ctx context.Context, h *client.Heap, q door.Letter) (a door.Letter, err error) {
+	note, flags := memoryNote{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
+	switch {
+	case note.Address != 0:
+	case strings.HasPrefix(note.Name, "0x"):
+		note.Address, err = message.ParseAddr(note.Name)
+		note.Name = ""
+	case flags&(door.Create|door.Nameless) != 0:
+		var made message.Mapped
+		made, err = h.MapWith(ctx, note.Name, note.Size, flags&(door.Only|door.Nameless) != 0)
+		note.Address = made.Address
+	default:
+		note.Address, err = h.Named(ctx, note.Name)
+	}
+	for err == nil && len(a.FDs) == 0 {
+		var m *memory
+		if m, err = g.w.join(ctx, h, note); m != nil {
+			m.do(func() {
+				switch {
+				case note.Token != 0 && note.Token != m.Token:
+					err = gone(m.Address)
+				case note.Size > m.Size:
+					err = message.Errorf(message.OutOfBounds, "the memory at %s has %s, and %s were asked for", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
+				case !m.leaving:
+					a, err = m.claim(g.pid, flags&door.Handle != 0)
+				}
+			})
+		}
+		if err == nil && len(a.FDs) == 0 && !rest(ctx, 2*time.Millisecond) {
+			err = message.Errorf(message.Timeout, "the company of the memory at %s does not answer; status in the shell says why", note.Address)
+		}
+	}
+	if err == nil && flags&door.Nameless != 0 {
+		_, err = h.MapStep(ctx, &message.Mapping{Address: note.Address}, message.MapUnlink, message.MapStep{By: g.String()})
+	}
+	return a, err
+}
+
+// join makes this node a member of a mapping, unless it is one. Nil without an error means that somebody else is at it.
+func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *memory, err error) {
+	if w.leaving.Load() {
+		return nil, message.Errorf(message.Unavailable, "node %s is ending", w.self.Node)
+	}
+	w.mu.Lock()
+	if m = w.memories[note.Address]; m != nil || w.opening[note.Address] {
+		w.mu.Unlock()
+		return m, nil
+	}
+	w.opening[note.Address] = true
+	w.mu.Unlock()
+	defer func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if delete(w.opening, note.Address); m != nil {
+			m.joined, w.memories[note.Address] = true, m
+			go m.attend()
+		}
+	}()
+	if x, err := h.Lookup(ctx, note.Address); err != nil {
+		return nil, err
+	} else if x.Address != note.Address {
+		return nil, message.Errorf(message.InvalidArgument, "%s lies inside the allocation at %s; open that address", note.Address, x.Address)
+	}
+	x, err := h.MapStep(ctx, &message.Mapping{Address: note.Address, Token: note.Token}, message.MapJoin, message.MapStep{Member: w.self})
+	if err != nil {
+		return nil, err
+	}
+	note.Size, note.Token = x.Size, x.Token
+	return makeMemory(w, note)
+}
+
+// unlink answers Unlink: the name goes, and the memory stays until its last program has left.
+func (g *guest) unlink(ctx context.Context, h *client.Heap, name string) error {
+	a, err := h.Named(ctx, name)
+	var x *message.Mapping
+	if err == nil { // the name of what cannot be mapped stays
+		x, err = h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
+	}
+	if err == nil {
+		err = h.SetName(ctx, message.Name{Name: name, Address: a}, true)
+	}
+	if err == nil {
+		_, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()})
+	}
+	if message.CodeOf(err) == message.Missing { // its last node has just left
+		return h.Free(ctx, a)
+	}
+	return err
+}
+
+func gone(a message.Addr) error {
+	return message.Errorf(message.Fenced, "this node no longer has the shared memory at %s as the program has opened it; open it again", a)
+}

@@ -1,0 +1,255 @@
+package mapd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/certs"
+	"dmalloc/internal/boottime"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/door"
+	"dmalloc/internal/uffd"
+	"dmalloc/message"
+)
+
+const (
+	tickTime  = 50 * time.Millisecond
+	guardTime = 300 * time.Millisecond // by which a worker may be late with freezing
+	askTime   = 10 * time.Second       // for the cluster to answer
+	maxGuests = 4096                   // connections at one listener; more wait
+)
+
+// worker is the process that does the work. Its goroutines end with it.
+type worker struct {
+	self    message.Mapper
+	brief   atomic.Pointer[brief]
+	started atomic.Bool // it has all that the keeper had
+	leaving atomic.Bool
+	pulse   *pulse
+	certs   *certs.Config
+	cluster *cluster
+	links   links
+	heaps   *heaps
+	stash   *stash
+
+	shelfMu sync.Mutex
+	shelf   *door.Conn
+
+	mu       sync.Mutex // guards what follows
+	memories map[message.Addr]*memory
+	opening  map[message.Addr]bool
+}
+
+// Work is a worker's process. It ends after its standard input has.
+func Work() (err error) {
+	briefs := readBriefs(os.Stdin)
+	b := <-briefs
+	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}}
+	if b.Certs != "" {
+		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
+			return err
+		}
+	}
+	programs, programsErr := net.FileListener(os.NewFile(doorFD, "door"))
+	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
+	if w.shelf, err = door.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
+		return errors.New("a worker is started by its keeper")
+	}
+	page, err := file(pulseFD).mapped()
+	if err != nil {
+		return err
+	}
+	w.pulse = &as[pulse](page)[0]
+	w.self = message.Mapper{Node: b.Node, Session: w.pulse.session, Listens: peers.Addr().String()}
+	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.Called != "" {
+		w.self.Listens = net.JoinHostPort(b.Called, fmt.Sprint(at.Port))
+	}
+	if w.cluster, err = newCluster(w); err != nil {
+		return err
+	}
+	w.links.w, w.heaps, w.stash = w, newHeaps(w), newStash(w)
+	w.take(b)
+	w.inherit()
+	w.started.Store(true)
+	hurry()
+	go accept(programs, w.serveProgram)
+	go accept(peers, w.servePeer)
+	go w.heaps.run()
+	w.run(briefs)
+	return nil
+}
+
+// hurry puts the worker before programs that spin while they wait for a page, where it may. New threads inherit that.
+func hurry() {
+	threads, _ := os.ReadDir("/proc/self/task")
+	for _, t := range threads {
+		if id, err := strconv.Atoi(t.Name()); err == nil {
+			_ = unix.Setpriority(unix.PRIO_PROCESS, id, -5)
+		}
+	}
+}
+
+// brief is a door.Brief with what its node was told.
+type brief struct {
+	door.Brief `json:"-"`
+	Peers      []message.Node
+	Faults     fault.View
+}
+
+func (w *worker) take(b door.Brief) {
+	next := &brief{Brief: b}
+	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // the node may have been told nothing yet
+		next.Frozen, next.Faults = false, fault.View{}
+	}
+	w.brief.Store(next)
+	w.leaving.Store(b.Leave)
+	w.cluster.follow()
+}
+
+// run ticks until the worker has left and its keeper has no more to say.
+func (w *worker) run(briefs <-chan door.Brief) {
+	stayed, left := time.Now(), false
+	for tick := time.Tick(tickTime); briefs != nil || !left; {
+		select {
+		case b, more := <-briefs:
+			if more {
+				w.take(b)
+			} else {
+				briefs = nil
+				w.leaving.Store(true)
+			}
+		case <-tick:
+		}
+		late, due := time.Since(stayed) > door.LeaveTime, boottime.Exact()+useTime
+		for _, m := range w.all() {
+			m.do(func() { due = min(due, m.tick(late)) })
+		}
+		w.pulse.due.Store(int64(due + guardTime))
+		switch {
+		case !w.leaving.Load():
+			stayed = time.Now()
+		case !left && len(w.all()) == 0 && (w.heaps.recall() || late):
+			left = true
+			fmt.Println("left")
+		}
+	}
+}
+
+func (w *worker) all() []*memory {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Values(w.memories))
+}
+
+func (w *worker) memory(a message.Addr) *memory {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.memories[a]
+}
+
+// keep puts something on the keeper's shelf; without a note it takes it off.
+func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
+	l := door.Letter{Op: kind, Args: [6]uint64{id}, FDs: fds}
+	if note != nil {
+		l.Data = message.JSON(note)
+	}
+	w.shelfMu.Lock()
+	defer w.shelfMu.Unlock()
+	_ = w.shelf.Send(l) // without a keeper the worker is leaving
+}
+
+func noteOf[T any](l door.Letter) (note T) {
+	must("read what the keeper has", json.Unmarshal(l.Data, &note))
+	return note
+}
+
+// inherit goes on with what the worker before has left on the shelf.
+func (w *worker) inherit() {
+	spares := map[uint64]file{}
+	var claims []*claim
+	for {
+		l, err := w.shelf.Receive()
+		must("hear the keeper", err)
+		f := file(append(l.FDs, -1)[0])
+		switch l.Op {
+		case keptSpares:
+			spares[l.Args[0]] = f
+		case keptMemory:
+			if note := noteOf[memoryNote](l); uint64(f.stat().Size) == note.Size { // or it was being abandoned
+				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
+			}
+		case keptClaim:
+			claims = append(claims, &claim{claimNote: noteOf[claimNote](l), uffd: uffd.FD(f)})
+		case keptSlots:
+			err = w.heaps.useSlots(f)
+		case keptPeer:
+			w.heaps.peer(message.NodeID(l.Args[0])).peerNote = noteOf[peerNote](l)
+		case keptHeap:
+			_, err = w.heaps.add(f)
+		case keptStash:
+			w.stash.of[message.NodeID(l.Args[0])] = &stashed{file: f, session: noteOf[uint64](l), heard: time.Now()}
+		default:
+			w.resume(claims)
+			return
+		}
+		must("take over", err)
+	}
+}
+
+// resume serves the inherited memories again, each with all its programs at once.
+func (w *worker) resume(claims []*claim) {
+	for _, m := range w.all() {
+		m.do(func() {
+			for _, c := range claims {
+				if c.Memory == m.Address {
+					m.adopt(c)
+				}
+			}
+			m.tick(false)
+		})
+		go m.attend()
+	}
+	for _, c := range claims {
+		if w.memory(c.Memory) == nil {
+			c.wake()
+			w.keep(keptClaim, c.ID, nil)
+		}
+	}
+}
+
+func accept(l net.Listener, serve func(net.Conn)) {
+	for room := make(chan struct{}, maxGuests); ; {
+		c, err := l.Accept()
+		if err != nil {
+			time.Sleep(tickTime) // no descriptor is left
+			continue
+		}
+		room <- struct{}{}
+		go func() {
+			defer func() { _ = c.Close(); <-room }()
+			serve(c)
+		}()
+	}
+}
+
+// rest waits, and says whether ctx goes on.
+func rest(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

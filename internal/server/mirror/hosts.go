@@ -1,0 +1,114 @@
+package mirror
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// ParseHost judges HOST:PORT.
+func ParseHost(address string) (message.PagerHost, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || port == "" || strings.ContainsAny(host, "/@*") {
+		return message.PagerHost{}, message.Errorf(message.InvalidArgument, "%s is no host with its port, such as hq.example:8000", message.Quote(address))
+	}
+	return message.PagerHost{Address: strings.ToLower(address)}, nil
+}
+
+// Judge says why nodes that were started with these hosts may not serve a pager; nil: they may.
+func Judge(p *message.Pager, hosts []message.PagerHost) error {
+	if p == nil || p.Kind != "remote" {
+		return nil
+	}
+	_, nodes, err := client.ParseRemote(p.Options)
+	if err != nil {
+		return err
+	}
+	_, err = tokenOf(nodes, hosts)
+	return err
+}
+
+// tokenOf finds the token for addresses, all of which have to be allowed.
+func tokenOf(nodes []*url.URL, hosts []message.PagerHost) (token string, err error) {
+	for _, u := range nodes {
+		address := addressOf(u)
+		i := slices.IndexFunc(hosts, func(h message.PagerHost) bool { return h.Address == address })
+		if i < 0 {
+			return "", message.Errorf(message.Forbidden, "nodes call only hosts that they were started with, and %s is none of them; start the cluster with --pager-hosts %s", address, address)
+		}
+		token = hosts[i].Token
+	}
+	return token, nil
+}
+
+func addressOf(u *url.URL) string {
+	port := u.Port()
+	if port == "" {
+		if port = "80"; u.Scheme == "https" {
+			port = "443"
+		}
+	}
+	return strings.ToLower(net.JoinHostPort(u.Hostname(), port))
+}
+
+// caller is an HTTP client that calls only some addresses. MIRROR3
+func caller(nodes []*url.URL) *http.Client {
+	allowed := make([]string, len(nodes))
+	for i, u := range nodes {
+		allowed[i] = addressOf(u)
+	}
+	t := &http.Transport{
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			if !slices.Contains(allowed, strings.ToLower(address)) {
+				return nil, message.Errorf(message.Forbidden, "%s is none of the hosts of this namespace", address)
+			}
+			return dial(ctx, network, address)
+		},
+		TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: 15 * time.Second, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: 64 << 10, ForceAttemptHTTP2: true,
+	}
+	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+// dial resolves a name once, and judges what it stands for.
+func dial(ctx context.Context, network, address string) (net.Conn, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	d := &net.Dialer{Timeout: 5 * time.Second}
+	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" { // it was named as what it is
+		return d.DialContext(ctx, network, address)
+	}
+	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	var failed error
+	for _, ip := range all {
+		if failed = inside(host, ip); failed != nil {
+			continue
+		}
+		c, err := d.DialContext(ctx, network, net.JoinHostPort(ip.String(), port))
+		if err == nil {
+			return c, nil
+		}
+		failed = err
+	}
+	return nil, failed
+}
+
+// inside refuses an address that only this machine or its link has: a name that leads there was changed after it was allowed.
+func inside(host string, ip netip.Addr) error {
+	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
+		return message.Errorf(message.Forbidden, "the name %s leads to %s, an address of this machine or its link; if it is meant, use the address itself", host, ip)
+	}
+	return nil
+}

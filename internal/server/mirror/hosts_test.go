@@ -1,0 +1,83 @@
+package mirror
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"net/url"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+func TestParseHost(t *testing.T) {
+	for address, want := range map[string]string{
+		"hq.example:8000": "hq.example:8000", "HQ.example:80": "hq.example:80", "127.0.0.1:8000": "127.0.0.1:8000", "[::1]:8000": "[::1]:8000",
+		"hq.example": "", ":8000": "", "http://hq.example:8000": "", "*:80": "", "": "", "a@b:80": "", "hq.example:": "",
+	} {
+		h, err := ParseHost(address)
+		if h.Address != want || (err == nil) != (want != "") {
+			t.Errorf("%q is %q, %v", address, h.Address, err)
+		}
+	}
+}
+
+// A namespace is served only if all its hosts were named at the start. MIRROR3
+func TestJudge(t *testing.T) {
+	hosts := []message.PagerHost{{Address: "hq.example:8000"}, {Address: "hq.example:443", Token: "t"}}
+	for options, want := range map[string]message.Code{
+		`{"url":"http://hq.example:8000"}`:                            message.Done,
+		`{"url":"http://HQ.example:8000/, https://hq.example"}`:       message.Done,
+		`{"url":"http://hq.example:8000","namespace":"x"}`:            message.Done,
+		`{"url":"http://hq.example:8001"}`:                            message.Forbidden,
+		`{"url":"http://hq.example"}`:                                 message.Forbidden,
+		`{"url":"http://hq.example:8000,http://169.254.169.254"}`:     message.Forbidden,
+		`{"url":"http://localhost:8000"}`:                             message.Forbidden,
+		`{"url":"http://hq.example:8000@other"}`:                      message.InvalidArgument,
+		`{"url":"http://me:pw@hq.example:8000"}`:                      message.InvalidArgument,
+		`{"url":"http://hq.example:8000/admin?x=1"}`:                  message.InvalidArgument,
+		`{"url":"file:///etc/passwd"}`:                                message.InvalidArgument,
+		`{"url":"http://hq.example:8000","namespace":"../x"}`:         message.InvalidArgument,
+		`{"url":"http://hq.example:8000","token_file":"/etc/passwd"}`: message.InvalidArgument,
+		`{}`: message.InvalidArgument, `[]`: message.InvalidArgument, ``: message.InvalidArgument,
+	} {
+		err := Judge(&message.Pager{Kind: "remote", Options: []byte(options)}, hosts)
+		if message.CodeOf(err) != want {
+			t.Errorf("%s: %v, not %s", options, err, want)
+		}
+		if want == message.Forbidden && !strings.Contains(err.Error(), "--pager-hosts") {
+			t.Errorf("%s: %v does not say what to do", options, err)
+		}
+	}
+	if err := Judge(&message.Pager{Kind: "cluster"}, nil); err != nil {
+		t.Error(err)
+	}
+}
+
+// Neither a redirect nor a name leads a node anywhere else. MIRROR3
+func TestCaller(t *testing.T) {
+	called := false
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called = true }))
+	defer other.Close()
+	s := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
+	defer s.Close()
+	u, err := url.Parse(s.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := caller([]*url.URL{u})
+	a, err := c.Get(s.URL)
+	if err != nil || a.StatusCode != http.StatusTemporaryRedirect {
+		t.Fatalf("a redirect: %v %v", a, err)
+	}
+	a.Body.Close()
+	if _, err := c.Get(other.URL); err == nil || called {
+		t.Errorf("another host was called: %v", err)
+	}
+	for ip, bad := range map[string]bool{"127.0.0.1": true, "::1": true, "169.254.169.254": true, "fe80::1": true, "0.0.0.0": true, "::ffff:127.0.0.1": true, "224.0.0.1": true, "10.0.0.1": false, "192.0.2.1": false} {
+		if err := inside("hq.example", netip.MustParseAddr(ip)); (err != nil) != bad {
+			t.Errorf("a name that leads to %s: %v", ip, err)
+		}
+	}
+}

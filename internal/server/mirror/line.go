@@ -1,0 +1,124 @@
+package mirror
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/message"
+)
+
+// line is the way to the other side of a namespace with the pager sim: a slow one that loses messages. As over TCP, questions are repeated and
+// events come late. Edits and their answers get lost, so that whoever sends them has to find out what was done.
+type line struct {
+	up    copy.Upstream
+	delay time.Duration
+	loss  float64 // between 0 and 1
+}
+
+const (
+	lineHolds = 1024 // events that are under way at once. Until there is room for more, the other side waits
+	lineTries = 5    // for a question or its answer
+)
+
+// carry takes a message over the line, one way.
+func (l *line) carry(ctx context.Context, tries int) error {
+	for range tries {
+		if err := sleep(ctx, l.delay); err != nil {
+			return err
+		}
+		if rand.Float64() >= l.loss {
+			return nil
+		}
+	}
+	return message.Errorf(message.Unavailable, "the simulated line has lost a message")
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// send has the other side do something, and brings the answer back.
+func send[T any](ctx context.Context, l *line, tries int, f func() (T, error)) (answer T, err error) {
+	var none T
+	if err := l.carry(ctx, tries); err != nil {
+		return none, err
+	}
+	answer, err = f()
+	if lost := l.carry(ctx, tries); lost != nil {
+		return none, lost
+	}
+	return answer, err
+}
+
+func (l *line) Directory(ctx context.Context) (*message.Directory, error) {
+	return send(ctx, l, lineTries, func() (*message.Directory, error) { return l.up.Directory(ctx) })
+}
+
+func (l *line) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	rows, err = send(ctx, l, lineTries, func() (rows []client.DocumentRow, err error) {
+		rows, next, err = l.up.Documents(ctx, ns, from, most)
+		return rows, err
+	})
+	return rows, next, err
+}
+
+func (l *line) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.EditDocument(ctx, name, e, when) })
+}
+
+func (l *line) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.PutDocument(ctx, name, d, when) })
+}
+
+func (l *line) DropDocument(ctx context.Context, name string, when uint64) error {
+	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.up.DropDocument(ctx, name, when) })
+	return err
+}
+
+func (l *line) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	if err := l.carry(ctx, lineTries); err != nil {
+		return err
+	}
+	type sent struct {
+		client.DocumentEvent
+		arrives time.Time
+	}
+	way := make(chan sent, lineHolds)
+	ctx, cancel := context.WithCancelCause(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for e := range way {
+			err := sleep(ctx, time.Until(e.arrives))
+			if err == nil {
+				err = f(e.DocumentEvent)
+			}
+			if err != nil {
+				cancel(err)
+				return
+			}
+		}
+	}()
+	err := l.up.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
+		select {
+		case way <- sent{e, time.Now().Add(l.delay)}:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	close(way)
+	cancel(err)
+	<-ended
+	return context.Cause(ctx)
+}

@@ -1,0 +1,63 @@
+package mirror
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+const (
+	// LostIn stands behind the name of a namespace: what edits have cost is there, in documents of the same names.
+	LostIn = "-lost"
+
+	mostLosses = 100 // of a document; the oldest go
+)
+
+// keepLoss writes what edits of a document have cost into another one, where people find it. Nothing is written twice: an entry's id is the
+// sum of what it says.
+func keepLoss(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
+	text, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	sum := sha256.Sum256(text)
+	body := message.JSON(struct {
+		When time.Time `json:"when"`
+		*copy.Loss
+	}{time.Now().UTC().Truncate(time.Second), l})
+	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
+	ns, id, _ := strings.Cut(name, "/")
+	name = ns + LostIn + "/" + id
+	ctx, cancel := context.WithTimeout(ctx, answerMost)
+	defer cancel()
+	for _, rest := range [...]int{mostLosses - 1, 0} { // if all are too long, the others go
+		d, _, err := heap.Document(ctx, name)
+		if message.CodeOf(err) == message.Missing {
+			var all *message.Directory
+			d = &client.Document{}
+			if all, err = heap.Directory(ctx); err == nil && all.Table(ns+LostIn) == nil {
+				_, err = heap.MakeNamespace(ctx, ns+LostIn, message.Pager{})
+			}
+		}
+		if err != nil {
+			return err
+		}
+		e := &client.DocumentEdit{}
+		for i := range max(len(d.Entries)-rest, 0) {
+			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: d.Entries[i].ID}})
+		}
+		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
+		if _, err = heap.EditDocument(ctx, name, e, client.AnyVersion); err == nil || rest == 0 || len(d.Entries) == 0 || message.CodeOf(err).HTTPStatus() >= 500 {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,232 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/internal/core/offline"
+	"dmalloc/message"
+)
+
+// Config says what is mirrored.
+type Config struct {
+	Heap    *client.Heap
+	Table   message.Table // with the pager remote or sim
+	Company message.CompanyID
+	Hosts   []message.PagerHost
+	Log     *slog.Logger
+	// Changed waits until keys of the table have changed in the company, and returns them. all says that nobody knows which; so does the first call,
+	// which does not wait.
+	Changed func(ctx context.Context) (keys [][]byte, all bool, err error)
+	// Sought has keys of documents that somebody watches here. Those that are not here may be on the other side.
+	Sought <-chan [][]byte
+}
+
+const (
+	looks     = 16                     // documents that are looked at at once
+	nextStart = 500 * time.Millisecond // after one that did not work out; it doubles
+	lastStart = 30 * time.Second
+)
+
+// Run mirrors the documents of a namespace that a company has, until ctx ends.
+func Run(ctx context.Context, cfg Config) {
+	for wait := nextStart; ctx.Err() == nil; wait = min(2*wait, lastStart) {
+		err := run(ctx, &cfg)
+		if ctx.Err() != nil {
+			return
+		}
+		cfg.Log.Warn("mirror a namespace", "namespace", cfg.Table.Name, "company", cfg.Company, "error", err)
+		t := time.NewTimer(wait)
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+		}
+		t.Stop()
+	}
+}
+
+func run(ctx context.Context, cfg *Config) error {
+	up, err := newUpstream(cfg)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var c *copy.Copy
+	var tasks sync.WaitGroup
+	for {
+		keys, all, err := cfg.Changed(ctx)
+		if err != nil {
+			return err
+		}
+		var names []string
+		for _, key := range keys {
+			if name := cfg.Heap.MirrorName(cfg.Table.Name, key); name != "" {
+				names = append(names, name)
+			}
+		}
+		if all {
+			has, err := kept(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			for name := range has.Documents {
+				names = append(names, name)
+			}
+			if c == nil {
+				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
+				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { tell(ctx, cfg, &e) }})
+				defer c.Close()
+				defer tasks.Wait()
+				defer cancel()
+				tasks.Go(func() { seek(ctx, cfg, c) })
+			}
+		}
+		if err := look(c, names); err != nil {
+			return err
+		}
+	}
+}
+
+// kept reads what the leaders before this one have noted.
+func kept(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
+	ns := cfg.Table.Name
+	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
+	if err != nil {
+		return has, err
+	}
+	has = copy.Kept{Documents: map[string]*offline.Copy{}, Spaces: map[string]bool{ns: true}, Cluster: string(notes[""])}
+	delete(notes, "")
+	for id, note := range notes {
+		if has.Documents[ns+"/"+id], _, err = parseNote(id, note); err != nil {
+			return has, err
+		}
+	}
+	return has, nil
+}
+
+// look has the copy see what users have done to documents.
+func look(c *copy.Copy, names []string) error {
+	var (
+		all   sync.WaitGroup
+		next  = make(chan string)
+		fails = make(chan error, looks)
+	)
+	for range min(looks, len(names)) {
+		all.Go(func() {
+			for name := range next {
+				if err := c.Look(name); err != nil {
+					select {
+					case fails <- err:
+					default:
+					}
+				}
+			}
+		})
+	}
+	for _, name := range names {
+		next <- name
+	}
+	close(next)
+	all.Wait()
+	select {
+	case err := <-fails:
+		return err
+	default:
+		return nil
+	}
+}
+
+// tell writes down what users would want to know.
+func tell(ctx context.Context, cfg *Config, e *copy.Event) {
+	log := cfg.Log.With("namespace", cfg.Table.Name, "company", cfg.Company)
+	switch e.Kind {
+	case copy.Online:
+		log.Info("the other side of a namespace can be reached")
+	case copy.Offline:
+		log.Warn("the other side of a namespace cannot be reached", "error", e.Err)
+	case copy.Refused:
+		log.Warn("the other side refuses edits", "document", e.Name, "error", e.Err)
+	case copy.Lost:
+		log.Warn("edits of a document came upon others", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
+		if err := keepLoss(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
+			log.Warn("what edits have cost could not be kept", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
+		}
+	}
+}
+
+// upstream is the other side, whose namespace may have another name. It has only the documents that belong to the company.
+type upstream struct {
+	copy.Upstream
+	cfg         *Config
+	here, there string // names of namespaces, with a /
+}
+
+func newUpstream(cfg *Config) (*upstream, error) {
+	here := cfg.Table.Name
+	if cfg.Table.Pager.Kind == "sim" {
+		far, delay, loss, err := client.ParseSimulated(here, cfg.Table.Pager.Options)
+		return &upstream{&line{cfg.Heap, delay, loss}, cfg, here + "/", far + "/"}, err
+	}
+	r, nodes, err := client.ParseRemote(cfg.Table.Pager.Options)
+	if err != nil {
+		return nil, err
+	}
+	token, err := tokenOf(nodes, cfg.Hosts)
+	if err != nil {
+		return nil, err
+	}
+	urls := make([]string, len(nodes))
+	for i, u := range nodes {
+		urls[i] = u.Scheme + "://" + u.Host
+	}
+	w := copy.HTTP(urls, token)
+	w.Client = caller(nodes)
+	return &upstream{w, cfg, here + "/", cmp.Or(r.Namespace, here) + "/"}, nil
+}
+
+func (u *upstream) name(here string) string { return u.there + strings.TrimPrefix(here, u.here) }
+
+func (u *upstream) Documents(ctx context.Context, _, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.there, "/"), from, most)
+	for _, r := range all {
+		c, err := u.cfg.Heap.MirrorPlace(ctx, u.here+r.ID)
+		if err != nil {
+			return nil, "", err
+		}
+		if c == u.cfg.Company {
+			rows = append(rows, r)
+		}
+	}
+	return rows, next, err
+}
+
+func (u *upstream) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+	return u.Upstream.EditDocument(ctx, u.name(name), e, when)
+}
+
+func (u *upstream) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
+	return u.Upstream.PutDocument(ctx, u.name(name), d, when)
+}
+
+func (u *upstream) DropDocument(ctx context.Context, name string, when uint64) error {
+	return u.Upstream.DropDocument(ctx, u.name(name), when)
+}
+
+func (u *upstream) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	there := make([]client.Seen, len(seen))
+	for i, s := range seen {
+		s.Name = u.name(s.Name)
+		there[i] = s
+	}
+	return u.Upstream.WatchDocuments(ctx, there, func(e client.DocumentEvent) error {
+		e.Name = u.here + strings.TrimPrefix(e.Name, u.there)
+		return f(e)
+	})
+}

@@ -1,0 +1,53 @@
+package pagetable
+
+import (
+	"context"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// Document is one that a company of this node has.
+type Document struct {
+	Name      string // NAMESPACE/ID
+	Company   message.CompanyID
+	Rev, Size uint64
+	Dirty     bool // it is live, and the log lacks this version
+}
+
+// listDocuments writes the tables watches and documents anew, if a query names them. They change too often to be kept up to date.
+func (t *Table) listDocuments(ctx context.Context, query string) error {
+	query = strings.ToLower(query)
+	watches := t.Watched != nil && strings.Contains(query, "watches")
+	documents := t.Documents != nil && strings.Contains(query, "documents")
+	if !watches && !documents {
+		return nil
+	}
+	b, err := t.db.begin(ctx)
+	if err == nil {
+		defer b.rollback()
+		if watches {
+			b.exec(sqlClearWatches)
+			for _, w := range t.Watched() {
+				b.exec(sqlPutWatch, strings.ToValidUTF8(w.Name, "�"), int64(w.Company), int64(w.Watchers), number(w.Rev), truth(w.Fresh))
+			}
+		}
+		if documents {
+			b.exec(sqlClearDocs)
+			for d := range t.Documents {
+				if ctx.Err() != nil {
+					return t.interrupted(ctx)
+				}
+				b.exec(sqlPutDoc, strings.ToValidUTF8(d.Name, "�"), int64(d.Company), number(d.Rev), number(d.Size), truth(d.Dirty))
+			}
+		}
+		err = b.commit(ctx)
+	}
+	if err != nil {
+		if ctx.Err() != nil {
+			return t.interrupted(ctx)
+		}
+		return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "the lists of documents could not be brought up to date", Err: err}
+	}
+	return nil
+}

@@ -1,0 +1,303 @@
+// Documents of a dmalloc cluster in a page: everybody sees each edit at once, and who is offline goes on.
+//
+//   import { open } from "/client.js";
+//   const list = await open("todo/groceries");
+//   list.onchange = () => draw(list.entries);
+//   list.add({ text: "milk" });
+
+import { about, blank, discard, edit, shown, unsaved } from "./copy.js";
+import { behindAll, replay } from "./document.js";
+import { draw, Link, space } from "./link.js";
+
+/** @typedef {import("./copy.js").Copy} Copy */
+/** @typedef {import("./copy.js").Loss} Loss */
+/** @typedef {import("./document.js").Change} Change */
+/** @typedef {import("./document.js").Entry} Entry */
+
+/** @type {Map<string, Link>} */
+const links = new Map();
+/** Whether the browser was asked to keep what is not sent yet. */
+let asked = false;
+
+/**
+ * Opens a document, which is made by its first entry. A copy from an earlier visit is there at once, and without a connection.
+ * @param {string} name NAMESPACE/ID
+ * @param {{nodes?: string[], token?: string}} [options] nodes: addresses such as "https://n0.example:8000", if the page is not
+ *   from a node; the others of the cluster are found by themselves
+ * @returns {Promise<List>}
+ */
+export async function open(name, { nodes = [new URL(import.meta.url).origin], token = "" } = {}) {
+  if (!/^[^/]+\/(?!\.\.?$)[^/]+$/.test(name)) {
+    throw new TypeError(`${JSON.stringify(name)} is not the name of a document; use NAMESPACE/ID, such as todo/groceries`);
+  }
+  const all = nodes.map((node) => new URL(node).href.replace(/\/+$/, ""));
+  const key = JSON.stringify([all, token]);
+  const link = links.get(key) ?? new Link(all, token);
+  links.set(key, link);
+  return new List(name, link).begin();
+}
+
+/** A document as this page shows it, with everything that was done to it here. */
+class List extends EventTarget {
+  /** The entries in their order: `{_id, …}`. An entry that has not changed is the same object as before. @type {readonly Entry[]} */
+  entries = [];
+  /** @type {((event: Event) => void) | null} */
+  onchange = null;
+  /** Hears of `state`, `error` and `unsaved`. @type {((event: Event) => void) | null} */
+  onstate = null;
+  /** Hears of `lost`. @type {((event: Event) => void) | null} */
+  onlost = null;
+
+  #link;
+  #copy;
+  #view;
+  /** @type {Change[]} edits that are not kept yet */
+  #mine = [];
+  #keeping = false;
+  /** What was told last. @type {{change: readonly Entry[], state: string, lost: number} | undefined} */
+  #told;
+  #due = false;
+  #listener = { hear: (/** @type {Copy} */ copy) => this.#hear(copy), tell: () => this.#tell() };
+  #release = () => {};
+  #ready = () => {};
+
+  /**
+   * @param {string} name
+   * @param {Link} link
+   */
+  constructor(name, link) {
+    super();
+    this.name = name;
+    this.#link = link;
+    this.#copy = blank(name);
+    this.#view = this.#copy.doc;
+  }
+
+  /** The ids of the entries with edits that the cluster does not have yet. */
+  get unsaved() {
+    return [...new Set([...unsaved(this.#copy), ...this.#mine].map(about))];
+  }
+
+  /** What edits have cost: see Loss in copy.js. It stays, also when the page is loaded again, until `dismiss()`. */
+  get lost() {
+    return this.#copy.lost;
+  }
+
+  /** Why the cluster does not take the edits, or does not show the document. */
+  get error() {
+    const { error, barred } = this.#link;
+    return error || barred[space(this.name)] || (this.#copy.refused ?? "");
+  }
+
+  /** @returns {"saved" | "saving" | "offline" | "refused"} */
+  get state() {
+    return this.error ? "refused" : !this.#link.online ? "offline" : this.unsaved.length ? "saving" : "saved";
+  }
+
+  /** Resolves when there is something to show, or nobody to ask. */
+  async begin() {
+    const ready = new Promise((resolve) => (this.#ready = () => resolve(undefined)));
+    this.#release = await this.#link.join(this.name, this.#listener);
+    await ready;
+    this.#told = this.#now();
+    return this;
+  }
+
+  /** @param {string} id */
+  get(id) {
+    return this.entries.find((e) => e._id === id);
+  }
+
+  /**
+   * Adds an entry.
+   * @param {object} members with an `_id`, if it shall have a certain one
+   * @param {number | string} [at] its place, or the id of the entry before which it goes; without it, the end
+   * @returns {string} its id
+   */
+  add(members, at) {
+    const entry = sign({ _id: draw(), ...members });
+    const [index, ...after] = place(this.entries, at);
+    this.#do(["+", index, entry, ...after]);
+    return entry._id;
+  }
+
+  /**
+   * Changes members of an entry, and leaves the others; undefined takes one away.
+   * @param {string | Entry} which its id; or the entry as the user saw it, so that `lost` tells what others wrote since
+   * @param {object} members
+   * @returns {boolean} whether the entry is there
+   */
+  set(which, members) {
+    const [id, seen] = typeof which === "string" ? [which] : [which._id, which._sig];
+    const old = this.get(id);
+    if (old) {
+      this.#change(old, { ...old, ...members, _id: id }, seen);
+    }
+    return Boolean(old);
+  }
+
+  /**
+   * Puts a whole entry in the place of the one with its id, or at the end if there is none. This brings back what was lost, too.
+   * @param {{_id: string}} entry
+   */
+  put(entry) {
+    const old = this.get(entry._id);
+    if (old) {
+      this.#change(old, entry);
+    } else {
+      this.add(entry);
+    }
+  }
+
+  /**
+   * @param {Entry} old
+   * @param {object} entry
+   * @param {string} [seen]
+   */
+  #change(old, entry, seen = old._sig) {
+    if (JSON.stringify({ ...entry, _sig: old._sig }) !== JSON.stringify(old)) {
+      this.#do(["M", sign(entry), seen]);
+    }
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    const old = this.get(id);
+    if (old) {
+      this.#do(["-", id, old._sig]);
+    }
+  }
+
+  /**
+   * @param {string} id
+   * @param {number | string} [at] as for add
+   */
+  move(id, at) {
+    if (this.get(id)) {
+      const [index, ...after] = place(this.entries.filter((e) => e._id !== id), at);
+      this.#do([">", index, id, ...after]);
+    }
+  }
+
+  /**
+   * Forgets what was lost.
+   * @param {Loss} [one] without it, all
+   */
+  dismiss(one) {
+    const text = JSON.stringify(one);
+    this.#link.update(this.name, (copy) => ({ ...copy, lost: copy.lost.filter((l) => one && JSON.stringify(l) !== text) }));
+  }
+
+  /** Gives up all edits that the cluster does not have, such as refused ones. */
+  discard() {
+    this.#link.update(this.name, discard);
+  }
+
+  /** Hears no more. What is not saved yet will be. */
+  close() {
+    this.#release();
+  }
+
+  /** @param {Change} change */
+  #do(change) {
+    this.#mine.push(change);
+    this.#show(replay(this.#view, [change]));
+    this.#keep();
+  }
+
+  /** Keeps the edits, those that come meanwhile together. */
+  async #keep() {
+    if (!this.#keeping) {
+      this.#keeping = true;
+      while (this.#mine.length) {
+        const mine = [...this.#mine];
+        await this.#link.update(this.name, (copy) => edit(copy, mine, Date.now()), () => this.#mine.splice(0, mine.length));
+      }
+      this.#keeping = false;
+    }
+  }
+
+  /** @param {Copy} copy */
+  #hear(copy) {
+    this.#copy = copy;
+    this.#show(replay(shown(copy), this.#mine));
+    if (copy.rev || unsaved(copy).length) {
+      this.#ready();
+    }
+  }
+
+  /** @param {import("./document.js").Document} view */
+  #show(view) {
+    const before = this.entries;
+    /** @type {Map<string, Entry> | undefined} */
+    let old;
+    const entries = view.entries.map((e, i) => {
+      let was = before[i];
+      if (was?._id !== e._id) {
+        old ??= new Map(before.map((x) => [x._id, x]));
+        was = /** @type {Entry} */ (old.get(e._id));
+      }
+      return was?._sig === e._sig ? was : Object.freeze(e);
+    });
+    this.#view = { ...view, entries };
+    if (entries.length !== before.length || entries.some((e, i) => e !== before[i])) {
+      this.entries = entries;
+    }
+    this.#tell();
+  }
+
+  /** What events tell. */
+  #now() {
+    return { change: this.entries, state: `${this.state} ${this.error} ${this.unsaved}`, lost: this.lost.length };
+  }
+
+  /** Has events say what is new, once for all that happens together. */
+  #tell() {
+    if (this.error || !this.#link.online) {
+      this.#ready();
+    }
+    if (this.#due) {
+      return;
+    }
+    this.#due = true;
+    queueMicrotask(() => {
+      this.#due = false;
+      if (!this.#told) {
+        return;
+      }
+      const before = this.#told;
+      const now = (this.#told = this.#now());
+      for (const kind of /** @type {const} */ (["change", "state", "lost"])) {
+        if (now[kind] !== before[kind]) {
+          const event = new Event(kind);
+          this[`on${kind}`]?.(event);
+          this.dispatchEvent(event);
+        }
+      }
+      if (this.state === "offline" && this.unsaved.length && !asked) {
+        asked = true;
+        globalThis.navigator?.storage?.persist?.(); // or the browser may throw the edits away when it needs room
+      }
+    });
+  }
+}
+
+/**
+ * An entry as it travels, which is JSON, with a new sig.
+ * @param {object} members
+ * @returns {Entry}
+ */
+function sign(members) {
+  return JSON.parse(JSON.stringify({ ...members, _sig: draw() }));
+}
+
+/**
+ * A place among entries: its index, and the id of the entry before it. The end has none: what others add there stays before it.
+ * @param {readonly Entry[]} entries
+ * @param {number | string} [at]
+ * @returns {[number, (string | null)?]}
+ */
+function place(entries, at = entries.length) {
+  const i = typeof at === "number" ? at : entries.findIndex((e) => e._id === at);
+  return entries[i] ? [i, i ? entries[i - 1]._id : null] : [behindAll];
+}

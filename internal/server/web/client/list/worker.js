@@ -1,0 +1,25 @@
+// Keeps the files of the page, so that it can be opened again without a connection, or when its node is dead. The network goes
+// first. Browsers run this only where nobody can have changed it on its way: by HTTPS, and on this machine.
+
+const files = ["/list", "/list.css", "/client.js"];
+
+addEventListener("install", (event) => event.waitUntil(caches.open("list").then((cache) => cache.addAll(files))));
+
+addEventListener("fetch", (event) => {
+  const { origin, pathname } = new URL(event.request.url);
+  if (origin === location.origin && files.includes(pathname)) {
+    event.respondWith(answer(pathname));
+  }
+});
+
+/** @param {string} path */
+async function answer(path) {
+  const cache = await caches.open("list");
+  try {
+    const fresh = await fetch(path, { cache: "no-cache", signal: AbortSignal.timeout(3000) });
+    await cache.put(path, fresh.clone());
+    return fresh;
+  } catch {
+    return (await cache.match(path)) ?? Response.error();
+  }
+}

@@ -1,0 +1,71 @@
+package web
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// toolFields are all that document tools take; each takes some of them.
+var toolFields = []field{
+	{"document", anything, may, "for hash, index, annotate, replay and synced: a document"}, {"from", anything, may, "for diff: the first document"}, {"to", anything, may, "for diff: the second document"},
+	{"changes", anything, may, "for annotate and replay: a list of changes, as diff answers it"}, {"older", anything, may, "for commit: the document as it was; for rebase: as it comes from the cluster"},
+	{"newer", anything, may, "for commit and rebase: the document that was edited"}, {"id", text, may, "for commit, rebase and synced: the id that changes are sent under"},
+}
+
+// toolAnswer has what the tool gives.
+type toolAnswer struct {
+	Hash     string          `json:"hash,omitempty"`
+	Index    map[string]int  `json:"index,omitempty"`
+	Changes  json.RawMessage `json:"changes,omitempty"`
+	Document json.RawMessage `json:"document,omitempty"`
+}
+
+func toolNames() (names []string) {
+	for _, t := range document.Tools() {
+		names = append(names, t.Name)
+	}
+	return names
+}
+
+// documentTool is POST /v1/document-tools/{tool}. It asks nobody else.
+func (c *call) documentTool() error {
+	tools := document.Tools()
+	i := slices.IndexFunc(tools, func(t document.Tool) bool { return t.Name == c.vars[0] })
+	if i < 0 {
+		return message.Errorf(message.Missing, "there is no document tool %s; there are %s", message.Quote(c.vars[0]), strings.Join(toolNames(), ", "))
+	}
+	got, release, err := c.members()
+	if err != nil {
+		return err
+	}
+	defer release()
+	in := map[string]document.Input{}
+	for _, name := range tools[i].Takes {
+		name, optional := strings.CutSuffix(name, "?")
+		if got[name] == nil {
+			if optional {
+				continue
+			}
+			return message.Errorf(message.InvalidArgument, "%s takes %s; %q is missing", tools[i].Name, strings.Join(tools[i].Takes, ", "), name)
+		}
+		in[name] = document.Input{Called: name, Text: got[name]}
+		if name == "id" {
+			id, err := toolFields[len(toolFields)-1].string(got)
+			if err != nil {
+				return err
+			}
+			in[name] = document.Input{Text: id}
+		}
+	}
+	b, err := tools[i].Run(in, func() string { return strings.ToLower(rand.Text()[:16]) })
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, map[string]json.RawMessage{tools[i].Gives: b})
+}

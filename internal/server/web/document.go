@@ -1,0 +1,365 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// DocumentStore is the part of a Heap that is about documents in namespaces. The name of a document is NAMESPACE/ID.
+type DocumentStore interface {
+	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
+	DropNamespace(ctx context.Context, name string) error
+	Namespaces(ctx context.Context) ([]message.Table, error)
+	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
+	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, when uint64) error
+	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+}
+
+const (
+	mostDocument = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
+	revHeader    = "Rev"   // a document's version, beside its ETag, which is the hash
+)
+
+type namespace struct {
+	Name    string          `json:"name"`
+	Pager   string          `json:"pager"`
+	Options json.RawMessage `json:"options,omitempty"`
+}
+
+type namespaceList struct {
+	Namespaces []namespace `json:"namespaces"`
+}
+
+// documentPage is a part of a namespace's documents. Next is where to go on, and empty at the end.
+type documentPage struct {
+	Documents []client.DocumentRow `json:"documents"`
+	Next      string               `json:"next"`
+}
+
+// documentFields are what a document has in a request: also what its reader gets and a writer need not send.
+var documentFields = []field{
+	{"entries", anything, may, "a list of objects; each may have its _id and its _sig, which changes when the entry does"},
+	{"_id", text, may, "the document's id"}, {"_type", text, may, "array, or hash if the order of the entries means nothing"},
+	{"_head", text, may, "the id of the document that the list begins with"}, {"_next", text, may, "the id of the one that it goes on with"}, {"_prev", text, may, "the id of the one before"},
+	{"_hash", text, may, "is not read: it follows from the rest"}, {"__index", anything, may, "is not read either"},
+}
+
+// The shapes of what documents write as JSON in a way of their own.
+var (
+	linkShape     = object{"anyOf": []object{{"type": "string"}, {"type": "null"}}}
+	entryShape    = object{"type": "object", "additionalProperties": object{"description": "any JSON value"}}
+	changeShape   = object{"type": "array", "items": object{"description": "any JSON value"}, "minItems": 2}
+	documentShape = object{"type": "object", "required": []string{"_id", "_head", "_next", "_hash", "entries"}, "properties": object{
+		"_id": object{"type": "string"}, "_type": object{"type": "string"}, "_head": linkShape, "_next": linkShape, "_prev": linkShape, "_hash": object{"type": "string"},
+		"entries": object{"type": "array", "items": entryShape}, "__index": object{"type": "object", "additionalProperties": object{"type": "integer"}}}}
+)
+
+// created is a document that got its id from the node.
+type created struct {
+	ID string `json:"id"`
+	client.Edited
+}
+
+func namespaceOf(t message.Table) namespace {
+	n := namespace{Name: t.Name}
+	if t.Pager != nil {
+		n.Pager, n.Options = t.Pager.Kind, t.Pager.Options
+	}
+	return n
+}
+
+func (c *call) namespaces() error {
+	ctx, cancel := c.context()
+	defer cancel()
+	all, err := c.s.cfg.Heap.Namespaces(ctx)
+	if err != nil {
+		return err
+	}
+	out := namespaceList{make([]namespace, len(all))}
+	for i, t := range all {
+		out.Namespaces[i] = namespaceOf(t)
+	}
+	return c.json(http.StatusOK, out)
+}
+
+func (c *call) makeNamespace() error {
+	got, release, err := c.members()
+	if err != nil {
+		return err
+	}
+	defer release()
+	p := message.Pager{}
+	if got["options"] != nil {
+		p.Options = append(json.RawMessage{}, got["options"]...)
+	}
+	if got["pager"] != nil {
+		kind, err := c.route.body[0].string(got)
+		if err != nil {
+			return err
+		}
+		p.Kind = string(kind)
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	t, err := c.s.cfg.Heap.MakeNamespace(ctx, c.vars[0], p)
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, namespaceOf(t))
+}
+
+func (c *call) dropNamespace() error {
+	if _, err := c.object(); err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	if err := c.s.cfg.Heap.DropNamespace(ctx, c.vars[0]); err != nil {
+		return err
+	}
+	c.answer.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (c *call) listDocuments() error {
+	most, err := c.number("limit", 100, 1, 1000)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	rows, next, err := c.s.cfg.Heap.Documents(ctx, c.vars[0], c.query.Get("from"), int(most))
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, documentPage{list(rows), next})
+}
+
+// documentName is the name of the document that the path names.
+func (c *call) documentName() string { return c.vars[0] + "/" + c.vars[1] }
+
+func quotedHash(hash string) string { return `"` + hash + `"` }
+
+// tells puts what is known of a document into the header.
+func (c *call) tells(rev uint64, hash string) {
+	c.answer.Header().Set("ETag", quotedHash(hash))
+	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
+}
+
+func (c *call) getDocument() error {
+	ctx, cancel := c.context()
+	defer cancel()
+	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
+	if err != nil {
+		return err
+	}
+	hash := client.DocumentHash(d)
+	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
+	if match != "" && !names(match, quotedHash(hash)) {
+		return &failure{http.StatusPreconditionFailed, conflict, "the document has the ETag " + quotedHash(hash) + ", and the request says " + header("If-Match", match)}
+	}
+	c.tells(rev, hash)
+	if none != "" && names(strings.ReplaceAll(none, "W/", ""), quotedHash(hash)) {
+		c.answer.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	return writeWhole(c.answer, http.StatusOK, "application/json", append(d.AppendJSON(nil, true), '\n'))
+}
+
+// never is a version that no document has.
+const never = math.MaxUint64 - 1
+
+// condition is the version that the document has to have, by the headers of a change. If it is not as they say, stale is why. Then a
+// request with an Idempotency-Key, and an edit, is still asked for: it may be a repetition, and the first one has changed the document.
+func (c *call) condition(ctx context.Context) (when uint64, stale, err error) {
+	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
+	switch {
+	case match == "" && none == "":
+		return client.AnyVersion, nil, nil
+	case match == "" && strings.TrimSpace(none) == "*":
+		return client.NoVersion, nil, nil
+	case match == "" || none != "":
+		return 0, nil, message.Errorf(message.InvalidArgument, "a change takes If-Match with an ETag, or If-None-Match: *; nothing was done")
+	}
+	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
+	is := "it is not there"
+	if err == nil {
+		hash := quotedHash(client.DocumentHash(d))
+		if names(match, hash) {
+			return rev, nil, nil
+		}
+		is = "it has the ETag " + hash
+	} else if message.CodeOf(err) != message.Missing {
+		return 0, nil, err
+	}
+	stale = &failure{http.StatusPreconditionFailed, conflict, "the document is not as the request expects it: " + is + ", and the request says " + header("If-Match", match) + "; nothing was done; read it again"}
+	if key, err := c.key(); err != nil || key == "" && c.route.method != http.MethodPatch {
+		return 0, nil, cmp.Or(err, stale)
+	}
+	return never, stale, nil
+}
+
+// outdated is why a change was refused, in words about ETags if it was asked for with one.
+func outdated(err, stale error) error {
+	if code := message.CodeOf(err); stale != nil && (code == message.Conflict || code == message.Missing) {
+		return stale
+	}
+	return err
+}
+
+// names says whether a tag is among those of a header.
+func names(header, tag string) bool {
+	for t := range strings.SplitSeq(header, ",") {
+		if t = strings.TrimSpace(t); t == "*" || t == tag {
+			return true
+		}
+	}
+	return false
+}
+
+// draws gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
+func (c *call) draws(body []byte) (func() string, error) {
+	key, err := c.key()
+	if err != nil || key == "" {
+		return client.NewDocumentID, err
+	}
+	n, seed := 0, sha256.Sum256(body)
+	return func() string {
+		n++
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q %x %d", key, c.r.Method, c.r.URL.Path, seed, n))
+		return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:])[:len(client.NewDocumentID())])
+	}, nil
+}
+
+// sentDocument is a document that a request puts.
+type sentDocument struct {
+	*client.Document
+	heap    Heap          // to put it into
+	draw    func() string // ids for its entries
+	release func()        // the body's slot, once the document is put
+}
+
+func (c *call) sentDocument() (*sentDocument, error) {
+	b, release, err := c.body()
+	if err != nil {
+		return nil, err
+	}
+	x := &sentDocument{release: release}
+	if x.Document, err = document.Parse(b); err == nil {
+		x.draw, err = c.draws(b)
+	}
+	if err == nil {
+		x.heap, err = c.heap(string(b))
+	}
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return x, nil
+}
+
+func (c *call) putDocument() error {
+	d, err := c.sentDocument()
+	if err != nil {
+		return err
+	}
+	defer d.release()
+	ctx, cancel := c.context()
+	defer cancel()
+	when, stale, err := c.condition(ctx)
+	if err != nil {
+		return err
+	}
+	done, err := d.heap.PutDocument(ctx, c.documentName(), document.Sign(d.Document, nil, d.draw), when)
+	if err != nil {
+		return outdated(err, stale)
+	}
+	c.tells(done.Rev, done.Hash)
+	return c.json(http.StatusOK, done)
+}
+
+// postDocument makes a document under an id that is drawn.
+func (c *call) postDocument() error {
+	d, err := c.sentDocument()
+	if err != nil {
+		return err
+	}
+	defer d.release()
+	if d.ID != "" {
+		return message.Errorf(message.InvalidArgument, "the document has the _id %s, and POST draws one; nothing was done; leave it out, or send PUT /v1/documents/%s/%[1]s", message.Quote(d.ID), c.vars[0])
+	}
+	id := d.draw()
+	ctx, cancel := c.context()
+	defer cancel()
+	done, err := d.heap.PutDocument(ctx, c.vars[0]+"/"+id, document.Sign(d.Document, nil, d.draw), client.NoVersion)
+	if err != nil {
+		return err
+	}
+	c.tells(done.Rev, done.Hash)
+	c.answer.Header().Set("Location", "/v1/documents/"+c.vars[0]+"/"+id)
+	return c.json(http.StatusCreated, created{id, done})
+}
+
+func (c *call) patchDocument() error {
+	b, release, err := c.body()
+	if err != nil {
+		return err
+	}
+	defer release()
+	e, err := document.ParseRequest(b)
+	if err != nil {
+		return err
+	}
+	if key, err := c.key(); err != nil {
+		return err
+	} else if key != "" && e.ID == "" { // the document remembers the edit by it
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
+		e.ID = fmt.Sprintf("%x", sum[:16])
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	when, stale, err := c.condition(ctx)
+	if err != nil {
+		return err
+	}
+	done, err := c.s.cfg.Heap.EditDocument(ctx, c.documentName(), e, when)
+	if err != nil {
+		return outdated(err, stale)
+	}
+	c.tells(done.Rev, done.Hash)
+	return c.json(http.StatusOK, done)
+}
+
+func (c *call) dropDocument() error {
+	if _, err := c.object(); err != nil {
+		return err
+	}
+	h, err := c.heap()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	when, stale, err := c.condition(ctx)
+	if err != nil {
+		return err
+	}
+	if err := h.DropDocument(ctx, c.documentName(), when); err != nil {
+		return outdated(err, stale)
+	}
+	c.answer.WriteHeader(http.StatusNoContent)
+	return nil
+}

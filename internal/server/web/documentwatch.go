@@ -1,0 +1,283 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// DocumentWatches is the part of a Heap that tells what becomes of documents.
+type DocumentWatches interface {
+	Watch(ctx context.Context, seen []client.Seen) (DocumentWatch, error)
+}
+
+// DocumentWatch is what client.Heap.OpenDocuments returns.
+type DocumentWatch interface {
+	News() <-chan struct{}
+	Next() (client.DocumentEvent, bool)
+	Close()
+}
+
+// mostWatched is the length of a list of documents to watch, in bytes.
+const mostWatched = 4 << 20
+
+var (
+	watchedField  = field{"documents", anything, must, `what to watch: a name, or a list of the name with the hash and the rev that you have, such as ["todo/groceries","1064589209","812"]. Up to ` + strconv.Itoa(client.MaxWatched)}
+	errEndOfWatch = errors.New("the watch ends")
+)
+
+// wantsNow says whether nothing old may be told.
+func (c *call) wantsNow() (bool, error) {
+	switch v := c.query.Get("sync"); v {
+	case "", "false":
+		return false, nil
+	case "true":
+		return true, nil
+	default:
+		return false, message.Errorf(message.InvalidArgument, "the parameter sync=%s must be true or false", message.Quote(v))
+	}
+}
+
+// watchDocument streams what becomes of one document.
+func (c *call) watchDocument() error {
+	s := client.Seen{Name: c.vars[0] + "/" + c.vars[1], Hash: c.query.Get("hash")}
+	var err error
+	if s.Sync, err = c.wantsNow(); err != nil {
+		return err
+	}
+	rev := c.query.Get("rev")
+	if last := c.r.Header.Get("Last-Event-ID"); last != "" { // an EventSource that connects again says what it has
+		rev = last
+	}
+	if s.Rev, err = parseRev(rev); err != nil {
+		return err
+	}
+	return c.watch([]client.Seen{s})
+}
+
+// watchDocuments streams what becomes of many.
+func (c *call) watchDocuments() error {
+	all, err := c.wantsNow()
+	if err != nil {
+		return err
+	}
+	got, release, err := c.members()
+	if err != nil {
+		return err
+	}
+	seen, err := parseSeen(got["documents"])
+	release()
+	if err != nil {
+		return err
+	}
+	spaces := map[string]bool{}
+	for i := range seen {
+		seen[i].Sync = all
+		if ns, _, _ := strings.Cut(seen[i].Name, "/"); !spaces[ns] {
+			spaces[ns] = true
+			if err := c.mayRead(ns); err != nil {
+				return err
+			}
+		}
+	}
+	return c.watch(seen)
+}
+
+// parseSeen reads what is to be watched.
+func parseSeen(b []byte) ([]client.Seen, error) {
+	all, ok := elements(b, client.MaxWatched)
+	if !ok {
+		return nil, message.Errorf(message.InvalidArgument, `"documents" must be a list of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`, client.MaxWatched)
+	}
+	seen := make([]client.Seen, len(all))
+	for i, x := range all {
+		parts := [][]byte{x}
+		if x[0] == '[' {
+			parts, ok = elements(x, 3)
+		}
+		if !ok || len(parts) == 0 {
+			return nil, message.Errorf(message.InvalidArgument, `%s is no document to watch; write its name, or ["todo/groceries","HASH","REV"]`, shown(x))
+		}
+		words := [3]string{}
+		for j, p := range parts {
+			switch {
+			case p[0] == '"':
+				words[j] = string(unquote(p))
+			case j > 0 && string(p) == "null":
+			case j > 0 && p[0] >= '0' && p[0] <= '9':
+				words[j] = string(p)
+			default:
+				return nil, message.Errorf(message.InvalidArgument, `%s is no document to watch; write its name, or ["todo/groceries","HASH","REV"]`, shown(x))
+			}
+		}
+		rev, err := parseRev(words[2])
+		if err != nil {
+			return nil, err
+		}
+		seen[i] = client.Seen{Name: words[0], Hash: words[1], Rev: rev}
+	}
+	return seen, nil
+}
+
+func parseRev(s string) (uint64, error) {
+	if s == "" {
+		return 0, nil
+	}
+	rev, err := strconv.ParseUint(s, 10, 64)
+	if err != nil {
+		return 0, message.Errorf(message.InvalidArgument, "the rev %s is none; it is a string of digits, as events and the header %s have it", message.Quote(s), revHeader)
+	}
+	return rev, nil
+}
+
+// watch streams events until the caller leaves, its timeout is over, or the server stops. A watcher that takes nothing is cut off
+// (WEB2), and until then has one event a document waiting.
+func (c *call) watch(seen []client.Seen) error {
+	if c.r.Method == http.MethodHead {
+		c.answer.Header().Set("Content-Type", eventStream)
+		c.answer.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if err := c.s.streams.enter(); err != nil {
+		return err
+	}
+	defer c.s.streams.leave()
+	ctx := c.r.Context()
+	if c.query.Get("timeout") != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
+	w, err := c.s.cfg.Heap.Watch(ctx, seen)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	var first client.DocumentEvent
+	if len(seen) == 1 && seen[0].Sync { // V11: who asks for what is there now, and there is nothing, gets an error
+		first, err = c.firstEvent(ctx, w)
+		if errors.Is(err, errEndOfWatch) {
+			return message.Errorf(message.Unavailable, "no owner of the document has answered in time; try again, or watch without sync=true")
+		}
+		if err != nil {
+			return err
+		}
+		if first.Kind == client.DocumentGone {
+			return message.Errorf(message.Missing, "there is no document %s; watch without sync=true to hear when it is made", message.Quote(seen[0].Name))
+		}
+	}
+	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
+		c.answer.Header().Set("Connection", "close")
+		giveSlot(ctx)
+	}
+	s, err := c.events()
+	if err != nil {
+		return err
+	}
+	defer s.end()
+	if first.Kind != "" {
+		if err := s.document(&first, true); err != nil {
+			return err
+		}
+	}
+	for {
+		told, skipped := first.Kind != "", false
+		first.Kind = ""
+		for e, ok := w.Next(); ok; e, ok = w.Next() {
+			told, skipped = true, skipped || skips(&e)
+			if err := s.document(&e, len(seen) == 1); err != nil {
+				return err
+			}
+		}
+		if told {
+			if err := s.send(); err != nil {
+				return err
+			}
+		}
+		news, turn := w.News(), (<-chan time.Time)(nil)
+		if skipped {
+			if d := c.s.streams.rest(time.Now()); d > 0 {
+				news, turn = nil, time.After(d)
+			}
+		}
+		select {
+		case <-news:
+		case <-turn:
+		case <-s.quiet.C:
+			if err := s.send([]byte(": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n\n")); err != nil {
+				return err
+			}
+		case <-c.s.streams.ctx.Done():
+			return nil // the client connects again, here or to another node
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// firstEvent waits for the first event about a document, as long as any other read may take.
+func (c *call) firstEvent(ctx context.Context, w DocumentWatch) (client.DocumentEvent, error) {
+	late := time.NewTimer(defaultTimeout)
+	defer late.Stop()
+	for {
+		for e, ok := w.Next(); ok; e, ok = w.Next() {
+			if e.Kind != client.DocumentState {
+				return e, nil
+			}
+		}
+		select {
+		case <-w.News():
+		case <-late.C:
+			return client.DocumentEvent{}, errEndOfWatch
+		case <-c.s.streams.ctx.Done():
+			return client.DocumentEvent{}, errEndOfWatch
+		case <-ctx.Done():
+			return client.DocumentEvent{}, ctx.Err()
+		}
+	}
+}
+
+// document writes an event, whose text all have in common who are told the same. Of a single document it has an id, by which an
+// EventSource goes on after a gap.
+func (s *stream) document(e *client.DocumentEvent, alone bool) error {
+	text, err := e.MarshalJSON()
+	if err != nil {
+		return err
+	}
+	b := eventBuffers.Get().(*bytes.Buffer)
+	defer eventBuffers.Put(b)
+	b.Reset()
+	b.WriteString("event: " + e.Kind)
+	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
+		b.WriteString("\nid: ")
+		b.Write(strconv.AppendUint(b.AvailableBuffer(), e.Rev, 10))
+	}
+	b.WriteString("\ndata: ")
+	if len(text) > smallEvent {
+		if _, err := s.answer.Write(b.Bytes()); err != nil {
+			return err
+		}
+		if _, err := s.answer.Write(text); err != nil {
+			return err
+		}
+		b.Reset()
+	} else {
+		b.Write(text)
+	}
+	b.WriteString("\n\n")
+	_, err = s.answer.Write(b.Bytes())
+	return err
+}
+
+// smallEvent is up to how many bytes an event is copied to be written at once.
+const smallEvent = 4 << 10
+
+var eventBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}

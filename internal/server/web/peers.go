@@ -1,0 +1,112 @@
+package web
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+// A page that has come from one node goes on at another when that one dies. To a browser the other node is another site, for its
+// port differs. So the nodes of a cluster take requests for documents from each other's pages, and tell a page where they are.
+
+const (
+	peersKept = 2 * time.Second        // that a directory is good for
+	peersWait = 500 * time.Millisecond // for a newer one; where it cannot be read, the last one is good
+)
+
+// peers keeps the directory for these questions, so that pages of strangers cannot make a node ask for it again and again.
+type peers struct {
+	mu        sync.Mutex // guards what follows
+	directory *message.Directory
+	read      time.Time
+}
+
+func (s *Server) peersNow(ctx context.Context) *message.Directory {
+	s.peers.mu.Lock()
+	defer s.peers.mu.Unlock()
+	if now := time.Now(); s.peers.directory == nil || now.Sub(s.peers.read) > peersKept {
+		ctx, cancel := context.WithTimeout(ctx, peersWait)
+		defer cancel()
+		if d, _ := s.cfg.Heap.Directory(ctx); d != nil { // with an error, it is the last one that the node knows
+			s.peers.directory = d
+		}
+		s.peers.read = now
+	}
+	return s.peers.directory
+}
+
+// peer says whether an Origin is that of a page of this cluster.
+func (s *Server) peer(r *http.Request, origin string) bool {
+	u, err := url.Parse(origin)
+	if err != nil || u.Scheme != scheme(r) || r.Host == "" {
+		return false
+	}
+	used := hostname(r.Host)
+	if isHere(used) && isHere(u.Hostname()) {
+		used = u.Hostname() // localhost and 127.0.0.1 are the same machine
+	}
+	d := s.peersNow(r.Context())
+	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(address(d, n, s.cfg.Node, used), u.Host) })
+}
+
+// nodeOrigins is what a page needs to go on at another node.
+type nodeOrigins struct {
+	Cluster string   `json:"cluster"` // its id: another cluster at the same address has other documents
+	Origins []string `json:"origins"`
+}
+
+func (c *call) origins() error { return c.json(http.StatusOK, c.nodeOrigins()) }
+
+// nodeOrigins says where the nodes are for a browser that has found this one.
+func (c *call) nodeOrigins() nodeOrigins {
+	out := nodeOrigins{Origins: []string{}}
+	if d := c.s.peersNow(c.r.Context()); d != nil {
+		out.Cluster = d.Settings.Cluster
+		for _, n := range d.Present() {
+			if a := address(d, n, c.s.cfg.Node, hostname(c.r.Host)); a != "" {
+				out.Origins = append(out.Origins, scheme(c.r)+"://"+a)
+			}
+		}
+	}
+	return out
+}
+
+func scheme(r *http.Request) string {
+	if r.TLS != nil {
+		return "https"
+	}
+	return "http"
+}
+
+// address is where a browser finds a node's HTTP if it has reached the node `from` under the name `used`; "" if there is none. A
+// node that listens everywhere does not say under which name, and one that only its own machine can reach goes there by several.
+func address(d *message.Directory, n message.Node, from message.NodeID, used string) string {
+	host, port, err := net.SplitHostPort(n.HTTP)
+	if err != nil {
+		return ""
+	}
+	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || isHere(host) && isHere(used) {
+		host = used
+		if f := d.Node(from); f != nil && f.Host != n.Host {
+			host = n.Host
+		}
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// hostname is a Host header without its port.
+func hostname(host string) string { return (&url.URL{Host: host}).Hostname() }
+
+// isHere says whether only this machine reaches itself by the name.
+func isHere(name string) bool {
+	ip, err := netip.ParseAddr(name)
+	return strings.EqualFold(name, "localhost") || err == nil && ip.IsLoopback()
+}

@@ -1,0 +1,130 @@
+package web
+
+import (
+	"crypto/subtle"
+	"net/http"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// scope is who may use a route. A row of the table that says nothing fails a test, and until then it is full.
+type scope uint8
+
+const (
+	unsaid scope = iota
+	full         // a token that may do everything
+	editor       // one with documents:NS, where NS is {ns} of the path
+	reader       // one with documents:NS:read, too
+	bearer       // any token: the route tells nothing of the cluster, or its handler asks mayRead about what the body names
+	shared       // no token is needed, and pages of allowed origins may load it
+	public       // no token is needed
+)
+
+// foreign says whether pages of allowed origins may use a route: those for documents, and what such a page needs.
+func (rt *route) foreign() bool {
+	return rt != nil && slices.Contains([]scope{editor, reader, bearer, shared}, rt.scope)
+}
+
+func (rt *route) needsToken() bool { return rt == nil || rt.scope != public && rt.scope != shared }
+
+// A scope in a token file, and behind the digest of its token in Config.Tokens.
+const (
+	documentScope = "documents:"
+	readScope     = ":read"
+)
+
+// parseScope judges a scope as a token file has it.
+func parseScope(s string) error {
+	ns, ok := strings.CutPrefix(strings.TrimSuffix(s, readScope), documentScope)
+	if !ok || !message.IsName(ns) {
+		return message.Errorf(message.InvalidArgument, "%s is no scope: write documents:NAMESPACE, or documents:NAMESPACE:read; a token without scopes may do everything", message.Quote(s))
+	}
+	return nil
+}
+
+// holder is a token as a Server knows it: its SHA-256, and its scopes. Without scopes it may do everything.
+type holder struct {
+	digest []byte
+	scopes []string
+}
+
+// anybody is who asks a node that has no tokens.
+var anybody = &holder{}
+
+// lacks is the scope that a holder would need to read or edit the documents of a namespace, "" if it may.
+func (h *holder) lacks(ns string, edit bool) string {
+	need := documentScope + ns
+	switch {
+	case len(h.scopes) == 0 || slices.Contains(h.scopes, need):
+		return ""
+	case edit:
+		return need
+	case slices.Contains(h.scopes, need+readScope):
+		return ""
+	}
+	return need + readScope
+}
+
+// may refuses a holder whose scopes do not reach as far as the route.
+func (h *holder) may(rt *route, vars []string) error {
+	if len(h.scopes) == 0 || !rt.needsToken() || rt.scope == bearer {
+		return nil
+	}
+	if rt.scope != editor && rt.scope != reader {
+		return h.refusal(rt.label() + " takes a token without scopes")
+	}
+	return h.within(rt.label(), rt.value("{ns}", vars), rt.scope == editor)
+}
+
+func (h *holder) within(what, ns string, edit bool) error {
+	if need := h.lacks(ns, edit); need != "" {
+		return h.refusal(what + " takes one with " + message.Quote(need))
+	}
+	return nil
+}
+
+func (h *holder) refusal(need string) error {
+	return message.Errorf(message.Forbidden, "this token has only the scopes %s, and %s; nothing was done; the node's token file says what each token may do", strings.Join(h.scopes, " "), need)
+}
+
+// mayRead refuses a request that names a document in its body, if its token does not reach there.
+func (c *call) mayRead(ns string) error {
+	return c.holder.within("reading "+message.Quote(ns), ns, false)
+}
+
+// value is what stands in a path for a segment of its route.
+func (rt *route) value(segment string, vars []string) string {
+	n := 0
+	for _, s := range rt.segments {
+		if s == segment {
+			return vars[n]
+		}
+		if rt.variable(s) {
+			n++
+		}
+	}
+	return ""
+}
+
+// admit finds whose token a request shows, and refuses one that shows none where one is needed (WEB7). All tokens are
+// compared, so that the time it takes says nothing.
+func (s *Server) admit(a *answer, r *http.Request, rt *route) (*holder, error) {
+	if len(s.tokens) == 0 || !rt.needsToken() {
+		return anybody, nil
+	}
+	shown := r.Header.Values("Authorization")
+	if len(shown) == 1 {
+		scheme, token, _ := strings.Cut(shown[0], " ")
+		own, at := digest(strings.Trim(token, " ")), -1
+		for i := range s.tokens {
+			at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(own, s.tokens[i].digest), i, at)
+		}
+		if strings.EqualFold(scheme, "Bearer") && at >= 0 {
+			return &s.tokens[at], nil
+		}
+	}
+	a.Header().Set("WWW-Authenticate", "Bearer")
+	return nil, &failure{status: http.StatusUnauthorized, code: unauthorized, text: "this node needs a token: send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+}

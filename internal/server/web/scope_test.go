@@ -1,0 +1,110 @@
+package web
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// Every row of the table says who may use it. What is about documents has their scopes, and what needs no token tells nothing.
+func TestScopesOfRoutes(t *testing.T) {
+	for _, rt := range routes() {
+		about := strings.Contains(rt.path, "document")
+		switch rt.scope {
+		case unsaid:
+			t.Errorf("%s does not say whose tokens it takes", rt.label())
+		case editor, reader:
+			if !slices.Contains(rt.segments, "{ns}") || !about || rt.scope == reader && rt.method != http.MethodGet {
+				t.Errorf("%s cannot have the scope of a namespace", rt.label())
+			}
+		case public, shared:
+			if rt.method != http.MethodGet || strings.HasPrefix(rt.path, "/v1") {
+				t.Errorf("%s takes requests without a token", rt.label())
+			}
+		}
+	}
+}
+
+// documentRows are routes with each of the scopes.
+func documentRows(s *Server) {
+	done := func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) }
+	s.routes = append([]route{
+		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: reader, handle: done},
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: editor, handle: done},
+		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{"ns", text, must, "a namespace"}}, handle: func(c *call) error {
+			if err := c.mayRead("todo"); err != nil {
+				return err
+			}
+			return done(c)
+		}},
+		{method: "GET", path: "/script.js", scope: shared, handle: done},
+	}, s.routes...)
+	for i := range s.routes {
+		s.routes[i].segments = strings.Split(s.routes[i].path, "/")
+	}
+}
+
+// WEB9: a token with scopes may do what they say, and is told which one is missing.
+func TestScopes(t *testing.T) {
+	file := "all\nedits documents:todo\nreads\tdocuments:todo:read\nother documents:news,documents:notes:read\n"
+	tokens, err := ReadTokens(tokenFile(t, file, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, h := newServer(t, func(c *Config) { c.Tokens, c.Debug = tokens, true })
+	documentRows(s)
+	for _, x := range []struct {
+		token, method, path string
+		status              int
+		says                string
+	}{
+		{"all", "GET", "/v1/documents/todo/a", 200, ""},
+		{"all", "PUT", "/v1/documents/todo/a", 200, ""},
+		{"all", "POST", "/v1/some", 200, ""},
+		{"all", "GET", "/v1/nodes", 200, ""},
+		{"all", "GET", "/debug/pprof/cmdline", 200, ""},
+		{"edits", "GET", "/v1/documents/todo/a", 200, ""},
+		{"edits", "PUT", "/v1/documents/todo/a", 200, ""},
+		{"edits", "POST", "/v1/some", 200, ""},
+		{"edits", "GET", "/v1/documents/todos/a", 403, `takes one with "documents:todos:read"`},
+		{"edits", "GET", "/v1/nodes", 403, "GET /v1/nodes takes a token without scopes"},
+		{"edits", "POST", "/v1/malloc", 403, "only the scopes documents:todo,"},
+		{"edits", "GET", "/debug/pprof/cmdline", 403, "without scopes"},
+		{"edits", "GET", "/nosuch", 404, ""},
+		{"edits", "BREW", "/v1/documents/todo/a", 405, ""},
+		{"reads", "HEAD", "/v1/documents/todo/a", 200, ""},
+		{"reads", "PUT", "/v1/documents/todo/a", 403, `PUT /v1/documents/{ns}/{id} takes one with "documents:todo"`},
+		{"reads", "POST", "/v1/some", 200, ""},
+		{"other", "GET", "/v1/documents/todo/a", 403, `takes one with "documents:todo:read"`},
+		{"other", "POST", "/v1/some", 403, `reading "todo" takes one with "documents:todo:read"`},
+		{"other", "PUT", "/v1/documents/news/a", 200, ""},
+		{"other", "PUT", "/v1/documents/notes/a", 403, "documents:notes"},
+		{"nobody", "GET", "/script.js", 200, ""},
+		{"nobody", "GET", "/v1/documents/todo/a", 401, ""},
+		{"documents:todo", "GET", "/v1/documents/todo/a", 401, ""},
+	} {
+		w := ask(s, x.method, x.path, "", "Authorization: Bearer "+x.token)
+		if w.Code != x.status || !strings.Contains(w.Body.String(), strings.ReplaceAll(x.says, `"`, `\"`)) {
+			t.Errorf("%s: %s %s: %d %s", x.token, x.method, x.path, w.Code, w.Body)
+		}
+		if code := message.Forbidden.String(); x.status == 403 && !strings.Contains(w.Body.String(), code) {
+			t.Errorf("%s %s: %s", x.method, x.path, w.Body)
+		}
+	}
+	for i := range s.routes { // whatever a route does, no token gets there whose scopes do not name it
+		rt := &s.routes[i]
+		path := strings.NewReplacer("{ns}", "todo", "{", "", "}", "").Replace(rt.path)
+		for token, may := range map[string][]scope{"edits": {editor, reader, bearer, shared, public}, "reads": {reader, bearer, shared, public}, "other": {bearer, shared, public}, "": {shared, public}} {
+			status := ask(s, rt.method, path, "{", "Authorization: Bearer "+token).Code // a body that no handler takes
+			if refused := status == http.StatusForbidden || status == http.StatusUnauthorized; refused == slices.Contains(may, rt.scope) && path != "/v1/some" {
+				t.Errorf("%s with the token %q: %d", rt.label(), token, status)
+			}
+		}
+	}
+	if _, err := New(Config{Heap: h, Tokens: [][]byte{append(digest("one"), "everything"...)}}); message.CodeOf(err) != message.InvalidArgument {
+		t.Errorf("an unknown scope: %v", err)
+	}
+}

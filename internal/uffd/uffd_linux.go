@@ -1,0 +1,143 @@
+package uffd
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Device makes a userfaultfd for whoever has it open.
+const Device = "/dev/userfaultfd"
+
+// The numbers of linux/userfaultfd.h.
+const (
+	iocNew          = 0xaa00
+	iocAPI          = 0xc018aa3f
+	iocRegister     = 0xc020aa00
+	iocWake         = 0x8010aa02
+	iocWriteProtect = 0xc018aa06
+	iocContinue     = 0xc020aa07
+	iocPoison       = 0xc020aa08
+
+	// Write faults, missing and minor faults of shared memory, thread ids, exact addresses, write protection of shared memory, poison.
+	features = 1<<0 | 1<<5 | 1<<10 | 1<<8 | 1<<11 | 1<<12 | 1<<14
+
+	allFaults      = 7
+	continueAsRead = 2
+	eventFault     = 0x12
+	pageSize       = 4096
+)
+
+// FD is a userfaultfd. It belongs to the memory of the process that made it.
+type FD int
+
+func (u FD) ioctl(request uintptr, args [4]uint64) error {
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(u), request, uintptr(unsafe.Pointer(&args))); errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// OpenDevice opens Device. Its error says what is missing.
+func OpenDevice() (int, error) {
+	fd, err := unix.Open(Device, unix.O_RDWR|unix.O_CLOEXEC, 0)
+	switch {
+	case err == unix.ENOENT:
+		return -1, errors.New(Device + " is missing (Linux 6.6 or newer has all that is needed; a container needs the device)")
+	case err != nil:
+		return -1, fmt.Errorf("%s cannot be opened: %w (root allows it with: setfacl -m u:%d:rw %[1]s)", Device, err, os.Getuid())
+	}
+	return fd, nil
+}
+
+// New makes one. Where the system call is forbidden, it uses the descriptor that device gives, and closes that.
+func New(device func() (int, error)) (FD, error) {
+	if runtime.GOARCH != "amd64" || os.Getpagesize() != pageSize {
+		return -1, fmt.Errorf("faults are served on amd64 with pages of 4096 bytes, and this is %s with %d", runtime.GOARCH, os.Getpagesize())
+	}
+	const flags = unix.O_CLOEXEC | unix.O_NONBLOCK
+	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, flags, 0, 0)
+	if errno != 0 {
+		dev, err := device()
+		if err != nil {
+			return -1, err
+		}
+		defer unix.Close(dev)
+		if fd, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(dev), iocNew, flags); errno != 0 {
+			return -1, fmt.Errorf("%s makes no userfaultfd: %w (seccomp or SELinux rules may forbid it)", Device, errno)
+		}
+	}
+	if err := FD(fd).ioctl(iocAPI, [4]uint64{0xaa, features}); err != nil {
+		FD(fd).Close()
+		return -1, errors.New("the userfaultfd of this kernel cannot protect and poison shared memory (Linux 6.6 or newer can)")
+	}
+	return FD(fd), nil
+}
+
+// Close closes it. With its last descriptor the registrations end.
+func (u FD) Close() { _ = unix.Close(int(u)) }
+
+// Register has all faults in a mapping reported (UFFD1).
+func (u FD) Register(start, size uint64) error {
+	return u.ioctl(iocRegister, [4]uint64{start, size, allFaults})
+}
+
+// Wake has threads try again.
+func (u FD) Wake(start, size uint64) { _ = u.ioctl(iocWake, [4]uint64{start, size}) } // the process may be gone
+
+// Protect takes away the right to write. Pages that are not mapped any more need no protection.
+func (u FD) Protect(start, size uint64) error {
+	err := u.ioctl(iocWriteProtect, [4]uint64{start, size, 1})
+	if err == unix.ENOENT && size > pageSize {
+		half := size / pageSize / 2 * pageSize
+		return errors.Join(u.Protect(start, half), u.Protect(start+half, size-half))
+	}
+	if err == unix.ENOENT || err == unix.ESRCH {
+		return nil
+	}
+	return err
+}
+
+// Allow maps the first of the pages, and as many of the others as is cheap (UFFD2).
+func (u FD) Allow(start, size uint64, write bool) {
+	mode := uint64(continueAsRead)
+	if write {
+		mode = 0
+	}
+	switch err := u.ioctl(iocContinue, [4]uint64{start, size, mode}); {
+	case err == nil:
+	case err == unix.ENOENT && size > pageSize: // the program has split the mapping
+		u.Allow(start, pageSize, write)
+	case err != unix.EEXIST || !write || u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil:
+		u.Wake(start, size)
+	}
+}
+
+// Poison makes each access to a page a SIGBUS, until Allow.
+func (u FD) Poison(start uint64) {
+	const dontWake = 2
+	_ = u.ioctl(iocWriteProtect, [4]uint64{start, pageSize, dontWake}) // a mark of protection would be in the way
+	if u.ioctl(iocPoison, [4]uint64{start, pageSize}) != nil {
+		u.Wake(start, pageSize)
+	}
+}
+
+// Fault is a thread that waits.
+type Fault struct {
+	Address uint64
+	Thread  int
+	Write   bool
+}
+
+// MessageSize is the size of each message that is read from a userfaultfd.
+const MessageSize = 32
+
+// ParseFault reads one; false if it tells of something else.
+func ParseFault(b []byte) (Fault, bool) {
+	return Fault{Address: binary.NativeEndian.Uint64(b[16:]), Thread: int(binary.NativeEndian.Uint32(b[24:])), Write: binary.NativeEndian.Uint64(b[8:])&1 != 0}, b[0] == eventFault
+}

@@ -1,0 +1,135 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// recorder is a client.DocumentPager that notes every call: V41.
+type recorder struct {
+	t     testing.TB
+	mu    sync.Mutex // guards what follows
+	calls []string
+	news  chan struct{} // closed by the next call
+}
+
+func (r *recorder) Watch(name string, s client.Seen) {
+	r.note(fmt.Sprintf("watch %s %s %d", name, s.Hash, s.Rev))
+}
+func (r *recorder) Unwatch(name string) { r.note("unwatch " + name) }
+
+func (r *recorder) note(call string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.calls = append(r.calls, call)
+	close(r.news)
+	r.news = make(chan struct{})
+}
+
+// hears waits for so many calls, and wants them to be these, in any order, since the last time.
+func (r *recorder) hears(ctx context.Context, what string, want ...string) {
+	r.t.Helper()
+	for {
+		r.mu.Lock()
+		calls, news := r.calls, r.news
+		if len(calls) >= len(want) {
+			r.calls = nil
+		}
+		r.mu.Unlock()
+		if len(calls) >= len(want) {
+			if slices.Sort(calls); !slices.Equal(calls, want) {
+				r.t.Errorf("%s: the pager hears %q, not %q", what, calls, want)
+			}
+			return
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			r.t.Fatalf("%s: the pager hears only %q of %q", what, calls, want)
+		}
+	}
+}
+
+// D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
+func TestPagerHearsOfWatchers(t *testing.T) {
+	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version, s.Replicas, s.RegisterReplicas = directory.Latest, 1, 1 })
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	n, r := h.any(), &recorder{t: t, news: make(chan struct{})}
+	must[message.Table](t)(n.heap.MakeNamespace(ctx, "todo", message.Pager{}))
+	heap := must[*client.Heap](t)(client.New(client.Config{Carrier: carrier{n}, Home: n.cfg.ID, HomeFirst: true, Directory: n.directory.Load(), Pager: r}))
+	l := h.listen()
+	s := must[*web.Server](t)(web.New(web.Config{Heap: webHeap{heap}, Listener: l}))
+	served := make(chan error, 1)
+	go func() { served <- s.Serve() }()
+	defer func() {
+		_ = s.Close(ctx)
+		<-served
+	}()
+
+	watch := func(documents string) (die func()) { // returns when the stream has begun
+		t.Helper()
+		ctx, cancel := context.WithCancel(ctx)
+		q := must[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+"/v1/watch", strings.NewReader(`{"documents":`+documents+`}`)))
+		a := must[*http.Response](t)(http.DefaultClient.Do(q))
+		if a.StatusCode != http.StatusOK {
+			text, _ := io.ReadAll(a.Body)
+			t.Fatalf("%s: %s", a.Status, text)
+		}
+		return func() {
+			cancel()
+			_ = a.Body.Close()
+		}
+	}
+	watchers := func(want int) { // of todo/a
+		t.Helper()
+		for {
+			is := 0
+			for _, w := range heap.Watched() {
+				if w.Name == "todo/a" {
+					is = w.Watchers
+				}
+			}
+			if is == want {
+				return
+			}
+			select {
+			case <-time.After(time.Millisecond):
+			case <-ctx.Done():
+				t.Fatalf("%d watch todo/a, not %d", is, want)
+			}
+		}
+	}
+
+	first := watch(`[["todo/a","7","3"],"todo/b","todo/a","todo/c"]`)
+	r.hears(ctx, "three documents, one of them twice", "watch todo/a 7 3", "watch todo/b  0", "watch todo/c  0")
+	second := watch(`["todo/a"]`)
+	watchers(2)
+	second()
+	watchers(1)
+	third := watch(`["todo/a","todo/d"]`)
+	r.hears(ctx, "others come and go", "watch todo/d  0")
+	first()
+	r.hears(ctx, "who watched three is dead", "unwatch todo/b", "unwatch todo/c")
+	third()
+	r.hears(ctx, "the last one is dead", "unwatch todo/a", "unwatch todo/d")
+	last := watch(`["todo/a"]`)
+	r.hears(ctx, "somebody comes back", "watch todo/a  0")
+	last()
+	r.hears(ctx, "and leaves", "unwatch todo/a")
+	if all := heap.Watched(); len(all) != 0 {
+		t.Errorf("all have left, and %+v are watched", all)
+	}
+}

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"dmalloc/internal/core/grant"
+	"dmalloc/internal/server/owner"
+	"dmalloc/message"
+)
+
+// LENDER1, LENDER2.
+func TestLenderRenewsAndExpires(t *testing.T) {
+	who, began := message.Mapper{Node: 1, Session: 7}, time.Unix(1000, 0)
+	m, _ := grant.Step(grant.Open(message.HeapBase, 4096, 9, 1), message.MapJoin, 0, message.MapStep{Member: who})
+	l := &lending{term: 3}
+	l.follow([]*message.Mapping{m}, began)
+	renew := func(after time.Duration, term, token uint64, who message.Mapper, want message.Code) {
+		t.Helper()
+		q := message.New(message.RENEW)
+		q.Address, q.Token = m.Address, token
+		if a := l.answer(&poll{m: q, said: message.Renewal{Member: who}, term: term}, true, began.Add(after)); a.Status != want {
+			t.Errorf("after %v: %s, want %s", after, a.Status, want)
+		}
+	}
+	expires := func(after time.Duration) bool {
+		var todo later
+		(&lender{n: &Node{}}).expire(&owner.Replica{}, l, began.Add(after), &todo)
+		return len(todo) > 0
+	}
+	if expires(3 * time.Second) {
+		t.Error("a new leader has not waited for a whole lease")
+	}
+	renew(3*time.Second, 3, 9, who, message.Done)
+	renew(4*time.Second, 4, 9, who, message.NotLeader) // the log knows a later leader
+	renew(4*time.Second, 3, 8, who, message.Missing)
+	renew(4*time.Second, 3, 9, message.Mapper{Node: 1, Session: 8}, message.Fenced)
+	if expires(6*time.Second) || !expires(6100*time.Millisecond) {
+		t.Error("the lease does not count from the last renewal")
+	}
+	renew(6100*time.Millisecond, 3, 9, who, message.Fenced)
+}
+
+// A free is not refused for a program that had ended before it came.
+func TestLenderAsksAnewForPrograms(t *testing.T) {
+	m, _ := grant.Step(grant.Open(message.HeapBase, 4096, 9, 1), message.MapJoin, 0, message.MapStep{Member: message.Mapper{Node: 1}})
+	closing, member := message.Recall{Close: true}, &mapper{turn: 5, programs: []string{"a.out (7)"}}
+	l := &loan{Mapping: m, turn: 5, recalls: []message.Recall{closing}, members: map[message.NodeID]*mapper{1: member}}
+	s, w := &lender{turn: 5}, &recaller{}
+	if err := s.hopeless(w, l, closing, time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	member.turn = l.turn
+	if err := s.hopeless(w, l, closing, time.Time{}); err == nil || err.Code != message.InUse {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,343 @@
+package node
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/live"
+	"dmalloc/message"
+)
+
+const (
+	liveEvery   = time.Second            // after which what has changed is in the log
+	liveAgain   = 10 * time.Millisecond  // before a step is tried again that the company could not do
+	livePatient = time.Second            // for which a request waits here; its client asks again
+	liveWaits   = 4096                   // requests of a company that wait here. Beyond them Busy
+	liveLeaving = 500 * time.Millisecond // for which a leader that hands over leaves new changes to the next one
+	liveLimit   = 64 << 20               // bytes of all documents in memory. Beyond it changes wait until the log has them
+	liveOut     = 512 << 10              // bytes of documents in one entry, if there are several
+	liveAhead   = 1 << 16                // versions that a leader gets at once
+	liveTold    = time.Minute            // for which watchers hear what was lost with the last leader
+	liveAlone   = 300 * time.Millisecond // after which a node that ends believes that the others stay
+	liveEnd     = 2 * time.Second        // for writing back before the node ends
+)
+
+// lives answers what is about documents of live namespaces, where this node leads their companies: section 20 of package message.
+//
+//	GET, LOOK, CHANGE of one document ─▶ liveCompany.serve ─▶ live.Set ─▶ answer, feed
+//	all else about such keys ─▶ liveCompany.through ─▶ PAGEOUT, then as usual
+//
+// LIVENODE1  Nothing is answered from memory while something is under way in the log that is about such keys.
+// LIVENODE2  An answer is given only under the leader's lease, which is looked at after the work. So two leaders never answer at once.
+type lives struct {
+	n     *Node
+	known atomic.Pointer[liveTables]
+	wake  chan struct{} // has room for one
+	limit int64
+	bytes atomic.Int64 // of all documents in memory
+	ends  atomic.Bool  // the node does
+
+	mu sync.Mutex // guards what follows
+	of map[message.CompanyID]*liveCompany
+}
+
+// liveTables are the ids of the live namespaces in a directory.
+type liveTables struct {
+	of  *message.Directory
+	ids map[string]bool
+}
+
+func newLives(n *Node) *lives {
+	return &lives{n: n, limit: liveLimit, wake: make(chan struct{}, 1), of: map[message.CompanyID]*liveCompany{}}
+}
+
+// tables are the ids of the live namespaces, nil if there are none.
+func (s *lives) tables() map[string]bool {
+	d := s.n.directory.Load()
+	if t := s.known.Load(); t != nil && t.of == d {
+		return t.ids
+	}
+	t := &liveTables{of: d}
+	for i := range d.Tables {
+		if x := &d.Tables[i]; x.Pager != nil && x.Pager.Kind == message.PagerLive {
+			if id, err := hex.DecodeString(x.ID); err == nil {
+				if t.ids == nil {
+					t.ids = map[string]bool{}
+				}
+				t.ids[string(id)] = true
+			}
+		}
+	}
+	s.known.Store(t)
+	return t.ids
+}
+
+// about says whether a key is one of a live namespace, or of one that was live and may still have documents in memory.
+func (s *lives) about(id message.CompanyID, key []byte) bool {
+	if len(key) < message.TableID {
+		return false
+	}
+	table := string(key[:message.TableID])
+	if s.tables()[table] {
+		return true
+	}
+	c := s.open(id)
+	return c != nil && c.had(table)
+}
+
+// open is a company with documents in memory, nil if it never had any.
+func (s *lives) open(id message.CompanyID) *liveCompany {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.of[id]
+}
+
+// unwritten lists the documents of a company that the log lacks, by their keys.
+func (s *lives) unwritten(id message.CompanyID) map[string]message.Row {
+	c := s.open(id)
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.release()
+	return c.set.Unwritten()
+}
+
+// idle says that no namespace is live, and none was since this node began: everything goes as usual.
+func (s *lives) idle() bool {
+	if s.tables() != nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.of) == 0
+}
+
+// touches says whether a request is about keys of live namespaces.
+func (s *lives) touches(m *message.Message, items []message.Item) bool {
+	for i := range items {
+		x := &items[i]
+		if len(x.Key) > 0 && s.about(m.Company, x.Key) {
+			return true
+		}
+	}
+	return false
+}
+
+// changeKeys does CHANGE and PLEDGE.
+func changeKeys(n *Node, m *message.Message, reply func(*message.Message)) {
+	if n.lives.idle() {
+		logged(n, m, reply)
+		return
+	}
+	items, err := message.ParseItems(m.Data)
+	if err != nil || !n.lives.touches(m, items) {
+		logged(n, m, reply)
+		return
+	}
+	r := n.mine(m, reply)
+	if r == nil || !n.sensible(m, reply) || !n.may(m, reply) {
+		return
+	}
+	q := &liveRequest{m: m, reply: reply, items: items}
+	if at, ok := live.Change(items); ok && m.Op == message.CHANGE && m.Txn.IsZero() && m.Flags&message.Receipt == 0 && n.lives.documents(items) {
+		q.at, q.do = at, (*liveCompany).change
+	}
+	n.lives.company(r).serve(q)
+}
+
+// documents says whether all keys that change are documents of live namespaces, and not the mark of a namespace.
+func (s *lives) documents(items []message.Item) bool {
+	for i := range items {
+		if x := &items[i]; x.Changes() && !s.document(x.Key) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *lives) document(key []byte) bool {
+	return isDocument(key) && s.tables()[string(key[:message.TableID])]
+}
+
+// isDocument says whether a key of a namespace is not its mark.
+func isDocument(key []byte) bool {
+	return len(key) > message.TableID && key[message.TableID] == message.TableKeys
+}
+
+// readKeys does GET, LOOK, REFRESH and SCAN.
+func readKeys(n *Node, m *message.Message, reply func(*message.Message)) {
+	if n.lives.idle() {
+		read(n, m, reply)
+		return
+	}
+	q := &liveRequest{m: m, reply: reply}
+	switch m.Op {
+	case message.GET:
+		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data}}
+		if len(m.Data) >= message.TableID && n.lives.tables()[string(m.Data[:message.TableID])] {
+			q.do = (*liveCompany).get
+		}
+	default:
+		q.items, _ = message.ParseItems(m.Data)
+		if len(q.items) > 0 && n.lives.only(q.items) {
+			switch m.Op {
+			case message.LOOK:
+				q.do = (*liveCompany).look
+			case message.REFRESH:
+				q.do = (*liveCompany).refresh
+			}
+		}
+	}
+	if !n.lives.touches(m, q.items) {
+		read(n, m, reply)
+		return
+	}
+	if r := n.mine(m, reply); r != nil {
+		n.lives.company(r).serve(q)
+	}
+}
+
+// only says whether all items are checks of the versions of live documents.
+func (s *lives) only(items []message.Item) bool {
+	for i := range items {
+		if x := &items[i]; x.Kind != message.CheckKey || !s.document(x.Key) {
+			return false
+		}
+	}
+	return true
+}
+
+// hold does SNAP, which is about everything that a company has.
+func hold(n *Node, m *message.Message, reply func(*message.Message)) {
+	c := n.lives.open(m.Company)
+	r := n.host.Replica(m.Company)
+	if c == nil || r == nil || !r.Leads() {
+		logged(n, m, reply)
+		return
+	}
+	if r = n.mine(m, reply); r != nil && n.sensible(m, reply) && n.may(m, reply) {
+		n.lives.company(r).serve(&liveRequest{m: m, reply: reply})
+	}
+}
+
+func (s *lives) kick() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run writes back what has changed, and has requests go on that wait, until the node ends.
+func (s *lives) run() {
+	timer := time.NewTimer(liveEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-s.n.ctx.Done():
+			for _, c := range s.all() {
+				c.end()
+			}
+			return
+		case <-s.wake:
+		case <-timer.C:
+		}
+		next := time.Minute
+		for _, c := range s.all() {
+			next = min(next, c.tick())
+		}
+		timer.Reset(max(next, time.Millisecond))
+	}
+}
+
+func (s *lives) all() (all []*liveCompany) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.of {
+		all = append(all, c)
+	}
+	return all
+}
+
+// before calls do when the log has all that is in memory of a company, which is about to get another leader. Changes wait for that one.
+func (s *lives) before(id message.CompanyID, do func()) {
+	if c := s.open(id); c != nil {
+		c.leave(do)
+		return
+	}
+	do()
+}
+
+// writeBack is before for several, and for who can wait, until ctx ends.
+func (s *lives) writeBack(ctx context.Context, all ...message.CompanyID) {
+	var wg sync.WaitGroup
+	for _, id := range all {
+		wg.Go(func() {
+			done := make(chan struct{})
+			s.before(id, func() { close(done) })
+			select {
+			case <-done:
+			case <-ctx.Done():
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// close is writeBack before the node ends. If all nodes end at once, each leader needs a majority for what it has answered from memory, so this node
+// stays until the others have written theirs. It knows that they end, too, only when they have heard of it: so it waits for that for a moment.
+func (s *lives) close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, liveEnd)
+	defer cancel()
+	var all []message.CompanyID
+	for _, c := range s.all() {
+		all = append(all, c.r.ID)
+	}
+	s.writeBack(ctx, all...)
+	tables := s.tables()
+	if tables == nil {
+		return
+	}
+	item := message.Item{Kind: message.CheckKeys, Size: 1, Data: make([]byte, sha256.Size)}
+	for id := range tables { // any will do: a leader answers for keys when the log has all that it knows
+		item.Key, item.Last = []byte(id), append([]byte(id), 0)
+	}
+	alone := time.Now().Add(liveAlone)
+	var wg sync.WaitGroup
+	for _, r := range s.n.host.Replicas() {
+		leader, _, known := r.Leader()
+		if !known || leader == s.n.cfg.ID || r.ID == 0 {
+			continue
+		}
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				ends, err := s.ending(ctx, leader)
+				if err != nil { // it has gone, and so had it written everything
+					return
+				}
+				m := message.New(message.SCAN)
+				m.Company, m.Data = r.ID, message.AppendItem(nil, &item)
+				if _, err := s.n.heap.ForNodes.Ask(ctx, leader, m); ends && err == nil || time.Now().After(alone) {
+					return
+				}
+				select {
+				case <-time.After(liveAgain):
+				case <-ctx.Done():
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// ending asks a node whether it is about to end.
+func (s *lives) ending(ctx context.Context, node message.NodeID) (bool, error) {
+	m := message.New(message.TEST)
+	m.Size = 1
+	a, err := s.n.heap.ForNodes.Ask(ctx, node, m)
+	return err == nil && a.Length == 1, err
+}

@@ -1,0 +1,566 @@
+package repl
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// DocumentStore is the part of a Heap that is about documents in namespaces. The name of a document is NAMESPACE/ID.
+type DocumentStore interface {
+	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
+	DropNamespace(ctx context.Context, name string) error
+	Namespaces(ctx context.Context) ([]message.Table, error)
+	Unsent(ctx context.Context, ns string) (documents int, err error)
+	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
+	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, when uint64) error
+	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+	WhoWatches(ctx context.Context, name string) ([]client.DocumentWatchers, error)
+	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
+}
+
+// docVerb is a row of `doc`: a form, what it does, and what does it.
+type docVerb struct {
+	form, does string
+	tail       int      // how many words the row has, its own included, before the rest of the line is taken as it is; 0: it has none
+	examples   []string // which work one after another, behind those of the rows before, as they stand after ./run.sh 5
+	run        func(*Shell, *call) (result, error)
+}
+
+// docVerbs are the subcommands of `doc`.
+func docVerbs() []docVerb {
+	return []docVerb{
+		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", 2,
+			[]string{`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`}, (*Shell).addEntry},
+		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", 0, []string{"doc r todo/groceries", "doc r todo/groceries groceries.json"}, (*Shell).readDocument},
+		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", 3, []string{`doc set todo/groceries @1 {"text":"oat milk"}`}, (*Shell).setEntry},
+		{"mv DOCUMENT ENTRY AT", "moves an entry", 0, []string{"doc mv todo/groceries @1 0"}, (*Shell).moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", 0, []string{"doc rm todo/groceries @0"}, (*Shell).removeEntry},
+		{"edit DOCUMENT", "opens a document in your editor", 0, []string{"doc edit todo/groceries"}, (*Shell).editDocument},
+		{"w DOCUMENT JSON", "replaces a document, or makes it", 2, []string{`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`}, (*Shell).writeDocument},
+		{"load DOCUMENT FILE", "does the same with a file", 0, []string{"doc load todo/groceries groceries.json"}, (*Shell).loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", 0, []string{"doc ls", "doc ls todo h 10"}, (*Shell).listDocuments},
+		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", 0, []string{"doc link todo/groceries next hardware"}, (*Shell).linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", 0, []string{"doc watch todo/groceries --for 1s"}, (*Shell).watchDocuments},
+		{"unwatch [DOCUMENT...]", "ends that", 0, []string{"doc unwatch"}, (*Shell).unwatchDocuments},
+		{"who DOCUMENT", "shows how many watch a document, and through which nodes", 0, []string{"doc who todo/groceries"}, (*Shell).whoWatches},
+		{"walk DOCUMENT", "prints a document and those that its list goes on with", 0, []string{"doc walk todo/groceries", "doc rm todo/groceries"}, (*Shell).walkDocuments},
+		{"tool TOOL FILE...", "compares, changes or hashes documents in files", 0, []string{"doc tool hash groceries.json", "doc tool index groceries.json"}, (*Shell).documentTool},
+	}
+}
+
+// docTail is where the rest of a line begins that `doc` takes as it is.
+func docTail(args []word) bool {
+	return len(args) > 0 && slices.ContainsFunc(docVerbs(), func(d docVerb) bool { return d.tail == len(args) && ownWord(d.form) == args[0].text })
+}
+
+func documentVerbs() []verb {
+	v := verb{name: "doc", run: (*Shell).documents, whole: true, long: true, tail: docTail,
+		does: "documents: lists that several people edit at once",
+		more: "A document is a list of entries, each a JSON object. The first `doc add` makes it. All edits go through the log of its company, so everybody sees the same. Of two who change one entry, the later wins, and is told what was there. `doc r` shows how each entry can be named. `doc edit` runs the program in VISUAL or EDITOR, and merges what you change there. " +
+			"With `begin`, several changes are made at one instant. `ns add` makes a namespace.",
+	}
+	for _, d := range docVerbs() {
+		v.forms, v.each, v.examples = append(v.forms, d.form), append(v.each, d.does), append(v.examples, d.examples...)
+	}
+	return []verb{namespaceVerb(), v}
+}
+
+func (s *Shell) documents(c *call) (result, error) {
+	for _, d := range docVerbs() {
+		if ownWord(d.form) == c.args[0].text {
+			return d.run(s, c)
+		}
+	}
+	return result{}, c.usage("doc does not take %s", message.Quote(c.args[0].text))
+}
+
+// json is the rest of the line.
+func (c *call) json() string { return typedJSON(c.tail) }
+
+// typographic are the quotes that word processors make of ".
+var typographic = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`)
+
+// typedJSON is JSON as people type and paste it. Single quotes around it, which JSON never begins with, are dropped, and a word processor's
+// quotes count as those that were typed if only they keep it from being JSON.
+func typedJSON(text string) string {
+	text = strings.Trim(text, blanks)
+	if len(text) > 1 && text[0] == '\'' && text[len(text)-1] == '\'' {
+		text = text[1 : len(text)-1]
+	}
+	if plain := typographic.Replace(text); !json.Valid([]byte(text)) && json.Valid([]byte(plain)) {
+		return plain
+	}
+	return text
+}
+
+// entry reads an entry from the rest of the line.
+func (c *call) entry(text string) (e client.DocumentEntry, err error) {
+	if text == "" {
+		return e, c.usage("the entry is missing")
+	}
+	if text[0] != '{' {
+		return e, message.Errorf(message.InvalidArgument, `an entry is a JSON object, and %s is none; did you mean {"text":%s}?`, message.Quote(text), encode(strings.Trim(text, `"`)))
+	}
+	err = e.UnmarshalJSON([]byte(text))
+	return e, err
+}
+
+// parsePlace reads a place in a document, which counts from 0: 2 or @2.
+func parsePlace(w string) (int, bool) {
+	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
+	return int(n), err == nil
+}
+
+// findEntry is the place of the entry that a word means: its id, how that begins, or @ and a place.
+func findEntry(name string, d *client.Document, w string) (int, error) {
+	if i := d.Index(w); i >= 0 {
+		return i, nil
+	}
+	if i, ok := parsePlace(w); ok && w[0] == '@' {
+		if i >= len(d.Entries) {
+			return 0, message.Errorf(message.Missing, "there is no entry %s in %s, which has %s; the first is @0", w, name, entries(len(d.Entries)))
+		}
+		return i, nil
+	}
+	found := -1
+	for i, e := range d.Entries {
+		switch {
+		case !strings.HasPrefix(e.ID, w):
+		case found >= 0:
+			return 0, message.Errorf(message.InvalidArgument, "several entries of %s begin with %s, such as %s and %s; type more of the id, or @%d", name, message.Quote(w), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
+		default:
+			found = i
+		}
+	}
+	if found < 0 {
+		return 0, message.Errorf(message.Missing, "no entry of %s has an id that begins with %s; `doc r %s` shows them", name, message.Quote(w), name)
+	}
+	return found, nil
+}
+
+func entries(n int) string {
+	if n == 1 {
+		return "1 entry"
+	}
+	return strconv.Itoa(n) + " entries"
+}
+
+// change does one change that a user has asked for, and says what became of it. rev is of the document on which it was made; 0: none was seen.
+func (s *Shell) change(ctx context.Context, name string, rev uint64, x client.DocumentChange) (result, error) {
+	return s.request(ctx, unsureEdit{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
+}
+
+// unsureEdit is a change of a document of which it may not be known whether it happened. Under its id it is done once.
+type unsureEdit struct {
+	name string
+	edit client.DocumentEdit // with one change
+}
+
+// request asks for a change, perhaps for the second time.
+func (s *Shell) request(ctx context.Context, u unsureEdit) (result, error) {
+	name, x := u.name, u.edit.Changes[0]
+	done, err := s.heap.EditDocument(ctx, name, &u.edit, client.AnyVersion)
+	code := message.CodeOf(err)
+	switch {
+	case (code == message.Unavailable || code == message.Timeout) && !s.inside.Load():
+		s.unsure = &u
+		return result{}, &message.Error{Code: code, Text: err.Error() + "; `again` asks for the same change, so that it is done once"}
+	case err != nil:
+		return result{}, err
+	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert:
+		return result{}, message.Errorf(message.Taken, "%s has an entry with the _id %s already; `doc set` changes it", name, message.Quote(x.Entry.ID))
+	case len(done.Dropped) > 0:
+		return result{}, message.Errorf(message.Missing, "somebody has removed the entry %s from %s meanwhile; nothing was done", message.Quote(x.Entry.ID), name)
+	}
+	return s.changed(ctx, name, done), nil
+}
+
+// changed answers a change with the document as it is now, which others may have changed since, too.
+func (s *Shell) changed(ctx context.Context, name string, done client.Edited) result {
+	rev, hash, size := done.Rev, done.Hash, ""
+	d, now, err := s.heap.Document(ctx, name)
+	if err == nil {
+		rev, hash, size = now, client.DocumentHash(d), entries(len(d.Entries))+", "
+	}
+	r := result{text: fmt.Sprintf("%s: %shash %s\n", escape(name, false), size, hash), fields: documentFields(name, rev, hash),
+		columns: []string{"document", "rev", "hash"}, rows: [][]string{{name, plain(rev), hash}}}
+	if err == nil {
+		r.fields = append(r.fields, field{"document", d})
+	}
+	if len(done.Met) > 0 {
+		r.fields = append(r.fields, field{"met", done.Met})
+	}
+	r.note = strings.Join(named(done.Met, met), "\n")
+	return r
+}
+
+func documentFields(name string, rev uint64, hash string) []field {
+	return []field{{"name", name}, {"rev", plain(rev)}, {"hash", hash}}
+}
+
+// met tells a user whose work a change came upon.
+func met(m client.DocumentMet) string {
+	what, was := "the entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
+	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
+		what, was = "the link", message.Quote(m.Link)
+	}
+	if was == "" {
+		was = "{}"
+	}
+	done := "that is replaced now"
+	switch {
+	case m.Refused:
+		done = "so your change was not made"
+	case m.Change.Kind == client.DocumentRemove:
+		done = "that is removed now"
+	}
+	return fmt.Sprintf("somebody has changed %s meanwhile, to %s; %s", what, was, done)
+}
+
+func (s *Shell) addEntry(c *call) (result, error) {
+	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32}
+	text := c.json()
+	if first, rest, _ := strings.Cut(text, " "); rest != "" {
+		if at, ok := parsePlace(first); ok {
+			x.Index, text = at, typedJSON(rest)
+			if at == 0 {
+				x.After = new(string)
+			}
+		}
+	}
+	var err error
+	if x.Entry, err = c.entry(text); err != nil {
+		return result{}, err
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	return s.change(ctx, c.args[1].text, 0, x)
+}
+
+// onEntry changes the entry that the third word means.
+func (s *Shell) onEntry(c *call, f func(d *client.Document, at int) (client.DocumentChange, error)) (result, error) {
+	name := c.args[1].text
+	ctx, cancel := c.once()
+	defer cancel()
+	d, rev, err := s.heap.Document(ctx, name)
+	if err != nil {
+		return result{}, err
+	}
+	at, err := findEntry(name, d, c.args[2].text)
+	if err != nil {
+		return result{}, err
+	}
+	x, err := f(d, at)
+	if err != nil {
+		return result{}, err
+	}
+	return s.change(ctx, name, rev, x)
+}
+
+func (s *Shell) setEntry(c *call) (result, error) {
+	e, err := c.entry(c.json())
+	if err != nil {
+		return result{}, err
+	}
+	return s.onEntry(c, func(d *client.Document, at int) (client.DocumentChange, error) {
+		was := d.Entries[at]
+		if e.ID != "" && e.ID != was.ID {
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entry has the _id %s, and JSON says %s; an entry keeps its _id, so leave it out", message.Quote(was.ID), message.Quote(e.ID))
+		}
+		return client.DocumentChange{Kind: client.DocumentModify, Was: was.Sig, Entry: client.DocumentEntry{ID: was.ID, Body: e.Body}}, nil
+	})
+}
+
+func (s *Shell) moveEntry(c *call) (result, error) {
+	to, ok := parsePlace(c.args[3].text)
+	if !ok {
+		return result{}, c.usage("%s is not a place", message.Quote(c.args[3].text))
+	}
+	return s.onEntry(c, func(d *client.Document, at int) (client.DocumentChange, error) {
+		if d.Keyed {
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entries of %s have no order, because its _type is hash; nothing was done", c.args[1].text)
+		}
+		x := client.DocumentChange{Kind: client.DocumentMove, Index: to, Entry: client.DocumentEntry{ID: d.Entries[at].ID}}
+		if rest := slices.Delete(slices.Clone(d.Entries), at, at+1); to == 0 || len(rest) == 0 {
+			x.After = new(string)
+		} else {
+			x.After = &rest[min(to, len(rest))-1].ID
+		}
+		return x, nil
+	})
+}
+
+func (s *Shell) removeEntry(c *call) (result, error) {
+	if len(c.args) > 2 {
+		return s.onEntry(c, func(d *client.Document, at int) (client.DocumentChange, error) {
+			e := d.Entries[at]
+			return client.DocumentChange{Kind: client.DocumentRemove, Was: e.Sig, Entry: client.DocumentEntry{ID: e.ID}}, nil
+		})
+	}
+	name := c.args[1].text
+	if place.MatchString(c.aside) {
+		return result{}, message.Errorf(message.InvalidArgument, "# begins a comment, so this would remove all of %s; nothing was done; write @%s for an entry", name, c.aside[1:])
+	}
+	for {
+		r, err := s.dropDocument(c, name)
+		if message.CodeOf(err) != message.Conflict || c.ctx.Err() != nil || s.inside.Load() {
+			return r, err
+		} // somebody has changed it just now
+	}
+}
+
+// dropDocument removes a document as it is now. Its answer has it.
+func (s *Shell) dropDocument(c *call, name string) (result, error) {
+	ctx, cancel := c.once()
+	d, rev, err := s.heap.Document(ctx, name)
+	cancel()
+	if err != nil {
+		return result{}, err
+	}
+	size, back := entries(len(d.Entries)), "doc w "+quoted(name)+" "+string(harmlessJSON(d.AppendJSON(nil, false)))
+	if len(back) > mostUndone {
+		if err := s.confirm(c, "This removes "+name+" with "+size+"."); err != nil {
+			return result{}, err
+		}
+	}
+	when := rev
+	if rev == 0 { // it is of the transaction that has begun
+		when = client.AnyVersion
+	}
+	ctx, cancel = c.once()
+	defer cancel()
+	if err := s.heap.DropDocument(ctx, name, when); err != nil {
+		return result{}, err
+	}
+	r := result{text: fmt.Sprintf("removed %s with %s\n", escape(name, false), size), fields: append(documentFields(name, rev, client.DocumentHash(d)), field{"document", d})}
+	if len(d.Entries) > 0 && len(back) <= mostUndone && !s.inside.Load() { // `abort` brings it back there
+		r.text += "this brings it back: " + back + "\n"
+	}
+	return r, nil
+}
+
+// place is a comment that was meant as an entry.
+var place = regexp.MustCompile(`^#[0-9]+$`)
+
+// mostUndone is how long a line may be that brings a document back, in bytes. Before larger ones go, an interactive shell asks.
+const mostUndone = 2000
+
+func (s *Shell) writeDocument(c *call) (result, error) {
+	text := c.json()
+	if text == "" {
+		return result{}, c.usage("the document is missing")
+	}
+	return s.putDocument(c, []byte(text))
+}
+
+// mostDocumentFile is more than any document has as JSON that people lay out.
+const mostDocumentFile = 8 << 20
+
+func (s *Shell) loadDocument(c *call) (result, error) {
+	file, err := c.fileWord(2)
+	if err != nil {
+		return result{}, err
+	}
+	b, err := readWhole(file, "a document", mostDocumentFile)
+	if err != nil {
+		return result{}, err
+	}
+	r, err := s.putDocument(c, b)
+	if message.CodeOf(err) == message.InvalidArgument {
+		err = fmt.Errorf("%s: %w", file, err)
+	}
+	return r, err
+}
+
+func (s *Shell) putDocument(c *call, b []byte) (result, error) {
+	name := c.args[1].text
+	d, err := client.ParseDocument(b)
+	if err != nil {
+		return result{}, err
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be put under another name than it was read from
+		d.ID = ""
+	}
+	done, err := s.heap.PutDocument(ctx, name, d, client.AnyVersion)
+	if err != nil {
+		return result{}, err
+	}
+	return s.changed(ctx, name, done), nil
+}
+
+func (s *Shell) readDocument(c *call) (result, error) {
+	name := c.args[1].text
+	ctx, cancel := c.once()
+	defer cancel()
+	d, rev, err := s.heap.Document(ctx, name)
+	if err != nil {
+		return result{}, err
+	}
+	hash := client.DocumentHash(d)
+	fields := documentFields(name, rev, hash)
+	if len(c.args) > 2 {
+		file, err := c.fileWord(2)
+		if err != nil {
+			return result{}, err
+		}
+		if err := ReplaceFile(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
+			return result{}, err
+		}
+		return result{text: fmt.Sprintf("read %s into %s\n", escape(name, false), escape(file, false)), fields: append(fields, field{"file", file})}, nil
+	}
+	r := result{fields: append(fields, field{"document", d}), note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
+	r.columns, r.rows = documentRows(d)
+	r.text, err = s.showDocument(d)
+	return r, err
+}
+
+// documentFile is a document as JSON that can be edited by hand and loaded again: a line for each entry.
+func documentFile(d *client.Document) []byte {
+	const list = `"entries":[`
+	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list)) // no text has this, for the quotes in it are escaped
+	b = append(b, list...)
+	for i, e := range d.Entries {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(append(b, '\n', ' '), encode(e)...)
+	}
+	return append(b, "\n]}\n"...)
+}
+
+// revText is a version, of which a document that a transaction has changed has none.
+func revText(rev uint64) string {
+	if rev == 0 {
+		return ""
+	}
+	return "rev " + plain(rev) + ", "
+}
+
+// links says where the lists of a document begin and go on.
+func links(name string, d *client.Document) (text string) {
+	ns, _, _ := strings.Cut(name, "/")
+	if d.Head != "" {
+		text = ", head " + ns + "/" + d.Head
+	}
+	if d.Next != "" {
+		text += ", next " + ns + "/" + d.Next
+	}
+	return text
+}
+
+func (s *Shell) listDocuments(c *call) (result, error) {
+	from, most, err := c.fromAndCount()
+	if err != nil {
+		return result{}, err
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	var in []string
+	if len(c.args) > 1 {
+		in = []string{strings.TrimSuffix(c.args[1].text, "/")}
+	} else {
+		all, err := s.heap.Namespaces(ctx)
+		if err != nil {
+			return result{}, err
+		}
+		in = named(all, func(t message.Table) string { return t.Name })
+	}
+	type row struct {
+		Name string `json:"name"`
+		Rev  string `json:"rev"`
+		Size uint64 `json:"size"`
+	}
+	var all []row
+	r := result{columns: []string{"document", "rev", "size"}, right: []bool{false, true, true}, show: s.sizeColumn(), empty: "no documents; `doc add NAMESPACE/ID JSON` makes one"}
+	if len(in) == 0 {
+		r.empty = "no namespaces; `ns add LABEL` makes one"
+	}
+	next := ""
+	for _, ns := range in {
+		if len(all) >= most {
+			next = ns + "/"
+			break
+		}
+		rows, more, err := s.heap.Documents(ctx, ns, from, min(most-len(all), client.MaxTableList))
+		if err != nil {
+			return result{}, err
+		}
+		for _, x := range rows {
+			all = append(all, row{ns + "/" + x.ID, plain(x.Rev), x.Size})
+			r.rows = append(r.rows, []string{ns + "/" + x.ID, plain(x.Rev), plain(x.Size)})
+		}
+		if more != "" {
+			next = ns + "/" + more
+			break
+		}
+	}
+	r.fields = []field{{"documents", some(all)}, {"next", next}}
+	if next != "" {
+		ns, id, _ := strings.Cut(next, "/")
+		r.note = strings.TrimSpace("there are more: doc ls " + ns + " " + quotedID(id))
+	}
+	return r, nil
+}
+
+func quotedID(id string) string {
+	if id == "" {
+		return ""
+	}
+	return quoted(id)
+}
+
+// target is the id that a word means which names a document of the same namespace, or none.
+func target(name, w string) (string, error) {
+	ns, _, _ := strings.Cut(name, "/")
+	other, id, there := strings.Cut(w, "/")
+	switch {
+	case w == "-":
+		return "", nil
+	case !there:
+		return w, nil
+	case other != ns:
+		return "", message.Errorf(message.InvalidArgument, "%s is in another namespace than %s, and a list stays in one", message.Quote(w), name)
+	}
+	return id, nil
+}
+
+func (s *Shell) linkDocument(c *call) (result, error) {
+	name, which := c.args[1].text, c.args[2].text
+	x := client.DocumentChange{Kind: client.DocumentSetNext}
+	switch which {
+	case "next":
+	case "head":
+		x.Kind = client.DocumentSetHead
+	default:
+		return result{}, c.usage("a document has the links next and head, not %s", message.Quote(which))
+	}
+	var err error
+	if x.Link, err = target(name, c.args[3].text); err != nil {
+		return result{}, err
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	d, rev, err := s.heap.Document(ctx, name)
+	if err != nil {
+		return result{}, err
+	}
+	if x.Was = d.Next; x.Kind == client.DocumentSetHead {
+		x.Was = d.Head
+	}
+	return s.change(ctx, name, rev, x)
+}

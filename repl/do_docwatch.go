@@ -1,0 +1,262 @@
+package repl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// maxWatched is how many documents a shell watches between its prompts.
+const maxWatched = 64
+
+// watchDocuments is `doc watch`: with --for it waits and prints what happens, and otherwise it is told between prompts.
+func (s *Shell) watchDocuments(c *call) (result, error) {
+	words, length := c.args[1:], time.Duration(0)
+	if c.flags["--for"] {
+		last := words[len(words)-1].text
+		var err error
+		if length, err = time.ParseDuration(last); err != nil || length <= 0 || len(words) == 1 {
+			return result{}, c.usage("--for needs a duration after it, at the end of the line, as in doc watch todo/groceries --for 5s")
+		}
+		words = words[:len(words)-1]
+	}
+	var names []string
+	for _, w := range words {
+		if !slices.Contains(names, w.text) {
+			names = append(names, w.text)
+		}
+	}
+	if c.flags["--for"] {
+		return s.watchFor(c, names, length)
+	}
+	if s.interrupts == nil {
+		return result{}, c.usage("in a script doc watch needs --for, because nobody reads what comes later, as in doc watch %s --for 5s", names[0])
+	}
+	if len(s.watches)+len(names) > maxWatched {
+		return result{}, message.Errorf(message.Busy, "this shell watches %d documents already, and %d are the most; `doc unwatch` ends that", len(s.watches), maxWatched)
+	}
+	for _, name := range names {
+		if s.watches[name] != nil {
+			continue
+		}
+		stop, err := s.watchBetween(c, name)
+		if err != nil {
+			return result{}, err
+		}
+		if s.watches == nil {
+			s.watches = map[string]func(){}
+		}
+		s.watches[name] = stop
+	}
+	return result{text: fmt.Sprintf("%s watched; `doc unwatch` ends that\n", areWatched(names)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.watches))}}}, nil
+}
+
+func areWatched(names []string) string {
+	if len(names) == 1 {
+		return escape(names[0], false) + " is"
+	}
+	return fmt.Sprintf("%d documents are", len(names))
+}
+
+// watchBetween tells what becomes of a document while the user does something else. It returns when the first event has come.
+func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(c.ctx))
+	first, done := make(chan struct{}), make(chan error, 1)
+	v := &documentViewer{}
+	begun := false
+	go func() {
+		done <- s.heap.WatchDocuments(ctx, []client.Seen{{Name: name}}, func(e client.DocumentEvent) error {
+			if text := v.words(&e); s.output == "json" {
+				s.con.say("", string(documentLine(&e)))
+			} else if text != "" {
+				s.con.say(grey, text)
+			}
+			if !begun {
+				begun = true
+				close(first)
+			}
+			return nil
+		})
+	}()
+	stop = func() {
+		cancel()
+		<-done
+	}
+	once, end := c.once()
+	defer end()
+	select {
+	case <-first:
+	case err := <-done: // there is no such namespace
+		cancel()
+		return nil, err
+	case <-once.Done():
+		if c.ctx.Err() != nil {
+			stop()
+			return nil, c.ctx.Err()
+		}
+		s.con.say(grey, fmt.Sprintf("note: no owner of %s answers yet", name))
+	}
+	return stop, nil
+}
+
+// watchFor prints what becomes of documents for a while: in JSON and CSV an event a line.
+func (s *Shell) watchFor(c *call, names []string, length time.Duration) (result, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, length)
+	defer cancel()
+	seen := make([]client.Seen, len(names))
+	for i, name := range names {
+		seen[i] = client.Seen{Name: name}
+	}
+	s.con.unpaged()
+	v := &documentViewer{}
+	err := s.heap.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
+		text := v.words(&e)
+		if s.output == "json" {
+			text = string(documentLine(&e))
+		}
+		if text != "" {
+			_, _ = s.con.Write([]byte(text + "\n"))
+			s.con.flush()
+		}
+		return s.con.broken()
+	})
+	if err != nil && !(errors.Is(err, context.DeadlineExceeded) && c.ctx.Err() == nil) {
+		return result{}, err
+	}
+	return result{printed: true, apart: true}, nil
+}
+
+// documentLine is an event as a script gets it.
+func documentLine(e *client.DocumentEvent) []byte {
+	data, err := e.MarshalJSON()
+	if err != nil {
+		return nil
+	}
+	line := append([]byte(`{"cmd":"doc","ok":true,"event":`), encode(e.Kind)...)
+	return harmlessJSON(append(append(line, ','), data[1:]...))
+}
+
+// documentViewer puts events into words. It has the documents as they were told, nil for one that is not there.
+type documentViewer struct{ known map[string]*client.Document }
+
+func (v *documentViewer) words(e *client.DocumentEvent) string {
+	if v.known == nil {
+		v.known = map[string]*client.Document{}
+	}
+	d, again := v.known[e.Name]
+	name := escape(e.Name, false)
+	switch e.Kind {
+	case client.DocumentState:
+		if e.Fresh {
+			return "the owners of the watched documents answer again"
+		}
+		return fmt.Sprintf("no owner of a watched document has answered for %.1f s; what was shown may be old", float64(e.SinceMS)/1000)
+	case client.DocumentGone:
+		if v.known[e.Name] = nil; again {
+			return name + " was removed"
+		}
+		return name + " is not there yet"
+	case client.DocumentFell:
+		return "what was last told of " + name + " is lost: the leader of its company has died before it was on a disk"
+	case client.DocumentWhole:
+		v.known[e.Name] = e.Document
+		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
+	case client.DocumentChanged:
+		lines := make([]string, len(e.Changes))
+		for i := range e.Changes {
+			lines[i] = name + ": " + changeWords(&e.Changes[i], d)
+			d = client.ReplayDocument(d, e.Changes[i:i+1])
+		}
+		v.known[e.Name] = d
+		return strings.Join(lines, "\n")
+	}
+	return ""
+}
+
+// changeWords says what a change does to a document.
+func changeWords(c *client.DocumentChange, d *client.Document) string {
+	e, at := c.Entry, d.Index(c.Entry.ID)
+	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) {
+		e = d.Entries[at]
+	}
+	body := "an empty entry"
+	if len(e.Body) > 0 {
+		body = escape(string(e.Body), false)
+	}
+	switch c.Kind {
+	case client.DocumentInsert:
+		return fmt.Sprintf("new at @%d: %s", c.Index, body)
+	case client.DocumentRemove:
+		return fmt.Sprintf("removed from @%d: %s", at, body)
+	case client.DocumentModify:
+		return fmt.Sprintf("@%d is now %s", at, body)
+	case client.DocumentMove:
+		return fmt.Sprintf("moved from @%d to @%d: %s", at, c.Index, body)
+	}
+	link := "next"
+	if c.Kind == client.DocumentSetHead {
+		link = "head"
+	}
+	if c.Link == "" {
+		return "its link " + link + " was removed"
+	}
+	return fmt.Sprintf("its link %s is now %s", link, escape(c.Link, false))
+}
+
+// unwatchDocuments is `doc unwatch`. Without names it ends all.
+func (s *Shell) unwatchDocuments(c *call) (result, error) {
+	var names []string
+	for _, w := range c.args[1:] {
+		if s.watches[w.text] == nil {
+			return result{}, message.Errorf(message.Missing, "this shell does not watch %s; `doc unwatch` alone ends all that it watches", message.Quote(w.text))
+		}
+		names = append(names, w.text)
+	}
+	if len(names) == 0 {
+		names = slices.Sorted(maps.Keys(s.watches))
+	}
+	for _, name := range names {
+		if stop := s.watches[name]; stop != nil {
+			stop()
+			delete(s.watches, name)
+		}
+	}
+	text := "no document was watched\n"
+	if len(names) > 0 {
+		text = fmt.Sprintf("%s watched no longer\n", areWatched(names))
+	}
+	return result{text: text, fields: []field{{"unwatched", append([]string{}, names...)}}}, nil
+}
+
+// whoWatches is `doc who`.
+func (s *Shell) whoWatches(c *call) (result, error) {
+	name := c.args[1].text
+	all, err := s.heap.WhoWatches(c.ctx, name)
+	if err != nil {
+		return result{}, err
+	}
+	r := result{columns: []string{"node", "watchers", "rev", "newest"}, right: []bool{true, true, true, false}, empty: "nobody watches " + escape(name, false),
+		fields: []field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}}}
+	for _, w := range all {
+		node, rev, newest := "this shell", "", "perhaps not"
+		if w.Node != nil {
+			node = w.Node.String()
+		}
+		if w.Rev != 0 {
+			rev = strconv.FormatUint(w.Rev, 10)
+		}
+		if w.Fresh {
+			newest = "yes"
+		}
+		r.rows = append(r.rows, []string{node, strconv.Itoa(w.Watchers), rev, newest})
+	}
+	return r, nil
+}

@@ -1,0 +1,193 @@
+package repl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Mapper is what the shell needs of the memories of programs.
+type Mapper interface {
+	Map(ctx context.Context, name string, size uint64) (message.Mapped, error)
+	MapAt(ctx context.Context, a message.Addr) (message.Mapped, error)
+	Unmap(ctx context.Context, a message.Addr) error
+	AcceptLoss(ctx context.Context, a message.Addr) error
+	Maps(ctx context.Context) ([]message.Mapped, error)
+	Mapds(ctx context.Context) map[message.NodeID]message.MapdReport
+	Page(ctx context.Context, a message.Addr) (client.SharedPage, error)
+	Hot(ctx context.Context) ([]client.SharedPage, error)
+}
+
+func mapVerbs() []verb {
+	return []verb{
+		{name: "map", forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, run: (*Shell).mapMemory, whole: true,
+			does: "makes memory that programs on all nodes share",
+			each: []string{
+				"makes a shared memory, and prints its address",
+				"maps an allocation that exists; it has at least 4KiB",
+				"lets lost pages go on with the older bytes that are left",
+			},
+			more:     "Programs open it by its name: with dm_open in C, mem.Open in Go, or shm_open under `dmalloc run --shm`. It stays an allocation like any other: `r`, `w`, `add` and `cas` see what programs write, and programs see what these write. docs/programs.md explains it.",
+			examples: []string{"map counters 64KiB", "map 0x500000001000", "map accept 0x500000001000"}},
+		{name: "unmap", forms: []string{"ADDRESS"}, run: (*Shell).unmap, whole: true,
+			does:     "writes a shared memory back and ends its mapping",
+			more:     "The allocation stays. It is refused while programs have the memory mapped. Ten seconds after the last one has left, this happens by itself.",
+			examples: []string{"unmap 0x500000001000"}},
+		{name: "maps", forms: []string{""}, run: (*Shell).maps, whole: true,
+			does:     "lists shared memories and the heaps of programs",
+			more:     "home is the node that grants a shared memory's pages, or that a program runs on. here is what lies there, and elsewhere what other nodes have. lost counts pages whose newest bytes may be on a machine that is dead or cut off. Programs of a dead node run on, but are not listed.",
+			examples: []string{"maps"}},
+		{name: "page", forms: []string{"ADDRESS"}, run: (*Shell).sharedPage, whole: true,
+			does:     "shows which nodes have a page of a shared memory",
+			more:     "version grows whenever the page changes hands. faults counts how often programs had to wait for it.",
+			examples: []string{"page 0x500000001000"}},
+		{name: "hot", forms: []string{""}, run: (*Shell).hot, whole: true,
+			does:     "finds the shared pages that nodes fight over",
+			more:     "It lists the ten pages that change hands most often. Each writer has its offset in the page, and its program, process and thread.",
+			examples: []string{"hot"}},
+	}
+}
+
+func (s *Shell) mapMemory(c *call) (result, error) {
+	var m message.Mapped
+	var err error
+	switch first := c.args[0]; {
+	case len(c.args) == 1:
+		if m.Address, err = s.parseAddress(c, first); err == nil {
+			m, err = s.heap.MapAt(c.ctx, m.Address)
+		}
+	case strings.EqualFold(first.text, "accept") && !first.quoted:
+		return s.withMemory(c, c.args[1], s.heap.AcceptLoss, "%s goes on with what is left of its pages\n")
+	default:
+		if m.Size, err = message.ParseSize(c.args[1].text); err == nil {
+			m, err = s.heap.Map(c.ctx, first.text, m.Size)
+		}
+	}
+	if err != nil {
+		return result{}, err
+	}
+	s.printed(m.Address)
+	return result{text: m.Address.String() + "\n", fields: []field{{"name", m.Name}, {"address", m.Address}, {"size", m.Size}}}, nil
+}
+
+func (s *Shell) unmap(c *call) (result, error) {
+	return s.withMemory(c, c.args[0], s.heap.Unmap, "%s is unmapped; the log has all of it\n")
+}
+
+func (s *Shell) withMemory(c *call, w word, do func(context.Context, message.Addr) error, format string) (result, error) {
+	a, err := s.parseAddress(c, w)
+	if err == nil {
+		err = do(c.ctx, a)
+	}
+	if err != nil {
+		return result{}, err
+	}
+	return result{text: fmt.Sprintf(format, a), fields: []field{{"address", a}}}, nil
+}
+
+func (s *Shell) maps(c *call) (result, error) {
+	all, err := s.heap.Maps(c.ctx)
+	if err != nil {
+		return result{}, err
+	}
+	r := result{fields: []field{{"memories", some(all)}}, columns: []string{"memory", "address", "kind", "home", "size", "here", "elsewhere", "lost", "programs"},
+		right: []bool{false, false, false, true, true, true, true, true, false}, show: sizes(message.RoughSize, "size", "here", "elsewhere", "lost"),
+		empty: "nothing is mapped; `map NAME SIZE` makes a shared memory, and `dmalloc run` starts a program"}
+	var notes []string
+	for _, m := range all {
+		r.rows = append(r.rows, []string{m.Name, m.Address.String(), m.Kind, m.Home.String(), plain(m.Size), plain(m.Here), plain(m.Elsewhere), plain(m.Lost), programsOf(m)})
+		switch name := cmp.Or(m.Name, m.Address.String()); {
+		case m.Lost > 0 && m.Kind == message.SharedMemory:
+			notes = append(notes, fmt.Sprintf("`map accept %s` goes on without the lost bytes", name))
+		case m.Unlinked != "":
+			notes = append(notes, fmt.Sprintf("%s has removed the name of %s, which is freed after its last program", m.Unlinked, name))
+		case m.Copies == 1:
+			notes = append(notes, fmt.Sprintf("pages of %s lie on one other node only", programsOf(m)))
+		}
+	}
+	r.note = strings.Join(notes, "; ")
+	return r, nil
+}
+
+func programsOf(m message.Mapped) string {
+	const most = 4
+	var words []string
+	for i, p := range m.Programs {
+		if i == most {
+			return fmt.Sprintf("%s and %d more", strings.Join(words, ", "), len(m.Programs)-most)
+		}
+		if words = append(words, fmt.Sprintf("%s (%d)", p.Name, p.Pid)); p.Node != m.Home {
+			words[i] += " on node " + p.Node.String()
+		}
+	}
+	return strings.Join(words, ", ")
+}
+
+func (s *Shell) sharedPage(c *call) (result, error) {
+	var p client.SharedPage
+	a, err := s.parseAddress(c, c.args[0])
+	if err == nil {
+		p, err = s.heap.Page(c.ctx, a)
+	}
+	if err != nil {
+		return result{}, err
+	}
+	state := p.State
+	if len(p.Holders) > 0 {
+		state += " at " + list(p.Holders)
+	}
+	return result{fields: []field{{"page", p}}, columns: []string{"page", "memory", "home", "state", "version", "faults", "changes_hands", "wait_p50"},
+		right: []bool{false, false, true, false, true, true, true, true},
+		rows: [][]string{{p.Address.String(), p.Memory, p.Home.String(), state, plain(p.Version), plain(p.Faults), plain(p.Rate) + "/s",
+			(time.Duration(p.WaitUS) * time.Microsecond).String()}}}, nil
+}
+
+func (s *Shell) hot(c *call) (result, error) {
+	all, err := s.heap.Hot(c.ctx)
+	if err != nil {
+		return result{}, err
+	}
+	r := result{fields: []field{{"pages", some(all)}}, columns: []string{"page", "changes_hands", "writers", "advice"},
+		right: []bool{false, true, false, false}, empty: "no page changes hands"}
+	for _, p := range all {
+		var writers []string
+		words := map[int]bool{}
+		for _, u := range p.Uses {
+			if u.Writer != "" {
+				writers, words[u.Offset/8] = append(writers, fmt.Sprintf("node %s +%d (%s)", u.Node, u.Offset, u.Writer)), true
+			}
+		}
+		advice := "one writer, and others who look: let those sleep in dm_wait"
+		if len(words) > 1 {
+			advice = "false sharing: keep them 4096 bytes apart"
+		} else if len(writers) > 1 {
+			advice = "one word for all: give each node a page of its own"
+		}
+		r.rows = append(r.rows, []string{p.Address.String(), plain(p.Rate) + "/s", strings.Join(writers, ", "), advice})
+	}
+	return r, nil
+}
+
+// machines is a launcher that can take the mapd of a node along.
+type machines interface {
+	KillMachine(ctx context.Context, id message.NodeID) error
+	PauseMachine(ctx context.Context, id message.NodeID) error
+}
+
+// downer is node, or with --machine the same for the node's machine.
+func (s *Shell) downer(c *call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
+	if !c.flags["--machine"] {
+		return node
+	}
+	return func(ctx context.Context, id message.NodeID) error {
+		if m, ok := s.opt.Control.(machines); ok {
+			return machine(m, ctx, id)
+		}
+		return noControl("reach the machine of")
+	}
+}

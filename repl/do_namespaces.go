@@ -1,0 +1,139 @@
+package repl
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"dmalloc/message"
+)
+
+// namespaceForm is a row of `ns`: a form, what it does, and what does it.
+type namespaceForm struct {
+	form, does string
+	run        func(*Shell, *call) (result, error)
+}
+
+func namespaceForms() []namespaceForm {
+	return []namespaceForm{
+		{"add LABEL [PAGER] [--options JSON]", "makes a namespace, or gives one another pager", (*Shell).makeNamespace},
+		{"ls", "lists the namespaces", (*Shell).listNamespaces},
+		{"add LABEL remote --url URL", "mirrors that of another cluster, also offline", (*Shell).makeNamespace},
+		{"rm NAMESPACE [--yes]", "removes a namespace with all its documents", (*Shell).dropNamespace},
+	}
+}
+
+// afterOptions makes what follows --options its tail.
+func afterOptions(args []word) bool {
+	return len(args) > 0 && args[len(args)-1] == word{text: "--options"}
+}
+
+func namespaceVerb() verb {
+	v := verb{name: "ns", run: (*Shell).namespaces, whole: true, tail: afterOptions, long: true,
+		does:     "namespaces, which documents are in",
+		more:     "The PAGER of a namespace says what changes of its documents mean. With `cluster`, which is the usual one, a change is acknowledged when a majority has it on disk. With `live` it is answered from memory, and on disks a second later: for cursors, presence and sensors. With `readonly` it is refused. `doc` works with documents.",
+		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}
+	for _, f := range namespaceForms() {
+		v.forms, v.each = append(v.forms, f.form), append(v.each, f.does)
+	}
+	return v
+}
+
+func (s *Shell) namespaces(c *call) (result, error) {
+	for _, f := range namespaceForms() {
+		if ownWord(f.form) == c.args[0].text {
+			return f.run(s, c)
+		}
+	}
+	return result{}, c.usage("ns does not take %s", message.Quote(c.args[0].text))
+}
+
+// namespace is one as the shell answers with it.
+type namespace struct {
+	Name    string          `json:"name"`
+	Pager   string          `json:"pager"`
+	Options json.RawMessage `json:"options,omitempty"`
+	Unsent  *int            `json:"unsent,omitempty"` // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+}
+
+func (n *namespace) mirrors() bool { return (&message.Pager{Kind: n.Pager}).Mirrors() }
+
+func namespaceOf(t message.Table) namespace {
+	n := namespace{Name: t.Name}
+	if t.Pager != nil {
+		n.Pager, n.Options = t.Pager.Kind, t.Pager.Options
+	}
+	return n
+}
+
+func (s *Shell) makeNamespace(c *call) (result, error) {
+	p := message.Pager{}
+	if len(c.args) > 2 {
+		p.Kind = c.args[2].text
+	}
+	switch {
+	case c.flags["--url"] != (len(c.args) > 3):
+		return result{}, c.usage("--url needs an address behind it, and an address needs --url before it")
+	case c.flags["--url"]:
+		p.Options = message.JSON(map[string]string{"url": c.args[3].text})
+	}
+	if c.flags["--options"] {
+		text := c.json()
+		if text == "" {
+			return result{}, c.usage("--options needs JSON after it")
+		}
+		p.Options = json.RawMessage(text)
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	t, err := s.heap.MakeNamespace(ctx, c.args[1].text, p)
+	if err != nil {
+		return result{}, err
+	}
+	n := namespaceOf(t)
+	return result{text: fmt.Sprintf("namespace %s, pager %s\n", n.Name, n.Pager), fields: []field{{"namespace", n}}, columns: []string{"namespace", "pager", "options"},
+		rows: [][]string{{n.Name, n.Pager, string(n.Options)}}}, nil
+}
+
+func (s *Shell) listNamespaces(c *call) (result, error) {
+	ctx, cancel := c.once()
+	defer cancel()
+	tables, err := s.heap.Namespaces(ctx)
+	if err != nil {
+		return result{}, err
+	}
+	all := named(tables, namespaceOf)
+	r := result{fields: []field{{"namespaces", all}}, columns: []string{"namespace", "pager", "options"}, empty: "no namespaces; `ns add LABEL` makes one"}
+	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
+	if mirrors {
+		r.columns = append(r.columns, "unsent")
+	}
+	for i := range all {
+		n := &all[i]
+		row := []string{n.Name, n.Pager, string(n.Options)}
+		if n.mirrors() {
+			unsent, err := s.heap.Unsent(ctx, n.Name)
+			if err != nil {
+				return result{}, err
+			}
+			n.Unsent = &unsent
+			row = append(row, strconv.Itoa(unsent))
+		} else if mirrors {
+			row = append(row, "")
+		}
+		r.rows = append(r.rows, row)
+	}
+	return r, nil
+}
+
+func (s *Shell) dropNamespace(c *call) (result, error) {
+	name := c.args[1].text
+	if err := s.confirm(c, "This removes the namespace "+name+" and all its documents."); err != nil {
+		return result{}, err
+	}
+	if err := s.heap.DropNamespace(c.ctx, name); err != nil {
+		return result{}, err
+	}
+	return result{text: "removed the namespace " + name + "\n", fields: []field{{"name", name}}}, nil
+}

@@ -1,0 +1,109 @@
+package repl
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// WatchDocuments tells what a story needs, and then waits.
+func (f *fakeDocuments) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
+	for _, s := range seen {
+		if err := f.in(s.Name); err != nil {
+			return err
+		}
+	}
+	for _, s := range seen {
+		entry := client.DocumentEntry{ID: "x1", Sig: "s", Body: json.RawMessage(`{"text":"milk\u001b"}`)}
+		for _, e := range []client.DocumentEvent{
+			{Kind: client.DocumentGone, Rev: 3},
+			{Kind: client.DocumentWhole, Rev: 4, Hash: "5", Fresh: true, Document: &client.Document{ID: "a", Entries: []client.DocumentEntry{{ID: "x2"}, {ID: "x1"}, {ID: "x3", Body: json.RawMessage(`{"text":"tea"}`)}}}},
+			{Kind: client.DocumentChanged, Rev: 5, From: 4, Hash: "6", Changes: []client.DocumentChange{
+				{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: "x2"}}, {Kind: client.DocumentModify, Entry: entry}, {Kind: client.DocumentMove, Entry: client.DocumentEntry{ID: "x3"}},
+				{Kind: client.DocumentInsert, Index: 2, Entry: client.DocumentEntry{ID: "x4", Body: entry.Body}}, {Kind: client.DocumentSetNext, Link: "b"}, {Kind: client.DocumentSetHead}}},
+			{Kind: client.DocumentState, SinceMS: 2100}, {Kind: client.DocumentState, Fresh: true}, {Kind: client.DocumentGone, Rev: 9}} {
+			if e.Name = s.Name; e.Kind == client.DocumentState {
+				e.Name = ""
+			}
+			if err := tell(e); err != nil {
+				return err
+			}
+		}
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (f *fakeDocuments) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
+	if err := f.in(name); err != nil || !strings.HasSuffix(name, "groceries") {
+		return nil, err
+	}
+	one := message.NodeID(1)
+	return []client.DocumentWatchers{{Node: &one, Watchers: 3, Rev: 812, Fresh: true}, {Watchers: 1}}, nil
+}
+
+// A script hears for a while what becomes of a document, as text or an event a line.
+func TestWatchDocuments(t *testing.T) {
+	f := newFake()
+	transcript(t, f, "table", "ns add todo")
+	got := transcript(t, f, "table", "doc watch todo/a todo/a --for 10ms")
+	want := `todo/a is not there yet
+todo/a has 3 entries
+todo/a: removed from @0: an empty entry
+todo/a: @0 is now {"text":"milk\u001b"}
+todo/a: moved from @1 to @0: {"text":"tea"}
+todo/a: new at @2: {"text":"milk\u001b"}
+todo/a: its link next is now b
+todo/a: its link head was removed
+no owner of a watched document has answered for 2.1 s; what was shown may be old
+the owners of the watched documents answer again
+todo/a was removed
+`
+	if !strings.Contains(got, want) {
+		t.Errorf("%s\nwant\n%s", got, want)
+	}
+	_, got, _ = runOn(t, f, Options{Output: "json", Commands: []string{"doc watch todo/a --for 10ms"}})
+	events := 0
+	for _, line := range strings.Split(strings.TrimSpace(got), "\n") {
+		var e struct {
+			Cmd, Event, Name string
+			OK               bool
+		}
+		if !strings.HasPrefix(line, "{") {
+			continue
+		}
+		if err := json.Unmarshal([]byte(line), &e); err != nil || e.Cmd != "doc" || !e.OK || e.Event == "" {
+			t.Errorf("%s: %v", line, err)
+		}
+		events++
+	}
+	if events != 6 {
+		t.Errorf("%d events in\n%s", events, got)
+	}
+	got = transcript(t, f, "table", "doc who todo/groceries\ndoc who todo/none")
+	want = `      node  watchers  rev  newest
+         1         3  812  yes
+this shell         1       perhaps not
+`
+	if !strings.Contains(got, want) || !strings.Contains(got, "nobody watches todo/none") {
+		t.Errorf("%s\nwant\n%s", got, want)
+	}
+	for line, says := range map[string]string{
+		"doc watch todo/a":           "in a script doc watch needs --for",
+		"doc watch --for 5s":         "--for needs a duration after it",
+		"doc watch todo/a --for":     "--for needs a duration after it",
+		"doc watch none/a --for 5s":  "there is no namespace none",
+		"doc unwatch todo/a":         "does not watch",
+		"doc unwatch":                "no document was watched",
+		"doc watch todo/a --for 0s":  "--for needs a duration after it",
+		"doc watch todo/a --forever": message.InvalidArgument.String(),
+	} {
+		if got := transcript(t, f, "json", line) + transcript(t, f, "table", line); !strings.Contains(got, says) {
+			t.Errorf("%s: %s\nwant: %s", line, got, says)
+		}
+	}
+}

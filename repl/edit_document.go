@@ -1,0 +1,134 @@
+package repl
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// usualEditor is for those who have not chosen one in VISUAL or EDITOR.
+const usualEditor = "vi"
+
+// editDocument is `doc edit`: the user's editor changes the document as a file. What was changed there is merged into what others have
+// made of the document meanwhile, so nobody's work is lost but where two have changed the same entry.
+func (s *Shell) editDocument(c *call) (result, error) {
+	name := c.args[1].text
+	ctx, cancel := c.once()
+	was, rev, err := s.heap.Document(ctx, name)
+	cancel()
+	if message.CodeOf(err) == message.Missing && strings.Contains(name, "/") {
+		_, id, _ := strings.Cut(name, "/")
+		was, rev, err = &client.Document{ID: id}, 0, nil
+	}
+	if err != nil {
+		return result{}, err
+	}
+	f, err := os.CreateTemp("", "document-*.json") // which only this user can read
+	if err != nil {
+		return result{}, fileError("write", os.TempDir(), err)
+	}
+	file, text := f.Name(), documentFile(was)
+	_, err = f.Write(text)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return result{}, fileError("write", file, err)
+	}
+	r, err := s.mergeEdited(c, name, file, text, was, rev)
+	if b, lost := os.ReadFile(file); err != nil && lost == nil && !bytes.Equal(b, text) {
+		return result{}, fmt.Errorf("%w; what you wrote is in %s", err, file)
+	}
+	_ = os.Remove(file)
+	return r, err
+}
+
+// mergeEdited has the user change the file, and then changes the document, which was as the text says.
+func (s *Shell) mergeEdited(c *call, name, file string, text []byte, was *client.Document, rev uint64) (result, error) {
+	now, err := s.edited(c, file, text, was)
+	if err != nil {
+		return result{}, err
+	}
+	changes := client.DocumentChanges(was, now)
+	if len(changes) == 0 {
+		return s.changed(c.ctx, name, client.Edited{Rev: rev, Hash: client.DocumentHash(was)}), nil
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	done, err := s.heap.EditDocument(ctx, name, &client.DocumentEdit{Rev: rev, Changes: changes}, client.AnyVersion)
+	if err != nil {
+		return result{}, err
+	}
+	r := s.changed(ctx, name, done)
+	for _, x := range done.Dropped {
+		r.note = strings.TrimPrefix(r.note+"\nsomebody has removed the entry "+message.Quote(x.Entry.ID)+" meanwhile, so your change of it was not made", "\n")
+	}
+	return r, nil
+}
+
+// edited has the user change a file until it is a document, or until the user gives up.
+func (s *Shell) edited(c *call, file string, text []byte, was *client.Document) (*client.Document, error) {
+	for {
+		if err := s.runEditor(c, file); err != nil {
+			return nil, err
+		}
+		b, err := readWhole(file, "a document", mostDocumentFile)
+		if err != nil || bytes.Equal(b, text) {
+			return was, err
+		}
+		now, err := client.ParseDocument(b)
+		if err == nil && (now.ID != was.ID && now.ID != "" || now.Keyed != was.Keyed) {
+			err = message.Errorf(message.InvalidArgument, "an edit changes entries and links, but neither _id nor _type; `doc w` replaces the whole document")
+		}
+		if err == nil {
+			now.ID = was.ID
+			now = document.Sign(now, was, client.NewDocumentID)
+			err = now.Check()
+		}
+		if err == nil {
+			return now, nil
+		}
+		if s.ask == nil || s.confirm(c, err.Error()+"\nGo back to the editor?") != nil {
+			return nil, err
+		}
+	}
+}
+
+// runEditor runs the editor on the shell's terminal. Ctrl-C is a key of it.
+func (s *Shell) runEditor(c *call, file string) error {
+	words := strings.Fields(cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR")))
+	if len(words) == 0 {
+		if s.interrupts == nil {
+			return message.Errorf(message.Unsupported, "doc edit needs a terminal, or a program in EDITOR; `doc r` writes a document into a file, and `doc load` reads one")
+		}
+		words = []string{usualEditor}
+	}
+	if _, err := exec.LookPath(words[0]); err != nil {
+		return message.Errorf(message.InvalidArgument, "the editor %s cannot be run: %v; set EDITOR to another one", message.Quote(words[0]), err)
+	}
+	cmd := exec.CommandContext(c.ctx, words[0], append(words[1:], file)...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
+	if s.interrupts != nil {
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = s.opt.In, s.opt.Out, s.opt.Err
+		c.meter.pause()
+		defer c.meter.resume()
+		defer s.con.endPage()
+		s.con.alone() // what others say waits
+		defer s.lend()()
+		defer s.interrupts.during(func(error) {})()
+	}
+	if err := cmd.Run(); err != nil {
+		if c.ctx.Err() != nil {
+			return context.Cause(c.ctx)
+		}
+		return message.Errorf(message.Canceled, "the editor %s ended with %v; nothing was changed", message.Quote(words[0]), err)
+	}
+	return nil
+}

@@ -1,0 +1,231 @@
+package repl
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+const (
+	drawnID    = 12 // characters of an id that was drawn
+	leastID    = 4  // of which so many are shown at least
+	mostFields = 8  // columns for what entries have
+	mostWalked = 256
+)
+
+// shortIDs are the ids of entries as people are shown them: of a drawn one only as many characters as tell it from the others.
+func shortIDs(d *client.Document) []string {
+	all := named(d.Entries, func(e client.DocumentEntry) string { return e.ID })
+	sorted := slices.Sorted(slices.Values(all))
+	short := make(map[string]string, len(all))
+	for i, id := range sorted {
+		short[id] = id
+		if len(id) != drawnID || strings.Trim(id, "abcdefghijklmnopqrstuvwxyz234567") != "" {
+			continue
+		}
+		n := leastID
+		for _, j := range []int{i - 1, i + 1} {
+			if j >= 0 && j < len(sorted) {
+				n = max(n, sameBeginning(id, sorted[j])+1)
+			}
+		}
+		short[id] = id[:min(n, len(id))]
+	}
+	for i, id := range all {
+		all[i] = short[id]
+	}
+	return all
+}
+
+// sameBeginning is how many bytes two texts begin with alike.
+func sameBeginning(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// member is one of an entry's members, as people are shown it: text without quotes, other values as JSON.
+type member struct{ name, value string }
+
+func membersOf(e client.DocumentEntry) (all []member) {
+	d := json.NewDecoder(bytes.NewReader(e.Body))
+	if _, err := d.Token(); err != nil {
+		return nil // it has none
+	}
+	for d.More() {
+		name, err := d.Token()
+		var value json.RawMessage
+		if err != nil || d.Decode(&value) != nil {
+			return nil
+		}
+		text := string(value)
+		if value[0] == '"' {
+			_ = json.Unmarshal(value, &text)
+		}
+		all = append(all, member{fmt.Sprint(name), text})
+	}
+	return all
+}
+
+// commonFields are the names of what the entries have, if most of them have most of it: then they make a table.
+func commonFields(d *client.Document) (names []string) {
+	cells := 0
+	for _, e := range d.Entries {
+		for _, m := range membersOf(e) {
+			cells++
+			if !slices.Contains(names, m.name) {
+				if names = append(names, m.name); len(names) > mostFields {
+					return nil
+				}
+			}
+		}
+	}
+	if 2*cells < len(names)*len(d.Entries) {
+		return nil
+	}
+	return names
+}
+
+// showDocument is a document as text: a line for each entry, with how it can be named.
+func (s *Shell) showDocument(d *client.Document) (string, error) {
+	if len(d.Entries) == 0 || s.output != "table" {
+		return "", nil
+	}
+	names, ids := commonFields(d), shortIDs(d)
+	columns, rows := append([]string{"at", "id"}, names...), make([][]string, len(d.Entries))
+	if names == nil {
+		columns = append(columns, "entry")
+	}
+	for i, e := range d.Entries {
+		row := make([]string, len(columns))
+		row[0], row[1] = fmt.Sprintf("@%d", i), ids[i]
+		for _, m := range membersOf(e) {
+			if at := slices.Index(names, m.name); at >= 0 {
+				row[at+2] = m.value
+			}
+		}
+		if names == nil {
+			if row[2] = string(e.Body); row[2] == "" {
+				row[2] = "{}"
+			}
+		}
+		rows[i] = row
+	}
+	var b strings.Builder
+	err := writeTable(&b, columns, rows, []bool{true}, s.con.width(), func(column, cell string) string {
+		switch {
+		case !s.con.colours():
+		case column == "":
+			return bold + cell + reset
+		case column == "at" || column == "id":
+			return grey + cell + reset
+		}
+		return cell
+	})
+	return b.String(), err
+}
+
+// documentRows are the entries for CSV, whose columns are the same for all documents.
+func documentRows(d *client.Document) (columns []string, rows [][]string) {
+	for i, e := range d.Entries {
+		rows = append(rows, []string{fmt.Sprint(i), e.ID, e.Sig, string(e.Body)})
+	}
+	return []string{"at", "id", "sig", "entry"}, rows
+}
+
+// walkDocuments is `doc walk`: a document, the one that its next names, and so on.
+func (s *Shell) walkDocuments(c *call) (result, error) {
+	type page struct {
+		Name     string           `json:"name"`
+		Rev      string           `json:"rev"`
+		Hash     string           `json:"hash"`
+		Document *client.Document `json:"document"`
+	}
+	var (
+		all  []page
+		r    = result{columns: []string{"document", "at", "id", "sig", "entry"}}
+		text strings.Builder
+		seen = map[string]bool{}
+		name = c.args[1].text
+	)
+	ns, _, _ := strings.Cut(name, "/")
+	for name != "" {
+		ctx, cancel := c.once()
+		d, rev, err := s.heap.Document(ctx, name)
+		cancel()
+		if message.CodeOf(err) == message.Missing && len(all) > 0 {
+			r.note = fmt.Sprintf("the list breaks off: %s names %s as the next one, and that is not there", all[len(all)-1].Name, name)
+			break
+		}
+		if err != nil {
+			return result{}, err
+		}
+		all = append(all, page{name, plain(rev), client.DocumentHash(d), d})
+		seen[name] = true
+		_, rows := documentRows(d)
+		for _, row := range rows {
+			r.rows = append(r.rows, append([]string{name}, row...))
+		}
+		table, err := s.showDocument(d)
+		if err != nil {
+			return result{}, err
+		}
+		fmt.Fprintf(&text, "%s: %s\n%s", s.paint("", escape(name, false)), entries(len(d.Entries)), table)
+		if d.Next == "" {
+			break
+		}
+		if name = ns + "/" + d.Next; seen[name] {
+			r.note = fmt.Sprintf("the list goes round in a circle: %s names %s as the next one", all[len(all)-1].Name, name)
+			break
+		}
+		if len(all) == mostWalked {
+			r.note = "there are more: doc walk " + quoted(name)
+			break
+		}
+	}
+	r.text, r.fields = text.String(), []field{{"documents", all}}
+	return r, nil
+}
+
+// inDocuments lists what a token of documents can stand for: "DOCUMENT todo/gr" documents whose ids come from there on, and "ENTRY
+// todo/groceries" the entries of one.
+func (l *live) inDocuments(ctx context.Context, token string) ([]string, error) {
+	kind, name, _ := strings.Cut(token, " ")
+	switch kind {
+	case "DOCUMENT":
+		ns, id, _ := strings.Cut(name, "/")
+		rows, _, err := l.heap.Documents(ctx, ns, id, mostOffered)
+		return named(rows, func(r client.DocumentRow) string { return ns + "/" + r.ID }), err
+	case "ENTRY":
+		d, _, err := l.heap.Document(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		return shortIDs(d), nil
+	}
+	return nil, nil
+}
+
+// document offers what can stand for a token of documents, behind the words of its command.
+func (l *live) document(token string, args []word, prefix string) (all []string) {
+	ns, _, within := strings.Cut(prefix, "/")
+	switch {
+	case token == "ENTRY":
+		all = l.of("ENTRY " + args[1].text)
+	case token == "TARGET":
+		ns, _, _ = strings.Cut(args[1].text, "/")
+		all = slices.Concat(l.of("DOCUMENT "+ns+"/"+strings.TrimPrefix(prefix, ns+"/")), []string{"-"})
+	case within && message.IsName(ns):
+		all = l.of("DOCUMENT " + prefix)
+	default:
+		return named(l.of("NAMESPACE"), func(n string) string { return n + "/" })
+	}
+	return named(all, func(n string) string { return quoted(n) + " " })
+}
