@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/live"
 	"dmalloc/message"
 )
@@ -41,8 +43,15 @@ type lives struct {
 	bytes atomic.Int64 // of all documents in memory
 	ends  atomic.Bool  // the node does
 
-	mu sync.Mutex // guards what follows
-	of map[message.CompanyID]*liveCompany
+	mu      sync.Mutex // guards what follows
+	of      map[message.CompanyID]*liveCompany
+	passing map[passage]int // changes on their way to the log that are about no live namespace
+}
+
+// passage is a company, and the namespaces that were live when a change came for it.
+type passage struct {
+	company message.CompanyID
+	tables  *liveTables
 }
 
 // liveTables are the ids of the live namespaces in a directory.
@@ -52,14 +61,16 @@ type liveTables struct {
 }
 
 func newLives(n *Node) *lives {
-	return &lives{n: n, limit: liveLimit, wake: make(chan struct{}, 1), of: map[message.CompanyID]*liveCompany{}}
+	return &lives{n: n, limit: liveLimit, wake: make(chan struct{}, 1), of: map[message.CompanyID]*liveCompany{}, passing: map[passage]int{}}
 }
 
 // tables are the ids of the live namespaces, nil if there are none.
-func (s *lives) tables() map[string]bool {
+func (s *lives) tables() map[string]bool { return s.current().ids }
+
+func (s *lives) current() *liveTables {
 	d := s.n.directory.Load()
 	if t := s.known.Load(); t != nil && t.of == d {
-		return t.ids
+		return t
 	}
 	t := &liveTables{of: d}
 	for i := range d.Tables {
@@ -73,7 +84,36 @@ func (s *lives) tables() map[string]bool {
 		}
 	}
 	s.known.Store(t)
-	return t.ids
+	return t
+}
+
+// begin counts a change until ended. Its namespace may become live before the log has it, and memory must wait for it then: LIVENODE1.
+func (s *lives) begin(id message.CompanyID) passage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := passage{id, s.current()}
+	s.passing[p]++
+	return p
+}
+
+func (s *lives) ended(p passage) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.passing[p]--; s.passing[p] == 0 {
+		delete(s.passing, p)
+	}
+}
+
+// awaited says whether a change is under way in a company that came before one of these tables was live.
+func (s *lives) awaited(id message.CompanyID, tables []string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for p := range s.passing {
+		if p.company == id && slices.ContainsFunc(tables, func(table string) bool { return !p.tables.ids[table] }) {
+			return true
+		}
+	}
+	return false
 }
 
 // about says whether a key is one of a live namespace, or of one that was live and may still have documents in memory.
@@ -128,17 +168,35 @@ func (s *lives) touches(m *message.Message, items []message.Item) bool {
 	return false
 }
 
-// changeKeys does CHANGE and PLEDGE.
+// changes gives the items of a CHANGE, PLEDGE or FULFIL, if it may be about keys of live namespaces.
+func (s *lives) changes(m *message.Message) (items []message.Item, may bool) {
+	if s.idle() {
+		return nil, false
+	}
+	data := m.Data
+	if r := s.n.host.Replica(m.Company); m.Op == message.FULFIL && m.Company != 0 && r != nil {
+		known := false
+		source{r}.view(func(x *company.Company) { data, known = x.Pledged(m.Txn) })
+		if !known { // a new leader may not have applied the pledge yet
+			return nil, true
+		}
+	}
+	items, err := message.ParseItems(data)
+	return items, err == nil && s.touches(m, items)
+}
+
+// changeKeys does CHANGE, PLEDGE and FULFIL.
 func changeKeys(n *Node, m *message.Message, reply func(*message.Message)) {
-	if n.lives.idle() {
-		logged(n, m, reply)
+	p := n.lives.begin(m.Company)
+	items, may := n.lives.changes(m)
+	if !may {
+		logged(n, m, func(a *message.Message) {
+			n.lives.ended(p)
+			reply(a)
+		})
 		return
 	}
-	items, err := message.ParseItems(m.Data)
-	if err != nil || !n.lives.touches(m, items) {
-		logged(n, m, reply)
-		return
-	}
+	n.lives.ended(p)
 	r := n.mine(m, reply)
 	if r == nil || !n.sensible(m, reply) || !n.may(m, reply) {
 		return

@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -317,5 +319,86 @@ func TestLiveReadWhileThePagerChanges(t *testing.T) {
 	}
 	if !strings.Contains(string(a.Data), "new") {
 		t.Errorf("%s: %q", a.Status, a.Data)
+	}
+}
+
+// keyInMemory is the key of the one live document that the leader of a company has in memory.
+func keyInMemory(n *Node, id message.CompanyID) (key []byte) {
+	c := n.lives.open(id)
+	c.mu.Lock()
+	defer c.release()
+	for k := range c.set.Keys() {
+		key = []byte(k)
+	}
+	return key
+}
+
+// A transaction over several companies changes a live document with FULFIL, long after its PLEDGE. The leader may have answered from
+// memory in between. Watchers still hear of the change, and the next edit gets a greater version and stays: LIVENODE1.
+func TestLiveDocumentInATransaction(t *testing.T) {
+	h, ctx := liveHerd(t)
+	heap := h.nodes[0].heap
+	const name = "cursors/ann"
+	w := h.witness(ctx, h.nodes[1].heap, name)
+	setEntry(ctx, t, heap, name, "at", "before")
+	var key []byte
+	var id message.CompanyID
+	for key == nil {
+		var n *Node
+		n, id = h.leaderOf(ctx, "ann")
+		key = keyInMemory(n, id)
+	}
+	ask := func(op message.Op, change func(*message.Message)) *message.Message {
+		m := message.New(op)
+		m.Address = id.Base()
+		change(m)
+		return must[*message.Message](t)(heap.AtAddress(ctx, m))
+	}
+	stored := ask(message.GET, func(m *message.Message) { m.Data = key })
+	old := stored.Data[:stored.Size]
+	setEntry(ctx, t, heap, name, "at", "between")
+
+	txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
+	ask(message.PLEDGE, func(m *message.Message) {
+		m.Txn, m.Value = txn, message.MaxCompany // a home that is not there cannot give the transaction up
+		m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: old})
+	})
+	ask(message.GET, func(m *message.Message) { m.Data = append(slices.Clone(key), 'x') })
+	ask(message.FULFIL, func(m *message.Message) { m.Txn = txn })
+
+	d, rev, err := heap.Document(ctx, name)
+	if err != nil || texts(d) != "before" {
+		t.Fatalf("after the transaction: %v, %v", d, err)
+	}
+	w.until(ctx, "the transaction", func() bool { return w.revs[name] == rev })
+	e := setEntry(ctx, t, heap, name, "at", "after")
+	rows, _, err := heap.Documents(ctx, "cursors", "", 10) // from the log
+	if err != nil || e.Rev <= rev || len(rows) != 1 || rows[0].Rev != e.Rev {
+		t.Errorf("an edit after version %d got %d, and the log has %v, %v", rev, e.Rev, rows, err)
+	}
+}
+
+// A change that came before its namespace was live may wait for a lease or a snapshot on its way to the log. Nothing is answered from
+// memory until it has ended: LIVENODE1.
+func TestLiveWaitsForEarlierChanges(t *testing.T) {
+	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	n := h.nodes[0]
+	must[message.Table](t)(n.heap.MakeNamespace(ctx, "cursors", message.Pager{}))
+	setEntry(ctx, t, n.heap, "cursors/ann", "at", "old")
+	earlier := n.lives.begin(1)
+	table := must[message.Table](t)(n.heap.MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
+
+	m := message.New(message.GET)
+	m.Company, m.Data = 1, append(must[[]byte](t)(hex.DecodeString(table.ID)), message.TableKeys, 'x')
+	answer := make(chan *message.Message, 1)
+	readKeys(n, m, func(a *message.Message) { answer <- a })
+	if a := <-answer; a.Status == message.Done {
+		t.Error("a read was answered beside the earlier change")
+	}
+	n.lives.ended(earlier)
+	if d, _, err := n.heap.Document(ctx, "cursors/ann"); err != nil || texts(d) != "old" {
+		t.Errorf("%v, %v", d, err)
 	}
 }

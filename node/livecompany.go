@@ -284,6 +284,10 @@ func (c *liveCompany) write() {
 				renew = append(renew, id)
 			}
 		}
+		if c.s.awaited(c.r.ID, renew) {
+			m.Size, renew, c.again = 0, nil, time.Now().Add(liveAgain)
+			c.s.kick()
+		}
 	}
 	if c.open && c.set.Left() < liveAhead/4 {
 		m.Size = liveAhead

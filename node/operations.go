@@ -43,7 +43,7 @@ func init() {
 		// Transactions and keys.
 		message.CHANGE:  {anybody, changeKeys},
 		message.PLEDGE:  {anybody, changeKeys},
-		message.FULFIL:  {anybody, logged},
+		message.FULFIL:  {anybody, changeKeys},
 		message.LOOK:    {anybody, readKeys},
 		message.GET:     {anybody, readKeys},
 		message.SCAN:    {anybody, readKeys},

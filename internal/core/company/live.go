@@ -100,3 +100,11 @@ func (c *Company) Version(key []byte) (version uint64, free bool) {
 	}
 	return version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil
 }
+
+// Pledged gives the items that FULFIL of a transaction would do: none if it has ended. known is false if the company has not heard of it.
+func (c *Company) Pledged(txn message.Txn) (items []byte, known bool) {
+	if p, is := c.pledges.Get(&pledge{txn: txn}); is {
+		return p.data, true
+	}
+	return nil, c.ended.has(txn)
+}
