@@ -22,6 +22,7 @@ type viewer struct {
 	cmd    *exec.Cmd
 	screen *vt.SafeEmulator
 	drawn  chan struct{} // something was; closed at the end
+	fresh  unix.Termios  // how the terminal was set before the program started
 }
 
 // lookAt starts this test program as a shell, or as `dmalloc top`, on a terminal with a screen.
@@ -42,6 +43,7 @@ func lookAt(t *testing.T, what string, env ...string) *viewer {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	v := &viewer{t: t, tty: terminal, cmd: cmd, screen: vt.NewSafeEmulator(80, 24), drawn: make(chan struct{}, 1)}
 	v.resize(80, 24)
+	v.fresh = v.state()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +183,7 @@ func TestTopEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := lookAt(t, "top")
-			before := v.state()
+			before := v.fresh
 			v.sees(`HEALTHY +3 nodes`)
 			if v.state() == before {
 				t.Error("single keys do not count")
