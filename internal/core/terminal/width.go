@@ -16,10 +16,10 @@ const (
 // joins says whether r is shown in the place of the rune before it: an accent, or a part of a picture.
 func joins(before, r rune) bool {
 	switch {
+	case before == joiner: // what is not printable must not pass as a part of a picture
+		return r > 0xff && unicode.IsPrint(r)
 	case r < 0x300 || r >= 0x3400 && r < 0xd7b0: // most text there is
-		return before == joiner && r > 0xff
-	case before == joiner:
-		return true
+		return false
 	case !unicode.IsPrint(before):
 		return false
 	}
