@@ -96,18 +96,19 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	if lacking > 0 || stop == size {
 		return lacking > 0, nil
 	}
-	return goesOn(file, begin, stop)
+	return goesOn(file, size, begin, stop)
 }
 
 // goesOn says whether a record that begins at p goes on in the sectors behind stop, which are room.
-func goesOn(file io.ReaderAt, p, stop int64) (bool, error) {
+func goesOn(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	sectors := (stop + diskSector - 1) / diskSector * diskSector
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
-		b := block[:min(stop, p/blockSize*blockSize+blockSize)-p]
-		if err := readAt(file, b, p); err != nil {
+		rest := block[:min(fileSize, p/blockSize*blockSize+blockSize)-p] // a record's last bytes may look like room
+		if err := readAt(file, rest, p); err != nil {
 			return false, err
 		}
+		b := rest[:min(int64(len(rest)), stop-p)]
 		kind, size := b[6], headerSize+int(binary.LittleEndian.Uint16(b[4:6]))
 		end := p + int64(size)
 		inBlock := end <= p/blockSize*blockSize+blockSize
@@ -115,7 +116,7 @@ func goesOn(file io.ReaderAt, p, stop int64) (bool, error) {
 		case !inBlock || kind < fullChunk || kind > lastChunk:
 			return false, nil
 		case end > sectors:
-			return !lengthAltered(b), nil
+			return !lengthAltered(b) && !lengthAltered(rest), nil
 		case size > len(b) || checksum(b[6:size]) != binary.LittleEndian.Uint32(b) || kind == fullChunk || kind == lastChunk:
 			return false, nil
 		}

@@ -196,3 +196,16 @@ func TestDragonboatReadsWhatIsCut(t *testing.T) {
 	}
 	startsWith(t, live, killed, all)
 }
+
+// TANLOG6: an altered length is damage also where the record ends in the very byte that room would have there.
+func TestAlteredLengthOfARecordThatEndsLikeRoom(t *testing.T) {
+	record := []byte("12345678")
+	record[len(record)-1] = roomMark[(headerSize+len(record)-1)%len(roomMark)]
+	file, _ := encode([][]byte{record})
+	image := withRoom(file, 3*diskSector)
+	image[5] ^= 2
+	var f *flaw
+	if _, tail, err := scanLog(image); !errors.As(err, &f) {
+		t.Errorf("%+v, %v", tail, err)
+	}
+}
