@@ -150,6 +150,7 @@ func Replay(d *Document, changes []Change) *Document {
 // replay is Replay, and says which changes could not be done.
 func replay(d *Document, changes []Change) (next *Document, dropped []Change) {
 	x := *d
+	x.Entries = slices.Clip(x.Entries) // whoever appends to the new document must not write into the old one: DOCUMENT7
 	there := len(d.Entries)
 	entry := func(n int32) *Entry {
 		if int(n) < there {

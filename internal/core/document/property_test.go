@@ -221,3 +221,11 @@ func TestMoves(t *testing.T) {
 		all(p, 0)
 	}
 }
+
+// DOCUMENT7, where no entry changes and the old document has room for more.
+func TestReplaySharesNoRoom(t *testing.T) {
+	d := &Document{ID: "p", Entries: make([]Entry, 1, 2)}
+	if next := Replay(d, nil); cap(next.Entries) != 1 {
+		t.Error("what is appended to one document would be appended to the other")
+	}
+}
