@@ -28,6 +28,7 @@ const (
 type Story struct {
 	upMS    int64   // when the launcher had all nodes running; what was before is not told
 	events  []Event // by id
+	goneMS  int64   // events up to then are forgotten
 	led     map[tenure]bool
 	changed map[message.NodeID]change // what the chronicle last said of the node's process
 	silent  map[message.NodeID]bool   // it was told that the node does not answer
@@ -293,9 +294,10 @@ func nodes(all []message.NodeID) string {
 const idsEach = 1 << 10
 
 // add puts an event into its place. Its id is made of its time and its text. If two events want one id, the text that sorts
-// first has it, and the other takes the next: so the order in which they come does not matter.
+// first has it, and the other takes the next: so the order in which they come does not matter. For the same reason
+// the events of one millisecond are forgotten together.
 func (y *Story) add(e Event) {
-	if e.AtMS <= 0 || e.AtMS < y.upMS {
+	if e.AtMS <= y.goneMS || e.AtMS < y.upMS {
 		return
 	}
 	hash := uint64(14695981039346656037) // FNV-1a
@@ -306,12 +308,9 @@ func (y *Story) add(e Event) {
 	for {
 		i, taken := slices.BinarySearchFunc(y.events, e.ID, func(x Event, id uint64) int { return cmp.Compare(x.ID, id) })
 		if !taken {
-			if i == 0 && len(y.events) >= mostEvents {
-				return // older than all that are kept
-			}
-			y.events = slices.Insert(y.events, i, e)
-			if more := len(y.events) - mostEvents; more > 0 {
-				y.events = slices.Delete(y.events, 0, more)
+			if y.events = slices.Insert(y.events, i, e); len(y.events) > mostEvents {
+				y.goneMS = y.events[0].AtMS
+				y.events = slices.DeleteFunc(y.events, func(x Event) bool { return x.AtMS == y.goneMS })
 			}
 			return
 		}
@@ -323,6 +322,6 @@ func (y *Story) add(e Event) {
 		if order < 0 {
 			*there, e = e, *there
 		}
-		e.ID++
+		e.ID = e.ID/idsEach*idsEach + (e.ID+1)%idsEach
 	}
 }
