@@ -130,7 +130,7 @@ func (r *Region) detach() {
 	_ = unix.Close(r.file)
 }
 
-// Close unmaps the memory. What was written stays in the cluster.
+// Close unmaps the memory. Its bytes stay in the cluster.
 func (r *Region) Close() error {
 	regions.Lock()
 	defer regions.Unlock()

@@ -166,7 +166,7 @@ func (c *Company) mayStep(m *message.Message, x *message.Mapping, s message.MapS
 	return nil
 }
 
-// save writes pages that programs have written. What lies behind the end of the allocation is left out.
+// save writes pages that programs have written. It leaves out bytes behind the end of the allocation.
 func (c *Company) save(x *message.Mapping, m *message.Message) Result {
 	if m.Size >= x.Size {
 		return *wrong("the memory at %s has no byte %d", x.Address, m.Size)

@@ -225,7 +225,7 @@ func (c *Copy) stay() {
 	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
 }
 
-// drop removes the document. What waits goes with it.
+// drop removes the document, and the edits that wait to be sent.
 func (c *Copy) drop() {
 	c.Next = nil
 	if c.Gone {

@@ -7,8 +7,8 @@
 // once. So a copy may be taken up after a crash, or by another process, at any moment.
 //
 //	OFFLINE1  Copies that stop editing and are connected become equal.
-//	OFFLINE2  No edit is lost or done twice, whatever becomes of requests and answers. What an edit has cost somebody is told, with the
-//	    entries as they were.
+//	OFFLINE2  No edit is lost or done twice, whatever becomes of requests and answers. The writer of an edit is told which entries it
+//	    has overwritten, and gets them as they were.
 //	OFFLINE3  What is shown changes only if others have changed something: a right guess is silent.
 //	OFFLINE4  Edits that waited long replace and remove nothing that others have changed since.
 //	OFFLINE5  If the document is removed elsewhere, what was not sent is kept until its owner decides.

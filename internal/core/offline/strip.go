@@ -10,7 +10,7 @@ import (
 // left stands for the body of an entry that was left out. It is no JSON, so no body is like it.
 const left = "{?}"
 
-// Strip leaves out the bodies of entries that d has, too: a copy takes little room where d is kept beside it. What is sent stays whole.
+// Strip leaves out the bodies of entries that d has, too: a copy takes little room where d is kept beside it. Edits that are sent stay whole.
 func (c *Copy) Strip(d *document.Document) *Copy {
 	return c.bodies(d, func(e, is *document.Entry) {
 		if is != nil && len(e.Body) > len(left) {

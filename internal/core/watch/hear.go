@@ -205,7 +205,7 @@ func (b *Board) Asks() bool {
 	return asks
 }
 
-// Reads are documents that have to be read now, at most so many. What comes of each goes to Got or Failed.
+// Reads lists at most so many documents that have to be read now. The caller reports each outcome to Got or Failed.
 func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
 	f := b.feed(id)
 	for len(f.reads) > 0 && len(all) < most {
@@ -301,7 +301,7 @@ type Check struct {
 	ask  uint64
 }
 
-// Checks are documents of which it has to be asked whether they have changed, at most so many. What comes of each goes to Checked.
+// Checks lists at most so many documents that may have changed. The caller asks, and reports each outcome to Checked.
 func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
 	f := b.feed(id)
 	for len(f.checks) > 0 && len(all) < most {

@@ -88,7 +88,7 @@ type Tool struct {
 	Found     bool
 }
 
-// Paging is what came of making a userfaultfd.
+// Paging is the outcome of an attempt to make a userfaultfd.
 type Paging struct{ Err string }
 
 // Host is a line of the hostfile.

@@ -50,7 +50,7 @@ type Order struct {
 	Length   time.Duration
 }
 
-// Result is what came of it.
+// Result is the outcome of an Order.
 type Result struct {
 	Value    uint64
 	Took     time.Duration

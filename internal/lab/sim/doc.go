@@ -41,7 +41,8 @@
 //	    time. So money that moves between accounts is neither made nor lost.
 //	SIM16 An edit of a document is done once, however often and by whomever it is sent. One that was acknowledged is in the document.
 //	SIM17 So it is with those that devices have made offline, too. What was replaced or removed does not come back by them.
-//	SIM18 An edit that is acknowledged is in the document, but for what its report says. What it replaced or removed unseen is told to its writer.
+//	SIM18 An acknowledged edit is in the document, except for the changes that its report names. Its writer is told of entries that it
+//	    replaced or removed unseen.
 //	SIM19 The revs of a document grow, in the log and at each watcher. What a watcher is told has been in the log, and the last state is told.
 //	SIM20 Once devices stop editing and are connected, their copies and the document are equal.
 //
