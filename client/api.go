@@ -87,6 +87,8 @@ type RegisterPlace struct {
 	Epoch   uint64           `json:"epoch"`
 	Nodes   []message.NodeID `json:"nodes"`
 	Next    []message.NodeID `json:"next,omitempty"` // the nodes that it is moving to
+	Signed  bool             `json:"signed,omitempty"`
+	Liars   []Liar           `json:"liars,omitempty"` // those of the nodes against which there is evidence
 }
 
 // Event is what SetTrace shows: one message of a call, or a remark.

@@ -22,6 +22,7 @@ type Conn struct {
 
 // Close ends the connections.
 func (c *Conn) Close() error {
+	c.leave()
 	c.after.all.Wait() // two seconds at most
 	if c.Control != nil {
 		c.Control.Close()

@@ -18,6 +18,7 @@
 //	leases      Lease Sync Release Leases
 //	programs    Map MapAt Unmap AcceptLoss Maps Page Hot
 //	registers   ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters
+//	            and, where they are signed, Writer Writers ShutOut AdmitWriter Liars Forgive
 //	jobs        RunJob AddJob DropJob Jobs
 //	snapshots   Snap SnapWithout Snapshots KeptSnapshots FindSnapshot CheckSnapshot DropSnapshot Past Restore Schedule SaveSnapshot LoadSnapshot
 //	receipts    Receipt Keys Checkpoint Leaf Continues

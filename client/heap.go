@@ -139,7 +139,7 @@ func New(cfg Config) (*Heap, error) {
 	h.ForNodes = ForNodes{h}
 	h.leases, h.guest, h.after = &leases{}, &guest{}, newAfterwards()
 	h.watched = newWatching(h)
-	h.regs = &quorums{nodes: map[message.NodeID]seen{}}
+	h.regs = &quorums{nodes: map[message.NodeID]seen{}, signs: newSigning()}
 	if _, err := rand.Read(h.regs.writer[:]); err != nil {
 		return nil, fmt.Errorf("draw a writer id: %w", err)
 	}

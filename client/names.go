@@ -24,6 +24,8 @@ type (
 	ReportCompany = health.Company
 	// ReportRegisters is the part of a Report about the registers.
 	ReportRegisters = health.Registers
+	// Liar is a replica of signed registers whose answers contradict its signatures.
+	Liar = health.Liar
 	// Clock says how far a node's clock is ahead of this client's.
 	Clock = health.Clock
 

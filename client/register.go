@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
 	"dmalloc/message"
 )
 
@@ -36,6 +37,7 @@ type quorums struct {
 	one    atomic.Uint64 // reads that ended in one round, not yet reported
 	two    atomic.Uint64
 	pace   atomic.Int64 // nanoseconds of a usual round
+	signs  *signing     // for a cluster whose registers are signed
 }
 
 // paced takes the length of a round into the mean by which hedges are timed.
@@ -73,6 +75,9 @@ func (h *Heap) ReadRegister(ctx context.Context, address uint64) (Register, erro
 }
 
 func (h *Heap) readRegister(ctx context.Context, id message.RegisterID) (Register, error) {
+	if h.directory().Settings.Signed {
+		return h.readSigned(ctx, id)
+	}
 	run := h.newRun(id)
 	defer run.end()
 	c := run.call()
@@ -82,6 +87,11 @@ func (h *Heap) readRegister(ctx context.Context, id message.RegisterID) (Registe
 		return Register{}, err
 	}
 	got := run.op.Result()
+	return h.wasRead(id, Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
+}
+
+// wasRead counts a read, and is its result.
+func (h *Heap) wasRead(id message.RegisterID, got Register) (Register, error) {
 	if got.Rounds > 1 {
 		h.regs.two.Add(1)
 	} else {
@@ -90,18 +100,21 @@ func (h *Heap) readRegister(ctx context.Context, id message.RegisterID) (Registe
 	if got.Tag.IsZero() {
 		return Register{}, message.Errorf(message.NotWritten, "%s was never written", id)
 	}
-	return Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds}, nil
+	return got, nil
 }
 
 // WriteRegister writes a value of up to message.MaxData bytes to a register, and returns the tag that the value got. The caller
-// must not change value before it returns.
+// must not change value before it returns. A signed register holds message.MaxSigned bytes.
 //
-// InvalidArgument means that the value is too long. The text of any other error says whether the value may still appear.
+// InvalidArgument means that the value is too long, and Forbidden that this client is shut out. The text of any other error says whether the value may still appear.
 func (h *Heap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	return h.writeRegister(ctx, message.RegisterID{Address: address}, value)
 }
 
 func (h *Heap) writeRegister(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
+	if h.directory().Settings.Signed {
+		return h.writeSigned(ctx, id, value)
+	}
 	if len(value) > message.MaxData {
 		return message.Tag{}, message.Errorf(message.InvalidArgument, "%s cannot hold %s; at most %s fit", id, message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))
 	}
@@ -171,7 +184,7 @@ func (h *Heap) say1(ctx context.Context, node message.NodeID, m *message.Message
 	return a, a.Err()
 }
 
-// RegisterPlace says which nodes keep a register.
+// RegisterPlace says which nodes keep a register. It audits the replicas of a signed one, and names those that have lied.
 func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace, error) {
 	h.refresh(ctx)
 	place := h.placement()
@@ -188,6 +201,11 @@ func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace
 		} else {
 			out.Next = nodes
 		}
+	}
+	if out.Signed = h.directory().Settings.Signed; out.Signed {
+		out.Liars = slices.DeleteFunc(h.liars(ctx, &message.RegisterID{Address: address}), func(l Liar) bool {
+			return !slices.Contains(out.Nodes, l.Node) && !slices.Contains(out.Next, l.Node)
+		})
 	}
 	return out, ctx.Err()
 }
@@ -270,7 +288,7 @@ func (h *Heap) takers(ctx context.Context, d *message.Directory, nodes []message
 		})
 	}
 	wg.Wait()
-	short, few := ring.Short(next, func(m message.Member) bool { return there[m] })
+	short, few := ring.Short(next, quorumOf(d), func(m message.Member) bool { return there[m] })
 	if err := ctx.Err(); err != nil || !few {
 		return err
 	}
@@ -282,6 +300,14 @@ func (h *Heap) takers(ctx context.Context, d *message.Directory, nodes []message
 	}
 	return message.Errorf(message.Unavailable, "the registers cannot move to nodes %s: some would be on nodes %s, of which %s do not answer or have lost their disk; nothing was changed; revive those, or name others",
 		list(nodes), memberList(short), memberList(silent))
+}
+
+// quorumOf is how many of n replicas of a register make a quorum in a cluster.
+func quorumOf(d *message.Directory) func(n int) int {
+	if d.Settings.Signed {
+		return signed.Quorum
+	}
+	return register.Quorum
 }
 
 // takersWait is for what a node says of its disk, which may be slow.

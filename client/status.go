@@ -49,6 +49,14 @@ func (h *Heap) look(ctx context.Context) health.View {
 			v.Faults = faults
 		})
 	}
+	if newest.Settings.Signed {
+		wg.Go(func() {
+			liars := h.liars(ask, h.regs.signs.last.Load())
+			mu.Lock()
+			defer mu.Unlock()
+			v.Liars = liars
+		})
+	}
 	for _, n := range h.directory().Present() {
 		wg.Go(func() {
 			s, clock, ok := h.howAreYou(ask, n.ID)

@@ -97,7 +97,7 @@
 //
 // (client, seq) names a request for ever. A client numbers its changing requests from 1 and sends with each one, as
 // low, the smallest number of which it still waits for the answer. Changing are MALLOC, FREE, WRITE, CAS, ADD,
-// LEASE, RELEASE, all of section 5, and REGCHANGE, JOBADD, JOBDROP, TABLEADD, TABLEDROP, RECOVER and NAME. The others need no number.
+// LEASE, RELEASE, all of section 5, and REGCHANGE, REGKEY, JOBADD, JOBDROP, TABLEADD, TABLEDROP, RECOVER and NAME. The others need no number.
 //
 // A client repeats a request with everything as it was, to the same company, at whichever owner.
 //
@@ -414,6 +414,7 @@
 //	transactions 98 CHANGE, 99 PLEDGE, 100 FULFIL, 101 LOOK, 102 GET, 103 SCAN, 110 REFRESH: section 17
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
 //	changes      109 FEED, 112 SEEK: section 19
+//	signatures   117 REGSHOW, 118 REGPERMIT, 119 REGSTORE, 120 REGKEY, 121 REGLIARS: section 22
 //	mappings     113 MAP, 114 MAPS, 115 RENEW, 116 MAPD: section 21
 //	transactions 22 RESERVE, 23 COMMIT, 24 CONFIRM, 25 ABORT, 26 OUTCOME, 27 DROP, 28 FINISH: section 5
 //

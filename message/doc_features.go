@@ -179,4 +179,40 @@
 //	                                         busiest pages
 //
 // Steps from MapJoin on, and RENEW, need a node's certificate where there are certificates.
+//
+// # 22. Signed registers
+//
+// Where the setting signed_registers is true, REGTAG, REGPUT and REGGET with a term are Unsupported. Registers have their
+// replicas as in section 6, 4 or 7 of them, and a quorum is 3 or 5. A client takes configurations from the directory alone.
+// It has the keys of members (signers) and of writers. docs/design/signed.md explains the rules.
+//
+// Numbers in the following have 8 bytes, little endian. Keys and signatures are those of Ed25519, digests SHA-256.
+//
+//	tag          ts, 16 bytes of writer, op. Writer is the beginning of the digest of its key. Op is the epoch of the permits
+//	statement    key, a byte of claim, a byte of space, the register's number, epoch, tag, 32 bytes of seal, 32 of nonce,
+//	             signature. Signed is the digest of "dmalloc signed register 1\n", the cluster's id, and all before the signature
+//	certificate  tag, digest of the value, the writer's key and signature, a byte that counts the permits, and of each a key
+//	             and a signature. The signatures are those of statements whose epoch is the tag's op, and whose nonce is zero
+//
+//	claim 1  the writer gives this tag to the value whose digest is the seal
+//	claim 2  a replica permits that
+//	claim 3  a replica has this tag. The seal is the digest of its certificate with the value's digest behind it; zero without a value
+//	claim 4  a replica has this tag or a greater one. The seal is zero
+//
+// Each request has the register in company and address, its epoch in term, that of the client's directory in epoch, and a
+// nonce of 32 unguessable bytes at the beginning of data. The answer's data begins with a statement.
+//
+//	REGSHOW    size                         claim 3, then the certificate, and then a byte 1 and the value if it has at most size bytes
+//	REGPERMIT  data: claim 1, and the base  claim 2. The base is claims 3 or 4 of a quorum for one tag, in this epoch; none for ts 1
+//	REGSTORE   data: certificate, value     claim 4. A value has up to 1023 KiB (MaxSigned)
+//
+// A read asks a quorum with REGSHOW, and sends the newest value with REGSTORE until a quorum has signed its tag. A write does
+// the same, asks the members (not those of next) to permit the next ts, and stores its value with exactly a quorum of permits.
+// A writer has one write of a register under way, and finishes it before the next. In a new epoch a write without a certificate
+// begins again under the ts that it had. Refusals are not signed: Busy asks to repeat, Stale and Missing to fetch the directory.
+//
+//	REGKEY     value, data                  to company 0. Data is a Writer (JSON), and value 0 lists its key, 1 takes it off the
+//	                                        list, 2 shuts it out, which begins an epoch, and 3 admits it again
+//	REGLIARS   value, data, size            to any node. Value 0: the answer's data lists the evidence that it keeps (JSON). 1: it
+//	                                        checks and keeps the evidence in data. 2: it drops that against node size
 package message

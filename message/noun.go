@@ -282,6 +282,8 @@ type Settings struct {
 	Topology  []Edge `json:"topology,omitempty"` // direct links; none means everybody reaches everybody
 	// RegisterReplicas is how many replicas a register has; 0, in settings of an older cluster, is 3.
 	RegisterReplicas int `json:"register_replicas,omitempty"`
+	// Signed says that registers are signed, so that they bear replicas that lie.
+	Signed bool `json:"signed_registers,omitempty"`
 	// ReplaceAfter is how many milliseconds a node may be dead before others take its place; 0, in settings of an
 	// older cluster, is DefaultReplaceAfter, and a negative number means that nobody ever does.
 	ReplaceAfter int    `json:"replace_after_ms,omitempty"`
@@ -457,6 +459,8 @@ type Directory struct {
 	Names     []Name    `json:"names,omitempty"`            // of addresses, in alphabetical order
 	Tables    []Table   `json:"tables,omitempty"`           // of keys with values, in alphabetical order
 	Former    []Former  `json:"former,omitempty"`           // the last MaxTables namespaces that were removed, the oldest first
+	Signers   []Signer  `json:"signers,omitempty"`          // of signed registers: all members that there ever were
+	Writers   []Writer  `json:"writers,omitempty"`          // of signed registers, the oldest first
 	// Snapshots are those of the whole heap, the oldest first.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil: nobody takes any but users
@@ -536,6 +540,8 @@ func (d *Directory) Clone() *Directory {
 	e.Names = append([]Name(nil), d.Names...)
 	e.Former = append([]Former(nil), d.Former...)
 	e.Tables = append([]Table(nil), d.Tables...)
+	e.Signers = append([]Signer(nil), d.Signers...)
+	e.Writers = append([]Writer(nil), d.Writers...)
 	e.Snapshots = append([]Snapshot(nil), d.Snapshots...)
 	return &e
 }

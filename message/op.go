@@ -150,6 +150,12 @@ const (
 	RENEW // the member in Data still has the allocation at Address mapped
 	MAPD  // what the mapd of this node has; Value 1: start it if it does not run
 
+	REGSHOW   // sign what is here of a signed register: section 22
+	REGPERMIT // sign that the write in Data may have its tag
+	REGSTORE  // keep the certified value in Data, and sign that
+	REGKEY    // do step Value with the key of a writer in Data
+	REGLIARS  // do step Value with the evidence that this node keeps
+
 	opEnd
 )
 
@@ -183,6 +189,7 @@ var opNames = [...]string{
 	SIGN: "SIGN", PROVE: "PROVE", LEAVES: "LEAVES",
 	FEED: "FEED", REFRESH: "REFRESH", PAGEOUT: "PAGEOUT", SEEK: "SEEK",
 	MAP: "MAP", MAPS: "MAPS", RENEW: "RENEW", MAPD: "MAPD",
+	REGSHOW: "REGSHOW", REGPERMIT: "REGPERMIT", REGSTORE: "REGSTORE", REGKEY: "REGKEY", REGLIARS: "REGLIARS",
 }
 
 func (o Op) String() string {
@@ -202,7 +209,7 @@ func (o Op) Logged() bool {
 		BOOT, REPLACE, RETIRE, REGCHANGE, REGDONE, JOBADD, JOBDROP,
 		LEASE, RELEASE, EXPIRE, CAPACITY, ADMIT, DISMISS, GONE, MOVE, FOUND, RECOVER,
 		RUN, CLAIM, SETTLE, NAME, UPGRADE,
-		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP:
+		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP, REGKEY:
 		return true
 	}
 	return false

@@ -26,6 +26,9 @@ func (n *Node) SetFaults(v fault.View) {
 	}
 	n.disk.Set(v.DiskFull, v.DiskSlow)
 	n.clock.Store(int64(v.Clock))
+	if n.keeper != nil {
+		n.keeper.Lie(v.Lie)
+	}
 }
 
 // now is the node's clock, which a fault can put wrong. What other nodes may come to see goes by it: how far a leader

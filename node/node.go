@@ -200,6 +200,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if n.near, err = client.New(c); err != nil {
 		return nil, err
 	}
+	n.near.SignAs(n.heap)
 	if err := n.openRegisters(); err != nil {
 		return nil, err
 	}

@@ -93,6 +93,7 @@ func (n *Node) learn(d *message.Directory) {
 				n.table.SetDirectory(next)
 			}
 			if n.keeper != nil {
+				n.keeper.LearnKeys(next)
 				n.keeper.Learn(next.Registers)
 			}
 			n.spreadNews(false)

@@ -96,6 +96,11 @@ func init() {
 		message.REGCONF:   {anybody, registers},
 		message.REGLIST:   {anybody, registers},
 		message.REGDIGEST: {nodesOnly, registers},
+		message.REGSHOW:   {anybody, registers},
+		message.REGPERMIT: {anybody, registers},
+		message.REGSTORE:  {anybody, registers},
+		message.REGLIARS:  {anybody, registers},
+		message.REGKEY:    {anybody, directoryLogged},
 
 		// Jobs.
 		message.JOB:     {anybody, runJob},

@@ -185,7 +185,7 @@ var kinds = []struct {
 	{"write", []message.Op{message.WRITE, message.CAS, message.ADD}},
 	{"malloc", []message.Op{message.MALLOC, message.RESERVE, message.TAKE}},
 	{"free", []message.Op{message.FREE}},
-	{"register", []message.Op{message.REGTAG, message.REGGET}}, // one of them begins each operation
+	{"register", []message.Op{message.REGTAG, message.REGGET, message.REGSHOW}}, // one of them begins each operation
 	{"job", []message.Op{message.JOB}},
 }
 

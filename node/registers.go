@@ -5,7 +5,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/vouched"
 	"dmalloc/message"
 )
 
@@ -31,15 +33,20 @@ func (a asker) Ask(ctx context.Context, to message.NodeID, m *message.Message) (
 
 // openRegisters opens this node's registers, whose files must be there if they ever were.
 func (n *Node) openRegisters() (err error) {
+	var signing *quorum.Signing
+	if n.cfg.Settings.Signed {
+		signing = &quorum.Signing{Key: vouched.Key{PrivateKey: signed.PrivateKey(n.ledger.key.Private())}, Directory: n.directory.Load(), Client: n.heap}
+	}
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), Known: n.identity.Registers,
 		Registers: n.directory.Load().Registers, Ask: asker{carrier{n}}, Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.registerSync.add,
-		Together: n.transport.Together, Gap: n.gap,
+		Together: n.transport.Together, Gap: n.gap, Signing: signing,
 	})
 	if err != nil {
 		return err
 	}
+	n.keeper.Lie(n.cfg.Faults.Lie)
 	if !n.identity.Registers {
 		n.identity.Registers = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {

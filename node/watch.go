@@ -37,6 +37,7 @@ func (n *Node) announce() {
 		switch message.CodeOf(err) {
 		case message.Done:
 			n.seeStart()
+			_ = n.heap.ListKey(n.ctx) // or its first write of a signed register does, which then needs the directory's leader
 			return
 		case message.Corrupt:
 			n.fail(err)

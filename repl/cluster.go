@@ -73,6 +73,12 @@ type Heap interface {
 	// SpreadRegisters keeps registers on exactly these nodes from now on, and returns when the move is done.
 	// progress is called with words for a person.
 	SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error
+	// Where registers are not signed, the next five answer Unsupported.
+	Liars(ctx context.Context) ([]client.Liar, error)
+	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
+	Writers(ctx context.Context) ([]message.Writer, error)
+	ShutOut(ctx context.Context, key message.PublicKey) error
+	AdmitWriter(ctx context.Context, key message.PublicKey) error
 
 	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
 	AddJob(ctx context.Context, name string, module []byte) (message.Job, error)

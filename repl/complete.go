@@ -14,6 +14,7 @@ import (
 	"github.com/mattn/go-runewidth"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/fault"
 	"dmalloc/message"
 )
 
@@ -77,6 +78,9 @@ func (l *live) ask(ctx context.Context, token string) (names []string, err error
 	case "REGISTER":
 		list, err := l.heap.ListRegisters(ctx, l.heap.Home(), 0, mostOffered)
 		return named(list, func(e client.RegisterEntry) string { return strconv.FormatUint(e.Address, 10) }), err
+	case "WRITER":
+		list, err := l.heap.Writers(ctx)
+		return named(list, func(w message.Writer) string { return writerName(w.Key) }), err
 	case "INPUT":
 		list, err := l.heap.ListRegisters(ctx, l.heap.Home(), 0, mostOffered)
 		names = named(list, func(e client.RegisterEntry) string { return message.JobAddress{Number: e.Address}.String() })
@@ -234,6 +238,8 @@ func (c *completer) candidates(before, prefix string) []string {
 			offer(files(prefix)...)
 		case t.text == "OPTION":
 			offer(drillWords(before, prefix)...)
+		case t.text == "LIE":
+			offer(fault.Lies()...)
 		case t.text == "HOW":
 			offer(monkeyWords(before)...)
 		case t.text == "COMMAND":

@@ -255,6 +255,9 @@ func (s *Shell) drill(c *call) (result, error) {
 		cluster.Programs = &drill.Programs{Start: s.startProbe, Unmap: s.heap.Unmap}
 		cluster.Bank, cluster.Desk = drill.BankOf, drill.DeskOf
 	}
+	if q.cfg.Liars > 0 {
+		cluster.Court = s.heap
+	}
 	res, err := drill.Run(c.ctx, cluster, q.cfg,
 		func(line string) { c.meter.set("seed %d: %s", q.cfg.Seed, line) })
 	if err != nil {
@@ -308,9 +311,7 @@ func (s *Shell) describe(c *call, cfg *drill.Config) (album drill.Album, err err
 	}
 	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas
 	cfg.WriteBack = d.Settings.WriteBack
-	if r := d.Registers.Replicas; r > 0 {
-		cfg.Replicas = min(cfg.Replicas, r)
-	}
+	cfg.Replicas, cfg.Liars = drill.Bears(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
 	if d.Format() >= withSnapshots {
 		album = drill.AlbumOf(s.heap)
 	}
@@ -391,6 +392,9 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 	}
 	if res.Snapshots != nil {
 		r.fields = append(r.fields, field{"snapshots", res.Snapshots})
+	}
+	if res.Lies != nil {
+		r.fields = append(r.fields, field{"lies", res.Lies})
 	}
 	if res.Mapped != nil {
 		r.fields = append(r.fields, field{"mapped", res.Mapped})

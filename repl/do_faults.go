@@ -38,6 +38,10 @@ func faultVerbs() []verb {
 			does:     "sets a node's clock wrong",
 			more:     "Timeouts and elections do not use this clock. It is used for the times of elections in `leaders`, for the age of unfinished transactions, and for the clocks of the companies that the node leads. These decide when a company forgets old clients and old frees.",
 			examples: []string{"clock 2 +2s", "clock 2 -500ms --for 5s"}},
+		{name: "lie", forms: []string{"ID LIE [--for DURATION]"}, run: (*Shell).fault, whole: true,
+			does:     "makes a node lie in its registers",
+			more:     "old: it acknowledges writes and shows what it had before. other: it shows a value that nobody wrote. silent: it answers nothing. split: it shows readers another value, an old one and the true one in turns. Signed registers bear this (`up --registers signed`), and `status` names the liar. Plain registers believe it, and keep the false value after `heal`. The node's companies stay honest. " + onlyWithDrills,
+			examples: []string{"lie 2 silent --for 1s"}},
 		{name: "corrupt", forms: []string{"ID [--seed NUMBER] [--yes]"}, run: (*Shell).corrupt, long: true,
 			does:     "flips bits in the files of a dead node, and says where",
 			more:     "The node then refuses to start, and says what is wrong. `revive ID --wipe` brings it back. The same seed flips the same bits of the same files. An interactive shell asks first. " + onlyWithDrills,
@@ -86,6 +90,11 @@ func (s *Shell) fault(c *call) (result, error) {
 	r := result{text: fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, until(f)), fields: []field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}}
 	if f.LeftMS > 0 {
 		r.fields = append(r.fields, field{"left_ms", f.LeftMS})
+	}
+	if c.verb.name == "lie" && words[1] != "silent" {
+		if d, err := s.heap.Directory(c.ctx); err == nil && !d.Settings.Signed {
+			r.note = "the registers of this cluster are plain, and believe a liar; signed ones do not: `dmalloc up -n 4 --registers signed`"
+		}
 	}
 	return r, nil
 }

@@ -19,7 +19,7 @@ func topics(all []verb) []topic {
 	list := []topic{
 		{"allocate, write, read", []string{"m", "w", "r", "t", "d", "f", "who", "snap"}},
 		{"look at the cluster", []string{"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"}},
-		{"break it", []string{"kill", "pause", "partition", "slow", "drop", "disk", "clock", "corrupt", "faults", "drill"}},
+		{"break it", []string{"kill", "pause", "partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "drill"}},
 		{"heal and change it", []string{"revive", "resume", "heal", "verify", "recover", "node", "lead"}},
 		{"share data safely", []string{"cas", "add", "begin", "commit", "abort", "kv", "ns", "doc", "lease", "release", "leases", "sync", "reg", "job"}},
 		{"serve programs", []string{"map", "unmap", "maps", "page", "hot"}},

@@ -21,6 +21,7 @@ func (s *Shell) registers(c *call) (result, error) {
 	do := map[string]func(*Shell, *call) (result, error){
 		"r": (*Shell).readRegister, "w": (*Shell).writeRegister, "load": (*Shell).loadRegister, "ls": (*Shell).listRegisters,
 		"at": (*Shell).registerAt, "who": (*Shell).registerPlace, "members": (*Shell).registerMembers, "spread": (*Shell).spread,
+		"evidence": (*Shell).evidence, "forgive": (*Shell).forgive, "keys": (*Shell).writers, "shut": (*Shell).shutOut, "admit": (*Shell).admit,
 	}[word]
 	r, err := do(s, c)
 	r.fields = append([]field{{"do", word}}, r.fields...)
@@ -265,6 +266,9 @@ func (s *Shell) registerPlace(c *call) (result, error) {
 		r.fields = append(r.fields, field{"next", p.Next})
 	}
 	r.fields = append(r.fields, exact("address", number))
+	if p.Signed {
+		r = withLiars(r, p.Liars)
+	}
 	return r, nil
 }
 

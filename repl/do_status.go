@@ -28,7 +28,7 @@ func statusText(r health.Report) string {
 	c := r.Cluster
 	fmt.Fprintf(&b, "%s\n\n", escape(r.Verdict, false))
 	fmt.Fprintf(&b, "cluster %s: %d of %s answer, version %s\nper company %s, per register %s, acks %s\nper node %s for the heap and up to %s of cache%s\ndead nodes are replaced %s\n",
-		escape(c.ID, false), c.Answering, count(c.Nodes, "node"), escape(strings.Join(c.Versions, ", "), false), count(c.Replicas, "owner"), count(c.RegisterReplicas, "replica"), escape(c.Acks, false),
+		escape(c.ID, false), c.Answering, count(c.Nodes, "node"), escape(strings.Join(c.Versions, ", "), false), count(c.Replicas, "owner"), replicasText(c), escape(c.Acks, false),
 		message.SizeText(c.Memory), message.SizeText(c.Cache), backText(c.WriteBack)+runsText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads all companies that it owns\n", *c.Master)
@@ -119,6 +119,14 @@ func sets(all [][]message.NodeID) string {
 		words[i] = list(set)
 	}
 	return strings.Join(words, "|")
+}
+
+// replicasText says how a register is kept.
+func replicasText(c health.Cluster) string {
+	if c.Signed {
+		return fmt.Sprintf("%d replicas that sign", c.RegisterReplicas)
+	}
+	return count(c.RegisterReplicas, "replica")
 }
 
 // replacedText says when others take the place of a dead node.

@@ -178,3 +178,13 @@ func (s *slow) SpreadRegisters(ctx context.Context, _ []message.NodeID, progress
 		return message.Errorf(message.Timeout, "no answer")
 	}
 }
+
+// The fake's registers are plain. Package main tests signed ones on real nodes.
+var errPlain = message.Errorf(message.Unsupported, "the registers of this cluster are not signed")
+
+func (*fake) Liars(context.Context) ([]client.Liar, error)         { return nil, errPlain }
+func (*fake) Writers(context.Context) ([]message.Writer, error)    { return nil, errPlain }
+func (*fake) ShutOut(context.Context, message.PublicKey) error     { return errPlain }
+func (*fake) AdmitWriter(context.Context, message.PublicKey) error { return errPlain }
+
+func (*fake) Forgive(context.Context, message.NodeID) ([]message.NodeID, error) { return nil, errPlain }

@@ -169,7 +169,7 @@ func TestCompletion(t *testing.T) {
 	f.modules = []message.Job{{Name: "words"}}
 	c := &completer{live: newLive(t.Context(), f)}
 	for line, want := range map[string]string{
-		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
+		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |leaders |lead |graph |sql |log |trace |sysdump |stats |node |recover |upgrade |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |verify |receipt |keys |alias |unalias |set |history |watch |clear |sleep |echo |exit ",
 		"re":                 "lease |g |vive |sume |cover |ceipt ",
 		"lease 0x":           "500000001000 ",
 		"lease _ ":           "r |w ",
@@ -197,13 +197,14 @@ func TestCompletion(t *testing.T) {
 		"h com":              "mit|panies",
 		"nosuch x":           "",
 		"r _ 日":              "",
-		"reg ":               "r |w |load |ls |at |who |members |spread ",
+		"reg ":               "r |w |load |ls |at |who |members |spread |evidence |forgive |keys |shut |admit ",
 		"reg l":              "oad |s ",
 		"reg r ":             "7 |87960930230272 ",
 		"reg w 7 ":           "",
 		"reg load 7 he":      "llo.txt ",
 		"reg ls ":            "0 |1 |2 ",
 		"reg at 1 7":         " ",
+		"lie 1 ":             "old|other|split|silent",
 		"reg spread ":        "0 |1 |2 ",
 		"reg spread 0 2 ":    "0 |1 |2 ",
 		"reg x ":             "",
@@ -242,7 +243,7 @@ func TestHints(t *testing.T) {
 	for line, want := range map[string]string{
 		"": "", "w": "", "w ": "ADDRESS SIZE DATA | ADDRESS FILE [SIZE]", "w _ ": "SIZE DATA | FILE [SIZE]", "w _ f ": "[SIZE]", "w _ 5 ": "", "kill ": "ID [--for DURATION] [--machine] [--yes]", "kill 1 ": "[--for DURATION] [--machine] [--yes]", "kill 1 --for ": "DURATION",
 		"sql ": "QUERY", "sql x ": "", "nodes ": "", "t company ": "COMPANY [COUNT]", "t 5 ": "[COUNT]",
-		"reg ":   "r REGISTER [FILE] | w REGISTER TEXT | load REGISTER FILE | ls [NODE] | at NODE REGISTER | who REGISTER | members | spread NODE...",
+		"reg ":   "r REGISTER [FILE] | w REGISTER TEXT | load REGISTER FILE | ls [NODE] | at NODE REGISTER | who REGISTER | members | spread NODE... | evidence NODE FILE | forgive NODE | keys | shut WRITER | admit WRITER",
 		"reg r ": "REGISTER [FILE]", "reg w 7 ": "TEXT", "reg w 7 x ": "", "reg members ": "", "reg spread ": "NODE...", "reg spread 0 1 ": "[NODE...]", "reg x ": "",
 		"job ": "JOB INPUT... [--args JSON] | add MODULE FILE | rm MODULE | ls", "job sum ": "INPUT... [--args JSON]", "job sum 1 2 ": "[INPUT...] [--args JSON]",
 		"job sum 1 --args ": "JSON", "job sum 1 --args {} ": "", "job ls ": "", "job add x ": "FILE", "nosuch ": "", "echo ": "TEXT", "lease ": "ADDRESS r|w [LENGTH]", "lease _ w ": "[LENGTH]", "sync ": "[ADDRESS]",

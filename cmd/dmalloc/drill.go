@@ -54,7 +54,8 @@ func drillCommand() *cobra.Command {
 		Short: "start a cluster, break it by a seed while clients work, and judge what they saw",
 		Long: `drill starts a cluster as up does. While clients allocate, write, read and free, it breaks leaders, backups and
 links, at irregular intervals drawn from the seed. Then it heals the cluster and says pass or fail. The exit status
-is 1 if a promise was broken or a fault could not be injected. DOTFILE gives the links between nodes, as for up.`,
+is 1 if a promise was broken or a fault could not be injected. DOTFILE gives the links between nodes, as for up.
+With the fault lie, registers are signed unless --registers plain asks to see what happens without.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s := sessionFlags{output: output, timeout: 5 * time.Second, color: "auto", yes: true}
@@ -77,6 +78,9 @@ is 1 if a promise was broken or a fault could not be injected. DOTFILE gives the
 			}
 			if up.patience == 0 && up.data == "" && names(*values["faults"], drill.Replace) {
 				up.patience = soonReplaced
+			}
+			if up.registers == "" && up.data == "" && names(*values["faults"], drill.Lie) {
+				up.registers = "signed"
 			}
 			cfg, err := up.config(strings.Join(args, ""))
 			if err != nil {

@@ -42,9 +42,7 @@ func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Pran
 	}
 	every := time.Duration(q.EveryMS) * time.Millisecond
 	plan := drill.Plan{Seed: q.Seed + uint64(round)<<32, Length: monkeyRound * every, Nodes: len(r.Nodes), Replicas: r.Cluster.Replicas, Companies: len(r.Companies) - 1, Kinds: kinds, Pace: every}
-	if n := r.Cluster.RegisterReplicas; n > 0 {
-		plan.Replicas = min(plan.Replicas, n)
-	}
+	plan.Replicas, plan.Liars = drill.Bears(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
 	if plan.Minority() == 0 && slices.ContainsFunc(kinds, func(k drill.Kind) bool { return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow }) {
 		return nil, message.Errorf(message.InvalidArgument, "no node can be spared: there are %d, and %d replicas; use --faults slow,drop, or start a cluster of 3 nodes or more", plan.Nodes, plan.Replicas)
 	}

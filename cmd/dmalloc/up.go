@@ -19,6 +19,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/signed"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
@@ -31,6 +32,7 @@ type upFlags struct {
 	replicas  int
 	companies int
 	keepers   int
+	registers string
 	memory    size
 	data      string
 	spill     string
@@ -74,6 +76,7 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	fl.IntVar(&f.replicas, "replicas", 0, "owners of each company (default 3)")
 	fl.IntVar(&f.companies, "companies", 0, "number of companies that share the memory (default: one for each node). Where nodes share processors, fewer companies make small writes cheaper")
 	fl.IntVar(&f.keepers, "register-replicas", 0, "replicas of each register (default 3). With 2, a register cannot be used while one of its nodes is down")
+	fl.StringVar(&f.registers, "registers", "", "plain or signed. Signed registers bear replicas that lie: one of 4, or with 7 nodes or more two of 7 (default plain)")
 	fl.Var(&f.memory, "memory", "bytes of heap that each node gives (default 1GiB)")
 	fl.Var(&f.patience, "replace-after", "how long a node may be dead before others take its place: a duration, or never (default 1m)")
 	fl.Var(&f.cache, "cache", "bytes of leased pages that each node keeps (default 64MiB)")
@@ -164,6 +167,13 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 		ReplaceAfter: int(f.patience), Cache: uint64(f.cache), Acks: f.acks, Spill: f.spill}
 	if f.backGiven {
 		cfg.WriteBack = &f.back
+	}
+	switch f.registers {
+	case "":
+	case "plain", "signed":
+		cfg.Signed = new(f.registers == "signed")
+	default:
+		return cfg, usage("--registers %s: choose plain or signed", message.Quote(f.registers))
 	}
 	if f.runsGiven {
 		cfg.Runs = &f.runs
@@ -396,6 +406,8 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 			time.Since(begin).Seconds(), scheme, d.Present()[0].HTTP, kept(cfg, old))
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
+		} else if d.Settings.Signed {
+			tell("registers are signed: of the %d replicas of each, %d may lie or be down", r, signed.Liars(r))
 		}
 	}
 	return c, nil

@@ -43,12 +43,15 @@ func verifyCommand() *cobra.Command {
 	var output, keys, data string
 	cmd := &cobra.Command{
 		Use:   "verify FILE [--keys FILE]",
-		Short: "check a snapshot's file or a receipt, without a cluster",
+		Short: "check a snapshot's file, a receipt, or evidence against a liar, without a cluster",
 		Long: `verify reads all of a file that ` + "`snap save`" + ` wrote, and compares every piece with its checksum. It says what is in the file,
 or what is wrong with it.
 
 Of a receipt it checks that the operation is in the log that a majority of its owners has signed. --keys names the file that
 ` + "`keys FILE`" + ` wrote: keep it where the people who run the cluster cannot change it.
+
+Of evidence that ` + "`reg evidence`" + ` wrote it checks that a replica's signatures contradict each other. With --keys it also checks
+that they are those of the node that is accused.
 
 - is standard input. The exit status is 0 if the file is whole and true, and 1 if not.`,
 		Example: "  dmalloc verify heap.snap\n  zstd -dc heap.snap.zst | dmalloc verify -\n" +
@@ -86,7 +89,7 @@ Of a receipt it checks that the operation is in the log that a majority of its o
 		},
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "how the answer is printed: table or json")
-	pathVar(cmd.Flags(), &keys, "keys", "", "of a receipt: the file with the cluster's keys")
+	pathVar(cmd.Flags(), &keys, "keys", "", "of a receipt or of evidence: the file with the cluster's keys")
 	pathVar(cmd.Flags(), &data, "data", "", "of a receipt: the file whose bytes should have been written")
 	return cmd
 }
@@ -102,6 +105,14 @@ func check(f io.Reader, name, keys, data string) (said any, text string, err err
 			return p, "", err
 		}
 		return p, p.text(shown), nil
+	}
+	if isEvidence(r) && data == "" {
+		c, err := convict(r, name, keys)
+		if err != nil {
+			c.Error = &refusal{message.CodeOf(err).String(), err.Error()}
+			return c, "", err
+		}
+		return c, c.text(), nil
 	}
 	if keys != "" || data != "" {
 		return nil, "", usage("%s is no receipt, and --keys and --data are for receipts: they begin with %s", name, chain.Title)

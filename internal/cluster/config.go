@@ -15,6 +15,7 @@ import (
 
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -47,9 +48,10 @@ const (
 // Default constants say for a new cluster.
 type Config struct {
 	Nodes                     int
-	Replicas                  int // owners of a company
-	Companies                 int // besides the directory; 0 for a new cluster: as many as ring.Companies says
-	RegisterReplicas          int // replicas of a register
+	Replicas                  int   // owners of a company
+	Companies                 int   // besides the directory; 0 for a new cluster: as many as ring.Companies says
+	RegisterReplicas          int   // replicas of a register
+	Signed                    *bool // registers bear replicas that lie
 	Memory                    uint64
 	Tick, Election, Heartbeat int // Raft's times: ms, ticks, ticks
 	LogShards, Executors      int // engine settings that can never change
@@ -222,6 +224,9 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 		RegisterReplicas: or(c.RegisterReplicas, DefaultRegisters),
 		LogShards:        or(c.LogShards, DefaultLogShards), Executors: or(c.Executors, DefaultExecutors)}
 	c.change(&s)
+	if err := c.sign(&s); err != nil {
+		return s, err
+	}
 	s.Companies = or(c.Companies, ring.Companies(s.Nodes, s.Memory))
 	if s.Election == 0 {
 		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
@@ -242,6 +247,23 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 	}
 	s.Cluster = hex.EncodeToString(id[:])
 	return s, nil
+}
+
+// sign makes the registers of a new cluster signed, if that was asked for. They bear two liars where there are nodes enough.
+func (c *Config) sign(s *message.Settings) error {
+	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
+		return nil
+	}
+	if s.RegisterReplicas = or(c.RegisterReplicas, signed.FewestReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MostReplicas {
+		s.RegisterReplicas = signed.MostReplicas
+	}
+	switch n := s.RegisterReplicas; {
+	case n != signed.FewestReplicas && n != signed.MostReplicas:
+		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; give --register-replicas 4 to bear one liar, or 7 to bear two", n)
+	case s.Nodes < n:
+		return message.Errorf(message.InvalidArgument, "signed registers with %d replicas need %d nodes, and the cluster has %d; start it with -n %d", n, n, s.Nodes, n)
+	}
+	return nil
 }
 
 // electionFor is the election timeout, in ticks, for nodes that are far apart: three round trips, so that votes,
@@ -289,6 +311,9 @@ func (c *Config) agrees(found *kept) error {
 			c.Data, s.Replicas, c.Replicas, s.Replicas)
 	case c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
 		return differ("register replicas", s.RegisterReplicas, c.RegisterReplicas)
+	case c.Signed != nil && *c.Signed != s.Signed:
+		kind := map[bool]string{false: "plain", true: "signed"}
+		return differ("registers that are", kind[s.Signed], kind[*c.Signed])
 	case c.Companies != 0 && c.Companies != s.Companies:
 		return differ("companies", s.Companies, c.Companies)
 	case c.Memory != 0 && c.Memory != s.Memory:

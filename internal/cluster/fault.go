@@ -40,6 +40,11 @@ func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration)
 			return client.Fault{}, err
 		}
 	}
+	if f.Kind == fault.Lying && f.Lie != fault.Silent && !l.Settings().Signed {
+		if err := l.harmless("have a node lie in registers that are not signed"); err != nil {
+			return client.Fault{}, err
+		}
+	}
 	if err := l.links(f); err != nil {
 		return client.Fault{}, err
 	}

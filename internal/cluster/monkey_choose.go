@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/signed"
 	"dmalloc/message"
 )
 
@@ -39,7 +40,11 @@ func down(r health.Report) []message.NodeID {
 
 // spare is how many nodes may be out at once: any two may keep the same company or register.
 func spare(r health.Report) int {
-	return (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
+	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
+	if r.Cluster.Signed {
+		return min(n, signed.Liars(r.Cluster.RegisterReplicas))
+	}
+	return n
 }
 
 // victims are the nodes that a prank may hit, those that it is meant for first.

@@ -63,6 +63,18 @@ func (k *Key) Public() string {
 	return fmt.Sprintf("%s+%08x+%s", k.name, idOf(k.name, body), base64.StdEncoding.EncodeToString(body))
 }
 
+// Private is the key for signed registers. They sign digests, which are shorter than every text of this package.
+func (k *Key) Private() ed25519.PrivateKey { return k.private }
+
+// PublicOf reads the key itself from what Public writes.
+func PublicOf(line string) (message.PublicKey, error) {
+	v, err := parsePublic(line)
+	if err != nil {
+		return message.PublicKey{}, err
+	}
+	return message.PublicKey(v.public), nil
+}
+
 // Name is whose key it is.
 func (k *Key) Name() string { return k.name }
 

@@ -36,6 +36,9 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		result := change(d, m)
 		if result.Code == message.Done && m.Op != message.TERM {
 			d.Epoch++ // DIRECTORY1
+			if d.Settings.Signed {
+				noteMembers(d)
+			}
 			if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
 				result = why
 			}
@@ -66,6 +69,8 @@ func operation(op message.Op) string {
 		return "spread registers"
 	case message.REGDONE:
 		return "registers spread"
+	case message.REGKEY:
+		return "change a writer"
 	case message.JOBADD:
 		return "add a job"
 	case message.JOBDROP:
@@ -123,6 +128,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return spread(d, m.Data, false, m.Size)
 	case message.REGDONE:
 		return spreadDone(d, m.Value)
+	case message.REGKEY:
+		return changeWriter(d, m.Value, m.Data)
 	case message.JOBADD:
 		return addJob(d, m.Data)
 	case message.JOBDROP:
@@ -183,6 +190,9 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		r := boot(n, said)
 		if r.Code == message.Done && d.Format() >= withTransactions { // older programs would drop it
 			n.Signs = said.Signs
+		}
+		if r.Code == message.Done && d.Settings.Signed {
+			return noteKey(d, n)
 		}
 		return r
 	}

@@ -16,6 +16,7 @@
 //	RESTORE all companies begin anew from a snapshot
 //	MASTER  who leads all companies that it owns
 //	TABLEADD, TABLEDROP  the list of tables
+//	REGKEY  the writers of signed registers
 //
 //	DIRECTORY1  The epoch grows with every change and with nothing else.
 //	DIRECTORY2  A company gives a replica id only once.
@@ -42,6 +43,8 @@
 //	    has a pager if and only if its values are documents, and only the pager changes then.
 //	DIRECTORY16 A namespace that is removed and made again has the companies that it had, unless 256 others were removed since. Versions
 //	    grow only within a company, and copies of a document ignore lesser ones.
+//	DIRECTORY17 A member of signed registers has one key for ever, and the directory knows in which epochs it was a member.
+//	DIRECTORY18 Shutting a writer out begins an epoch of the registers.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

@@ -21,7 +21,7 @@ const (
 // tooLarge refuses what makes the directory too large (DIRECTORY10), except for what makes it no larger.
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 	most := mostSize
-	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD {
+	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD || op == message.REGKEY {
 		most = askedSize
 	}
 	size := len(message.JSON(after))

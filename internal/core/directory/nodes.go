@@ -52,6 +52,10 @@ func dismiss(d *message.Directory, id uint64) company.Result {
 	if !slices.ContainsFunc(d.Nodes, func(o message.Node) bool { return o.ID != n.ID && !o.Gone && !o.Leaving }) {
 		return refuse(message.InvalidArgument, "node %s is the last one and cannot leave; stop the cluster instead", n.ID)
 	}
+	staying := slices.DeleteFunc(slices.Clone(d.Nodes), func(o message.Node) bool { return o.ID == n.ID || o.Gone || o.Leaving })
+	if why := tooFew(d, len(staying), "`node add` another one first"); why.Code != message.Done {
+		return why
+	}
 	n.Leaving = true
 	return company.Result{}
 }

@@ -20,6 +20,9 @@ func spread(d *message.Directory, data []byte, planned bool, seen uint64) compan
 	}
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
+	if why := tooFew(d, len(nodes), "name more nodes"); why.Code != message.Done {
+		return why
+	}
 	next := make([]message.Member, len(nodes))
 	for i, id := range nodes {
 		n := d.Node(id)

@@ -12,10 +12,11 @@
 //	disk full 2         nothing more can be written to the disk of node 2
 //	disk slow 2 100ms   each sync of the disk of node 2 takes 100 ms longer
 //	clock 2 +2s         the clock of node 2 is two seconds fast
+//	lie 2 old           node 2 shows old values of its registers; or other ones, none (silent), or each in turn (split)
 //
 //	FAULT1  Parse reads what String prints, and gets the same fault.
 //	FAULT2  Faults compose, in any order to the same View: a cut wins, delays and clocks add up to their limits,
-//	    losses a and b make 1-(1-a)(1-b).
+//	    losses a and b make 1-(1-a)(1-b), and of several lies silent wins, then split, then other.
 //	FAULT3  A View tells what a node does to the frames that it sends. A cut in both directions is in the Views of both.
 //	FAULT4  An id is given once: what was healed does not come back under its number.
 //

@@ -22,12 +22,13 @@ const (
 	DiskFull
 	DiskSlow
 	Clock
+	Lying
 
 	kindEnd
 )
 
 var kinds = [...]string{Partition: "partition", OneWay: "one-way", Slow: "slow", Drop: "drop",
-	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock"}
+	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie"}
 
 func (k Kind) String() string {
 	if k > 0 && k < kindEnd {
@@ -35,6 +36,23 @@ func (k Kind) String() string {
 	}
 	return fmt.Sprintf("kind_%d", uint8(k))
 }
+
+// Lie is how a node lies in its registers. The zero Lie is the truth.
+type Lie uint8
+
+const (
+	Old    Lie = iota + 1 // it acknowledges writes, and shows what it had before
+	Other                 // it shows a value that nobody has written, under a greater tag
+	Split                 // it shows readers such a value, an old one and the true one in turns
+	Silent                // it answers nothing
+)
+
+var lies = [...]string{Old: "old", Other: "other", Split: "split", Silent: "silent"}
+
+func (l Lie) String() string { return lies[l] }
+
+// Lies lists the words for the ways to lie.
+func Lies() []string { return slices.Clone(lies[1:]) }
 
 const (
 	MaxDelay = time.Minute    // of a frame or a sync, also by several faults together
@@ -46,10 +64,11 @@ type Fault struct {
 	ID     uint64 // within its Set; 0 outside
 	Kind   Kind
 	Groups [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
-	Node   message.NodeID     // whose disk or clock it is; one end of Slow and Drop
+	Node   message.NodeID     // whose disk or clock it is, or who lies; one end of Slow and Drop
 	Other  message.NodeID     // the other end of Slow and Drop
 	By     time.Duration      // Slow, DiskSlow, Clock
 	Loss   float64            // Drop: percent, above 0
+	Lie    Lie                // Lying
 	Until  time.Time          // when it heals by itself; zero: never
 }
 
@@ -68,6 +87,8 @@ func (f Fault) String() string {
 		return fmt.Sprintf("disk full %s", f.Node)
 	case DiskSlow:
 		return fmt.Sprintf("disk slow %s %s", f.Node, f.By)
+	case Lying:
+		return fmt.Sprintf("lie %s %s", f.Node, f.Lie)
 	case Clock:
 		if f.By >= 0 {
 			return fmt.Sprintf("clock %s +%s", f.Node, f.By)

@@ -28,6 +28,7 @@ func forms() []form {
 		{"disk full", "disk full NODE", "disk full 2", 1, (*parser).diskFull},
 		{"disk slow", "disk slow NODE DURATION", "disk slow 2 100ms", 2, (*parser).diskSlow},
 		{"clock", "clock NODE OFFSET", "clock 2 +2s", 2, (*parser).clock},
+		{"lie", "lie NODE old|other|silent|split", "lie 2 old", 2, (*parser).lie},
 	}
 }
 
@@ -153,6 +154,14 @@ func (p *parser) clock(w []string) Fault {
 		p.fail(message.InvalidArgument, "an offset of %s is more than %s: use a smaller one", by, MaxClock)
 	}
 	f.By = by
+	return f
+}
+
+func (p *parser) lie(w []string) Fault {
+	f := Fault{Kind: Lying, Node: p.node(w[0]), Lie: Lie(slices.Index(Lies(), w[1]) + 1)}
+	if f.Lie == 0 {
+		p.fail(message.InvalidArgument, "%s is no way to lie: use old, other, silent or split", message.Quote(w[1]))
+	}
 	return f
 }
 

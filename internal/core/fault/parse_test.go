@@ -139,6 +139,8 @@ func anyFault(t *rapid.T, nodes int) Fault {
 		if rapid.Bool().Draw(t, "slow") {
 			f.By = -f.By
 		}
+	case Lying:
+		f.Lie = Lie(rapid.IntRange(1, len(Lies())).Draw(t, "lie"))
 	case Drop:
 		f.Loss = rapid.Float64Range(1e-6, 100).Draw(t, "loss")
 	}
@@ -194,7 +196,7 @@ func TestEveryKindIsWritten(t *testing.T) {
 			t.Errorf("no form makes %s", k)
 		}
 	}
-	if s := (Fault{Kind: kindEnd}).String(); s != "kind_8" {
+	if s := (Fault{Kind: kindEnd}).String(); s != "kind_9" {
 		t.Errorf("an unknown kind prints as %q", s)
 	}
 }

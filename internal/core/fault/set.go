@@ -95,6 +95,7 @@ var chosen = []struct {
 	{"disk full", []Kind{DiskFull}},
 	{"disk slow", []Kind{DiskSlow}},
 	{"clock", []Kind{Clock}},
+	{"lie", []Kind{Lying}},
 }
 
 // ParseChoice reads what to heal: nothing for everything, the number of a fault, or a kind.

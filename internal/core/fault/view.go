@@ -21,11 +21,12 @@ type View struct {
 	DiskFull bool                    `json:"disk_full,omitempty"`
 	DiskSlow time.Duration           `json:"disk_slow,omitempty"` // added to each sync
 	Clock    time.Duration           `json:"clock,omitempty"`     // added to what the clock says
+	Lie      Lie                     `json:"lie,omitempty"`
 }
 
 // Healthy says that nothing is wrong.
 func (v View) Healthy() bool {
-	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0
+	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0
 }
 
 // For adds up the faults for a node in a cluster with that many nodes (FAULT2, FAULT3).
@@ -45,6 +46,10 @@ func (s Set) For(node message.NodeID, nodes int) View {
 		case DiskSlow:
 			if f.Node == node {
 				v.DiskSlow += f.By
+			}
+		case Lying:
+			if f.Node == node {
+				v.Lie = max(v.Lie, f.Lie)
 			}
 		case Clock:
 			if f.Node == node {

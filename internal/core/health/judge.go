@@ -120,7 +120,7 @@ func (j *judge) believed(id message.NodeID) string {
 func (j *judge) cluster() {
 	s := j.d.Settings
 	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: s.Replicas,
-		RegisterReplicas: j.d.Registers.Replicas, Acks: s.Acks, Memory: s.Memory}
+		RegisterReplicas: j.d.Registers.Replicas, Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
 	if id, some := j.d.MasterNow(); some {
 		c.Master = &id
 	}
@@ -199,7 +199,7 @@ func (j *judge) verdict(needs []need) {
 	}
 	if n := r.Registers.Unavailable; n > 0 {
 		lack := "have no quorum"
-		if j.d.Settings.Acks == "all" {
+		if j.d.Settings.Acks == "all" && !j.d.Settings.Signed {
 			lack = "lack replicas that must acknowledge (acks all)"
 		}
 		parts = append(parts, fmt.Sprintf("registers of %d of %s %s", n, count(r.Registers.Shards, "shard"), lack))

@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
 	"dmalloc/message"
 )
 
@@ -119,7 +120,13 @@ func (j *judge) settle(c *Company, serving int) []need {
 func (j *judge) registers() (needs []need) {
 	d := j.d.Registers
 	r := Registers{State: Healthy, Epoch: d.Epoch, Moving: len(d.Next) > 0, Down: []message.NodeID{}, Revive: [][]message.NodeID{}}
-	defer func() { j.report.Registers = r }()
+	defer func() {
+		j.report.Registers = r
+		j.report.Registers.Liars = j.v.Liars
+	}()
+	for _, l := range j.v.Liars {
+		j.warn("node %s has lied: %s; `reg evidence %s FILE` saves the proof, and `reg forgive %s` drops it", l.Node, l.What, l.Node, l.Node)
+	}
 	if len(d.Members) == 0 {
 		return nil
 	}
@@ -164,7 +171,9 @@ func (j *judge) registers() (needs []need) {
 // member now.
 func (j *judge) group(group []message.Member, up map[message.Member]bool) (State, need) {
 	want := register.Quorum(len(group))
-	if j.d.Settings.Acks == "all" {
+	if j.d.Settings.Signed {
+		want = signed.Quorum(len(group))
+	} else if j.d.Settings.Acks == "all" {
 		want = len(group)
 	}
 	there := 0

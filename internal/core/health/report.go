@@ -1,6 +1,7 @@
 package health
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -30,15 +31,23 @@ type View struct {
 	Processes map[message.NodeID]string             // what the launcher says: alive, dead, paused, starting; empty if there is none
 	Clocks    map[message.NodeID]Clock              // of those that answered
 	Faults    []Fault                               // what the launcher says is broken on purpose
+	Liars     []Liar                                // of signed registers
 	Memory    *Memory                               // of earlier judgements, for speed; may be nil
 }
 
 // Fault is something that the launcher breaks on purpose until it is healed.
 type Fault struct {
 	ID     uint64 `json:"id"`                // 0: it has no number, and ends with revive or resume
-	Kind   string `json:"kind"`              // partition, one-way, slow, drop, disk full, disk slow, clock, kill, pause
+	Kind   string `json:"kind"`              // partition, one-way, slow, drop, disk full, disk slow, clock, lie, kill, pause
 	Fault  string `json:"fault"`             // as it was asked for: slow 0 1 50ms
 	LeftMS int64  `json:"left_ms,omitempty"` // until it ends by itself; 0: it lasts until it is healed
+}
+
+// Liar is a replica of signed registers whose answers contradict its signatures.
+type Liar struct {
+	Node     message.NodeID  `json:"node"`
+	What     string          `json:"what"`     // it has done, in words
+	Evidence json.RawMessage `json:"evidence"` // a file for dmalloc verify
 }
 
 // Clock is how far a node's clock is ahead of the asker's, as far as that can be known.
@@ -71,6 +80,7 @@ type Cluster struct {
 	Epoch            uint64   `json:"epoch"`    // of the directory
 	Replicas         int      `json:"replicas"`
 	RegisterReplicas int      `json:"register_replicas"`
+	Signed           bool     `json:"signed_registers,omitempty"`
 	ReplaceAfterMS   int64    `json:"replace_after_ms"` // that a node may be dead before others take its place; -1: for ever
 	Cache            uint64   `json:"cache"`            // bytes of leased pages that a node keeps
 	WriteBack        bool     `json:"write_back"`       // holders of exclusive leases may keep writes to themselves
@@ -125,6 +135,7 @@ type Registers struct {
 	Unavailable int                `json:"unavailable"`
 	Down        []message.NodeID   `json:"down"`   // members that do not answer, or answer after their disk was lost
 	Revive      [][]message.NodeID `json:"revive"` // the smallest sets for the registers alone
+	Liars       []Liar             `json:"liars,omitempty"`
 }
 
 // list shows numbers as 0,1,2.

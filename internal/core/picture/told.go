@@ -249,5 +249,8 @@ func (v View) ops() (ops, p99 uint64) {
 		p99 = max(p99, w.P99US)
 	}
 	quorum := uint64(cmp.Or(v.Directory.Registers.Replicas, 3)/2 + 1)
+	if v.Directory.Settings.Signed { // all are asked
+		quorum = uint64(v.Directory.Registers.Replicas)
+	}
 	return ops + (registers+quorum-1)/quorum, p99
 }

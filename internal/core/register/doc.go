@@ -58,5 +58,5 @@
 //
 // The package sends nothing, keeps nothing and reads no clock. The driver decides which replica is asked first, what is
 // repeated and when to give up; no choice is unsafe. Compare-and-swap is impossible with such registers. Replicas are
-// trusted: one that lies breaks the protocol. Next: package company, which keeps bytes with a leader.
+// trusted: one that lies breaks the protocol; package signed bears it. Next: package company, which keeps bytes with a leader.
 package register

@@ -337,6 +337,9 @@ func (p *planner) spread() (Change, bool) {
 		}
 	}
 	nodes := p.keepers(wanted)
+	if p.d.Settings.Signed {
+		nodes = p.enough(nodes)
+	}
 	same := len(wanted) == len(nodes)
 	for i := range wanted {
 		same = same && wanted[i].Node == nodes[i]
@@ -360,6 +363,25 @@ func (p *planner) keepers(now []message.Member) []message.NodeID {
 		return p.usable
 	}
 	return stay
+}
+
+// enough adds to the keepers of signed registers until each has all its replicas: a dead one is better than smaller quorums.
+func (p *planner) enough(nodes []message.NodeID) []message.NodeID {
+	all := func(message.NodeID) bool { return true }
+	more := slices.Concat(p.usable, p.staying(p.d.Registers.Next, all), p.staying(p.d.Registers.Members, all))
+	for _, n := range p.d.Nodes {
+		if !n.Gone && !n.Leaving {
+			more = append(more, n.ID)
+		}
+	}
+	nodes = slices.Clone(nodes)
+	for _, n := range more {
+		if len(nodes) < p.d.Registers.Replicas && !slices.Contains(nodes, n) {
+			nodes = append(nodes, n)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }
 
 // staying are those of the members that do not leave, and that may stay.

@@ -457,3 +457,18 @@ func TestNextBesideStuckMoves(t *testing.T) {
 		t.Errorf("nobody joins on a node that lives: %+v", c)
 	}
 }
+
+// Signed registers keep a dead member while no other node can take its place.
+func TestNextKeepsAllReplicasOfSignedRegisters(t *testing.T) {
+	b := newBook(4, 3, nil)
+	b.d.Settings.Signed, b.d.Registers.Replicas = true, 4
+	b.dead[2] = true
+	if b.settle(t); len(b.d.Registers.Members) != 4 {
+		t.Fatalf("%+v", b.d.Registers)
+	}
+	b.add("")
+	b.settle(t)
+	if want := []message.Member{{Node: 0}, {Node: 1}, {Node: 3}, {Node: 4}}; !slices.Equal(b.d.Registers.Members, want) {
+		t.Errorf("%+v", b.d.Registers)
+	}
+}

@@ -58,6 +58,9 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	d.Registers = message.Registers{Cluster: s.Cluster, Epoch: 1, Replicas: s.RegisterReplicas, Members: make([]message.Member, nodes)}
 	for i := range d.Registers.Members {
 		d.Registers.Members[i].Node = message.NodeID(i)
+		if s.Signed {
+			d.Signers = append(d.Signers, message.Signer{Member: d.Registers.Members[i], Epochs: []uint64{1}})
+		}
 	}
 	around := circle(d.Nodes)
 	d.Companies = append(d.Companies, company(0, around[:min(DirectoryOwners, nodes)]))

@@ -33,6 +33,7 @@ const (
 	Unsound   = "sum"          // money was lost or made between accounts
 	Torn      = "torn"         // a snapshot is not the heap at one instant
 	Restoring = "restore"      // what was restored is not what the snapshot has, or it cannot be undone
+	Slander   = "slander"      // there is evidence against a replica that has not lied
 	Idle      = "idle"         // nothing was done, or not all was recorded: the run proves nothing
 )
 

@@ -44,12 +44,14 @@ type Cluster struct {
 	Desk func(Heap) Desk
 	// Programs maps shared memory. nil where the cluster has none.
 	Programs *Programs
+	// Court knows who has lied in signed registers. nil where they are not signed.
+	Court Court
 	// Announce tells those who watch the cluster what the drill does, besides its faults. It must not wait for long. nil: nobody
 	// is told.
 	Announce func(text string)
 }
 
-// Config says how a drill goes. Nodes, IDs, Next, Replicas, Companies, ReplaceAfter and WriteBack describe the cluster.
+// Config says how a drill goes. Nodes, IDs, Next, Replicas, Liars, Companies, ReplaceAfter and WriteBack describe the cluster.
 type Config struct {
 	Seed      uint64
 	Length    time.Duration // how long faults come; 0 means 30 s, or what the script takes
@@ -60,6 +62,7 @@ type Config struct {
 	IDs       []message.NodeID // of the nodes, by number; nil means from 0 on
 	Next      message.NodeID   // the number of the next node that joins; 0 means one more than the last
 	Replicas  int
+	Liars     int // see Plan
 	Companies int // besides the directory
 	// ReplaceAfter is for how long a node may be dead before others take its place; 0 means that nobody does.
 	ReplaceAfter time.Duration
@@ -127,7 +130,7 @@ func or[T comparable](v, otherwise T) T {
 }
 
 func (c Config) plan() Plan {
-	return Plan{Seed: c.Seed, Length: c.Length, Nodes: c.Nodes, Replicas: c.Replicas, Companies: c.Companies, Kinds: c.Kinds, Pace: c.Pace, ReplaceAfter: c.ReplaceAfter}
+	return Plan{Seed: c.Seed, Length: c.Length, Nodes: c.Nodes, Replicas: c.Replicas, Liars: c.Liars, Companies: c.Companies, Kinds: c.Kinds, Pace: c.Pace, ReplaceAfter: c.ReplaceAfter}
 }
 
 // timetable is that of the plan, which begins now.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/fault"
 	"dmalloc/message"
 )
 
@@ -88,6 +89,7 @@ type Command struct {
 	OneWay bool          // the first group does not reach the second, the other way is open
 	Amount time.Duration // of slow, disk slow and clock; negative only for clock
 	Lose   int           // percent that drop loses
+	Lie    string        // how a node lies
 	Wipe   bool          // revive without the node's files
 	For    time.Duration // the fault ends by itself after this long; 0 means that it stays
 }
@@ -101,6 +103,7 @@ const (
 	aTime
 	aShift
 	aPercent
+	aLie
 )
 
 // form is what follows a verb.
@@ -123,6 +126,7 @@ func forms() []form {
 		{"disk slow", []operand{aNode, aTime}, true},
 		{"corrupt", []operand{aNode}, false},
 		{"clock", []operand{aNode, aShift}, true},
+		{"lie", []operand{aNode, aLie}, true},
 		{"reg spread", []operand{theNodes}, false},
 		{"node add", nil, false},
 		{"node remove", []operand{aNode}, false},
@@ -155,7 +159,9 @@ func (c Command) String() string {
 		case aTime:
 			words = append(words, c.Amount.String())
 		case aShift:
-			words = append(words, signed(c.Amount))
+			words = append(words, withSign(c.Amount))
+		case aLie:
+			words = append(words, c.Lie)
 		case aPercent:
 			words = append(words, strconv.Itoa(c.Lose)+"%")
 		}
@@ -169,7 +175,7 @@ func (c Command) String() string {
 	return strings.Join(words, " ")
 }
 
-func signed(d time.Duration) string {
+func withSign(d time.Duration) string {
 	if d < 0 {
 		return d.String()
 	}
@@ -206,7 +212,7 @@ func ParseCommand(line string) (Command, error) {
 	}
 	f, ok := formOf(verb)
 	if !ok {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s is not a fault; use kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, reg spread, node add, node remove or heal", message.Quote(verb))
+		return Command{}, message.Errorf(message.InvalidArgument, "%s is not a fault; use kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
 	}
 	c := Command{Verb: verb}
 	rest, err := c.options(f, rest)
@@ -264,6 +270,10 @@ func (c *Command) operand(o operand, s string) (err error) {
 		c.Amount, err = parseTime(s)
 	case aShift:
 		c.Amount, err = parseShift(s)
+	case aLie:
+		if c.Lie = s; !slices.Contains(fault.Lies(), s) {
+			return message.Errorf(message.InvalidArgument, "%s is no way to lie; use old, other, silent or split", message.Quote(s))
+		}
 	case aPercent:
 		n, e := strconv.Atoi(strings.TrimSuffix(s, "%"))
 		if e != nil || !strings.HasSuffix(s, "%") || n < 1 || n > 100 {

@@ -14,7 +14,8 @@
 // The script (schedule.go, state.go, script.go)
 //
 //	DRILL1  A seed makes the same steps wherever and whenever it is asked.
-//	DRILL2  At most a minority of a company's replicas is down, frozen or cut off at once, except by kind "majority".
+//	DRILL2  At most a minority of a company's replicas is down, frozen or cut off at once, except by kind "majority". Of the
+//	    3f+1 replicas of a signed register at most f are, those that lie counted with them.
 //	DRILL3  A node's files are damaged or thrown away only while every other node is whole, until it is back.
 //	DRILL4  Every fault ends: by its opposite, by --for, or at the end by heal and revive.
 //	DRILL5  A plan that is late catches up between faults (pace.go): each lasts as long as planned, and DRILL2 and DRILL3 hold.
@@ -96,6 +97,10 @@
 //
 //	DRILL71  The calls of both are one history. No machine dies and no loss is accepted, so nothing that a program has stored may be lost.
 //	DRILL72  In the end the programs are killed, and the log has each word's last value.
+//
+// Signed registers (lies.go): their history is judged like any other.
+//
+//	DRILL81  Evidence is found only against nodes that the script has made lie. The drill drops it in the end.
 //
 // Clients touch only what the run made, and take any other change of the table for a fault of the heap. So no other
 // program may use the heap during a drill.

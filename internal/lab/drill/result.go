@@ -32,6 +32,7 @@ type Result struct {
 	Bank       *Money           `json:"bank,omitempty"`        // nil where the cluster has no transactions
 	Documents  *Papers          `json:"documents,omitempty"`   // nil where the cluster has none
 	Mapped     *Touches         `json:"mapped,omitempty"`      // nil without programs
+	Lies       *Lies            `json:"lies,omitempty"`        // nil where registers are not signed
 	Findings   []Finding        `json:"findings,omitempty"`
 
 	History History `json:"-"`
@@ -49,7 +50,7 @@ func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 func (r *run) result(e *Evidence) *Result {
 	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
 		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
-		Done: r.player.spans(), Steps: r.player.steps}
+		Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -83,6 +84,9 @@ func (r *run) result(e *Evidence) *Result {
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
 	if r.commons != nil {
 		out.heading = append(out.heading, fmt.Sprintf("--mapped %d", r.cfg.Mapped))
+	}
+	if r.lies != nil {
+		out.heading = append(out.heading, "--registers signed")
 	}
 	if r.cfg.plan().replaces() {
 		out.heading = append(out.heading, fmt.Sprintf("--replace-after %v", r.cfg.ReplaceAfter))
@@ -144,6 +148,9 @@ func (r *Result) Story() string {
 	}
 	if r.Documents != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Documents)
+	}
+	if r.Lies != nil {
+		fmt.Fprintf(&b, "  %s\n", r.Lies)
 	}
 	if r.Mapped != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Mapped)

@@ -25,6 +25,7 @@ type run struct {
 	bank    *bank    // nil where the cluster has no transactions
 	desk    *desk    // nil where the cluster has no documents
 	commons *commons // nil without programs
+	lies    *Lies    // nil where registers are not signed
 	found   []Finding
 }
 
@@ -63,7 +64,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		r.commons.close(ctx)
 		return nil, err
 	}
-	watch := r.watch(ctx)
+	watch, known := r.watch(ctx), r.liars(ctx)
 	r.breakIt(ctx, steps, say)
 	r.end(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
@@ -73,6 +74,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.found = append(r.found, r.player.findings()...)
 	r.found = append(r.found, evidence.slowToReturn(r.cfg.Stuck)...)
 	r.found = append(r.found, Check(*evidence, cfg.Judge)...)
+	r.judgeLiars(ctx, known)
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.judge(ctx)...)
 	}

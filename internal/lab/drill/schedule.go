@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/signed"
 	"dmalloc/message"
 )
 
@@ -26,6 +27,7 @@ const (
 	DiskSlow  Kind = "disk-slow"
 	Corrupt   Kind = "corrupt" // killed, and bits of its files flipped
 	Clock     Kind = "clock"
+	Lie       Kind = "lie"      // in registers
 	Majority  Kind = "majority" // so many killed at once that no majority is left
 	Join      Kind = "join"     // a node is added
 	Leave     Kind = "leave"    // a node is removed
@@ -59,6 +61,7 @@ func kindRows() []kindRow {
 		{kind: Join, plan: (*planner).join},
 		{kind: Leave, alone: true, plan: (*planner).leave},
 		{kind: Replace, out: 1, alone: true, back: true, plan: (*planner).replace},
+		{kind: Lie, out: 1, plan: (*planner).lie},
 	}
 }
 
@@ -134,6 +137,7 @@ type Plan struct {
 	Length    time.Duration
 	Nodes     int
 	Replicas  int // of a company and of a register: the smaller of the two
+	Liars     int // how many replicas of a signed register may lie or be out; 0: registers are not signed
 	Companies int // besides the directory
 	// ReplaceAfter is for how long a node may be dead before others take its place; 0 means that nobody does.
 	ReplaceAfter time.Duration
@@ -150,6 +154,18 @@ const (
 
 // Minority is how many nodes may be out at once (DRILL2): any two may own the same company.
 func (p Plan) Minority() int { return (min(p.Nodes, p.Replicas) - 1) / 2 }
+
+// Bears is Replicas and Liars of a Plan, for a cluster with so many replicas of a company and of a register.
+func Bears(owners, keepers int, isSigned bool) (replicas, liars int) {
+	if isSigned {
+		liars = signed.Liars(keepers)
+		keepers = 2*liars + 1 // a minority of so many is what they bear
+	}
+	return min(owners, or(keepers, owners)), liars
+}
+
+// broken is how many nodes may be out or lie at once (DRILL2). A liar takes nothing from its companies.
+func (p Plan) broken() int { return max(p.Minority(), p.Liars) }
 
 // planner makes the steps of a plan.
 type planner struct {
@@ -174,6 +190,7 @@ type going struct {
 	ends  time.Duration
 	out   int
 	alone bool
+	lies  bool
 }
 
 // Steps makes the script (DRILL1). Its last step is a heal at the plan's length.
@@ -249,7 +266,7 @@ func (p Plan) rows() ([]kindRow, error) {
 		if r.links && p.Nodes < 2 {
 			return nil, message.Errorf(message.InvalidArgument, "%s needs a link, and the only node has none; leave it out", r.kind)
 		}
-		if r.out > p.Minority() {
+		if r.out > p.Minority() && (r.kind != Lie || p.Liars == 0) {
 			return nil, message.Errorf(message.InvalidArgument, "%s would stop a majority: with %d nodes and %d replicas no node can be spared; use more replicas, or the kind majority if that is what you want",
 				r.kind, p.Nodes, p.Replicas)
 		}
@@ -267,9 +284,11 @@ func (p Plan) rows() ([]kindRow, error) {
 // fits says whether the fault may begin now, or when to look again.
 func (g *planner) fits(row kindRow) (when time.Duration, fits bool) {
 	g.going = slices.DeleteFunc(g.going, func(f going) bool { return f.ends+g.pace.spare <= g.at })
-	out, slow, next := 0, 0, time.Duration(0)
+	out, lying, slow, next := 0, 0, 0, time.Duration(0)
 	for _, f := range g.going {
-		out += f.out
+		if out += f.out; f.lies {
+			lying++
+		}
 		if f.out == 0 {
 			slow++
 		}
@@ -281,7 +300,8 @@ func (g *planner) fits(row kindRow) (when time.Duration, fits bool) {
 		}
 	}
 	switch {
-	case row.alone && len(g.going) > slow, row.out > 0 && out+row.out > g.Minority(), row.out == 0 && !row.alone && slow >= mostLinks:
+	case row.alone && len(g.going) > slow, row.out > 0 && out+row.out > g.broken(), row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority(),
+		row.out == 0 && !row.alone && slow >= mostLinks:
 		return next, false
 	}
 	return 0, true
@@ -304,7 +324,7 @@ func (g *planner) event(at time.Duration, c Command) { g.events = append(g.event
 
 // begins notes a fault that takes out some nodes until hold is over.
 func (g *planner) begins(hold time.Duration, out int, alone bool) {
-	g.going = append(g.going, going{g.at + hold, out, alone})
+	g.going = append(g.going, going{ends: g.at + hold, out: out, alone: alone})
 }
 
 // victim is a node that will be chosen when the fault comes: leaders are preferred.

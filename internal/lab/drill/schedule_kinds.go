@@ -1,6 +1,10 @@
 package drill
 
-import "time"
+import (
+	"time"
+
+	"dmalloc/internal/core/fault"
+)
 
 // One function a kind: each writes the fault's commands and notes when it is over.
 
@@ -82,6 +86,12 @@ func (g *planner) clock(hold time.Duration) {
 	}
 	g.event(g.at, Command{Verb: "clock", Who: []Who{g.victim()}, Amount: shift, For: hold})
 	g.begins(hold, 0, false)
+}
+
+func (g *planner) lie(hold time.Duration) {
+	all := fault.Lies()
+	g.event(g.at, Command{Verb: "lie", Who: []Who{g.victim()}, Lie: all[g.dice.IntN(len(all))], For: hold})
+	g.going = append(g.going, going{ends: g.at + hold, out: 1, lies: true})
 }
 
 // majority kills just one node more than a minority, so that the first revive has somebody to catch up with.

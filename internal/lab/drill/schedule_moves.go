@@ -13,8 +13,8 @@ const (
 	soonReplaced = 5 * time.Second // the longest --replace-after that a drill waits for
 )
 
-// floor is how many nodes a plan leaves at least: each company still has all its owners.
-func (p Plan) floor() int { return max(fewestNodes, p.Replicas) }
+// floor is how many nodes a plan leaves at least: each company still has all its owners, and each signed register its replicas.
+func (p Plan) floor() int { return max(fewestNodes, p.Replicas, 3*p.Liars+1) }
 
 func (p Plan) replaces() bool { return p.ReplaceAfter > 0 && p.ReplaceAfter <= soonReplaced }
 

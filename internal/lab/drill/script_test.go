@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/core/fault"
 	"dmalloc/message"
 )
 
@@ -85,6 +86,8 @@ func drawCommand(t *rapid.T) Command {
 			c.Amount = span()
 		case aShift:
 			c.Amount = span() * time.Duration(rapid.SampledFrom([]int{-1, 1}).Draw(t, "sign"))
+		case aLie:
+			c.Lie = rapid.SampledFrom(fault.Lies()).Draw(t, "lie")
 		case aPercent:
 			c.Lose = rapid.IntRange(1, 100).Draw(t, "lose")
 		case theNodes:

@@ -82,10 +82,10 @@ func (s *State) end(n message.NodeID, verbs ...string) {
 	})
 }
 
-// outOf is who a fault takes out: nodes that stop, and those on the smaller sides of a cut.
+// outOf is who a fault takes out: nodes that stop or lie, and those on the smaller sides of a cut.
 func (s *State) outOf(c Command) []message.NodeID {
 	switch c.Verb {
-	case "kill", "pause", "disk full", "corrupt":
+	case "kill", "pause", "disk full", "corrupt", "lie":
 		return []message.NodeID{c.Who[0].Node}
 	case "partition":
 		if len(c.Groups) == 0 {

@@ -17,6 +17,7 @@ const (
 	exchangeEvery = 4 * time.Second        // with one peer, chosen at random; a quarter more or less
 	exchangeFirst = 300 * time.Millisecond // after a start, with each peer in turn
 	settleWait    = time.Second            // a shard that stays as it is for so long, here and there, is not being written
+	exchangeMost  = time.Minute            // with one peer of signed registers; the next exchange goes on with the shards that still differ
 	askTime       = 2 * time.Second        // for one question to a peer
 )
 
@@ -70,6 +71,11 @@ func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error)
 	if differ, err = k.different(ctx, peer, differ); err != nil || differ.empty() {
 		return 0, err
 	}
+	if k.signs != nil { // a liar's list may have no end
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, exchangeMost)
+		defer cancel()
+	}
 	caught := 0
 	for from, more := (message.RegisterID{}), true; more; {
 		rows, err := k.rows(ctx, peer, 0, from, differ)
@@ -78,7 +84,7 @@ func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error)
 		}
 		for _, row := range rows {
 			if tag, _, _ := k.store.Tag(row.ID()); row.Tag.Compare(tag) > 0 {
-				switch err := k.fetch(ctx, peer, row.ID()); {
+				switch err := k.fetch(ctx, peer, row.ID(), row.Tag); {
 				case err == nil:
 					caught++
 				case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
@@ -165,17 +171,29 @@ func (k *Keeper) rows(ctx context.Context, member message.Member, epoch uint64, 
 	if err := json.Unmarshal(a.Data, &rows); err != nil {
 		return nil, fmt.Errorf("node %s lists registers: %w", node, err)
 	}
+	for i, r := range rows {
+		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signs != nil && !of.has(ring.Shard(r.ID())) {
+			return nil, message.Errorf(message.Internal, "node %s lists %s out of order, or unasked", node, r.ID())
+		}
+	}
 	return rows, nil
 }
 
-// fetch stores what a peer has of a register.
-func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.RegisterID) error {
-	a, err := k.value(ctx, peer, id, k.Registers().Epoch)
+// fetch stores what a peer has of a register that it has listed with a tag.
+func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
+	get := k.value
+	if k.signs != nil {
+		get = k.fetchSigned
+	}
+	tag, value, err := get(ctx, peer, id, k.Registers().Epoch)
 	if err != nil {
 		return err
 	}
+	if k.signs != nil && tag.Compare(listed) < 0 {
+		return message.Errorf(message.Forbidden, "node %s lists %s under tag %s, and shows tag %s", peer.Node, id, listed, tag)
+	}
 	stored := make(chan error, 1)
-	k.store.Put(id, a.Tag(), a.Data, func(err error) { stored <- err })
+	k.store.Put(id, tag, value, func(err error) { stored <- err })
 	select {
 	case err = <-stored:
 		if err == nil {
@@ -188,18 +206,18 @@ func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.Regi
 }
 
 // value asks a member for the whole of a register.
-func (k *Keeper) value(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (*message.Message, error) {
+func (k *Keeper) value(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
 	m.Size, m.Term, m.Index = message.MaxData, epoch, peer.Incarnation
 	a, err := k.ask(ctx, peer.Node, m)
 	if err != nil {
-		return nil, err
+		return message.Tag{}, nil, err
 	}
 	if a.Tag().IsZero() || a.Size != uint64(len(a.Data)) {
-		return nil, message.Errorf(message.NotWritten, "node %s has no value of %s", peer.Node, id)
+		return message.Tag{}, nil, message.Errorf(message.NotWritten, "node %s has no value of %s", peer.Node, id)
 	}
-	return a, nil
+	return a.Tag(), a.Data, nil
 }
 
 // ask gives a peer its time, and makes an error of what is no success.

@@ -4,14 +4,17 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
 	"dmalloc/internal/gap"
 	"dmalloc/internal/server/quorum/disk"
 	"dmalloc/message"
@@ -36,12 +39,16 @@ type Config struct {
 	Disk      disk.Disk                // asked before the files are changed; nil: always well
 	Together  func(func())             // runs a function that answers many puts; nil: just run it
 	Gap       *gap.Watch               // knows when this process stood still: puts that waited for the disk before are refused; nil: never
+	Signing   *Signing                 // nil: registers are not signed
 }
 
 // Keeper is a node's part of the registers. All its methods may be called at once.
 type Keeper struct {
-	cfg   Config
-	store *disk.Store
+	cfg    Config
+	store  *disk.Store
+	stores []*disk.Store // all: also that of signs
+	signs  *signing      // nil: registers are not signed
+	liar   liar
 
 	// mu orders what is judged against what is adopted (QUORUM2): a put is judged and queued under its read
 	// side, a configuration adopted and queued under its write side.
@@ -55,6 +62,7 @@ type Keeper struct {
 	counts  counts
 	sweep   chan struct{} // one slot: registers of other members' shards are to be forgotten
 	rewrite chan struct{} // one slot: the configuration could not be kept
+	failed  chan error    // one slot
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -71,27 +79,17 @@ const keptName = "registers" // of the configuration in the store
 
 // Open reads the files and serves from then on.
 func Open(cfg Config) (*Keeper, error) {
-	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), rewrite: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), rewrite: make(chan struct{}, 1), failed: make(chan error, 1)}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
-	var err error
-	k.store, err = disk.Open(cfg.Dir, disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}, disk.Options{
-		Shards: ring.Shards, Shard: ring.Shard, Known: cfg.Known, Log: cfg.Log, Disk: cfg.Disk, Together: cfg.Together, Gap: cfg.Gap,
-		Synced: func(d time.Duration, _ int) {
-			if cfg.Synced != nil {
-				cfg.Synced(d)
-			}
-		},
-	})
-	if err != nil {
-		k.cancel()
+	if err := k.openStores(); err != nil {
+		_ = k.Close() // the reason to give is why they were not opened
 		return nil, err
 	}
 	config := cfg.Registers
 	if b := k.store.Kept(keptName); b != nil {
 		var kept message.Registers
 		if err := json.Unmarshal(b, &kept); err != nil {
-			k.cancel()
-			_ = k.store.Close()
+			_ = k.Close()
 			return nil, message.Errorf(message.Corrupt, "the configuration of registers in %s is not JSON (%v); start the node with revive %s --wipe", cfg.Dir, err, cfg.Self.Node)
 		}
 		k.durable.Store(kept.Epoch)
@@ -103,18 +101,67 @@ func Open(cfg Config) (*Keeper, error) {
 	k.adopt(config, func(error) {})
 	k.tasks.Go(k.catchUp)
 	k.tasks.Go(k.sweeper)
+	if k.signs != nil {
+		k.tasks.Go(k.audit)
+	}
 	return k, nil
 }
 
+// openStores opens the files of the registers and, where they are signed, those of the promises.
+func (k *Keeper) openStores() (err error) {
+	if k.store, err = k.openStore(k.cfg.Dir); err != nil || k.cfg.Signing == nil {
+		return err
+	}
+	k.signs = &signing{Signing: *k.cfg.Signing, written: make(chan message.RegisterID, 1), pending: map[message.RegisterID]*promised{}}
+	k.LearnKeys(k.signs.Directory)
+	if b := k.store.Kept(keptEvidence); b != nil {
+		if err := json.Unmarshal(b, &k.signs.evidence); err != nil {
+			return message.Errorf(message.Corrupt, "the evidence against liars in %s cannot be read (%v); start the node with revive %s --wipe", k.cfg.Dir, err, k.cfg.Self.Node)
+		}
+	}
+	k.signs.promises, err = k.openStore(k.cfg.Dir + "-promised")
+	return err
+}
+
+func (k *Keeper) openStore(dir string) (*disk.Store, error) {
+	cfg := &k.cfg
+	s, err := disk.Open(dir, disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}, disk.Options{
+		Shards: ring.Shards, Shard: ring.Shard, Known: cfg.Known, Log: cfg.Log, Disk: cfg.Disk, Together: cfg.Together, Gap: cfg.Gap,
+		Synced: func(d time.Duration, _ int) {
+			if cfg.Synced != nil {
+				cfg.Synced(d)
+			}
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	k.stores = append(k.stores, s)
+	k.tasks.Go(func() {
+		select {
+		case err := <-s.Failed():
+			select {
+			case k.failed <- err:
+			default: // the other store has failed first
+			}
+		case <-k.ctx.Done():
+		}
+	})
+	return s, nil
+}
+
 // Close ends all tasks and closes the files.
-func (k *Keeper) Close() error {
+func (k *Keeper) Close() (err error) {
 	k.cancel()
 	k.tasks.Wait()
-	return k.store.Close()
+	for _, s := range k.stores {
+		err = errors.Join(err, s.Close())
+	}
+	return err
 }
 
 // Failed gives the reason for which nothing more can be kept, when there is one.
-func (k *Keeper) Failed() <-chan error { return k.store.Failed() }
+func (k *Keeper) Failed() <-chan error { return k.failed }
 
 // Registers is the configuration by which the Keeper answers.
 func (k *Keeper) Registers() message.Registers {
@@ -182,7 +229,18 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("registers have no space %d", m.Company)))
 		return
 	}
+	if err := k.speaks(m); err != nil {
+		reply(m.Fail(err))
+		return
+	}
+	if k.liar.is() == fault.Silent && m.Op != message.REGLIARS {
+		return
+	}
 	switch m.Op {
+	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
+		k.answerSigned(m, reply)
+	case message.REGLIARS:
+		k.answerLiars(m, reply)
 	case message.REGTAG, message.REGGET:
 		k.counts.oneRound.Add(m.Seq)
 		k.counts.twoRounds.Add(m.Low)
@@ -202,6 +260,21 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 	default:
 		reply(m.Answer(message.Unsupported, fmt.Sprintf("%s is not about registers", m.Op)))
 	}
+}
+
+// speaks refuses the operations of plain registers where they are signed, and the other way round.
+func (k *Keeper) speaks(m *message.Message) error {
+	switch m.Op {
+	case message.REGTAG, message.REGGET, message.REGPUT:
+		if k.signs != nil && (m.Op != message.REGGET || m.Term != 0) {
+			return message.Errorf(message.Unsupported, "the registers of this cluster are signed, and %s is for plain ones; use a client that signs", m.Op)
+		}
+	case message.REGSHOW, message.REGPERMIT, message.REGSTORE, message.REGLIARS:
+		if k.signs == nil {
+			return message.Errorf(message.Unsupported, "the registers of this cluster are not signed; start one with --registers signed")
+		}
+	}
+	return nil
 }
 
 // Count takes in how many reads a client did in one round and in two.
@@ -264,7 +337,9 @@ func (k *Keeper) get(m *message.Message, reply func(*message.Message)) {
 	var have disk.Record
 	if verdict == register.Show {
 		var err error
-		if q.Kind == register.GetTag {
+		if lie := k.liar.now(); lie != 0 {
+			have = k.falseValue(lie, q.Register)
+		} else if q.Kind == register.GetTag {
 			have.Tag, have.Size, _ = k.store.Tag(q.Register)
 		} else if have, _, err = k.store.Get(q.Register, int(min(m.Size, message.MaxData))); err != nil {
 			reply(m.Fail(err))
@@ -285,6 +360,11 @@ func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	have, found, err := k.store.Get(id, message.MaxData)
+	if found && err == nil && k.signs != nil {
+		var r signed.Record
+		r, err = signed.ParseRecord(have.Value)
+		have.Size, have.Value = len(r.Value), r.Value
+	}
 	switch {
 	case err != nil:
 		reply(m.Fail(err))
@@ -304,6 +384,7 @@ func (k *Keeper) put(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.InvalidArgument, "a put needs a tag whose ts is at least 1"))
 		return
 	}
+	k.rememberOld(q.Register)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	if k.replica.Judge(q) != register.Store {
@@ -339,37 +420,32 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 			return
 		}
 	}
-	if m.Source == message.NoNode && c.Epoch > k.Registers().Epoch {
-		k.consult(m, reply)
-		return
-	}
-	k.adopt(c, func(err error) {
+	answer := func(err error) {
+		config := k.Registers()
+		if err == nil && k.durable.Load() < config.Epoch { // a newer one came meanwhile
+			err = message.Errorf(message.Busy, "a newer configuration of registers is being written to the disk")
+		}
 		if err != nil {
 			reply(m.Fail(err))
 			return
 		}
-		config := k.Registers()
-		if k.durable.Load() < config.Epoch { // a newer one came meanwhile
-			reply(m.Answer(message.Busy, "a newer configuration of registers is being written to the disk"))
-			return
-		}
-		a := m.Answer(message.Done, "")
-		a.Term, a.Index, a.Data = config.Epoch, k.cfg.Self.Incarnation, message.JSON(config)
-		reply(a)
-	})
-}
-
-// consult has the directory asked, for a client says that there is a newer configuration. Clients are not
-// believed: what registers are kept, and which are forgotten, hangs on it.
-func (k *Keeper) consult(m *message.Message, reply func(*message.Message)) {
-	answer := func() {
-		config := k.Registers()
 		a := m.Answer(message.Done, "")
 		a.Term, a.Index, a.Data = config.Epoch, k.cfg.Self.Incarnation, message.JSON(config)
 		reply(a)
 	}
+	// Clients are not believed, nor nodes where they may lie: which registers are kept, and which are forgotten, hangs on it.
+	if (m.Source == message.NoNode || k.signs != nil) && c.Epoch > k.Registers().Epoch {
+		k.consult(func() { k.adopt(message.Registers{}, answer) })
+		return
+	}
+	k.adopt(c, answer)
+}
+
+// consult has the directory asked, because somebody says that there is a newer one, and calls then after that. While it is being asked
+// already, it calls then at once.
+func (k *Keeper) consult(then func()) {
 	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.asking.CompareAndSwap(false, true) {
-		answer()
+		then()
 		return
 	}
 	k.tasks.Go(func() {
@@ -377,72 +453,8 @@ func (k *Keeper) consult(m *message.Message, reply func(*message.Message)) {
 		ctx, cancel := context.WithTimeout(k.ctx, askTime)
 		defer cancel()
 		k.cfg.Refresh(ctx)
-		answer()
+		then()
 	})
-}
-
-// Row is a register in the answer to REGLIST.
-type Row struct {
-	Space   message.Space `json:"space,omitempty"`
-	Address uint64        `json:"addr"`
-	Size    uint64        `json:"size"`
-	Tag     message.Tag   `json:"tag"`
-}
-
-// ID names the row's register.
-func (r Row) ID() message.RegisterID { return message.RegisterID{Space: r.Space, Address: r.Address} }
-
-// MaxRows is how many registers one REGLIST answers with at most; a row is under 192 bytes of JSON.
-const MaxRows = 4096
-
-// list answers with the registers from (company, address) on; data, if there is some, is a bitmap of the
-// shards that are asked for.
-func (k *Keeper) list(m *message.Message, reply func(*message.Message)) {
-	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a bitmap of shards has %d bytes, not %d", ring.Shards/8, len(m.Data))))
-		return
-	}
-	want := func(shard int) bool { return true }
-	if len(m.Data) > 0 {
-		want = shards(m.Data).has
-	}
-	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
-	rows := make([]Row, len(entries))
-	for i, e := range entries {
-		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: uint64(e.Size), Tag: e.Tag}
-	}
-	a := m.Answer(message.Done, "")
-	a.Term, a.Index, a.Data = k.Registers().Epoch, k.cfg.Self.Incarnation, message.JSON(rows)
-	reply(a)
-}
-
-// shards is a set of them as a bitmap.
-type shards []byte
-
-func newShards() shards           { return make(shards, ring.Shards/8) }
-func (s shards) add(i int)        { s[i/8] |= 1 << (i % 8) }
-func (s shards) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
-func (s shards) empty() (is bool) { return string(s) == string(newShards()) }
-
-func names(groups [][]message.Member) string {
-	text := ""
-	for i, g := range groups {
-		if i > 0 {
-			text += " and, from now on, "
-		}
-		for j, m := range g {
-			switch {
-			case j > 0 && j == len(g)-1:
-				text += " and "
-			case j > 0:
-				text += ", "
-			default:
-				text += "nodes "
-			}
-			text += m.Node.String()
-		}
-	}
-	return text
 }
 
 // registerBytes is about what the index takes for a register.
@@ -450,9 +462,12 @@ const registerBytes = 160
 
 // Memory is about how many bytes the registers take in memory: the index, what waits for the disk, and small values that
 // were read lately.
-func (k *Keeper) Memory() uint64 {
-	s := k.store.Stats()
-	return registerBytes*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.RecentBytes)
+func (k *Keeper) Memory() (bytes uint64) {
+	for _, store := range k.stores {
+		s := store.Stats()
+		bytes += registerBytes*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.RecentBytes)
+	}
+	return bytes
 }
 
 // Counters are the Keeper's numbers, for STATS and metrics.
@@ -511,17 +526,23 @@ func (k *Keeper) sweeper() {
 		if !k.settled() {
 			continue
 		}
-		// Which shards are kept is judged where the writer stands: a put of a later epoch comes behind.
-		n, err := k.store.Forget(func() func(shard int) bool {
-			if !k.settled() {
-				return func(int) bool { return true }
+		for _, store := range k.stores {
+			n, err := store.Forget(k.keeps)
+			if err != nil {
+				k.cfg.Log.Warn("forget registers that others keep", "error", err)
 			}
-			place := k.placement()
-			return func(shard int) bool { return place.Holds(shard, k.cfg.Self) }
-		})
-		if err != nil {
-			k.cfg.Log.Warn("forget registers that others keep", "error", err)
+			if store == k.store {
+				k.counts.forgotten.Add(uint64(n))
+			}
 		}
-		k.counts.forgotten.Add(uint64(n))
 	}
+}
+
+// keeps says which shards are kept. A store's writer asks where it stands: a put of a later epoch comes behind.
+func (k *Keeper) keeps() func(shard int) bool {
+	if !k.settled() {
+		return func(int) bool { return true }
+	}
+	place := k.placement()
+	return func(shard int) bool { return place.Holds(shard, k.cfg.Self) }
 }

@@ -1,8 +1,9 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 	"sync"
 
@@ -28,19 +29,34 @@ func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 	if err != nil {
 		return err
 	}
+	for {
+		if err := k.enough(place, moving, taken); err != nil {
+			return err
+		}
+		var bad *unreliable
+		if err = k.copy(ctx, config, place, moving, taken); k.signs == nil || ctx.Err() != nil || !errors.As(err, &bad) {
+			return err
+		}
+		k.cfg.Log.Warn("move registers without a member", "error", err)
+		taken = slices.DeleteFunc(taken, func(m message.Member) bool { return m == bad.member })
+	}
+}
+
+// enough is nil if those that have taken the epoch can carry out the move.
+func (k *Keeper) enough(place *ring.Placement, moving shards, taken []message.Member) error {
 	for s := range ring.Shards {
 		if !moving.has(s) {
 			continue
 		}
 		old, next := place.Groups(s)[0], place.Groups(s)[1]
-		if !register.Fenced(old, taken) {
+		if !register.Fenced(old, taken) || k.signs != nil && count(old, taken) < k.quorum(old) {
 			return message.Errorf(message.Unavailable, "registers cannot move yet: too few of the nodes that keep shard %d answer (%s); revive one", s, names([][]message.Member{old}))
 		}
-		if count(next, taken) < register.Quorum(len(next)) {
+		if count(next, taken) < k.quorum(next) {
 			return message.Errorf(message.Unavailable, "registers cannot move yet: too few of the nodes that are to keep shard %d answer (%s); revive one", s, names([][]message.Member{next}))
 		}
 	}
-	return k.copy(ctx, config, place, moving, taken)
+	return nil
 }
 
 func count(group, among []message.Member) int {
@@ -71,7 +87,9 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			newer = max(newer, a.Term)
+			if k.signs == nil { // a liar could say so; the directory will refuse the end of a change that is over
+				newer = max(newer, a.Term)
+			}
 			if a.Term == config.Epoch && a.Index == member.Incarnation {
 				taken = append(taken, member)
 			}
@@ -96,7 +114,7 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 	for {
 		id, tags, err := walk.next(ctx)
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		if tags == nil {
 			break
@@ -106,7 +124,7 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 			continue
 		}
 		holder, lack := lacking(groups, tags, taken)
-		if len(lack) == 0 {
+		if len(lack) == 0 && k.signs == nil {
 			continue
 		}
 		select {
@@ -117,7 +135,9 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 		wg.Go(func() {
 			defer func() { <-slots }()
 			var err error
-			if len(groups[1])-count(groups[1], lack) >= register.Quorum(len(groups[1])) && count(groups[1], taken) == len(groups[1]) {
+			if k.signs != nil {
+				err = k.copySigned(ctx, id, config.Epoch, tags)
+			} else if len(groups[1])-count(groups[1], lack) >= register.Quorum(len(groups[1])) && count(groups[1], taken) == len(groups[1]) {
 				// It is where it must be, and should be everywhere; where that fails, catching up will do it.
 				if bad := k.fill(ctx, id, config.Epoch, holder, lack); bad != nil {
 					k.cfg.Log.Debug("fill a new replica", "register", id, "error", bad)
@@ -155,12 +175,12 @@ func lacking(groups [][]message.Member, tags map[message.Member]message.Tag, tak
 
 // fill puts what one member has on others, under its own tag, which is never wrong.
 func (k *Keeper) fill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, lack []message.Member) error {
-	have, err := k.value(ctx, holder, id, epoch)
+	tag, value, err := k.value(ctx, holder, id, epoch)
 	if err != nil {
 		return err
 	}
 	for _, to := range lack {
-		q := register.Request{Kind: register.Put, To: to, Register: id, Epoch: epoch, Tag: have.Tag(), Value: have.Data}
+		q := register.Request{Kind: register.Put, To: to, Register: id, Epoch: epoch, Tag: tag, Value: value}
 		if _, err := k.askReplica(ctx, q); err != nil {
 			return err
 		}
@@ -243,7 +263,7 @@ func (w *walk) next(ctx context.Context) (message.RegisterID, map[message.Member
 	wg.Wait()
 	for i, p := range parts {
 		if err := failures[i]; err != nil {
-			return message.RegisterID{}, nil, fmt.Errorf("list what moves: %w", err)
+			return message.RegisterID{}, nil, &unreliable{p.Member, err}
 		}
 		w.lists.Add(p.Member, entries(pages[i]), len(pages[i]) == MaxRows)
 	}

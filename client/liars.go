@@ -1,0 +1,141 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+const (
+	auditTime   = 400 * time.Millisecond // for an audit, and for telling nodes what it has found
+	auditTries  = 2                      // of each replica: one may lie only now and then
+	accuseEvery = time.Second            // of one member, by one client
+)
+
+// Liars lists the replicas of signed registers against which a node has evidence. The evidence is checked here, so a liar cannot blame
+// others. A replica that is only silent leaves none. Unsupported: the registers are not signed.
+func (h *Heap) Liars(ctx context.Context) ([]Liar, error) {
+	if !h.directory().Settings.Signed {
+		return nil, errUnsigned
+	}
+	h.refresh(ctx)
+	return h.liars(ctx, h.regs.signs.last.Load()), ctx.Err()
+}
+
+// liars gathers the evidence of all nodes and, if there is a register, that of an audit.
+func (h *Heap) liars(ctx context.Context, id *message.RegisterID) (all []Liar) {
+	var found []signed.Evidence
+	var wg sync.WaitGroup
+	if id != nil {
+		wg.Go(func() { found = h.audit(ctx, *id) })
+	}
+	var kept []signed.Evidence
+	h.everyone(ctx, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
+		var some []signed.Evidence
+		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(h.directory().Nodes)*2 {
+			kept = append(kept, some...)
+		}
+	})
+	wg.Wait()
+	t := h.trust()
+	for _, e := range append(kept, found...) {
+		if slices.ContainsFunc(all, func(l Liar) bool { return l.Node == e.Member.Node }) ||
+			!slices.Contains(t.Registers.Members, e.Member) && !slices.Contains(t.Registers.Next, e.Member) {
+			continue
+		}
+		if what, err := t.Convicts(&e); err == nil {
+			all = append(all, Liar{Node: e.Member.Node, What: what, Evidence: message.JSON(e)})
+		}
+	}
+	slices.SortFunc(all, func(a, b Liar) int { return cmp.Compare(a.Node, b.Node) })
+	return all
+}
+
+// AuditRegister tests the replicas of a signed register, and tells them of the liars that it finds.
+func (f ForNodes) AuditRegister(ctx context.Context, id message.RegisterID) { f.h.audit(ctx, id) }
+
+func (h *Heap) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
+	asking, cancel := context.WithTimeout(ctx, auditTime)
+	defer cancel()
+	read := signed.NewRead(h.trust(), id, salt())
+	_ = h.runSigned(asking, read, false) // without a value there is nothing to test
+	found = read.Evidence()
+	if r, _ := read.Result(); !r.Tag.IsZero() {
+		var mu sync.Mutex // guards found
+		t := h.trust()
+		_ = each(t.Groups(id).Members(), func(m message.Member) error {
+			for range auditTries {
+				op := signed.NewAudit(t, id, salt(), m, r)
+				err := h.runSigned(asking, op, false)
+				e := op.Evidence()
+				mu.Lock()
+				found = append(found, e...)
+				mu.Unlock()
+				if err != nil || len(e) > 0 {
+					break
+				}
+			}
+			return nil
+		})
+	}
+	h.accuse(ctx, h.regs.signs.due(found))
+	return found
+}
+
+// due leaves out the evidence against members that were accused a moment ago.
+func (s *signing) due(all []signed.Evidence) (due []signed.Evidence) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range all {
+		if time.Since(s.accused[e.Member]) >= accuseEvery {
+			s.accused[e.Member], due = time.Now(), append(due, e)
+		}
+	}
+	return due
+}
+
+// accuse hands evidence to the other replicas of its register.
+func (h *Heap) accuse(ctx context.Context, all []signed.Evidence) {
+	ctx, cancel := context.WithTimeout(ctx, auditTime)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, e := range all {
+		for _, to := range h.trust().Groups(e.Answer.Register).Members() {
+			m := message.New(message.REGLIARS)
+			if m.Value, m.Data = message.LiarsAccuse, message.JSON(e); to != e.Member {
+				wg.Go(func() { _, _ = h.call(ctx, to.Node, m, auditTime) }) // a liar that goes on is accused again
+			}
+		}
+	}
+	wg.Wait()
+}
+
+// Forgive has the nodes drop their evidence against one. It returns those that did not answer, and keep theirs.
+func (h *Heap) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
+	d := h.current(ctx)
+	if !d.Settings.Signed {
+		return nil, errUnsigned
+	}
+	if d.Node(node) == nil {
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+	}
+	var mu sync.Mutex // guards missing
+	_ = each(d.Present(), func(n message.Node) error {
+		m := message.New(message.REGLIARS)
+		m.Value, m.Size = message.LiarsForgive, uint64(node)
+		if a, err := h.call(ctx, n.ID, m, takersWait); err != nil || a.Status != message.Done {
+			mu.Lock()
+			defer mu.Unlock()
+			missing = append(missing, n.ID)
+		}
+		return nil
+	})
+	slices.Sort(missing)
+	return missing, ctx.Err()
+}

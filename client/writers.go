@@ -1,0 +1,120 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// leaveTime is how long a client that ends waits to be taken off the directory's list. Otherwise its key stays until the list is full.
+const leaveTime = 300 * time.Millisecond
+
+// Writer is the key with which this client writes signed registers. Each client draws its own, and keeps it in memory only.
+func (h *Heap) Writer() message.PublicKey { return h.regs.signs.key().Public() }
+
+// ListKey has the directory list this client's key, if registers are signed and it does not list it. Each write does so first.
+func (f ForNodes) ListKey(ctx context.Context) error {
+	h, s := f.h, f.h.regs.signs
+	if !h.directory().Settings.Signed {
+		return nil
+	}
+	if h.trust().MayWrite(h.Writer()) == nil {
+		return nil
+	}
+	select {
+	case s.listing <- struct{}{}:
+		defer func() { <-s.listing }()
+	case <-ctx.Done():
+		return gaveUp(ctx, "the directory has not listed this client's key yet; `status` says what it lacks")
+	}
+	if h.trust().MayWrite(h.Writer()) == nil {
+		return nil
+	}
+	w := message.Writer{Key: h.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
+	if h.cfg.Runs != nil {
+		w.Node = &h.cfg.Home
+	}
+	s.listed.Store(true)
+	if err := h.changeWriter(ctx, message.KeyList, w); err != nil {
+		return fmt.Errorf("have the directory list this client's key: %w", err)
+	}
+	return h.trust().MayWrite(w.Key)
+}
+
+// changeWriter does a step of REGKEY, and takes in the directory that it makes.
+func (h *Heap) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
+	m := message.New(message.REGKEY)
+	m.Value, m.Data = step, message.JSON(w)
+	err := h.directly(ctx, m)
+	if err == nil && step != message.KeyLeave {
+		_, err = h.decided(ctx)
+	}
+	return err
+}
+
+// leave takes this client's key off the list.
+func (h *Heap) leave() {
+	if h.regs.signs.listed.Load() {
+		ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
+		defer cancel()
+		_ = h.changeWriter(ctx, message.KeyLeave, message.Writer{Key: h.Writer()})
+	}
+}
+
+// Writers lists the keys that may write signed registers, and those that are shut out. Unsupported: the registers are not signed.
+func (h *Heap) Writers(ctx context.Context) ([]message.Writer, error) {
+	d := h.current(ctx)
+	if !d.Settings.Signed {
+		return nil, errUnsigned
+	}
+	return slices.Clone(d.Writers), ctx.Err()
+}
+
+var errUnsigned = message.Errorf(message.Unsupported, "the registers of this cluster are not signed; start one with `dmalloc up -n 4 --registers signed`")
+
+// ShutOut keeps a key from writing signed registers. When it returns, so many replicas know it that the key gets no certificate any
+// more. A write that it has been permitted before can still appear: at most one for each register.
+func (h *Heap) ShutOut(ctx context.Context, key message.PublicKey) error {
+	if err := h.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
+		return err
+	}
+	for config := h.directory().Registers; ; config = h.directory().Registers {
+		told := h.fence(ctx, config)
+		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return told[m] }); !few {
+			return nil
+		}
+		if !pause(ctx, 20*time.Millisecond) {
+			return gaveUp(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
+		}
+		h.refresh(ctx)
+	}
+}
+
+// AdmitWriter lets a key that was shut out write again.
+func (h *Heap) AdmitWriter(ctx context.Context, key message.PublicKey) error {
+	return h.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
+}
+
+// fence tells members of a configuration, and returns those that have it, or a newer one, on their disks.
+func (h *Heap) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
+	has := make([]bool, len(config.Members))
+	_ = each(config.Members, func(to message.Member) error { // has says who failed
+		m := message.New(message.REGCONF)
+		m.Data = message.JSON(config)
+		a, err := h.call(ctx, to.Node, m, statusFirst)
+		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Index == to.Incarnation && a.Term >= config.Epoch
+		return nil
+	})
+	told := map[message.Member]bool{}
+	for i, m := range config.Members {
+		told[m] = has[i]
+	}
+	return told
+}

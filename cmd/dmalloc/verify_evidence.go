@@ -1,0 +1,85 @@
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// convicted is what verify says of evidence, as JSON.
+type convicted struct {
+	File    string          `json:"file"`
+	OK      bool            `json:"ok"`
+	Node    *message.NodeID `json:"node,omitempty"`
+	What    string          `json:"what,omitempty"`
+	Cluster string          `json:"cluster,omitempty"`
+	Key     string          `json:"key,omitempty"`
+	Known   bool            `json:"key_checked"` // a file of keys says that the key is the node's
+	Error   *refusal        `json:"error,omitempty"`
+}
+
+// mostEvidence is more bytes than any evidence has, in any encoding.
+const mostEvidence = 64 << 10
+
+// isEvidence looks at the beginning of a file, which may have been saved in any way that text is.
+func isEvidence(r *bufio.Reader) bool {
+	begin, _ := r.Peek(r.Size())
+	plain, err := text.Decode(begin[:len(begin)&^1])
+	return err == nil && signed.IsEvidence(plain)
+}
+
+// convict checks evidence against a replica of signed registers.
+func convict(r io.Reader, name, keyFile string) (c convicted, err error) {
+	c.File = name
+	b, err := io.ReadAll(io.LimitReader(r, mostEvidence))
+	if err == nil {
+		b, err = text.Decode(b)
+	}
+	var e signed.Evidence
+	if err == nil {
+		err = e.UnmarshalJSON(b)
+	}
+	if err == nil {
+		c.What, err = e.Proves(signed.Verify)
+	}
+	if err == nil && keyFile != "" {
+		err = isKeyOf(&e, keyFile)
+	}
+	if err != nil {
+		return convicted{File: name}, err
+	}
+	c.OK, c.Node, c.Cluster, c.Key, c.Known = true, &e.Member.Node, e.Cluster, e.Answer.By.String(), keyFile != ""
+	return c, nil
+}
+
+// isKeyOf is nil if a file of keys has the key that signed the evidence, as that of the accused node.
+func isKeyOf(e *signed.Evidence, file string) error {
+	keys, err := readKeys(file)
+	if err != nil {
+		return err
+	}
+	name := chain.NodeName(e.Cluster, e.Member.Node) + "+"
+	if !slices.ContainsFunc(keys.Public, func(line string) bool {
+		key, err := chain.PublicOf(line)
+		return err == nil && key == e.Answer.By && strings.HasPrefix(line, name)
+	}) {
+		return message.Errorf(message.Broken, "somebody has lied, but %s does not have their key as that of node %s of cluster %s; use the keys from before the node was wiped, if it was",
+			file, e.Member.Node, message.Quote(e.Cluster))
+	}
+	return nil
+}
+
+func (c convicted) text() string {
+	s := fmt.Sprintf("%s proves that node %s of cluster %s has lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.What)
+	if !c.Known {
+		s += fmt.Sprintf("only the file itself says that the key %.16s… is that node's; --keys FILE checks it\n", c.Key)
+	}
+	return s
+}

@@ -1,0 +1,119 @@
+package directory
+
+import (
+	"encoding/json"
+	"slices"
+
+	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// maxWriterName is how many bytes a writer may say of itself.
+const maxWriterName = 64
+
+// signer is the row of a member, which is added if there is none.
+func signer(d *message.Directory, m message.Member) *message.Signer {
+	i := slices.IndexFunc(d.Signers, func(s message.Signer) bool { return s.Member == m })
+	if i < 0 {
+		i, d.Signers = len(d.Signers), append(d.Signers, message.Signer{Member: m})
+	}
+	return &d.Signers[i]
+}
+
+// noteKey takes the key of a node that has started. A member has one key for ever: DIRECTORY17.
+func noteKey(d *message.Directory, n *message.Node) company.Result {
+	key, err := chain.PublicOf(n.Signs)
+	if err != nil {
+		return refuse(message.InvalidArgument, "node %s cannot keep signed registers: %v", n.ID, err)
+	}
+	s := signer(d, message.Member{Node: n.ID, Incarnation: n.Incarnation})
+	if s.Key != key && s.Key != (message.PublicKey{}) {
+		return refuse(message.Corrupt, "node %s has another key than at its first start, so its signed registers are worth nothing; start it with revive %s --wipe", n.ID, n.ID)
+	}
+	s.Key = key
+	return company.Result{}
+}
+
+// noteMembers writes down in which epoch members of the registers come and go: DIRECTORY17.
+func noteMembers(d *message.Directory) {
+	r := &d.Registers
+	for _, m := range r.Members {
+		signer(d, m)
+	}
+	for i := range d.Signers {
+		if s := &d.Signers[i]; s.In(r.Epoch) != slices.Contains(r.Members, s.Member) {
+			s.Epochs = append(slices.Clip(s.Epochs), r.Epoch)
+		}
+	}
+}
+
+// tooFew refuses to have signed registers on fewer nodes than they have replicas: they would bear fewer liars than was asked for.
+func tooFew(d *message.Directory, nodes int, instead string) company.Result {
+	if r := d.Registers.Replicas; d.Settings.Signed && nodes < r {
+		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, instead)
+	}
+	return company.Result{}
+}
+
+// changeWriter is REGKEY.
+func changeWriter(d *message.Directory, step uint64, data []byte) company.Result {
+	var w message.Writer
+	if err := json.Unmarshal(data, &w); err != nil || w.Key == (message.PublicKey{}) || len(w.Name) > maxWriterName {
+		return refuse(message.InvalidArgument, "a writer is JSON with a key, and a name of at most %d bytes", maxWriterName)
+	}
+	if !d.Settings.Signed {
+		return refuse(message.Unsupported, "the registers of this cluster are not signed, and have no keys; start one with --registers signed")
+	}
+	at := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return x.Key == w.Key })
+	switch {
+	case step == message.KeyList && at < 0:
+		return listWriter(d, w)
+	case step == message.KeyLeave && at >= 0 && !d.Writers[at].ShutOut:
+		d.Writers = slices.Delete(d.Writers, at, at+1)
+	case step == message.KeyShut && (at < 0 || !d.Writers[at].ShutOut):
+		if _, shut := countWriters(d); shut >= message.MaxWriters {
+			return refuse(message.OutOfMemory, "%d writers are shut out, as many as the directory keeps; `reg admit` one whose process has ended", shut)
+		}
+		if at < 0 {
+			at, d.Writers = len(d.Writers), append(d.Writers, w)
+		}
+		d.Writers[at].ShutOut = true
+		d.Registers.Epoch++ // a replica that has taken it remembers the writer over its restarts: DIRECTORY18
+	case step == message.KeyAdmit && at >= 0:
+		d.Writers[at].ShutOut = false
+	case step > message.KeyAdmit:
+		return refuse(message.InvalidArgument, "REGKEY has no step %d", step)
+	}
+	return company.Result{}
+}
+
+// listWriter adds a key. It takes the place of its node's last one or, in a full list, of the oldest client's, which lists it again
+// when it writes.
+func listWriter(d *message.Directory, w message.Writer) company.Result {
+	before := func(x message.Writer) bool { return w.Node != nil && x.Node != nil && *x.Node == *w.Node }
+	if i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return before(x) && x.ShutOut }); i >= 0 {
+		name := d.Writers[i].Key.Writer()
+		return refuse(message.Forbidden, "node %s is shut out as writer %.8s; `reg admit %.8s` lets it write again", *w.Node, name, name)
+	}
+	d.Writers = slices.DeleteFunc(d.Writers, before)
+	if open, _ := countWriters(d); open >= message.MaxWriters {
+		i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut && x.Node == nil })
+		if i < 0 {
+			i = slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut })
+		}
+		d.Writers = slices.Delete(d.Writers, i, i+1)
+	}
+	w.ShutOut = false
+	d.Writers = append(d.Writers, w)
+	return company.Result{}
+}
+
+func countWriters(d *message.Directory) (open, shut int) {
+	for _, w := range d.Writers {
+		if w.ShutOut {
+			shut++
+		}
+	}
+	return len(d.Writers) - shut, shut
+}

@@ -1,0 +1,138 @@
+package signed
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+
+	"dmalloc/message"
+)
+
+// Evidence shows that a replica has lied: SIGNED9. It holds no value of a register, only digests. There are two kinds: the replica has
+// gone back behind what it had signed, or it has vouched for a record that is false.
+type Evidence struct {
+	Cluster string
+	Member  message.Member // whose key Answer.By is said to be
+	Answer  Statement      // Shown
+
+	Earlier Statement // Stored, with a greater tag; zero in the second kind
+	Salt    Nonce     // the answer's nonce is made of it and of Earlier, so the answer was given later
+
+	Certificate Certificate // that the answer has the seal of,
+	Value       Digest      // with this
+}
+
+// after is a nonce that nobody can know before a statement is signed.
+func after(s *Statement, salt Nonce) Nonce {
+	return sha256.Sum256(append(append([]byte("after"), s.Sig[:]...), salt[:]...))
+}
+
+// falsehood says what is wrong with a record that a replica has shown; "" if nothing can be proved.
+func (t *Trust) falsehood(s *Statement, c *Certificate, value Digest) string {
+	switch {
+	case c.Tag != s.Tag:
+		return "its certificate is for another tag"
+	case c.Digest != value && t.Without != CheckValues:
+		return "its bytes are not those that its writer has signed"
+	}
+	return t.forged(s.Register, c)
+}
+
+// Proves says in words what the holder of the key Answer.By has done. An error means that the evidence proves nothing.
+func (e *Evidence) Proves(verify Verifier) (string, error) {
+	return e.proves(&Trust{Cluster: e.Cluster, Verify: verify})
+}
+
+// Convicts is Proves for evidence against a member of this cluster.
+func (t *Trust) Convicts(e *Evidence) (string, error) {
+	if m, known := t.members[e.Answer.By]; !known || m != e.Member || e.Cluster != t.Cluster {
+		return "", void("its key is not that of member %s of this cluster", e.Member)
+	}
+	return e.proves(t)
+}
+
+func (e *Evidence) proves(t *Trust) (string, error) {
+	a, b := &e.Answer, &e.Earlier
+	if a.Claim != Shown || !t.signed(*a) {
+		return "", void("the answer does not have the signature of the accused")
+	}
+	if *b == (Statement{}) {
+		why := t.falsehood(a, &e.Certificate, e.Value)
+		switch {
+		case a.Tag.IsZero() || e.Certificate.seal(e.Value) != a.Seal:
+			return "", void("the record is not the one that the accused has signed")
+		case why == "":
+			return "", void("nothing is wrong with the record")
+		}
+		return fmt.Sprintf("it showed a false value of %s: %s", a.Register, why), nil
+	}
+	switch {
+	case b.Claim != Stored || b.By != a.By || !t.signed(*b):
+		return "", void("the earlier answer does not have the signature of the accused")
+	case b.Register != a.Register || b.Epoch != a.Epoch || a.Tag.Compare(b.Tag) >= 0:
+		return "", void("the two answers do not contradict each other")
+	case after(b, e.Salt) != a.Nonce && t.Without != ChainNonces:
+		return "", void("nothing shows in which order the two answers were given")
+	}
+	shown := "tag " + a.Tag.String()
+	if a.Tag.IsZero() {
+		shown = "no value"
+	}
+	return fmt.Sprintf("it signed that it has tag %s of %s, and then showed %s", b.Tag, a.Register, shown), nil
+}
+
+func void(format string, args ...any) error {
+	return message.Errorf(message.Corrupt, "the evidence proves nothing: "+format, args...)
+}
+
+// evidenceKind is in every file of evidence, with the version of its format.
+const evidenceKind = "dmalloc evidence 1"
+
+// evidenceJSON is evidence in a file, and in REGLIARS.
+type evidenceJSON struct {
+	Kind    string `json:"kind"`
+	Cluster string `json:"cluster"`
+	message.Member
+	Answer  []byte `json:"answer"`
+	Earlier []byte `json:"earlier,omitempty"` // with the salt behind it
+	Record  []byte `json:"record,omitempty"`  // the certificate, and the digest of the value
+}
+
+// IsEvidence says whether a file that begins so is meant to be evidence.
+func IsEvidence(begin []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(begin), []byte("{")) && bytes.Contains(begin, []byte(`"dmalloc evidence `))
+}
+
+// MarshalJSON writes the evidence.
+func (e Evidence) MarshalJSON() ([]byte, error) {
+	j := evidenceJSON{Kind: evidenceKind, Cluster: e.Cluster, Member: e.Member, Answer: e.Answer.append(nil)}
+	if e.Earlier == (Statement{}) {
+		j.Record = append(e.Certificate.append(nil), e.Value[:]...)
+	} else {
+		j.Earlier = append(e.Earlier.append(nil), e.Salt[:]...)
+	}
+	return json.Marshal(j)
+}
+
+// UnmarshalJSON reads what MarshalJSON wrote.
+func (e *Evidence) UnmarshalJSON(b []byte) error {
+	var j evidenceJSON
+	if err := json.Unmarshal(b, &j); err != nil {
+		return message.Errorf(message.Corrupt, "the evidence is damaged: %v", err)
+	}
+	if j.Kind != evidenceKind {
+		return message.Errorf(message.Unsupported, "the file is %s, and this program reads %q; use the version of dmalloc that wrote it", message.Quote(j.Kind), evidenceKind)
+	}
+	answer, rest := reader{rest: j.Answer}, reader{rest: append(j.Earlier, j.Record...)}
+	*e = Evidence{Cluster: j.Cluster, Member: j.Member, Answer: answer.statement()}
+	if len(j.Earlier) > 0 {
+		e.Earlier, e.Salt = rest.statement(), rest.nonce()
+	} else {
+		e.Certificate, e.Value = rest.certificate(), rest.digest()
+	}
+	if answer.short || rest.short || len(answer.rest)+len(rest.rest) > 0 {
+		return message.Errorf(message.Corrupt, "the evidence is damaged: its answers have the wrong size")
+	}
+	return nil
+}

@@ -1,0 +1,310 @@
+package signed
+
+import (
+	"crypto/sha256"
+	"math"
+	"slices"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/message"
+)
+
+// inline is the size up to which a write has the present value sent along with its tag. It needs one only to put it on a quorum.
+const inline = 16 << 10
+
+type aim uint8
+
+const (
+	reading aim = iota
+	writing
+	copying
+	auditing
+)
+
+// Operation is one read, write, copy or audit, as a machine. Its driver sends Request to all that are Waiting, and gives their answers
+// to Step. It may send again at any time. One goroutine owns it.
+type Operation struct {
+	t       *Trust
+	aim     aim
+	id      message.RegisterID
+	salt    Nonce // nonces are made of it, so replicas cannot guess them
+	groups  register.Groups
+	suspect message.Member // of an audit
+
+	asked   Request
+	got     []Reply // that count in this round
+	earlier Statement
+	rounds  int
+	done    bool
+	err     error
+	found   Record
+	proofs  []Evidence
+
+	key       Key
+	own       Record // of a write. It has its timestamp for ever once that is not 0
+	certified bool   // own has its permits
+}
+
+// NewRead begins a read. salt is random.
+func NewRead(t *Trust, id message.RegisterID, salt Nonce) *Operation {
+	return (&Operation{t: t, aim: reading, id: id, salt: salt}).begin()
+}
+
+// NewWrite begins a write. A key has one write of a register under way at a time. One that is given up after it is Chosen has to be
+// finished before the next: replicas permit no other (SIGNED6).
+func NewWrite(t *Trust, id message.RegisterID, salt Nonce, key Key, value []byte) *Operation {
+	o := &Operation{t: t, aim: writing, id: id, salt: salt, key: key}
+	o.own.Value, o.own.Digest = value, sha256.Sum256(value)
+	return o.begin()
+}
+
+// NewCopy begins to bring a register from its old replicas to its new ones, in the epoch that has both.
+func NewCopy(t *Trust, id message.RegisterID, salt Nonce) *Operation {
+	return (&Operation{t: t, aim: copying, id: id, salt: salt}).begin()
+}
+
+// NewAudit has one replica sign that it has a record, and then asks it what it has. To the replica it looks like any other write and read.
+func NewAudit(t *Trust, id message.RegisterID, salt Nonce, suspect message.Member, r Record) *Operation {
+	return (&Operation{t: t, aim: auditing, id: id, salt: salt, suspect: suspect, found: r}).begin()
+}
+
+// begin starts, or starts again in another epoch.
+func (o *Operation) begin() *Operation {
+	o.groups = o.t.Groups(o.id)
+	switch {
+	case o.certified:
+		o.store(o.own, nil)
+	case o.aim == auditing:
+		o.store(o.found, nil)
+	case o.aim == writing:
+		o.show(inline)
+	default:
+		o.show(message.MaxSigned)
+	}
+	return o
+}
+
+// Follow goes on with a newer directory, and says whether a round has begun. Answers of an older epoch do not count. A copy
+// and an audit end there with Stale.
+func (o *Operation) Follow(t *Trust) (anew bool) {
+	if o.done || t.Directory <= o.t.Directory {
+		return false
+	}
+	before := o.t.Registers.Epoch
+	if o.t = t; t.Registers.Epoch == before {
+		return false
+	}
+	if o.aim == copying || o.aim == auditing {
+		o.done, o.err = true, message.Errorf(message.Stale, "epoch %d of the registers is over; epoch %d has begun", before, t.Registers.Epoch)
+	} else {
+		o.begin()
+	}
+	return true
+}
+
+// Request is what the running round asks. It is not to be changed.
+func (o *Operation) Request() *Request { return &o.asked }
+
+// Waiting are the replicas of the running round of which no answer has counted.
+func (o *Operation) Waiting() (silent []message.Member) {
+	if o.done {
+		return nil
+	}
+	for _, m := range o.needed().Members() {
+		if !slices.ContainsFunc(o.got, func(a Reply) bool { return o.t.members[a.By] == m }) {
+			silent = append(silent, m)
+		}
+	}
+	return silent
+}
+
+// Done says whether the operation has ended.
+func (o *Operation) Done() bool { return o.done }
+
+// Chosen says whether a write has asked for permits. If it is given up then, it may take effect later.
+func (o *Operation) Chosen() bool { return o.own.Tag.TS != 0 }
+
+// Rounds is how many rounds were begun.
+func (o *Operation) Rounds() int { return o.rounds }
+
+// Result is what was read, written or copied, when the operation is Done.
+func (o *Operation) Result() (Record, error) { return o.found, o.err }
+
+// Evidence takes out what was proved of liars so far.
+func (o *Operation) Evidence() (all []Evidence) {
+	all, o.proofs = o.proofs, nil
+	return all
+}
+
+// needed are the groups of which the running round needs a quorum.
+func (o *Operation) needed() register.Groups {
+	switch {
+	case o.aim == auditing:
+		return register.Groups{{o.suspect}}
+	case o.asked.Op == message.REGPERMIT, o.aim == copying && o.asked.Op == message.REGSHOW:
+		return o.groups[:1]
+	case o.aim == copying:
+		return o.groups[len(o.groups)-1:]
+	}
+	return o.groups
+}
+
+func (o *Operation) enough(got []Reply) bool {
+	keys := make([]message.PublicKey, len(got))
+	for i := range got {
+		keys[i] = got[i].By
+	}
+	if o.t.Without == CopyFromQuorum && o.aim == copying && o.asked.Op == message.REGSHOW {
+		return len(keys) > Liars(len(o.groups[0]))
+	}
+	return o.t.short(o.needed(), keys) == 0
+}
+
+// round begins one, in which some answers count already.
+func (o *Operation) round(q Request, got []Reply) {
+	o.rounds++
+	o.salt = sha256.Sum256(o.salt[:])
+	q.Register, q.Epoch, q.Nonce = o.id, o.t.Registers.Epoch, after(&o.earlier, o.salt)
+	o.asked, o.got = q, got
+}
+
+func (o *Operation) show(most uint64) { o.round(Request{Op: message.REGSHOW, Most: most}, nil) }
+
+func (o *Operation) store(r Record, has []Reply) {
+	o.round(Request{Op: message.REGSTORE, Record: r}, has)
+}
+
+// Step takes an answer, and says whether the round has ended.
+func (o *Operation) Step(a Reply) (ended bool) {
+	if o.done {
+		return false
+	}
+	if !o.counts(&a) {
+		return o.done // an audit may have what it was for
+	}
+	if o.got = append(o.got, a); !o.enough(o.got) {
+		return false
+	}
+	switch {
+	case o.aim == auditing:
+		o.audited()
+	case o.asked.Op == message.REGSHOW:
+		o.settle()
+	case o.asked.Op == message.REGPERMIT:
+		for i := range o.got {
+			o.own.Permits = append(o.own.Permits, Mark{o.got[i].By, o.got[i].Sig})
+		}
+		o.certified = true
+		o.store(o.own, nil)
+	default:
+		o.settled(o.asked.Record, o.got)
+	}
+	return true
+}
+
+// counts is SIGNED2.
+func (o *Operation) counts(a *Reply) bool {
+	q, want := &o.asked, Statement{}
+	switch q.Op {
+	case message.REGSHOW:
+		want = Statement{Claim: Shown, Register: o.id, Epoch: q.Epoch, Tag: a.Tag, Seal: a.Seal, Nonce: q.Nonce}
+	case message.REGSTORE:
+		want = Statement{Claim: Stored, Register: o.id, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce}
+	default:
+		want = q.Write
+		want.Claim = Permitted
+	}
+	if want.By, want.Sig = a.By, a.Sig; o.t.Without == CheckNonces {
+		want.Nonce = a.Nonce
+	}
+	from, known := o.t.members[a.By]
+	switch {
+	case a.Statement != want || !known || !slices.Contains(o.needed().Members(), from):
+		return false
+	case slices.ContainsFunc(o.got, func(b Reply) bool { return b.By == a.By }) && o.t.Without != CountOnce:
+		return false
+	case !o.t.signed(a.Statement) && o.t.Without != CheckAnswers:
+		return false
+	}
+	return q.Op != message.REGSHOW || a.Tag.IsZero() || o.believes(from, a)
+}
+
+// believes is SIGNED3 for what a replica shows. A false answer with its signature becomes evidence.
+func (o *Operation) believes(from message.Member, a *Reply) bool {
+	c, value := &a.Record.Certificate, a.Record.Digest
+	if a.Whole {
+		value = sha256.Sum256(a.Record.Value)
+	}
+	if c.seal(value) != a.Seal {
+		return false // changed on its way, for all that anybody can tell
+	}
+	if o.t.falsehood(&a.Statement, c, value) != "" {
+		o.proofs = append(slices.DeleteFunc(o.proofs, func(e Evidence) bool { return e.Member == from }),
+			Evidence{Cluster: o.t.Cluster, Member: from, Answer: a.Statement, Certificate: *c, Value: value})
+		o.done = o.aim == auditing
+		return false
+	}
+	if !a.Whole && o.asked.Most == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
+		return false
+	}
+	return o.t.certified(o.id, c)
+}
+
+// settle makes sure that the newest of what was shown is on a quorum: SIGNED4.
+func (o *Operation) settle() {
+	newest := &o.got[0]
+	for i := range o.got {
+		if c := o.got[i].Tag.Compare(newest.Tag); c > 0 || c == 0 && !newest.Whole {
+			newest = &o.got[i]
+		}
+	}
+	r, whole := newest.Record, newest.Whole
+	has := slices.DeleteFunc(o.got, func(a Reply) bool { return a.Tag != r.Tag })
+	switch {
+	case r.Tag.IsZero():
+		o.settled(r, nil)
+	case o.aim != copying && o.enough(has), o.aim == reading && o.t.Without == WriteBack:
+		o.settled(r, has)
+	case !whole:
+		o.show(message.MaxSigned)
+	case o.aim == copying:
+		o.store(r, nil)
+	default:
+		o.store(r, has)
+	}
+}
+
+// settled goes on from a record that a quorum has, as these answers say.
+func (o *Operation) settled(r Record, proof []Reply) {
+	if o.aim != writing || o.certified {
+		o.found, o.done = r, true
+		return
+	}
+	if !o.Chosen() {
+		if r.Tag.TS == math.MaxUint64 {
+			o.done, o.err = true, message.Errorf(message.Unsupported, "%s has the greatest possible timestamp: it cannot be written again; use another register", o.id)
+			return
+		}
+		o.own.Tag = message.Tag{TS: r.Tag.TS + 1, Writer: o.key.Public().Writer()}
+	}
+	o.own.Tag.Op = o.t.Stamp()
+	q := Request{Op: message.REGPERMIT, Write: o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))}
+	o.own.Writer = Mark{q.Write.By, q.Write.Sig}
+	for i := range proof {
+		q.Base = append(q.Base, proof[i].Statement)
+	}
+	o.round(q, nil)
+}
+
+// audited goes on after one of the two answers of an audit.
+func (o *Operation) audited() {
+	a := o.got[0].Statement
+	if a.Claim == Stored {
+		o.earlier = a
+		o.show(inline)
+		return
+	}
+	if o.done = true; a.Tag.Compare(o.earlier.Tag) < 0 {
+		o.proofs = append(o.proofs, Evidence{Cluster: o.t.Cluster, Member: o.suspect, Answer: a, Earlier: o.earlier, Salt: o.salt})
+	}
+}

@@ -1,0 +1,83 @@
+package signed
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Promises is what a replica remembers of its permits for one register: SIGNED6. Its tags have no Op: a write that is begun again in
+// a later epoch is the same write.
+type Promises struct {
+	Floor message.Tag // the greatest that is known to be on a quorum. No read that begins now returns less
+	Open  []Promise   // at most one of each writer, and none below Floor
+}
+
+// Promise is the one value that a writer may write next.
+type Promise struct {
+	Tag    message.Tag
+	Digest Digest
+}
+
+// mostOpen bounds Open. Each write that ends leaves only those that are newer than its base.
+const mostOpen = 4096
+
+// Promise says what is remembered after a request for a permit that Judge has passed. The permit may be given when the disk has that.
+// had is not changed.
+func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
+	asked, base := Promise{q.Write.Tag, q.Write.Seal}, q.base()
+	asked.Tag.Op, base.Op = 0, 0
+	next := Promises{Floor: had.Floor}
+	if base.Compare(next.Floor) > 0 {
+		next.Floor = base
+	}
+	var own *Promise
+	for i, p := range had.Open {
+		if p.Tag.Writer == asked.Tag.Writer {
+			own = &had.Open[i]
+		} else if p.Tag.Compare(next.Floor) >= 0 {
+			next.Open = append(next.Open, p)
+		}
+	}
+	switch above := asked.Tag.Compare(next.Floor); {
+	case above < 0, own != nil && *own == asked: // a slow writer, whose value nobody will read; or a repetition
+		return had, nil
+	case above == 0 || own != nil && own.Tag == asked.Tag:
+		if r.Without != OneValue {
+			return had, message.Errorf(message.Forbidden, "a write of %s is refused: its tag, %s, has another value", q.Register, q.Write.Tag)
+		}
+	case own != nil && own.Tag.Compare(next.Floor) > 0 && r.Without != OneAtATime:
+		return had, message.Errorf(message.Forbidden, "a write of %s is refused: its writer has to finish the one with timestamp %d first", q.Register, own.Tag.TS)
+	case len(next.Open) >= mostOpen:
+		return had, message.Errorf(message.Busy, "%d writers have begun a write of %s and not finished it; nothing was done, try again", mostOpen, q.Register)
+	}
+	next.Open = append(next.Open, asked)
+	return next, nil
+}
+
+// Equal says whether both remember the same.
+func (p Promises) Equal(o Promises) bool { return p.Floor == o.Floor && slices.Equal(p.Open, o.Open) }
+
+// Append adds the bytes that are kept to b.
+func (p Promises) Append(b []byte) []byte {
+	b = appendTag(b, p.Floor)
+	for _, x := range p.Open {
+		b = append(appendTag(b, x.Tag), x.Digest[:]...)
+	}
+	return b
+}
+
+// ParsePromises reads what Append wrote. No bytes are no promises.
+func ParsePromises(b []byte) (p Promises, err error) {
+	if len(b) == 0 {
+		return p, nil
+	}
+	r := reader{rest: b}
+	for p.Floor = r.tag(); len(r.rest) > 0; {
+		p.Open = append(p.Open, Promise{r.tag(), r.digest()})
+	}
+	if r.short {
+		return Promises{}, message.Errorf(message.Corrupt, "the kept promises of a register have %d bytes, which is no possible size", len(b))
+	}
+	return p, nil
+}

@@ -1,0 +1,82 @@
+package signed
+
+import (
+	"crypto/sha256"
+
+	"dmalloc/message"
+)
+
+// Mark is one signature of a certificate.
+type Mark struct {
+	By  message.PublicKey
+	Sig Signature
+}
+
+// Certificate shows that a value has its tag rightly: SIGNED3. The Op of the tag is the epoch in which it was made.
+type Certificate struct {
+	Tag     message.Tag
+	Digest  Digest // of the value
+	Writer  Mark
+	Permits []Mark
+}
+
+// statement is one of those that the certificate has the signatures of.
+func (c *Certificate) statement(id message.RegisterID, claim Claim, m Mark) Statement {
+	return Statement{By: m.By, Claim: claim, Register: id, Epoch: c.Tag.Op, Tag: c.Tag, Seal: c.Digest, Sig: m.Sig}
+}
+
+func (c *Certificate) append(b []byte) []byte {
+	b = append(appendTag(b, c.Tag), c.Digest[:]...)
+	b = append(append(append(b, c.Writer.By[:]...), c.Writer.Sig[:]...), byte(len(c.Permits)))
+	for i := range c.Permits {
+		b = append(append(b, c.Permits[i].By[:]...), c.Permits[i].Sig[:]...)
+	}
+	return b
+}
+
+func (r *reader) certificate() Certificate {
+	c := Certificate{Tag: r.tag(), Digest: r.digest(), Writer: Mark{r.key(), r.signature()}}
+	n := int(r.take(1)[0])
+	if n > mostPermits {
+		r.rest, r.short = nil, true
+		return c
+	}
+	for range n {
+		c.Permits = append(c.Permits, Mark{r.key(), r.signature()})
+	}
+	return c
+}
+
+// seal is what a replica signs of a record that it shows: the certificate, and the digest of the value that it sends. It is zero for a
+// register that was never written.
+func (c *Certificate) seal(value Digest) Digest {
+	if c.Tag.IsZero() {
+		return Digest{}
+	}
+	var room [1024]byte
+	return sha256.Sum256(append(c.append(room[:0]), value[:]...))
+}
+
+// Record is a value with its certificate: what a replica keeps of a register. The zero Record is that of one that was never written.
+type Record struct {
+	Certificate
+	Value []byte
+}
+
+// Append adds the record's bytes to b.
+func (r *Record) Append(b []byte) []byte { return append(r.Certificate.append(b), r.Value...) }
+
+// ParseRecord reads what Append wrote. The value is a part of b.
+func ParseRecord(b []byte) (Record, error) {
+	r := reader{rest: b}
+	x := Record{Certificate: r.certificate(), Value: r.rest}
+	if r.short {
+		return Record{}, message.Errorf(message.InvalidArgument, "%d bytes are no value of a signed register: they do not begin with a certificate", len(b))
+	}
+	return x, nil
+}
+
+// Overhead is how many bytes of a record are not its value, in a cluster with so many replicas of a register.
+func Overhead(replicas int) int {
+	return len((&Certificate{Permits: make([]Mark, Quorum(replicas))}).append(nil))
+}

@@ -1,0 +1,91 @@
+package signed
+
+import (
+	"crypto/sha256"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Replica judges the requests to one member, and signs its answers. It has no data: the caller reads and writes the disk.
+type Replica struct {
+	*Trust
+	Self message.Member
+	Key  Key
+}
+
+// Judge is nil for a request that is to be done. Stale and Missing mean that the replica's directory or the asker's is out of date.
+func (r Replica) Judge(q *Request) error {
+	groups := r.Groups(q.Register)
+	if (q.Epoch != r.Registers.Epoch || !slices.Contains(groups.Members(), r.Self)) && r.Without != Fence {
+		return message.Errorf(message.Stale, "member %s keeps registers by epoch %d, and is no replica of %s in epoch %d", r.Self, r.Registers.Epoch, q.Register, q.Epoch)
+	}
+	switch {
+	case q.Op == message.REGSTORE && r.Without != CheckStores:
+		return r.Check(q.Register, &q.Record)
+	case q.Op != message.REGPERMIT:
+		return nil
+	}
+	w := &q.Write
+	if w.Claim != Written || w.Register != q.Register || w.Tag.Op != r.Stamp() || w.Epoch != w.Tag.Op || w.Nonce != (Nonce{}) ||
+		w.Tag.Writer != w.By.Writer() || !r.written(*w) {
+		return message.Errorf(message.Forbidden, "a write of %s is refused: its writer has not signed it for epoch %d", q.Register, q.Epoch)
+	}
+	if err := r.MayWrite(w.By); err != nil {
+		return err
+	}
+	base := q.base()
+	if w.Tag.TS == 0 || w.Tag.TS-1 > base.TS && r.Without != BoundTimestamps {
+		return message.Errorf(message.Forbidden, "a write of %s is refused: its timestamp is %d, and that of its base %d", q.Register, w.Tag.TS, base.TS)
+	}
+	if base.IsZero() || r.Without == CheckBases {
+		return nil
+	}
+	var keys []message.PublicKey
+	for _, s := range q.Base {
+		if (s.Claim == Shown || s.Claim == Stored) && s.Register == q.Register && s.Epoch == q.Epoch && s.Tag == base && r.signed(s) {
+			keys = append(keys, s.By)
+		}
+	}
+	if r.short(groups, keys) > 0 {
+		return message.Errorf(message.Missing, "a write of %s is refused: no quorum has signed that it has the base, %s", q.Register, base)
+	}
+	return nil
+}
+
+// base is the tag that a request for a permit says to be on a quorum.
+func (q *Request) base() message.Tag {
+	if len(q.Base) == 0 {
+		return message.Tag{}
+	}
+	return q.Base[0].Tag
+}
+
+// Shown answers REGSHOW with what the disk has.
+func (r Replica) Shown(q *Request, have Record) Reply { return r.shown(q, have, have.Digest) }
+
+// ShownAsItIs is Shown for a liar, whose value need not have the digest that its certificate names.
+func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
+	return r.shown(q, have, sha256.Sum256(have.Value))
+}
+
+func (r Replica) shown(q *Request, have Record, value Digest) Reply {
+	a := Reply{Record: have, Whole: !have.Tag.IsZero() && uint64(len(have.Value)) <= q.Most}
+	if !a.Whole {
+		a.Record.Value, value = nil, have.Digest
+	}
+	a.Statement = r.Sign(r.Key, Statement{Claim: Shown, Register: q.Register, Epoch: q.Epoch, Tag: have.Tag, Seal: have.seal(value), Nonce: q.Nonce})
+	return a
+}
+
+// Stored answers REGSTORE, when the disk has the record or one with a greater tag.
+func (r Replica) Stored(q *Request) Reply {
+	return Reply{Statement: r.Sign(r.Key, Statement{Claim: Stored, Register: q.Register, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce})}
+}
+
+// Permitted answers REGPERMIT, when the disk has what Promise has returned.
+func (r Replica) Permitted(q *Request) Reply {
+	s := q.Write
+	s.Claim = Permitted
+	return Reply{Statement: r.Sign(r.Key, s)}
+}

@@ -1,0 +1,80 @@
+package signed
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/message"
+)
+
+// Rule is one that a simulation can leave out, to show that it notices. The zero Rule is none.
+type Rule uint8
+
+const (
+	LargeQuorums      Rule = iota + 1 // SIGNED1: a majority is not enough
+	CheckAnswers                      // SIGNED2: an answer has its replica's signature
+	CheckNonces                       // SIGNED2: and is an answer to this request
+	CountOnce                         // SIGNED2, SIGNED3: a replica counts once
+	Fence                             // SIGNED2: a replica answers in its own epoch alone
+	CheckCertificates                 // SIGNED3: a tag has a certificate
+	CheckValues                       // SIGNED3: a value has the digest that was signed
+	CheckWriters                      // SIGNED3: the writer has signed
+	NameRegister                      // SIGNED3: a certificate is for one register
+	CheckStores                       // SIGNED3: a replica looks at what it stores
+	WriteBack                         // SIGNED4
+	BoundTimestamps                   // SIGNED5
+	CheckBases                        // SIGNED5, SIGNED6: the base is on a quorum
+	OneValue                          // SIGNED6: one digest for a tag
+	OneAtATime                        // SIGNED6: no second tag while the first is in reserve
+	KeepPromises                      // SIGNED6: promises outlive a restart
+	ShutOut                           // SIGNED7
+	NameEpoch                         // SIGNED8
+	CopyFromQuorum                    // a copy reads a quorum of the old replicas
+	ChainNonces                       // SIGNED9: only a later answer can go back
+
+	ruleEnd
+)
+
+var ruleNames = [ruleEnd]string{
+	LargeQuorums: "large-quorums", CheckAnswers: "check-answers", CheckNonces: "check-nonces", CountOnce: "count-once", Fence: "fence",
+	CheckCertificates: "check-certificates", CheckValues: "check-values", CheckWriters: "check-writers", NameRegister: "name-register",
+	CheckStores: "check-stores", WriteBack: "write-back", BoundTimestamps: "bound-timestamps", CheckBases: "check-bases", OneValue: "one-value",
+	OneAtATime: "one-at-a-time", KeepPromises: "keep-promises", ShutOut: "shut-out", NameEpoch: "name-epoch", CopyFromQuorum: "copy-from-quorum",
+	ChainNonces: "chain-nonces",
+}
+
+func (r Rule) String() string { return ruleNames[r] }
+
+// Rules lists them all.
+func Rules() (all []Rule) {
+	for r := Rule(1); r < ruleEnd; r++ {
+		all = append(all, r)
+	}
+	return all
+}
+
+// ParseRule finds a rule by its name.
+func ParseRule(name string) (Rule, error) {
+	if i := slices.Index(ruleNames[:], name); i > 0 {
+		return Rule(i), nil
+	}
+	return 0, message.Errorf(message.InvalidArgument, "%s is no rule of signed registers; they are %v", message.Quote(name), Rules())
+}
+
+// Stamp is the Op of a tag that is permitted now: SIGNED8.
+func (t *Trust) Stamp() uint64 {
+	if t.Without == NameEpoch {
+		return 1
+	}
+	return t.Registers.Epoch
+}
+
+// anyEpoch is how certificates are judged that name no epoch.
+func (t *Trust) anyEpoch(id message.RegisterID, keys []message.PublicKey) bool {
+	for epoch := uint64(1); epoch <= t.Registers.Epoch; epoch++ {
+		if t.short(register.Groups{t.certifiers(id, epoch)}, keys) == 0 {
+			return true
+		}
+	}
+	return false
+}

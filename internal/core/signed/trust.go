@@ -1,0 +1,186 @@
+package signed
+
+import (
+	"crypto/sha256"
+	"slices"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// A register has FewestReplicas, which bear one liar, or MostReplicas, which bear two.
+const (
+	FewestReplicas = 4
+	MostReplicas   = 7
+	mostPermits    = 5 // Quorum(MostReplicas)
+)
+
+// Liars is how many of n replicas may lie or be dead: f.
+func Liars(n int) int { return (n - 1) / 3 }
+
+// Quorum is ceil((n+f+1)/2): SIGNED1.
+func Quorum(n int) int { return (n + Liars(n) + 2) / 2 }
+
+// Trust is all that is taken from a directory. It does not change once it is in use.
+type Trust struct {
+	Cluster   string
+	Directory uint64 // its epoch
+	Registers message.Registers
+	Verify    Verifier
+	Without   Rule // only simulations set it
+
+	signers []message.Signer
+	members map[message.PublicKey]message.Member
+	writers map[message.PublicKey]bool // whether each is shut out
+}
+
+// NewTrust reads a directory.
+func NewTrust(d *message.Directory, verify Verifier) *Trust {
+	t := &Trust{Cluster: d.Settings.Cluster, Directory: d.Epoch, Registers: d.Registers, Verify: verify, signers: d.Signers,
+		members: make(map[message.PublicKey]message.Member, len(d.Signers)), writers: make(map[message.PublicKey]bool, len(d.Writers))}
+	for _, s := range d.Signers {
+		if s.Key != (message.PublicKey{}) {
+			t.members[s.Key] = s.Member
+		}
+	}
+	for _, w := range d.Writers {
+		t.writers[w.Key] = w.ShutOut
+	}
+	return t
+}
+
+// Groups are the replicas of a register.
+func (t *Trust) Groups(id message.RegisterID) register.Groups {
+	return ring.Groups(t.Registers, ring.Shard(id))
+}
+
+// Member is whose key this is.
+func (t *Trust) Member(key message.PublicKey) (m message.Member, known bool) {
+	m, known = t.members[key]
+	return m, known
+}
+
+// Knows says whether a member's key is known.
+func (t *Trust) Knows(m message.Member) bool {
+	return slices.ContainsFunc(t.signers, func(s message.Signer) bool { return s.Member == m && s.Key != message.PublicKey{} })
+}
+
+// MayWrite is nil for a key that gets permits: SIGNED7. Missing means that it is not listed.
+func (t *Trust) MayWrite(key message.PublicKey) error {
+	switch shut, listed := t.writers[key]; {
+	case !listed:
+		return message.Errorf(message.Missing, "the directory does not list the key of writer %.8s; a client has it listed before it writes", key.Writer())
+	case shut && t.Without != ShutOut:
+		return message.Errorf(message.Forbidden, "writer %.8s is shut out; `reg admit %.8s` lets it write again", key.Writer(), key.Writer())
+	}
+	return nil
+}
+
+// Sign makes a statement that of a key.
+func (t *Trust) Sign(key Key, s Statement) Statement {
+	s.By = key.Public()
+	s.Sig = key.Sign(t.digest(s))
+	return s
+}
+
+func (t *Trust) digest(s Statement) Digest {
+	if t.Without == NameRegister && s.Claim <= Permitted {
+		s.Register = message.RegisterID{}
+	}
+	return s.digest(t.Cluster)
+}
+
+func (t *Trust) signed(s Statement) bool { return t.Verify(s.By, t.digest(s), s.Sig) }
+
+// quorum is how many of a group make one.
+func (t *Trust) quorum(group []message.Member) int {
+	if t.Without == LargeQuorums {
+		return register.Quorum(len(group))
+	}
+	return Quorum(len(group))
+}
+
+// short is how many more it takes at least until these keys are a quorum of each group.
+func (t *Trust) short(groups register.Groups, keys []message.PublicKey) (most int) {
+	for _, group := range groups {
+		need := t.quorum(group)
+		for i, key := range keys {
+			if m, known := t.members[key]; known && slices.Contains(group, m) && (!slices.Contains(keys[:i], key) || t.Without == CountOnce) {
+				need--
+			}
+		}
+		most = max(most, need)
+	}
+	return most
+}
+
+// certifiers are the replicas that gave permits for a register in an epoch.
+func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member {
+	var members []message.Member
+	for i := range t.signers {
+		if t.signers[i].In(epoch) {
+			members = append(members, t.signers[i].Member)
+		}
+	}
+	return ring.Replicas(ring.Shard(id), members, t.Registers.Replicas)
+}
+
+// forged says what is wrong with a certificate whoever the members are; "" if nothing is.
+func (t *Trust) forged(id message.RegisterID, c *Certificate) string {
+	switch {
+	case t.Without == CheckCertificates:
+		return ""
+	case c.Tag.TS == 0 || c.Tag.Writer != c.Writer.By.Writer() || !t.written(c.statement(id, Written, c.Writer)):
+		return "its writer has not signed it"
+	case len(c.Permits) < Quorum(FewestReplicas):
+		return "no quorum has permitted it"
+	}
+	for _, p := range c.Permits {
+		if !t.signed(c.statement(id, Permitted, p)) {
+			return "one of its permits is forged"
+		}
+	}
+	return ""
+}
+
+func (t *Trust) written(s Statement) bool { return t.Without == CheckWriters || t.signed(s) }
+
+// certified says whether the permits of a certificate that is not forged are those of a quorum, and no more. Keys that this directory
+// does not have yet count for nothing.
+func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
+	if t.Without == CheckCertificates {
+		return true
+	}
+	keys := make([]message.PublicKey, len(c.Permits))
+	for i, p := range c.Permits {
+		keys[i] = p.By
+	}
+	if t.Without == NameEpoch {
+		return t.anyEpoch(id, keys)
+	}
+	group := t.certifiers(id, c.Tag.Op)
+	return c.Tag.Op <= t.Registers.Epoch && len(keys) == t.quorum(group) && t.short(register.Groups{group}, keys) == 0
+}
+
+// Check is nil for a record that may be believed and stored: SIGNED3. Missing means that a newer directory may know its signers.
+func (t *Trust) Check(id message.RegisterID, r *Record) error {
+	why := t.forged(id, &r.Certificate)
+	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {
+		why = "its bytes are not those that were signed"
+	}
+	switch {
+	case why != "":
+		return message.Errorf(message.Forbidden, "a value of %s under tag %s is refused: %s", id, r.Tag, why)
+	case len(r.Value) > message.MaxSigned:
+		return TooLong(id, len(r.Value))
+	case !t.certified(id, &r.Certificate):
+		return message.Errorf(message.Missing, "a value of %s under tag %s is refused: its permits are not those of a quorum of its replicas", id, r.Tag)
+	}
+	return nil
+}
+
+// TooLong is the refusal of a value that leaves no room for its signatures.
+func TooLong(id message.RegisterID, size int) error {
+	return message.Errorf(message.InvalidArgument, "%s cannot hold %d bytes; at most %s fit into a signed register", id, size, message.SizeText(message.MaxSigned))
+}

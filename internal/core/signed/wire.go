@@ -1,0 +1,92 @@
+package signed
+
+import (
+	"dmalloc/message"
+)
+
+// Request is what an operation asks of replicas.
+type Request struct {
+	Op       message.Op // REGSHOW, REGPERMIT or REGSTORE
+	Register message.RegisterID
+	Epoch    uint64
+	Nonce    Nonce
+
+	Most   uint64      // REGSHOW: a larger value is left out of the answer
+	Write  Statement   // REGPERMIT: the writer's
+	Base   []Statement // REGPERMIT: that a quorum has one tag; none for a register that was never written
+	Record Record      // REGSTORE
+}
+
+// mostBase is how many statements a base needs at most: the old and the new replicas may have none in common.
+const mostBase = 2 * MostReplicas
+
+// Message is the request on the wire.
+func (q *Request) Message() *message.Message {
+	m := message.New(q.Op)
+	m.SetRegister(q.Register)
+	m.Term, m.Size, m.Data = q.Epoch, q.Most, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
+	switch q.Op {
+	case message.REGPERMIT:
+		m.Data = q.Write.append(m.Data)
+		for i := range q.Base {
+			m.Data = q.Base[i].append(m.Data)
+		}
+	case message.REGSTORE:
+		m.Data = q.Record.Append(m.Data)
+	}
+	return m
+}
+
+// ParseRequest reads what Message wrote. The value of a record is a part of the message.
+func ParseRequest(m *message.Message) (Request, error) {
+	r := reader{rest: m.Data}
+	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.Term, Most: m.Size, Nonce: r.nonce()}
+	switch m.Op {
+	case message.REGPERMIT:
+		q.Write = r.statement()
+		for len(r.rest) > 0 && len(q.Base) < mostBase {
+			q.Base = append(q.Base, r.statement())
+		}
+	case message.REGSTORE:
+		q.Record = Record{Certificate: r.certificate(), Value: r.take(len(r.rest))}
+	}
+	if r.short || len(r.rest) > 0 {
+		return Request{}, message.Errorf(message.InvalidArgument, "the %d bytes of %s are not as section 22 of the protocol has them", len(m.Data), m.Op)
+	}
+	return q, nil
+}
+
+// Reply is a replica's answer.
+type Reply struct {
+	Statement
+	Record Record // that is shown
+	Whole  bool   // it has its value
+}
+
+// Append adds the data of the answer to b.
+func (a *Reply) Append(b []byte) []byte {
+	b = a.Statement.append(b)
+	if a.Claim != Shown || a.Tag.IsZero() {
+		return b
+	}
+	if b = a.Record.Certificate.append(b); !a.Whole {
+		return b
+	}
+	return append(append(b, 1), a.Record.Value...)
+}
+
+// ParseReply reads what Append wrote. The value of the record is a part of b.
+func ParseReply(b []byte) (Reply, error) {
+	r := reader{rest: b}
+	a := Reply{Statement: r.statement()}
+	if a.Claim == Shown && !a.Tag.IsZero() {
+		a.Record.Certificate = r.certificate()
+		if a.Whole = len(r.rest) > 0 && r.rest[0] == 1; a.Whole {
+			a.Record.Value, r.rest = r.rest[1:], nil
+		}
+	}
+	if r.short || len(r.rest) > 0 {
+		return Reply{}, message.Errorf(message.InvalidArgument, "the %d bytes of an answer are not as section 22 of the protocol has them", len(b))
+	}
+	return a, nil
+}

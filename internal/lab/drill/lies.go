@@ -1,0 +1,65 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Court has the evidence against replicas of signed registers. client.Heap has it.
+type Court interface {
+	Liars(ctx context.Context) ([]client.Liar, error)
+	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
+}
+
+// Lies is what came of the nodes that lied in signed registers.
+type Lies struct {
+	Lied   []message.NodeID `json:"lied"`   // by more than silence, which cannot be proved
+	Caught []message.NodeID `json:"caught"` // against which there was evidence in the end
+}
+
+func (l *Lies) String() string {
+	if len(l.Lied) == 0 {
+		return "signed registers: no node gave false answers"
+	}
+	return fmt.Sprintf("signed registers: there was evidence against %d of the %d nodes that gave false answers", len(l.Caught), len(l.Lied))
+}
+
+// liars are those against which there is evidence now.
+func (r *run) liars(ctx context.Context) []client.Liar {
+	if r.cluster.Court == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
+	defer cancel()
+	all, _ := r.cluster.Court.Liars(ctx) // what has come in time is enough
+	return all
+}
+
+// judgeLiars is DRILL81. known are those that had lied before the drill.
+func (r *run) judgeLiars(ctx context.Context, known []client.Liar) {
+	if r.cluster.Court == nil {
+		return
+	}
+	r.lies = &Lies{Lied: []message.NodeID{}, Caught: []message.NodeID{}}
+	for _, d := range r.player.spans() {
+		if c := d.Command; c.Kind() == Lie && c.Lie != "silent" && !slices.Contains(r.lies.Lied, c.Who[0].Node) {
+			r.lies.Lied = append(r.lies.Lied, c.Who[0].Node)
+		}
+	}
+	slices.Sort(r.lies.Lied)
+	for _, l := range r.liars(ctx) {
+		before := slices.ContainsFunc(known, func(k client.Liar) bool { return k.Node == l.Node })
+		if slices.Contains(r.lies.Lied, l.Node) {
+			r.lies.Caught = append(r.lies.Caught, l.Node)
+			if !before {
+				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // evidence that stays is true all the same
+			}
+		} else if !before {
+			r.found = append(r.found, Finding{Check: Slander, Text: fmt.Sprintf("there is evidence against node %s, which was not made to lie: %s", l.Node, l.What)})
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package quorum
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+const keptEvidence = "liars" // its name in the store
+
+// answerLiars does REGLIARS. A node keeps one piece of evidence against each member, if it has checked it.
+func (k *Keeper) answerLiars(m *message.Message, reply func(*message.Message)) {
+	s, config := k.signs, k.Registers()
+	var e signed.Evidence
+	if m.Value == message.LiarsAccuse {
+		var what string
+		err := json.Unmarshal(m.Data, &e)
+		if err == nil {
+			what, err = s.trust.Load().Convicts(&e)
+		}
+		if err != nil {
+			reply(m.Answer(message.InvalidArgument, err.Error()))
+			return
+		}
+		k.cfg.Log.Warn("a replica of registers has lied", "member", e.Member, "what", what)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := slices.DeleteFunc(slices.Clone(s.evidence), func(x signed.Evidence) bool {
+		return !slices.Contains(config.Members, x.Member) && !slices.Contains(config.Next, x.Member) ||
+			m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.Size
+	})
+	switch m.Value {
+	case message.LiarsList:
+		a := m.Answer(message.Done, "")
+		a.Data = message.JSON(all)
+		reply(a)
+		return
+	case message.LiarsAccuse:
+		if slices.ContainsFunc(all, func(x signed.Evidence) bool { return x.Member == e.Member }) {
+			reply(m.Answer(message.Done, ""))
+			return
+		}
+		all = append(all, e)
+	case message.LiarsForgive:
+	default:
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("REGLIARS has no step %d", m.Value)))
+		return
+	}
+	s.evidence = all
+	k.store.Keep(keptEvidence, message.JSON(all), func(err error) {
+		if err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		reply(m.Answer(message.Done, ""))
+	})
+}

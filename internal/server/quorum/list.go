@@ -1,0 +1,75 @@
+package quorum
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// Row is a register in the answer to REGLIST.
+type Row struct {
+	Space   message.Space `json:"space,omitempty"`
+	Address uint64        `json:"addr"`
+	Size    uint64        `json:"size"`
+	Tag     message.Tag   `json:"tag"`
+}
+
+// ID names the row's register.
+func (r Row) ID() message.RegisterID { return message.RegisterID{Space: r.Space, Address: r.Address} }
+
+// MaxRows is how many registers one REGLIST answers with at most; a row is under 192 bytes of JSON.
+const MaxRows = 4096
+
+// list answers with the registers from (company, address) on; data, if there is some, is a bitmap of the
+// shards that are asked for.
+func (k *Keeper) list(m *message.Message, reply func(*message.Message)) {
+	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a bitmap of shards has %d bytes, not %d", ring.Shards/8, len(m.Data))))
+		return
+	}
+	want := func(shard int) bool { return true }
+	if len(m.Data) > 0 {
+		want = shards(m.Data).has
+	}
+	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
+	rows, lie := make([]Row, len(entries)), k.liar.now()
+	for i, e := range entries {
+		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size), Tag: e.Tag}
+		if lie != 0 {
+			rows[i].Tag = k.falseValue(lie, e.ID).Tag
+		}
+	}
+	a := m.Answer(message.Done, "")
+	a.Term, a.Index, a.Data = k.Registers().Epoch, k.cfg.Self.Incarnation, message.JSON(rows)
+	reply(a)
+}
+
+// shards is a set of them as a bitmap.
+type shards []byte
+
+func newShards() shards           { return make(shards, ring.Shards/8) }
+func (s shards) add(i int)        { s[i/8] |= 1 << (i % 8) }
+func (s shards) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
+func (s shards) empty() (is bool) { return string(s) == string(newShards()) }
+
+func names(groups [][]message.Member) string {
+	text := ""
+	for i, g := range groups {
+		if i > 0 {
+			text += " and, from now on, "
+		}
+		for j, m := range g {
+			switch {
+			case j > 0 && j == len(g)-1:
+				text += " and "
+			case j > 0:
+				text += ", "
+			default:
+				text += "nodes "
+			}
+			text += m.Node.String()
+		}
+	}
+	return text
+}

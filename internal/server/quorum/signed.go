@@ -1,0 +1,246 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/internal/vouched"
+	"dmalloc/message"
+)
+
+// Coordinator does operations on signed registers for the Keeper. The node's own client has it.
+type Coordinator interface {
+	// CopyRegister brings a register to its new replicas, in the epoch of a change, and returns the tag that they have then.
+	CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error)
+	// AuditRegister tests the replicas of a register, and tells them of the liars that it finds.
+	AuditRegister(ctx context.Context, id message.RegisterID)
+}
+
+// Signing is what a Keeper of signed registers needs beside.
+type Signing struct {
+	Key       signed.Key
+	Directory *message.Directory // as it is known at the start
+	Client    Coordinator
+}
+
+// signing is the part of a Keeper that only signed registers have.
+type signing struct {
+	Signing
+	trust    atomic.Pointer[signed.Trust]
+	promises *disk.Store             // by register; the timestamp counts their changes
+	written  chan message.RegisterID // one slot: a register that is to be audited
+
+	mu       sync.Mutex // guards what follows
+	pending  map[message.RegisterID]*promised
+	evidence []signed.Evidence
+}
+
+// promised are promises on their way to the disk.
+type promised struct {
+	signed.Promises
+	version uint64
+	waiting int // requests
+}
+
+// LearnKeys takes in the keys of a directory, before Learn gets its configuration.
+func (k *Keeper) LearnKeys(d *message.Directory) {
+	for k.signs != nil {
+		old := k.signs.trust.Load()
+		if old != nil && old.Directory >= d.Epoch || k.signs.trust.CompareAndSwap(old, signed.NewTrust(d, vouched.Verify)) {
+			return
+		}
+	}
+}
+
+// answerSigned does REGSHOW, REGPERMIT and REGSTORE. An answer is signed before the disk is waited for, and sent after that.
+func (k *Keeper) answerSigned(m *message.Message, reply func(*message.Message)) {
+	q, err := signed.ParseRequest(m)
+	r := signed.Replica{Trust: k.signs.trust.Load(), Self: k.cfg.Self, Key: k.signs.Key}
+	if err == nil {
+		err = r.Judge(&q)
+	}
+	if err == nil {
+		err = k.serves(q.Epoch)
+	}
+	if err != nil && m.Epoch > r.Directory {
+		k.consult(func() {})
+		err = message.Errorf(message.Busy, "node %s is fetching the directory that its client has; nothing was done, try again", k.cfg.Self.Node)
+	}
+	if err != nil {
+		reply(m.Fail(err))
+		return
+	}
+	var said signed.Reply
+	done := func(err error) {
+		if err == nil {
+			err = k.serves(q.Epoch) // REGISTER7
+		}
+		if err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		a := m.Answer(message.Done, "")
+		a.Data = said.Append(nil)
+		reply(a)
+	}
+	switch m.Op {
+	case message.REGSHOW:
+		k.Count(m.Seq, m.Low)
+		said, err = k.show(r, &q)
+		done(err)
+	case message.REGSTORE:
+		said = r.Stored(&q)
+		k.keepSigned(q.Register, &q.Record, done)
+	default:
+		said = r.Permitted(&q)
+		k.promise(r, &q, done)
+	}
+}
+
+// serves is nil if the epoch is this replica's, and on its disk. A put that is done before it is asked is therefore shown in every
+// later epoch: QUORUM2.
+func (k *Keeper) serves(epoch uint64) error {
+	switch own := k.Registers().Epoch; {
+	case own > epoch:
+		k.counts.stale.Add(1)
+		return message.Errorf(message.Stale, "node %s keeps registers by epoch %d", k.cfg.Self.Node, own)
+	case k.durable.Load() < epoch:
+		return message.Errorf(message.Busy, "a new configuration of registers is being written to the disk")
+	}
+	return nil
+}
+
+// record reads a signed register from the disk.
+func (k *Keeper) record(id message.RegisterID) (signed.Record, error) {
+	have, found, err := k.store.Get(id, message.MaxData)
+	if err != nil || !found {
+		return signed.Record{}, err
+	}
+	return signed.ParseRecord(have.Value)
+}
+
+func (k *Keeper) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
+	if lie := k.liar.now(); lie != 0 {
+		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
+	}
+	have, err := k.record(q.Register)
+	return r.Shown(q, have), err
+}
+
+// keepSigned stores a record that was checked.
+func (k *Keeper) keepSigned(id message.RegisterID, r *signed.Record, done func(error)) {
+	if have, _, _ := k.store.Tag(id); r.Tag.Compare(have) <= 0 {
+		done(nil)
+		return
+	}
+	k.rememberOld(id)
+	k.store.PutSince(k.cfg.Gap.Now(), id, r.Tag, r.Append(nil), done)
+	select {
+	case k.signs.written <- id:
+	default:
+	}
+}
+
+// promise calls done when the disk has what a permit commits this replica to: QUORUM5.
+func (k *Keeper) promise(r signed.Replica, q *signed.Request, done func(error)) {
+	s := k.signs
+	p, now, err := s.promise(r, q)
+	if err != nil || p == nil {
+		done(err)
+		return
+	}
+	// A later version has all that this one still needs, so they may pass each other.
+	s.promises.Put(q.Register, message.Tag{TS: now.version}, now.Append(nil), func(err error) {
+		s.mu.Lock()
+		if p.waiting--; p.waiting == 0 {
+			delete(s.pending, q.Register)
+		}
+		s.mu.Unlock()
+		done(err)
+	})
+}
+
+// promise changes the promises of a register. It returns the row of pending that has to be given back, or nil if the disk has them.
+func (s *signing) promise(r signed.Replica, q *signed.Request) (p *promised, now promised, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p = s.pending[q.Register]; p == nil {
+		have, _, err := s.promises.Get(q.Register, message.MaxData)
+		if p = (&promised{version: have.Tag.TS}); err == nil {
+			p.Promises, err = signed.ParsePromises(have.Value)
+		}
+		if err != nil {
+			return nil, now, err
+		}
+	}
+	next, err := r.Promise(q, p.Promises)
+	changed := !next.Equal(p.Promises)
+	if err != nil || !changed && p.waiting == 0 {
+		return nil, now, err
+	}
+	if changed {
+		p.Promises = next
+		p.version++
+	}
+	p.waiting++
+	s.pending[q.Register] = p
+	return p, *p, nil
+}
+
+// auditEvery is the least time between two audits by one node. Each costs about as much as eight reads.
+const auditEvery = time.Second
+
+// audit tests the other replicas with registers that were written lately. While nothing is written it does nothing.
+func (k *Keeper) audit() {
+	for {
+		select {
+		case <-k.ctx.Done():
+			return
+		case id := <-k.signs.written:
+			k.signs.Client.AuditRegister(k.ctx, id)
+		}
+		select {
+		case <-k.ctx.Done():
+		case <-time.After(auditEvery):
+		}
+	}
+}
+
+// fetchSigned asks a member for a register, and checks its certificate. It returns the record as it is kept.
+func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, Most: message.MaxSigned} // a certificate needs no nonce
+	m, err := k.ask(ctx, peer.Node, q.Message())
+	if err != nil {
+		return message.Tag{}, nil, err
+	}
+	a, err := signed.ParseReply(m.Data)
+	if err == nil {
+		err = k.signs.trust.Load().Check(id, &a.Record)
+	}
+	if err != nil {
+		return message.Tag{}, nil, fmt.Errorf("node %s lists %s and does not show it: %w", peer.Node, id, err)
+	}
+	return a.Record.Tag, a.Record.Append(nil), nil
+}
+
+// quorum is how many of a group make one.
+func (k *Keeper) quorum(group []message.Member) int {
+	if k.signs != nil {
+		return signed.Quorum(len(group))
+	}
+	return register.Quorum(len(group))
+}
+
+// valueSize is the size of a value that takes so many bytes on the disk.
+func (k *Keeper) valueSize(kept int) uint64 {
+	if k.signs != nil {
+		kept -= signed.Overhead(k.Registers().Replicas)
+	}
+	return uint64(kept)
+}

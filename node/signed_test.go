@@ -1,0 +1,352 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/message"
+)
+
+// signedHerd has signed registers with four replicas, and a directory that has the keys of all nodes.
+func signedHerd(t *testing.T, nodes int) (*herd, context.Context) {
+	h := newHerd(t, nodes, -1, func(s *message.Settings) {
+		s.Version, s.Companies, s.Signed, s.RegisterReplicas = directory.Latest, 1, true, signed.FewestReplicas
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	h.until("the keys of all nodes", func(d *message.Directory) bool { return len(d.Writers) == nodes })
+	return h, ctx
+}
+
+func (h *herd) lie(node message.NodeID, how fault.Lie) { h.nodes[node].SetFaults(fault.View{Lie: how}) }
+
+func (h *herd) register(ctx context.Context, heap *client.Heap, address uint64, want string) {
+	h.t.Helper()
+	if r, err := heap.ReadRegister(ctx, address); err != nil || string(r.Value) != want {
+		h.t.Fatalf("register %d has %.40q, want %.40q: %v", address, r.Value, want, err)
+	}
+}
+
+func (h *herd) eventually(ctx context.Context, what string, is func() bool) {
+	h.t.Helper()
+	for !is() {
+		if time.Sleep(20 * time.Millisecond); ctx.Err() != nil {
+			h.t.Fatalf("%s did not come about", what)
+		}
+	}
+}
+
+// kept says against whom a node has evidence, without a client that audits.
+func (h *herd) kept(ctx context.Context, node message.NodeID) string {
+	return string(must[*message.Message](h.t)(h.nodes[node].heap.Ask(ctx, node, message.New(message.REGLIARS))).Data)
+}
+
+// Each lie is borne, and all but silence is proved by the nodes themselves. The liar is a client, too.
+func TestSignedRegistersBearEachLie(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	heap := h.nodes[0].heap
+	for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
+		h.lie(2, how)
+		round := 0
+		step := func() {
+			round++
+			value := fmt.Sprint(how, round) + strings.Repeat(".", round%3*20_000)
+			must[message.Tag](t)(h.nodes[message.NodeID(round%4)].heap.WriteRegister(ctx, uint64(round%2), []byte(value)))
+			for _, n := range h.nodes {
+				h.register(ctx, n.heap, uint64(round%2), value)
+			}
+		}
+		for range 8 {
+			step()
+		}
+		h.eventually(ctx, "evidence of "+how.String(), func() bool {
+			step()
+			return how == fault.Silent || strings.Contains(h.kept(ctx, 1), `"node":2`)
+		})
+		liars := must[[]client.Liar](t)(heap.Liars(ctx))
+		if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
+			t.Errorf("%s: %+v", how, liars)
+		}
+		h.lie(2, 0)
+		h.eventually(ctx, "forgiveness", func() bool {
+			return len(must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.kept(ctx, 1), "node")
+		})
+	}
+}
+
+// Writers of one register, several of them with one key, all get tags of their own, and the greatest stays.
+func TestSignedWritersMeet(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	h.lie(3, fault.Split)
+	var mu sync.Mutex // guards values
+	values := map[message.Tag]string{}
+	var wg sync.WaitGroup
+	for w := range 6 {
+		wg.Go(func() {
+			for i := range 10 {
+				value := fmt.Sprint(w, "/", i)
+				tag, err := h.nodes[message.NodeID(w%3)].heap.WriteRegister(ctx, 1, []byte(value))
+				mu.Lock()
+				if _, twice := values[tag]; err != nil || twice {
+					t.Errorf("%s: %s, %v", value, tag, err)
+				}
+				values[tag] = value
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	var last message.Tag
+	for tag := range values {
+		if tag.Compare(last) > 0 {
+			last = tag
+		}
+	}
+	h.register(ctx, h.nodes[3].heap, 1, values[last])
+}
+
+func TestSignedRefusals(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	heap := h.nodes[0].heap
+	largest := bytes.Repeat([]byte("x"), message.MaxSigned)
+	must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
+	if _, err := heap.WriteRegister(ctx, 1, append(largest, 'x')); message.CodeOf(err) != message.InvalidArgument {
+		t.Errorf("one byte more: %v", err)
+	}
+	for op, want := range map[message.Op]message.Code{message.REGPUT: message.Unsupported, message.REGSTORE: message.Forbidden} {
+		q := signed.Request{Op: message.REGSTORE, Register: message.RegisterID{Address: 1}, Epoch: 1}
+		q.Record.Tag.TS = 9
+		m := q.Message()
+		m.Op = op
+		m.SetTag(q.Record.Tag)
+		if a, err := heap.Ask(ctx, 1, m); err == nil && a.Status != want || err != nil && message.CodeOf(err) != want {
+			t.Errorf("%s without signatures: %v, %v", op, a, err)
+		}
+	}
+	h.register(ctx, h.nodes[1].heap, 1, string(largest))
+	h.eventually(ctx, "a list with the size of the value alone", func() bool {
+		rows := must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
+		return len(rows) == 1 && rows[0].Size == message.MaxSigned
+	})
+}
+
+// A write that was given up with permits of two replicas is finished by the client's next one, which they would refuse otherwise.
+func TestSignedWriteThatWasGivenUp(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	heap := h.nodes[0].heap
+	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+	for _, id := range []message.NodeID{2, 3} {
+		h.nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
+	}
+	value := []byte("second")
+	for {
+		soon, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		_, err := heap.WriteRegister(soon, 1, value)
+		if cancel(); err != nil && strings.Contains(err.Error(), "may still appear") {
+			break
+		} else if ctx.Err() != nil {
+			t.Fatal(err)
+		}
+	}
+	clear(value) // it is the caller's again
+	for _, id := range []message.NodeID{2, 3} {
+		h.nodes[id].SetFaults(fault.View{})
+	}
+	h.lie(3, fault.Silent)
+	if tag := must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
+		t.Errorf("the third write has tag %s", tag)
+	}
+	h.register(ctx, h.nodes[1].heap, 1, "third")
+}
+
+// rogue is a client that follows the protocol only as far as it likes.
+type rogue struct {
+	h   *herd
+	key signed.PrivateKey
+}
+
+// until drives a write of register 1 until it would store its value. False: it gets no certificate, because replicas forbid it.
+func (r rogue) until(ctx context.Context, value string) (record signed.Record, certified bool) {
+	heap := r.h.nodes[0].heap
+	trust := signed.NewTrust(must[*message.Directory](r.h.t)(heap.Decided(ctx)), signed.Verify)
+	var salt signed.Nonce
+	_, _ = rand.Read(salt[:])
+	op := signed.NewWrite(trust, message.RegisterID{Address: 1}, salt, r.key, []byte(value))
+	for forbidden := map[message.Member]bool{}; len(forbidden) <= 1 && ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+		q := op.Request()
+		if q.Op == message.REGSTORE && string(q.Record.Value) == value {
+			return q.Record, true
+		}
+		m := q.Message()
+		m.Epoch = trust.Directory
+		for _, to := range op.Waiting() {
+			own := *m
+			a, err := heap.Ask(ctx, to.Node, &own)
+			if err == nil {
+				err = a.Err()
+			}
+			if message.CodeOf(err) == message.Forbidden {
+				forbidden[to] = true
+			} else if err == nil && op.Step(must[signed.Reply](r.h.t)(signed.ParseReply(a.Data))) {
+				break
+			}
+		}
+	}
+	return record, false
+}
+
+// A client keeps one write in reserve and gets no second one, also after all replicas have restarted (QUORUM5). Shut out, it gets none
+// when that one is overwritten (DIRECTORY18).
+func TestLyingClient(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	restart := func() {
+		for id := range message.NodeID(4) {
+			h.stop(id)
+		}
+		for id := range message.NodeID(4) {
+			h.start(id, true)
+		}
+		for _, n := range h.nodes {
+			h.ready(n)
+		}
+	}
+	r := rogue{h, signed.NewKey(make([]byte, 32))}
+	if err := h.nodes[0].heap.Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
+		t.Fatal(err)
+	}
+	if _, ok := r.until(ctx, "in reserve"); !ok {
+		t.Fatal("it gets no certificate")
+	}
+	restart()
+	if _, ok := r.until(ctx, "another"); ok {
+		t.Error("it gets a second certificate")
+	}
+	heap := h.nodes[1].heap
+	for range 2 {
+		must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
+	}
+	if err := heap.ShutOut(ctx, r.key.Public()); err != nil {
+		t.Fatal(err)
+	}
+	restart()
+	if _, ok := r.until(ctx, "shut out"); ok {
+		t.Error("it gets a certificate though it is shut out")
+	}
+	if err := h.nodes[1].heap.AdmitWriter(ctx, r.key.Public()); err != nil {
+		t.Fatal(err)
+	}
+	if _, ok := r.until(ctx, "admitted"); !ok {
+		t.Error("it gets no certificate though it is admitted")
+	}
+	h.register(ctx, h.nodes[2].heap, 1, "honest")
+}
+
+// An honest client that is shut out hears so, and can still read. One whose key has fallen off the list has it listed again.
+func TestSignedClientAndItsKey(t *testing.T) {
+	h, ctx := signedHerd(t, 4)
+	heap, other := h.nodes[0].heap, h.nodes[1].heap
+	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+	if err := other.ShutOut(ctx, heap.Writer()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := heap.WriteRegister(ctx, 1, []byte("second")); message.CodeOf(err) != message.Forbidden {
+		t.Errorf("shut out: %v", err)
+	}
+	h.register(ctx, heap, 1, "first")
+	leave := message.New(message.REGKEY)
+	leave.Value, leave.Data = message.KeyLeave, message.JSON(message.Writer{Key: heap.Writer()})
+	if err := other.AdmitWriter(ctx, heap.Writer()); err != nil {
+		t.Fatal(err)
+	}
+	h.eventually(ctx, "the key's removal", func() bool {
+		for id := range h.nodes {
+			m := *leave
+			if a, err := other.Ask(ctx, id, &m); err == nil && a.Status == message.Done {
+				return true
+			}
+		}
+		return false
+	})
+	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
+	h.register(ctx, other, 1, "third")
+}
+
+// QUORUM6: a replica catches up, and registers move, while a liar lists values that there are not. Certificates outlive their signers.
+func TestSignedRegistersMoveBesideALiar(t *testing.T) {
+	h, ctx := signedHerd(t, 6)
+	heap := h.nodes[0].heap
+	spread := func(nodes ...message.NodeID) {
+		t.Helper()
+		if err := heap.SpreadRegisters(ctx, nodes, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	spread(0, 1, 2, 3)
+	h.stop(3)
+	for i := range uint64(20) {
+		must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
+	}
+	h.lie(1, fault.Other)
+	h.ready(h.start(3, true))
+	h.eventually(ctx, "catching up", func() bool {
+		rows, _ := heap.ListRegisters(ctx, 3, 0, 100)
+		for _, r := range rows {
+			if r.Tag.TS != 1 {
+				t.Fatalf("node 3 has stored %+v", r)
+			}
+		}
+		return len(rows) == 20
+	})
+	spread(0, 1, 4, 5)
+	h.stop(2)
+	h.stop(3)
+	for i := range uint64(20) {
+		h.register(ctx, h.nodes[5].heap, i, fmt.Sprint("value ", i))
+	}
+}
+
+// QUORUM6: a member that lists a register without a certificate is left out of the move, and the register does not come about.
+func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
+	h, ctx := signedHerd(t, 5)
+	heap := h.nodes[0].heap
+	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {
+		t.Fatal(err)
+	}
+	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("true")))
+	cfg := h.nodes[2].cfg
+	h.stop(2)
+	store := must[*disk.Store](t)(disk.Open(filepath.Join(cfg.Dir, "registers"), disk.Identity{Cluster: cfg.Settings.Cluster, Node: 2, Incarnation: cfg.Incarnation},
+		disk.Options{Shards: ring.Shards, Shard: ring.Shard}))
+	invented, kept := signed.Record{Value: []byte("invented")}, make(chan error, 1)
+	invented.Tag.TS = 7
+	store.Put(message.RegisterID{Address: 2}, invented.Tag, invented.Append(nil), func(err error) { kept <- err })
+	if err := errors.Join(<-kept, store.Close()); err != nil {
+		t.Fatal(err)
+	}
+	h.ready(h.start(2, true))
+
+	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 4}, nil); err != nil {
+		t.Fatal(err)
+	}
+	h.stop(3)
+	h.register(ctx, h.nodes[4].heap, 1, "true")
+	rows, err := heap.ListRegisters(ctx, 4, 0, 100)
+	if err != nil || len(rows) > 1 || len(rows) == 1 && rows[0].Tag.TS != 1 {
+		t.Errorf("the new replica has %+v: %v", rows, err)
+	}
+}
