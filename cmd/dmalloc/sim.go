@@ -40,6 +40,7 @@ func simCommand() *cobra.Command {
 		ops         int
 		salt        uint64
 		story       bool
+		lying       bool
 		output      string
 	)
 	cmd := &cobra.Command{
@@ -49,11 +50,17 @@ func simCommand() *cobra.Command {
 clients run in one goroutine, under a seed. Messages are lost, doubled and late. Leaders are deposed. Leases are
 granted, revoked and outlived. Nodes crash, freeze, lose their disks, join, leave and are replaced. Each history is
 checked. One that fails is made smaller and told as a story.
-The same seed plays the same history: --seed N --story tells it.`,
+The same seed plays the same history: --seed N --story tells it.
+
+With --liars it plays signed registers instead, of which f of 3f+1 replicas and one client lie. --without then names one
+rule of the protocol to leave out, and the story shows what the liars make of that.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
 				return usage("-o %s: use table or json", output)
+			}
+			if lying {
+				return simLiars(cmd.Context(), from, count, workers, without, story, output == "json")
 			}
 			faults, err := sim.ParseFaults(without)
 			if err != nil {
@@ -106,7 +113,8 @@ The same seed plays the same history: --seed N --story tells it.`,
 	fl.Uint64Var(&count, "count", 2000, "how many histories")
 	fl.IntVar(&workers, "workers", runtime.NumCPU(), "histories at once")
 	fl.BoolVar(&story, "story", false, "play the one history of --seed and tell it")
-	fl.StringVar(&without, "without", "", "leave these faults out")
+	fl.BoolVar(&lying, "liars", false, "play signed registers, with replicas and a client that lie")
+	fl.StringVar(&without, "without", "", "leave these faults out; with --liars, this rule")
 	fl.IntVar(&clients, "clients", 0, "clients of the story; 0 leaves it to the seed")
 	fl.IntVar(&ops, "ops", 0, "operations of each client of the story; 0 leaves it to the seed")
 	fl.Uint64Var(&salt, "salt", 0, "names a story that was made smaller: take it from the command that sim prints")

@@ -1,0 +1,158 @@
+package liars
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// client is an honest one. It has one operation under way at a time.
+type client struct {
+	w      *world
+	name   string
+	key    key
+	writes bool
+	left   int // operations
+
+	trust *signed.Trust // may be old
+	op    *signed.Operation
+	began int
+	then  func(signed.Record)
+	dies  bool // in the last round of a write
+}
+
+// next begins an operation, if one is left.
+func (c *client) next() {
+	w := c.w
+	if c.left--; c.left < 0 {
+		return
+	}
+	again := func() { w.after(w.dice.IntN(30), c.next) }
+	if c.writes && w.chance(60) {
+		c.dies = w.chance(15)
+		c.write(w.register(), again)
+		return
+	}
+	number := w.register()
+	c.read(number, func(r signed.Record) {
+		if r.Tag.IsZero() || !w.chance(15) {
+			again()
+			return
+		}
+		suspects := w.trust.Groups(idOf(number)).Members()
+		audit := signed.NewAudit(w.trust, idOf(number), w.nonce(), suspects[w.dice.IntN(len(suspects))], r)
+		(&client{w: w, name: c.name + "'s audit"}).run(audit, nil)
+		again()
+	})
+}
+
+func (c *client) believes() *signed.Trust {
+	if c.trust == nil {
+		c.trust = c.w.trust
+	}
+	return c.trust
+}
+
+func (c *client) write(number int, then func()) {
+	w := c.w
+	value := fmt.Sprintf("%s, value %d", c.name, w.events)
+	written := w.history.write(number, value, c.key.Public().Writer())
+	w.tell("%s writes %q to register %d", c.name, value, number)
+	c.run(signed.NewWrite(c.believes(), idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
+		w.tell("%s has written it under %s", c.name, r.Tag)
+		written()
+		c.ended(r)
+		then()
+	})
+}
+
+func (c *client) read(number int, then func(signed.Record)) {
+	w := c.w
+	seen := w.history.read(number)
+	w.tell("%s reads register %d", c.name, number)
+	c.run(signed.NewRead(c.believes(), idOf(number), w.nonce()), func(r signed.Record) {
+		w.tell("%s has read %q under %s", c.name, r.Value, r.Tag)
+		seen(r)
+		c.ended(r)
+		then(r)
+	})
+}
+
+func (c *client) ended(r signed.Record) {
+	w := c.w
+	if w.Operations++; r.Tag.TS > w.history.writes {
+		w.fail("LIARS2: %s meets timestamp %d after %d writes", c.name, r.Tag.TS, w.history.writes)
+	}
+}
+
+// run drives an operation. One without then is an audit, which a liar may keep waiting for ever.
+func (c *client) run(op *signed.Operation, then func(signed.Record)) {
+	c.op, c.began, c.then = op, c.w.now, then
+	c.send()
+	c.w.after(resendIn, func() { c.resend(op) })
+}
+
+func (c *client) resend(op *signed.Operation) {
+	w := c.w
+	switch {
+	case c.op != op || c.then == nil:
+	case w.now > c.began+patience:
+		w.fail("LIARS4: %s waits for ever for %s of replicas %v", c.name, op.Request().Op, op.Waiting())
+	default:
+		if w.chance(50) {
+			c.trust = w.trust
+			op.Follow(c.trust)
+		}
+		c.send()
+		w.after(resendIn, func() { c.resend(op) })
+	}
+}
+
+func (c *client) send() {
+	w, op := c.w, c.op
+	q := *op.Request()
+	hear := func(a signed.Reply) { c.hear(op, a) }
+	to := op.Waiting()
+	if c.dies && q.Op == message.REGSTORE && q.Record.Writer.By == c.key.Public() {
+		w.tell("%s dies while it stores %s", c.name, q.Record.Tag)
+		to, c.op = to[w.dice.IntN(len(to)):][:1], nil
+	}
+	w.plot.overhear(&q, signed.Reply{})
+	for _, m := range to {
+		r := w.replicas[m.Node]
+		if r.lies {
+			w.plot.answer(r, &q, func(a signed.Reply) { w.Lies++; w.after(1, func() { hear(a) }) })
+			continue
+		}
+		w.carry(func() {
+			if a, err := r.answer(&q); err == nil {
+				w.carry(func() { hear(a) })
+			}
+		})
+	}
+}
+
+func (c *client) hear(op *signed.Operation, a signed.Reply) {
+	w := c.w
+	if c.op != op {
+		return
+	}
+	ended := op.Step(a)
+	for _, e := range op.Evidence() {
+		if w.Convicted++; !w.weigh(e) {
+			w.fail("LIARS5: %s has evidence against replica %s that proves nothing", c.name, e.Member)
+		}
+	}
+	switch r, err := op.Result(); {
+	case !ended:
+	case !op.Done():
+		c.send()
+	case err != nil:
+		w.fail("LIARS2: %s: %v", c.name, err)
+	default:
+		if c.op = nil; c.then != nil {
+			c.then(r)
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package liars
+
+import (
+	"crypto/sha256"
+	"math"
+	"slices"
+
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// deeds are what the lying client does to a register. It reaches each replica at once.
+func deeds() []func(p *plot, number int) {
+	return []func(*plot, int){(*plot).hoard, (*plot).writeSome, (*plot).twice, (*plot).twice, (*plot).exhaust, (*plot).forge, (*plot).smuggle, (*plot).frame}
+}
+
+// attempt is a tag for which the lying client asks permits, and the record that it names as its base.
+type attempt struct {
+	base signed.Record
+	ts   uint64
+	name message.PublicKey // of the writer that it claims to be
+	bare bool              // only liars have signed the base
+}
+
+// ask has a request answered by replicas of the register, the liars first, until take has enough.
+func (p *plot) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
+	w := p.w
+	q.Register, q.Epoch, q.Nonce, q.Most = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
+	p.overhear(&q, signed.Reply{})
+	groups := w.trust.Groups(q.Register)
+	if q.Op == message.REGPERMIT {
+		groups = groups[:1]
+	}
+	all := slices.Clone(groups.Members())
+	w.dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	for _, lying := range []bool{true, false} {
+		for _, m := range all {
+			r := w.replicas[m.Node]
+			if r.lies != lying || !lying && !w.chance(share) {
+				continue
+			}
+			var a signed.Reply
+			var err error
+			switch {
+			case !lying:
+				a, err = r.answer(&q)
+			case q.Op == message.REGSHOW:
+				continue
+			default:
+				p.answer(r, &q, func(said signed.Reply) { a = said })
+			}
+			if err == nil && take(a) {
+				return
+			}
+		}
+	}
+}
+
+// store sends a record to a share of the honest replicas, and returns the acknowledgements.
+func (p *plot) store(number int, r signed.Record, share int) (said []signed.Statement) {
+	p.ask(number, signed.Request{Op: message.REGSTORE, Record: r}, share, func(a signed.Reply) bool {
+		said = append(said, a.Statement)
+		return false
+	})
+	return said
+}
+
+// next is the attempt that an honest writer would make.
+func (p *plot) next(number int) *attempt {
+	x := &attempt{name: p.key.Public()}
+	p.ask(number, signed.Request{Op: message.REGSHOW}, 100, func(a signed.Reply) bool {
+		if a.Tag.Compare(x.base.Tag) > 0 {
+			x.base = a.Record
+		}
+		return false
+	})
+	x.ts = x.base.Tag.TS + 1
+	return x
+}
+
+// certify asks for permits, of as few honest replicas as it can. A certified write is kept in reserve.
+func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
+	w, t := p.w, p.w.trust
+	r.Value = p.fresh(number)
+	r.Tag, r.Digest = message.Tag{TS: x.ts, Writer: x.name.Writer(), Op: t.Stamp()}, sha256.Sum256(r.Value)
+	q := signed.Request{Op: message.REGPERMIT}
+	q.Write = t.Sign(p.key, signed.Statement{Claim: signed.Written, Register: idOf(number), Epoch: r.Tag.Op, Tag: r.Tag, Seal: r.Digest})
+	q.Write.By = x.name
+	r.Writer = signed.Mark{By: x.name, Sig: q.Write.Sig}
+	switch {
+	case x.bare:
+		q.Base = []signed.Statement{{Claim: signed.Stored, Register: idOf(number), Epoch: t.Registers.Epoch, Tag: x.base.Tag}}
+	case !x.base.Tag.IsZero():
+		q.Base = p.store(number, x.base, 100)
+	}
+	p.ask(number, q, 100, func(a signed.Reply) bool {
+		r.Permits = append(r.Permits, signed.Mark{By: a.By, Sig: a.Sig})
+		ok = t.Check(idOf(number), &r) == nil
+		return ok
+	})
+	if !ok {
+		return r, false
+	}
+	w.tell("the lying client has a certificate for %q under %s of register %d", r.Value, r.Tag, number)
+	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
+	if slices.ContainsFunc(p.reserve[number], func(o signed.Record) bool { return o.Tag == r.Tag }) && !slices.ContainsFunc(w.replicas, outdated) {
+		w.fail("LIARS6: tag %s of register %d has two values", r.Tag, number)
+	}
+	p.reserve[number] = append(p.reserve[number], r)
+	return r, true
+}
+
+// try stores what gets a certificate, on a share of the honest replicas.
+func (p *plot) try(number int, x *attempt, share int) {
+	if r, ok := p.certify(number, x); ok {
+		p.store(number, r, share)
+	}
+}
+
+// hoard gets a certificate, and stores nothing.
+func (p *plot) hoard(number int) { p.certify(number, p.next(number)) }
+
+// writeSome writes to some of the replicas only.
+func (p *plot) writeSome(number int) { p.try(number, p.next(number), 40) }
+
+// twice asks for the tag of its last attempt again, with another value.
+func (p *plot) twice(number int) {
+	if p.last[number] == nil {
+		p.last[number] = p.next(number)
+	}
+	for range 2 {
+		p.try(number, p.last[number], 35)
+	}
+}
+
+// exhaust asks for the last timestamp.
+func (p *plot) exhaust(number int) {
+	x := p.next(number)
+	if x.ts, x.bare = math.MaxUint64, p.w.chance(50); x.bare {
+		x.base.Tag.TS = math.MaxUint64 - 1
+	}
+	p.try(number, x, 100)
+}
+
+// forge writes in the name of an honest client.
+func (p *plot) forge(number int) {
+	x := p.next(number)
+	x.name = p.w.directory.Current().Writers[0].Key
+	p.try(number, x, 100)
+}
+
+// smuggle stores a record that has the permit of one liar, as often as a quorum has replicas, or no permit at all.
+func (p *plot) smuggle(number int) {
+	x := p.next(number)
+	x.ts += 1000
+	r, _ := p.certify(number, x)
+	if len(r.Permits) > 0 {
+		r.Permits = slices.Repeat(r.Permits[:1], p.w.dice.IntN(2)*signed.Quorum(p.w.trust.Registers.Replicas))
+	}
+	p.store(number, r, 100)
+}
+
+// frame makes evidence of what honest replicas have answered: LIARS5.
+func (p *plot) frame(number int) {
+	w, all := p.w, p.answers[number]
+	for i := 0; i < len(all) && i < 12; i++ {
+		shown := all[i]
+		if shown.Claim != signed.Shown {
+			continue
+		}
+		accused, _ := w.trust.Member(shown.By)
+		e := signed.Evidence{Cluster: w.trust.Cluster, Member: accused, Answer: shown.Statement, Certificate: shown.Record.Certificate}
+		w.weigh(e)
+		e.Value = shown.Record.Digest
+		w.weigh(e)
+		for _, stored := range all[i:] {
+			if e.Earlier = stored.Statement; stored.Claim == signed.Stored && stored.By == shown.By {
+				w.weigh(e)
+			}
+		}
+	}
+}

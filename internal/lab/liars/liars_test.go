@@ -1,0 +1,45 @@
+package liars
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/core/signed"
+)
+
+// .ci/run plays 20,000 more.
+func TestHistories(t *testing.T) {
+	total, err := Many(t.Context(), Config{}, 1000, 2, nil)
+	if f := total.Failed; f != nil {
+		t.Fatalf("%s\nseed %d: %v", strings.Join(f.Story, "\n"), f.Config.Seed, f.Err)
+	}
+	if err != nil || total.Histories != 1000 || total.Lies == 0 || total.Convicted == 0 || total.Left == 0 {
+		t.Errorf("%+v, %v", total, err)
+	}
+}
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	for _, rule := range signed.Rules() {
+		t.Run(rule.String(), func(t *testing.T) {
+			total, _ := Many(t.Context(), Config{Without: rule}, 20_000, 2, nil)
+			f := total.Failed
+			if f == nil {
+				t.Fatal("20,000 histories pass without it")
+			}
+			if with := Run(Config{Seed: f.Config.Seed}); with.Err != nil {
+				t.Errorf("seed %d fails with the rule, too: %v", f.Config.Seed, with.Err)
+			}
+			t.Logf("seed %d: %v", f.Config.Seed, f.Err)
+		})
+	}
+}
+
+func TestASeedIsAHistory(t *testing.T) {
+	for seed := range uint64(20) {
+		c := Config{Seed: seed, Tell: true}
+		if a, b := Run(c), Run(c); !reflect.DeepEqual(a, b) || len(a.Story) == 0 {
+			t.Fatalf("seed %d plays\n%s\nand then\n%s", seed, strings.Join(a.Story, "\n"), strings.Join(b.Story, "\n"))
+		}
+	}
+}

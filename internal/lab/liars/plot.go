@@ -1,0 +1,169 @@
+package liars
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// plot is what the lying replicas and the lying client know together.
+type plot struct {
+	w       *world
+	key     key   // of the client
+	lies    []lie // that the replicas tell in this history
+	records [registers][]signed.Record
+	answers [registers][]signed.Reply // of honest replicas
+	reserve [registers][]signed.Record
+	last    [registers]*attempt
+}
+
+// lie is one way to answer a request that shows a register.
+type lie func(p *plot, r *replica, q *signed.Request, say func(signed.Reply))
+
+func lies() []lie {
+	return []lie{
+		func(*plot, *replica, *signed.Request, func(signed.Reply)) {}, // silence
+		func(_ *plot, r *replica, q *signed.Request, say func(signed.Reply)) {
+			say(r.judge().Shown(q, signed.Record{}))
+		},
+		(*plot).showAny, (*plot).showAny, (*plot).showOther, (*plot).showElsewhere, (*plot).speakForAll, (*plot).replay,
+	}
+}
+
+func (p *plot) begin(w *world) {
+	p.w, p.key = w, w.writer()
+	all := lies()
+	for range 1 + w.dice.IntN(2) {
+		p.lies = append(p.lies, all[w.dice.IntN(len(all))])
+	}
+	deeds := deeds()
+	favourite := deeds[w.dice.IntN(len(deeds))]
+	for range w.dice.IntN(6) {
+		deed := favourite
+		if w.chance(30) {
+			deed = deeds[w.dice.IntN(len(deeds))]
+		}
+		w.after(w.dice.IntN(busyTime), func() { deed(p, w.register()) })
+	}
+}
+
+func (p *plot) overhear(q *signed.Request, a signed.Reply) {
+	at := q.Register.Address
+	if a.Claim == signed.Shown || a.Claim == signed.Stored {
+		p.answers[at] = append(p.answers[at], a)
+	}
+	if a.Claim == 0 && q.Op == message.REGSTORE && !slices.ContainsFunc(p.records[at], func(r signed.Record) bool { return r.Digest == q.Record.Digest }) {
+		p.records[at] = append(p.records[at], q.Record)
+	}
+}
+
+// answer is what a lying replica does with a request. It permits and acknowledges everything.
+func (p *plot) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
+	switch q.Op {
+	case message.REGSHOW:
+		p.lies[p.w.dice.IntN(len(p.lies))](p, r, q, say)
+	case message.REGSTORE:
+		a := r.judge().Stored(q)
+		say(a)
+		say(a)
+	default:
+		say(r.judge().Permitted(q))
+	}
+}
+
+// anyRecord is one that the register has had, or that somebody tried to give it.
+func (p *plot) anyRecord(number uint64) signed.Record {
+	all := p.records[number]
+	if len(all) == 0 {
+		return signed.Record{}
+	}
+	return all[len(all)-1-p.w.dice.IntN(min(len(all), 3))]
+}
+
+func (p *plot) showAny(r *replica, q *signed.Request, say func(signed.Reply)) {
+	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
+	say(a)
+	say(a)
+}
+
+func (p *plot) showOther(r *replica, q *signed.Request, say func(signed.Reply)) {
+	x := p.anyRecord(q.Register.Address)
+	if x.Value = []byte("made up"); p.w.chance(50) {
+		x.Tag.TS++
+		x.Digest = sha256.Sum256(x.Value)
+	}
+	say(r.judge().ShownAsItIs(q, x))
+}
+
+func (p *plot) showElsewhere(r *replica, q *signed.Request, say func(signed.Reply)) {
+	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address)))
+}
+
+// speakForAll answers in the names of the other replicas, too.
+func (p *plot) speakForAll(r *replica, q *signed.Request, say func(signed.Reply)) {
+	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
+	for _, other := range p.w.replicas {
+		a.By = other.key.Public()
+		say(a)
+	}
+}
+
+// replay repeats what honest replicas have answered earlier.
+func (p *plot) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
+	say(r.judge().Shown(q, signed.Record{}))
+	all := p.answers[q.Register.Address]
+	for _, a := range all[:min(len(all), 8)] {
+		say(a)
+	}
+}
+
+// end has the client hoard writes and be shut out. Then its friends bring out one after the other, and the last client looks: LIARS3.
+func (p *plot) end(c *client) {
+	w := p.w
+	now := func() (r signed.Record) {
+		c.read(0, func(x signed.Record) { r = x })
+		w.play()
+		return r
+	}
+	p.hoard(0)
+	if w.chance(50) {
+		c.write(0, func() {})
+		w.play()
+		p.hoard(0)
+	}
+	w.decide(message.REGKEY, message.KeyShut, message.Writer{Key: p.key.Public()})
+	w.play()
+	w.tell("the lying client is shut out")
+	seen := now()
+	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
+	for i, tries := 0, 2; w.Err == nil && (i < len(p.reserve[0]) || tries > 0); {
+		if i == len(p.reserve[0]) {
+			tries--
+			p.hoard(0)
+			continue
+		}
+		x := p.reserve[0][i]
+		if i++; x.Tag.Compare(seen.Tag) < 0 {
+			continue
+		}
+		p.store(0, x, 100)
+		next := now()
+		if next.Digest != seen.Digest && next.Writer.By == p.key.Public() {
+			w.Left++
+		}
+		seen = next
+	}
+	if w.Left > 1+w.moves {
+		w.fail("LIARS3: the client that was shut out has left %d writes behind; members changed %d times", w.Left, w.moves)
+	}
+}
+
+// fresh is a value that the lying client may be said to write from now on.
+func (p *plot) fresh(number int) []byte {
+	text := fmt.Sprint("the lying client, value ", p.w.history.writes)
+	p.w.history.write(number, text, p.key.Public().Writer())
+	return []byte(text)
+}

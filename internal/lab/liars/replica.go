@@ -1,0 +1,54 @@
+package liars
+
+import (
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// replica is a node's part of the registers. Its disk takes no time.
+type replica struct {
+	w    *world
+	self message.Member
+	key  key
+	lies bool
+
+	trust    *signed.Trust
+	records  [registers]signed.Record
+	promises [registers]signed.Promises
+}
+
+func (r *replica) learn() { r.trust = r.w.trust }
+
+func (r *replica) restart() {
+	if r.w.tell("replica %s restarts", r.self); r.w.Config.Without == signed.KeepPromises {
+		clear(r.promises[:])
+	}
+}
+
+func (r *replica) judge() signed.Replica {
+	return signed.Replica{Trust: r.trust, Self: r.self, Key: r.key}
+}
+
+// answer is what an honest replica does with a request.
+func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
+	j, at := r.judge(), q.Register.Address
+	if err := j.Judge(q); err != nil {
+		return a, err
+	}
+	switch q.Op {
+	case message.REGSHOW:
+		a = j.Shown(q, r.records[at])
+	case message.REGSTORE:
+		if q.Record.Tag.Compare(r.records[at].Tag) > 0 {
+			r.records[at] = q.Record
+		}
+		a = j.Stored(q)
+	default:
+		if r.promises[at], err = j.Promise(q, r.promises[at]); err != nil {
+			return a, err
+		}
+		a = j.Permitted(q)
+	}
+	r.w.plot.overhear(q, a)
+	return a, nil
+}

@@ -1,0 +1,257 @@
+package liars
+
+import (
+	"container/heap"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
+	"dmalloc/message"
+)
+
+// Config chooses a history.
+type Config struct {
+	Seed    uint64
+	Without signed.Rule
+	Tell    bool // keep the story
+}
+
+// Result is what came of a history.
+type Result struct {
+	Config     Config
+	Err        error // the first promise that was broken
+	Story      []string
+	Operations int // of honest clients
+	Lies       int // answers of liars
+	Convicted  int // pieces of evidence against liars
+	Left       int // writes of the lying client that took effect after it was shut out
+}
+
+const (
+	spares    = 3   // nodes that keep no registers at first
+	registers = 2   // that are used
+	busyTime  = 600 // ticks in which things are set off
+	resendIn  = 120
+	patience  = 100 * resendIn // of an operation: LIARS4
+)
+
+// key is a stand-in for Ed25519. Whoever has one can sign, so the liars are given only their own.
+type key message.PublicKey
+
+func (k key) Public() message.PublicKey { return message.PublicKey(k) }
+
+func (k key) Sign(d signed.Digest) (s signed.Signature) {
+	copy(s[copy(s[:], d[:]):], k[:])
+	return s
+}
+
+func verify(k message.PublicKey, d signed.Digest, s signed.Signature) bool {
+	return key(k).Sign(d) == s
+}
+
+// event is something that happens at a time.
+type event struct {
+	at, order int
+	do        func()
+}
+
+type agenda []event
+
+func (a agenda) Len() int      { return len(a) }
+func (a agenda) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
+func (a *agenda) Push(x any)   { *a = append(*a, x.(event)) }
+
+func (a agenda) Less(i, j int) bool {
+	return a[i].at < a[j].at || a[i].at == a[j].at && a[i].order < a[j].order
+}
+
+func (a *agenda) Pop() any {
+	last := (*a)[len(*a)-1]
+	*a = (*a)[:len(*a)-1]
+	return last
+}
+
+type world struct {
+	Result
+	dice   *rand.Rand
+	now    int
+	events int
+	agenda agenda
+
+	directory *directory.State
+	trust     *signed.Trust // the newest
+	moves     int           // changes of members that were begun
+	replicas  []*replica    // by node
+	plot      plot
+	history   history
+}
+
+// Run plays one history.
+func Run(cfg Config) Result {
+	w := &world{Result: Result{Config: cfg}, dice: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
+	w.found([]int{signed.FewestReplicas, signed.FewestReplicas, signed.MostReplicas}[w.dice.IntN(3)])
+	clients := make([]*client, 2+w.dice.IntN(3))
+	for i := range clients {
+		clients[i] = &client{w: w, name: fmt.Sprint("client ", i), key: w.writer(), writes: i == 0 || w.chance(40), left: 3 + w.dice.IntN(6)}
+		w.after(w.dice.IntN(busyTime/4), clients[i].next)
+	}
+	w.plot.begin(w)
+	for range w.dice.IntN(3) {
+		w.after(w.dice.IntN(busyTime), w.restart)
+	}
+	if w.chance(35) {
+		w.after(w.dice.IntN(busyTime), w.move)
+	}
+	w.play()
+	w.plot.end(&client{w: w, name: "the last client", key: w.writer()})
+	if w.Err == nil {
+		w.Err = w.history.judge()
+	}
+	return w.Result
+}
+
+// found makes the cluster.
+func (w *world) found(n int) {
+	d := ring.Plan(message.Settings{Cluster: "liars", Version: directory.Latest, Nodes: n, Replicas: 1, Companies: 1, RegisterReplicas: n, Signed: true}, nil)
+	for id := range message.NodeID(n + spares) {
+		r := &replica{w: w, self: message.Member{Node: id}, key: key{0: 1, 1: byte(id)}}
+		if w.replicas = append(w.replicas, r); int(id) >= n {
+			d.Nodes, d.Signers = append(d.Nodes, message.Node{ID: id}), append(d.Signers, message.Signer{Member: r.self})
+		}
+		d.Signers[id].Key = r.key.Public()
+	}
+	w.directory = directory.New(d)
+	for _, i := range w.dice.Perm(n)[:signed.Liars(n)] {
+		w.replicas[i].lies = true
+		w.tell("replica %d lies", i)
+	}
+}
+
+// decide has the directory do a change. Replicas hear of it one by one.
+func (w *world) decide(op message.Op, value uint64, what any) bool {
+	m := message.New(op)
+	m.Value, m.Data = value, message.JSON(what)
+	done := w.directory.Apply(w.directory.Index()+1, &message.Batch{Messages: []*message.Message{m}}).Results[0].Code == message.Done
+	w.trust = signed.NewTrust(w.directory.Current(), verify)
+	w.trust.Without = w.Config.Without
+	for _, r := range w.replicas {
+		if op == message.REGKEY && value == message.KeyList {
+			r.learn()
+		} else {
+			w.after(w.dice.IntN(resendIn), r.learn)
+		}
+	}
+	return done
+}
+
+// writer makes a key, and has it listed.
+func (w *world) writer() key {
+	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.dice.Uint32())}
+	w.decide(message.REGKEY, message.KeyList, message.Writer{Key: k.Public()})
+	return k
+}
+
+func (w *world) restart() {
+	for _, r := range w.replicas {
+		if w.chance(60) {
+			r.restart()
+		}
+	}
+}
+
+// move replaces some members by spare nodes.
+func (w *world) move() {
+	n := w.trust.Registers.Replicas
+	nodes := make([]message.NodeID, n)
+	for i, place := range w.dice.Perm(n) {
+		nodes[i] = message.NodeID(place)
+	}
+	for i := range 1 + w.dice.IntN(spares) {
+		nodes[i] = message.NodeID(n + i)
+	}
+	slices.Sort(nodes)
+	w.moves++
+	w.decide(message.REGCHANGE, 0, nodes)
+	w.tell("registers move to nodes %v in epoch %d", nodes, w.trust.Registers.Epoch)
+	w.copyFrom(0)
+}
+
+// copyFrom copies the registers from one on, and ends the change.
+func (w *world) copyFrom(number int) {
+	if number == registers {
+		w.decide(message.REGDONE, w.trust.Registers.Epoch, nil)
+		w.tell("the move has ended in epoch %d", w.trust.Registers.Epoch)
+		return
+	}
+	c := &client{w: w, name: "the mover"}
+	c.run(signed.NewCopy(w.trust, idOf(number), w.nonce()), func(signed.Record) { w.copyFrom(number + 1) })
+}
+
+func idOf(number int) message.RegisterID { return message.RegisterID{Address: uint64(number)} }
+
+// register is mostly the first, so that operations meet.
+func (w *world) register() int {
+	if w.chance(80) {
+		return 0
+	}
+	return 1
+}
+
+func (w *world) chance(percent int) bool { return w.dice.IntN(100) < percent }
+
+func (w *world) nonce() (n signed.Nonce) {
+	w.events++
+	copy(n[:], fmt.Sprint(w.events))
+	return n
+}
+
+func (w *world) after(ticks int, do func()) {
+	w.events++
+	heap.Push(&w.agenda, event{w.now + ticks, w.events, do})
+}
+
+// carry has a message arrive soon, late, twice or never.
+func (w *world) carry(arrive func()) {
+	switch luck := w.dice.IntN(100); {
+	case luck < 68:
+		w.after(1+w.dice.IntN(3), arrive)
+	case luck < 88:
+		w.after(10+w.dice.IntN(resendIn), arrive)
+	case luck < 91:
+		w.after(1+w.dice.IntN(3), arrive)
+		w.after(w.dice.IntN(2*resendIn), arrive)
+	}
+}
+
+// play goes on until nothing is left to happen.
+func (w *world) play() {
+	for len(w.agenda) > 0 && w.Err == nil {
+		e := heap.Pop(&w.agenda).(event)
+		w.now = e.at
+		e.do()
+	}
+}
+
+func (w *world) fail(format string, args ...any) {
+	if w.Err == nil {
+		w.Err = fmt.Errorf(format, args...)
+	}
+}
+
+func (w *world) tell(format string, args ...any) {
+	if w.Config.Tell {
+		w.Story = append(w.Story, fmt.Sprintf("%5d  ", w.now)+fmt.Sprintf(format, args...))
+	}
+}
+
+// weigh is LIARS5 for one piece of evidence, and says whether it convicts.
+func (w *world) weigh(e signed.Evidence) bool {
+	what, err := w.trust.Convicts(&e)
+	if err == nil && !w.replicas[e.Member.Node].lies {
+		w.fail("LIARS5: replica %s is honest, and convicted: %s", e.Member, what)
+	}
+	return err == nil
+}
