@@ -133,6 +133,10 @@ func Rows(bulk, held uint64) []Row {
 			in(heap, "regread", word, 8, 256), in(heap, peer.ConfirmedRead, word, 8, 256)),
 		rate("register-writes", "register writes, 16 B, 256 in flight", "the same through Raft", "dmalloc", "", 0,
 			in(heap, "regwrite", word, 8, 256), in(heap, "write", word, 8, 256)),
+		signedRow("signed-reads", "signed register reads, 16 B, 4 replicas, 64 in flight", "regread", PerSecond, 64),
+		signedRow("signed-writes", "signed register writes, 16 B, 4 replicas, 64 in flight", "regwrite", PerSecond, 64),
+		signedRow("signed-read-latency", "signed register read, 16 B, 4 replicas, 1 in flight", "regread", Microseconds, 1),
+		signedRow("signed-write-latency", "signed register write, 16 B, 4 replicas, 1 in flight", "regwrite", Microseconds, 1),
 
 		rate("change-etcd", "16 B read, and written if nobody has since, 256 in flight", "etcd get, and Txn that compares the revision", "etcd", peer.Etcd, 3,
 			in(heap, peer.Change, word, 8, 256), in(peer.Etcd, peer.Change, word, 8, 256)),
@@ -179,6 +183,13 @@ func Rows(bulk, held uint64) []Row {
 		}
 	}
 	return append(rows, mappedRows(bulk)...)
+}
+
+// signedRow compares signed registers with plain ones.
+func signedRow(name, text, work string, unit Unit, inFlight int) Row {
+	connections := min(inFlight, 8)
+	return Row{Name: name, Work: text, Against: "plain registers", Group: "dmalloc", Server: peer.Heap, Unit: unit, Most: unit == Microseconds,
+		Ours: in(peer.HeapSigned, work, 16, connections, inFlight), Theirs: in(peer.Heap, work, 16, connections, inFlight)}
 }
 
 // syncRow compares how documents come to a device.

@@ -25,6 +25,7 @@ type Cluster interface {
 type Shape struct {
 	Nodes, Companies, Replicas int
 	RegisterReplicas           int
+	Signed                     bool // registers
 	Memory                     uint64
 }
 

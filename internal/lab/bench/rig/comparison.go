@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"dmalloc/internal/core/signed"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
 )
@@ -73,7 +74,7 @@ func (c *Comparison) End() {
 
 // Open starts a peer, or a heap.
 func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
-	if server == peer.Heap || server == peer.HeapOne || server == peer.HeapFive {
+	if server == peer.Heap || server == peer.HeapOne || server == peer.HeapFive || server == peer.HeapSigned {
 		// The file has to fit beside what else is written; memory that is not written takes none.
 		shape := Shape{Nodes: c.cfg.Replicas, Replicas: c.cfg.Replicas, RegisterReplicas: c.cfg.Replicas, Memory: 3 * max(c.cfg.Size, c.cfg.Held)}
 		switch server {
@@ -81,6 +82,8 @@ func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
 			shape.Companies = 1
 		case peer.HeapFive:
 			shape.Companies = 5
+		case peer.HeapSigned:
+			shape.Nodes, shape.RegisterReplicas, shape.Signed = max(shape.Nodes, signed.FewestReplicas), signed.FewestReplicas, true
 		}
 		h, err := c.cfg.Start(ctx, shape)
 		if err == nil {
