@@ -15,7 +15,7 @@ type Court interface {
 	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
 }
 
-// Lies is what came of the nodes that lied in signed registers.
+// Lies counts the nodes that lied in signed registers, and those that were caught.
 type Lies struct {
 	Lied   []message.NodeID `json:"lied"`   // by more than silence, which cannot be proved
 	Caught []message.NodeID `json:"caught"` // against which there was evidence in the end

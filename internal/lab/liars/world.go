@@ -19,7 +19,7 @@ type Config struct {
 	Tell    bool // keep the story
 }
 
-// Result is what came of a history.
+// Result is the verdict on a history.
 type Result struct {
 	Config     Config
 	Err        error // the first promise that was broken
