@@ -14,18 +14,7 @@ func Shard(r message.RegisterID) int {
 // Replicas are the members that keep a shard, heaviest first: as Owners, by their nodes. A node's new
 // incarnation takes the place of its old one. No node may be there twice.
 func Replicas(shard int, members []message.Member, r int) []message.Member {
-	nodes := make([]message.NodeID, len(members))
-	at := make(map[message.NodeID]message.Member, len(members))
-	for i, m := range members {
-		nodes[i] = m.Node
-		at[m.Node] = m
-	}
-	owners := Owners(mix(uint64(shard)), nodes, r)
-	replicas := make([]message.Member, len(owners))
-	for i, n := range owners {
-		replicas[i] = at[n]
-	}
-	return replicas
+	return heaviest(mix(uint64(shard)), members, r, func(m message.Member) message.NodeID { return m.Node })
 }
 
 // Placement is where each shard's replicas are in one configuration of the registers. It is made once a

@@ -1,7 +1,6 @@
 package ring
 
 import (
-	"cmp"
 	"slices"
 
 	"dmalloc/message"
@@ -29,10 +28,24 @@ func Owners(key uint64, nodes []message.NodeID, r int) []message.NodeID {
 	if r <= 0 || len(nodes) == 0 {
 		return nil
 	}
-	owners := slices.Clone(nodes)
-	slices.SortFunc(owners, func(a, b message.NodeID) int {
-		return cmp.Or(cmp.Compare(weight(key, b), weight(key, a)), cmp.Compare(a, b))
-	})
-	owners = slices.Compact(owners) // equal nodes have equal weights and so stand together
-	return owners[:min(r, len(owners))]
+	return heaviest(key, nodes, r, func(n message.NodeID) message.NodeID { return n })
+}
+
+// heaviest is Owners for whatever stands for a node. It weighs each once, and keeps only the best r in order.
+func heaviest[T any](key uint64, all []T, r int, node func(T) message.NodeID) []T {
+	r = max(0, min(r, len(all)))
+	best, weights := make([]T, 0, r+1), make([]uint64, 0, r+1)
+	for _, x := range all {
+		n := node(x)
+		w, at := weight(key, n), len(best)
+		for at > 0 && (w > weights[at-1] || w == weights[at-1] && n < node(best[at-1])) {
+			at--
+		}
+		if at == r || at > 0 && node(best[at-1]) == n {
+			continue
+		}
+		kept := min(len(best)+1, r)
+		best, weights = slices.Insert(best, at, x)[:kept], slices.Insert(weights, at, w)[:kept]
+	}
+	return best
 }
