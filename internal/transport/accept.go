@@ -95,6 +95,10 @@ func (t *Transport) receive(raw net.Conn) {
 	}
 	if c.class == classMessage {
 		defer t.asking(c)()
+		if c.link != nil {
+			c.link.accepted.Store(c)
+			defer c.link.accepted.CompareAndSwap(c, nil)
+		}
 	}
 	_ = c.run(t.ctx) // nobody waits for this connection in particular: why it ended is the other side's to know
 }

@@ -45,6 +45,42 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 	return id
 }
 
+// Tell sends m to a node that gives no answer. An error means that it is dropped; no error does not mean that it arrives. It
+// takes the connection that the node has dialled rather than make a second one.
+func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
+	m.Source, m.Target = t.cfg.Self, to
+	l, e := t.hop(to)
+	if e != nil {
+		t.count(unroutable)
+		return e
+	}
+	f := &frame{kind: kindRequest, src: t.cfg.Self, dst: to}
+	if c := l.accepted.Load(); c != nil && l.node == to && !l.outlets[classMessage].connected() {
+		return t.put(l, c.queue, f, m)
+	}
+	q, e := l.outlets[classMessage].open()
+	if e != nil {
+		t.count(framesDropped)
+		return e
+	}
+	return t.put(l, q, f, m)
+}
+
+// put queues a frame that nobody answers.
+func (t *Transport) put(l *link, q *queue, f *frame, m *message.Message) error {
+	due, lost := l.judge(f.kind)
+	if lost {
+		return nil
+	}
+	if v, _ := q.put(f, m, due); v != queued {
+		t.count(framesDropped)
+		return unsent(f.dst, message.Busy, "the connection to it takes nothing now")
+	}
+	t.count(framesOut)
+	q.flush()
+	return nil
+}
+
 // Forget gives a request up: its Sink is not told any more what becomes of it, or is just being told. There need be
 // no such request, as there is none of id 0.
 func (t *Transport) Forget(id uint64) {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -18,6 +19,7 @@ import (
 const (
 	nodeBuffer   = 64 << 10 // bytes read at once from a node
 	clientBuffer = 16 << 10 // and from a client: there may be thousands
+	firstBuffer  = 2 << 10  // until more has come at once: between most nodes there is only gossip
 )
 
 // conn is an established connection: one goroutine reads, one writes, and run waits for both.
@@ -61,6 +63,9 @@ func (c *conn) run(ctx context.Context) error {
 		<-ended
 	}
 	reader.Wait()
+	if c.class == classRaft && c.t.cfg.HungUp != nil && c.t.ctx.Err() == nil {
+		c.t.cfg.HungUp(c.node)
+	}
 	return c.why
 }
 
@@ -78,7 +83,7 @@ func (c *conn) read() error {
 	if c.link == nil && c.t.cfg.Self != message.NoNode {
 		size = clientBuffer
 	}
-	r := bufio.NewReaderSize(c.nc, size)
+	r := bufio.NewReaderSize(c.nc, firstBuffer)
 	bound, next := c.class.bound(), nextFrame
 	if c.class == classBulk {
 		next = readFrame // who takes a chunk may keep it
@@ -109,6 +114,9 @@ func (c *conn) read() error {
 			if plantedDouble && err == nil {
 				err = c.dispatch(&f)
 			}
+			if r.Size() < size && f.rest()+r.Buffered() > firstBuffer*3/4 {
+				r = wider(r, c.nc, size)
+			}
 			if f.kind == kindRaft && f.dst == c.t.cfg.Self { // what is passed on is written from where it lies
 				f.done()
 			}
@@ -124,6 +132,12 @@ func (c *conn) read() error {
 			return err
 		}
 	}
+}
+
+// wider goes on where r is, with a buffer of size bytes.
+func wider(r *bufio.Reader, from io.Reader, size int) *bufio.Reader {
+	left, _ := r.Peek(r.Buffered())
+	return bufio.NewReaderSize(io.MultiReader(bytes.NewReader(left), from), size)
 }
 
 func (c *conn) write() error {
@@ -185,8 +199,8 @@ func (c *conn) flush(out net.Buffers) error {
 			continue
 		}
 		n := 1
-		for bytes := len(out[0]); n < len(out) && bytes+len(out[n]) <= writeAtOnce; n++ {
-			bytes += len(out[n])
+		for size := len(out[0]); n < len(out) && size+len(out[n]) <= writeAtOnce; n++ {
+			size += len(out[n])
 		}
 		now := out[:n:n] // WriteTo uses its receiver up
 		wrote, err := now.WriteTo(c.nc)

@@ -58,6 +58,13 @@ func (o *outlet) open() (*queue, *LinkError) {
 	return q, nil
 }
 
+// connected says whether there is a connection, or one is being made.
+func (o *outlet) connected() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.queue != nil
+}
+
 // run dials, and carries the connection until it ends.
 func (o *outlet) run(ctx context.Context, q *queue, address string) {
 	t := o.link.t

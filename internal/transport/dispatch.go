@@ -117,6 +117,9 @@ func (c *conn) request(f *frame, from message.NodeID, role Role, payload []byte)
 // reply sends an answer, or an ALIVE before it, on the connection on which the request came.
 func (x *exchange) reply(a *message.Message) {
 	c, to := x.c, x.from
+	if x.id == 0 && to != message.NoNode { // it came by Tell
+		return
+	}
 	own := *a // the caller may share its answer, for it is kept for repetitions
 	own.Source, own.Target = c.t.cfg.Self, to
 	if len(own.Path) == 0 {

@@ -9,7 +9,7 @@
 //
 // Between two nodes there are three classes of connections: messages, Raft, and bulk (snapshots). So a snapshot never
 // delays a heartbeat. Each node dials one connection of each class. Answers return on the connection on which their
-// request came. To this package Raft's batches and chunks are opaque bytes.
+// request came. A node's request with the id 0 gets no answer, and may travel either way (Tell). To this package Raft's batches and chunks are opaque bytes.
 //
 // # Frames
 //

@@ -28,6 +28,8 @@ type link struct {
 	peer    atomic.Pointer[Peer] // nil: no address is known
 	way     atomic.Pointer[way]  // nil: neither faults nor latency
 	outlets [classes]outlet
+	// The connection for messages that the node has dialled last; nil if that has ended.
+	accepted atomic.Pointer[conn]
 
 	mu      sync.Mutex // guards what follows, from which way is made
 	latency time.Duration

@@ -32,6 +32,8 @@ type Config struct {
 	Handle func(ctx context.Context, from Peer, m *message.Message, reply func(*message.Message))
 	// Raft takes a batch that arrived. It must not block, and not keep the payload.
 	Raft func(from message.NodeID, fromIncarnation uint64, payload []byte)
+	// HungUp hears that a connection for Raft to or from a node has ended, and not by Close. It must not block. nil: nobody does.
+	HungUp func(node message.NodeID)
 	// Chunk takes a piece of a snapshot, and owns it; false ends the sender's stream. It may take its time.
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
 	// Dial makes a connection; nil means TCP.
