@@ -409,6 +409,9 @@ func (r *request) note(format string, args ...any) {
 	}
 }
 
+// manyAsk is the number of nodes from which on they spread their questions for the directory over its owners.
+const manyAsk = 32
+
 // refresh asks for the directory: its owners first, who apply it, then everybody else. The home node comes
 // last: it may be this very process, which knows what this client knows.
 func (h *Heap) refresh(ctx context.Context) {
@@ -421,8 +424,12 @@ func (h *Heap) refresh(ctx context.Context) {
 			order = append(order, n)
 		}
 	}
-	for _, o := range d.Companies[0].Owners {
-		if o.Node != h.cfg.Home {
+	owners, first := d.Companies[0].Owners, 0
+	if h.cfg.HomeFirst && len(d.Nodes) >= manyAsk {
+		first = int(h.cfg.Home)
+	}
+	for i := range owners {
+		if o := owners[(first+i)%len(owners)]; o.Node != h.cfg.Home {
 			add(o.Node)
 		}
 	}

@@ -63,7 +63,7 @@ const (
 	REGDIGEST
 	REGCHANGE // directory: the registers' members shall be those in Data; Value 1: as planned, by nobody's choice, for the directory of epoch Size; Value 0: as a user chose who saw the registers at epoch Size, 0 for any
 	REGDONE   // directory: the change to epoch Value is done
-	GOSSIP    // one packet of the failure detector; its answer says nothing
+	GOSSIP    // one packet of the failure detector; it gets no answer
 	JOB       // do a job, described in Data, where most of its bytes are
 	JOBRUN    // do it here
 	JOBADD    // directory: a module of jobs, described in Data

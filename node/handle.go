@@ -119,7 +119,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 				if a.Status == message.Done { // the log has neither addresses nor what processes are set to
 					n.readDirectory()
 					d := n.directory.Load()
-					a.Epoch, a.Data = d.Epoch, message.JSON(d)
+					a.Epoch, a.Data = d.Epoch, n.encode(d)
 				}
 				reply(a)
 			})
@@ -137,7 +137,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 		}
 	}
 	if m.Epoch != d.Epoch || m.Epoch == 0 {
-		a.Data = message.JSON(d)
+		a.Data = n.encode(d)
 	}
 	reply(a)
 }

@@ -62,6 +62,7 @@ func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWat
 func (n *Node) counters() []message.Counter {
 	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.refused.Load()}}
 	out = append(out, n.host.Traffic()...)
+	out = append(out, n.host.Syncs()...)
 	out = append(out, n.leaseCounters()...)
 	out = append(out, n.runs.counters()...)
 	out = append(out, n.keeper.Counters()...)
@@ -92,6 +93,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 		fmt.Fprintf(w, "dmalloc_register_reads_one_round_ratio %g\n", float64(one)/float64(one+two))
 	}
 	fmt.Fprintf(w, "dmalloc_jobs_running %d\n", n.jobs.Running())
+	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.host.Resting())
 	s := n.Status()
 	for _, b := range s.Detector {
 		for _, state := range []string{"alive", "suspect", "dead"} {

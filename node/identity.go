@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/server/owner"
 	"dmalloc/message"
 )
 
@@ -28,7 +29,8 @@ type identity struct {
 	// Dropped is the greatest replica of each company that was deleted here. Nothing at or below it starts again: going by
 	// a directory of before it would begin anew, or vote, without its memory.
 	Dropped   map[message.CompanyID]uint64 `json:"dropped,omitempty"`
-	Registers bool                         `json:"registers"` // their files are there: without them this incarnation has lost its memory
+	Registers bool                         `json:"registers"`         // their files are there: without them this incarnation has lost its memory
+	Journal   bool                         `json:"journal,omitempty"` // the logs have one, and may lack what it holds
 	// Sum is the CRC-32C of the file without this field; empty in files of programs that kept none.
 	Sum string `json:"sum,omitempty"`
 }
@@ -177,4 +179,17 @@ func writeWhole(path string, b []byte) error {
 		}
 	}
 	return err
+}
+
+// journalFrom is the first version of a cluster whose logs share a journal. Programs that open older ones know none.
+const journalFrom = 5
+
+func (id *identity) journal() owner.Journal {
+	switch {
+	case id.Journal:
+		return owner.KeptJournal
+	case id.Version >= journalFrom:
+		return owner.NewJournal
+	}
+	return owner.NoJournal
 }

@@ -8,18 +8,26 @@ import (
 	"dmalloc/message"
 )
 
-// gossipTime is how long the transport remembers a packet whose answer nobody waits for.
-const gossipTime = 2 * time.Second
-
-// gossiper carries the failure detector's packets: requests whose answers say nothing.
+// gossiper carries the failure detector's packets.
 type gossiper struct{ n *Node }
 
 func (g gossiper) Send(to message.NodeID, packet []byte) error {
 	m := message.New(message.GOSSIP)
 	m.Target, m.Final, m.Data = to, to, packet
-	cancel := g.n.transport.Start(to, m, func() {}, func(*message.Message, error) {})
-	time.AfterFunc(gossipTime, cancel) // a frozen node answers nothing, and must not fill the table of requests
-	return nil
+	return g.n.transport.Tell(to, m)
+}
+
+const (
+	rushFrom  = 32 // nodes
+	rushANode = 150 * time.Millisecond
+)
+
+// rush is how long after its start a node bears with others that answer late: a large cluster may be starting on a few processors.
+func (n *Node) rush() time.Duration {
+	if nodes := n.cfg.Settings.Nodes; nodes >= rushFrom {
+		return time.Duration(nodes) * rushANode
+	}
+	return 0
 }
 
 // openMembers starts the failure detector.
@@ -28,7 +36,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	for i := range nodes {
 		nodes[i] = d.Nodes[i].ID
 	}
-	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: gossiper{n}, Nodes: nodes, Log: n.cfg.Log, Changed: n.pulse.believed,
+	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: gossiper{n}, Nodes: nodes, Log: n.cfg.Log, Changed: n.pulse.believed, Started: n.announced, Rush: n.rush(),
 		Load: func() uint16 {
 			if n.jobs == nil {
 				return 0

@@ -52,6 +52,7 @@ type Config struct {
 	Faults  fault.View // what is wrong on purpose from the start
 	Log     *slog.Logger
 	Journal func() []byte // the last lines of Log, for JOURNAL; nil if nobody keeps them
+	OnGrid  bool          // the start may take 100 ms longer, for fewer wake-ups at rest
 	Debug   bool          // profiles over HTTP
 	// Collect tells the garbage collector how many bytes it should stay within, and by how many percent the heap may grow; nil: nothing does.
 	Collect func(limit uint64, growth int)
@@ -100,6 +101,8 @@ type Node struct {
 	near      *client.Heap // prefers this node's own replicas, for jobs
 
 	directory atomic.Pointer[message.Directory]
+	learnt    atomic.Pointer[message.Directory] // what directory was made of
+	encoded   atomic.Pointer[encoded]
 	told      atomic.Pointer[[]message.Node] // where the launcher says that nodes are
 
 	electMu  sync.Mutex
@@ -115,15 +118,16 @@ type Node struct {
 	disk  faultfs.Switch // under the log and the registers
 	clock atomic.Int64   // nanoseconds that this node's clock is wrong by
 
-	open     atomic.Bool   // the owners are there: requests can be answered
-	moving   atomic.Bool   // a task moves registers
-	planning atomic.Bool   // a task plans for the directory
-	snapping atomic.Bool   // a task takes a snapshot on schedule
-	changes  changes       // only that task uses it
-	asking   atomic.Bool   // a task asks who may be deleted
-	learning atomic.Bool   // a task asks for the directory, of which somebody has a newer one
-	left     chan struct{} // closed when the directory says that this node has left
-	leaving  sync.Once
+	open      atomic.Bool   // the owners are there: requests can be answered
+	moving    atomic.Bool   // a task moves registers
+	planning  atomic.Bool   // a task plans for the directory
+	snapping  atomic.Bool   // a task takes a snapshot on schedule
+	changes   changes       // only that task uses it
+	asking    atomic.Bool   // a task asks who may be deleted
+	learning  atomic.Bool   // a task asks for the directory, of which somebody has a newer one
+	announced chan struct{} // closed when the directory knows of this start
+	left      chan struct{} // closed when the directory says that this node has left
+	leaving   sync.Once
 
 	news   chan struct{} // there is something for watch to do; has room for one
 	newsMu sync.Mutex    // one at a time tells transport and failure detector who is where
@@ -151,7 +155,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Settings.Runs = 0 // what a node hands out by itself, no owner has acknowledged
 	}
 	n := &Node{cfg: cfg, stats: newStats(), started: time.Now(), queries: make(chan struct{}, queries),
-		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), prefer: map[message.CompanyID]bool{}, holds: map[message.CompanyID]longHold{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
+		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, holds: map[message.CompanyID]longHold{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
 	n.pulse, n.feeds, n.album = newPulse(n), newFeeds(n), newAlbum(n)
 	n.mirrors = &mirrors{n: n, all: map[mirrorOf]*mirroring{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -259,10 +263,16 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		Carrier: n.transport, Inbox: &n.inbox, Observer: observer{n}, Led: n.led, Voted: n.pulse.voted,
 		Entry: func(wait, commit time.Duration) { n.stats.queue.add(wait); n.stats.commit.add(commit) },
 		Index: n.stats.readIndex.add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
-		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.keep,
+		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.keep, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
 	})
 	if err != nil {
 		return err
+	}
+	if n.identity.journal() == owner.NewJournal { // before anything is in it
+		n.identity.Journal = true
+		if err := n.identity.save(n.cfg.Dir); err != nil {
+			return err
+		}
 	}
 	for _, c := range initial.Companies {
 		n.host.Know(c.ID, c.Owners)

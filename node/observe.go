@@ -74,6 +74,12 @@ func (n *Node) learn(d *message.Directory) {
 		if old != nil && d.Epoch < old.Epoch {
 			return
 		}
+		if n.learnt.Load() == d && old.Epoch == d.Epoch { // the same again, as at each look of a node at rest
+			n.outgrow(old)
+			n.keeper.Learn(old.Registers) // it may not have been able to keep them
+			return
+		}
+		complete := n.open.Load()
 		next := d.Clone()
 		for i := range next.Nodes {
 			if next.Nodes[i].Address == "" && old != nil && i < len(old.Nodes) {
@@ -82,12 +88,7 @@ func (n *Node) learn(d *message.Directory) {
 		}
 		n.address(next)
 		n.configure(next)
-		if n.holder != nil {
-			n.holder.outgrow(next) // before anybody hears that this node has the directory
-		}
-		if n.runs != nil {
-			n.runs.outgrow(next)
-		}
+		n.outgrow(next) // before anybody hears that this node has the directory
 		if n.directory.CompareAndSwap(old, next) {
 			if n.table != nil {
 				n.table.SetDirectory(next)
@@ -97,6 +98,9 @@ func (n *Node) learn(d *message.Directory) {
 				n.keeper.Learn(next.Registers)
 			}
 			n.spreadNews(false)
+			if complete {
+				n.learnt.Store(d)
+			}
 			if old == nil || old.Epoch != next.Epoch {
 				n.album.learn(next)
 				n.hurry()
@@ -105,6 +109,32 @@ func (n *Node) learn(d *message.Directory) {
 			return
 		}
 	}
+}
+
+// outgrow ends what this node holds of companies that have begun anew.
+func (n *Node) outgrow(d *message.Directory) {
+	if n.holder != nil {
+		n.holder.outgrow(d)
+	}
+	if n.runs != nil {
+		n.runs.outgrow(d)
+	}
+}
+
+// encoded is a directory with its JSON.
+type encoded struct {
+	of   *message.Directory
+	json []byte
+}
+
+// encode encodes each directory once: when it changes, all nodes ask for it. Nobody may change the result.
+func (n *Node) encode(d *message.Directory) []byte {
+	e := n.encoded.Load()
+	if e == nil || e.of != d {
+		e = &encoded{d, message.JSON(d)}
+		n.encoded.Store(e)
+	}
+	return e.json
 }
 
 // configure puts into a directory the settings that may change from one start to the next. Its log does not have

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/grid"
 	"dmalloc/internal/server/owner"
 	"dmalloc/message"
 )
@@ -37,6 +38,7 @@ func (n *Node) announce() {
 		switch message.CodeOf(err) {
 		case message.Done:
 			n.seeStart()
+			close(n.announced)
 			_ = n.heap.ListKey(n.ctx) // or its first write of a signed register does, which then needs the directory's leader
 			return
 		case message.Corrupt:
@@ -97,7 +99,7 @@ func (n *Node) watch() {
 		n.pulse.rest()
 		n.feeds.rest()
 		n.mirrors.look()
-		if timer.Reset(watchEvery); n.unsettled() {
+		if timer.Reset(grid.Until(watchEvery)); n.unsettled() {
 			timer.Reset(watchBusy)
 		}
 		for _, r := range n.host.Replicas() {
@@ -168,6 +170,9 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 	c := d.Company(r.ID)
 	if c == nil || !c.Changing() && !look || n.unsure(c) {
 		return
+	}
+	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.down).Kind == ring.Settled {
+		return // to ask would wake the company
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Second)
 	defer cancel()

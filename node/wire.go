@@ -23,10 +23,11 @@ func (n *Node) openTransport() (err error) {
 			}
 			n.take(from.Role, m, reply)
 		},
-		Raft:  n.inbox.Batch,
-		Chunk: n.inbox.Chunk,
-		Gap:   n.gap,
-		TLS:   client.Options{Certs: n.cfg.Certs}.TLS(),
+		Raft:   n.inbox.Batch,
+		HungUp: n.inbox.HungUp,
+		Chunk:  n.inbox.Chunk,
+		Gap:    n.gap,
+		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
 	})
 	if err != nil {
 		return err

@@ -169,7 +169,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	n, err := node.Start(node.Config{
 		ID: cfg.ID, Settings: cfg.Settings, Hosts: cfg.Hosts, Dir: cfg.Dir, Listener: messages, HTTP: pages, Incarnation: cfg.Incarnation,
 		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Origins: cfg.Origins, Pagers: cfg.Pagers,
-		Collect: collectWithin, Spill: cfg.Spill,
+		Collect: collectWithin, OnGrid: true, Spill: cfg.Spill,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(os.Stderr, kept), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {

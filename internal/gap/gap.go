@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"dmalloc/internal/grid"
 )
 
 const (
@@ -11,7 +13,10 @@ const (
 	// others can elect another leader.
 	Longest = 200 * time.Millisecond
 
-	every = Longest / 8 // between two beats
+	// Between two beats. The time since the last one counts as part of a gap, so a busy process beats often. An idle one saves
+	// the wake-ups, and has no requests that it could refuse for nothing.
+	every  = Longest / 8
+	seldom = Longest / 2
 )
 
 // Moment is a time by the clock of a Watch.
@@ -23,6 +28,7 @@ type Watch struct {
 	seen atomic.Int64 // the last moment at which the process is known to have run
 	over atomic.Int64 // when the last gap was over
 	long atomic.Int64 // how long it was
+	used atomic.Bool  // since the last beat
 }
 
 // New makes a Watch that goes by a clock that never goes back, and goes on while the machine sleeps.
@@ -36,6 +42,9 @@ func New(now func() time.Duration) *Watch {
 func (w *Watch) Now() Moment {
 	if w == nil {
 		return 0
+	}
+	if !w.used.Load() {
+		w.used.Store(true)
 	}
 	return Moment(w.look())
 }
@@ -66,7 +75,7 @@ func (w *Watch) look() int64 {
 // Run beats until ctx ends, and calls noticed after each gap, also one before Run: how long it was, and whether the machine
 // slept. Without Run all that is older than Longest counts as late.
 func (w *Watch) Run(ctx context.Context, noticed func(long time.Duration, slept bool)) {
-	beat := time.NewTicker(every)
+	beat := time.NewTimer(every)
 	defer beat.Stop()
 	last, awake := w.look(), time.Now() // of which the second stands still while the machine sleeps
 	for told := int64(0); ; {
@@ -78,6 +87,11 @@ func (w *Watch) Run(ctx context.Context, noticed func(long time.Duration, slept 
 			noticed(time.Duration(w.long.Load()), slept)
 		}
 		raise(&w.seen, now)
+		if w.used.Swap(false) {
+			beat.Reset(grid.Until(every))
+		} else {
+			beat.Reset(grid.Until(seldom))
+		}
 		select {
 		case <-beat.C:
 		case <-ctx.Done():

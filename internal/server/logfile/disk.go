@@ -19,6 +19,8 @@ type logDisk interface {
 	// WriteDirect writes p and then more at a multiple of sector; both are whole sectors in memory that begins like one. If
 	// sync is set they are durable when it returns, and so is what is needed to find them.
 	WriteDirect(p, more []byte, at int64, sync bool) error
+	// Reserve asks for n bytes of the disk from an offset on, without making the file longer. It may do nothing.
+	Reserve(at, n int64)
 	// Datasync makes durable what was written before, and what is needed to find it.
 	Datasync() error
 }
@@ -70,6 +72,10 @@ func behindWritten(p, more []byte, n int) (left, then []byte) {
 		return more[n-len(p):], nil
 	}
 	return p[n:], more
+}
+
+func (d diskFile) Reserve(at, n int64) {
+	_ = unix.Fallocate(int(d.Fd()), unix.FALLOC_FL_KEEP_SIZE, at, n) // the write finds out whether the disk is full
 }
 
 func (d diskFile) Datasync() error {

@@ -9,7 +9,9 @@
 //	LOGFILE2  A power failure takes nothing that was synced. Of what follows it leaves any sectors, and room in the
 //	    place of the others. A kill takes only what was not synced.
 //	LOGFILE3  A log that failed once takes and syncs nothing more: a later sync would vouch for what is missing.
+//	LOGFILE4  With a Journal, a log's sync is complete with the next Commit of that log. Short appends to several logs then
+//	    share one write, and a Replay brings them back into their logs after a crash.
 //
-// There is no goroutine here. log.go says how a log is written, and why that is fast. Next: package owner, which gives the
+// No goroutine outlives a call. log.go says how a log is written, and why that is fast. Next: package owner, which gives the
 // file system to Dragonboat.
 package logfile

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/lni/vfs"
-	"golang.org/x/sys/unix"
 )
 
 // Options says which files are logs. The zero value knows none.
@@ -16,9 +15,8 @@ type Options struct {
 	// Before another file of a log's directory is synced, the log is: such a file says where in the log something is, or
 	// that it is nowhere else any more.
 	Log func(path string) bool
-	// Reserve is how many bytes a new file will surely need. They are reserved where the system can do it;
-	// nil and 0: none. Dragonboat reserves only for files that it knows to be the system's, not for wrapped ones.
-	Reserve func(path string) int64
+	// Journal makes the logs durable; a log's Sync is then complete only with its next Commit. nil: each log does by itself.
+	Journal *Journal
 	// Room is repeated, from the beginning of a log, wherever the log's file has room for what comes; a power of two of
 	// bytes, at most 512. A program that reads the file itself must know it for room. nil: zeros.
 	Room []byte
@@ -39,45 +37,28 @@ type filesystem struct {
 	room func() []byte
 }
 
-// Create makes a log of a new file that is to be one, and reserves room for any file that needs it.
+// Create makes a log of a new file that is to be one.
 func (f *filesystem) Create(path string) (vfs.File, error) {
 	inner, err := f.FS.Create(path)
 	if err != nil {
 		return nil, err
 	}
 	real, ok := inner.(*os.File)
-	if !ok {
-		return f.beside(path, inner, nil)
-	}
-	if err := f.reserve(path, real); err != nil {
-		return nil, errors.Join(err, inner.Close())
-	}
-	if !f.o.Log(path) {
+	if !ok || !f.o.Log(path) {
 		return f.beside(path, inner, nil)
 	}
 	l := newLogFile(diskFile{real}, f.room())
-	l.closed = func() { f.logs.CompareAndDelete(path, l) }
+	remove := func() {}
+	if j := f.o.Journal; j != nil {
+		name, err := filepath.Rel(filepath.Dir(j.path), path)
+		if err != nil {
+			return nil, errors.Join(err, inner.Close())
+		}
+		remove = j.add(l, name)
+	}
+	l.closed = func() { f.logs.CompareAndDelete(path, l); remove() }
 	f.logs.Store(path, l)
 	return l, nil
-}
-
-// reserve asks the system for room, which spares later syncs the search for it.
-func (f *filesystem) reserve(path string, file *os.File) error {
-	if f.o.Reserve == nil {
-		return nil
-	}
-	size := f.o.Reserve(path)
-	if size <= 0 {
-		return nil
-	}
-	err := unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
-		return nil // a file system that cannot reserve can still write
-	}
-	if err != nil {
-		return &os.PathError{Op: "reserve room for", Path: path, Err: err}
-	}
-	return nil
 }
 
 // beside is an open file that is no log. If it may lie beside one, its syncs begin with that one's.

@@ -36,6 +36,9 @@ const (
 	leastRoom = 16 << 10  // bytes that a log gets at first
 	mostRoom  = 1 << 20   // and at most, when it has as many
 	roomUpTo  = 128 << 10 // bytes of a write that brings more room
+
+	reserveFrom = 1 << 20  // bytes from which on a log has as much again reserved: that spares writes the search for blocks
+	mostReserve = 16 << 20 // bytes at a time
 )
 
 var (
@@ -49,18 +52,25 @@ type logFile struct {
 	room   []byte // what room looks like, mostRoom of it
 	closed func()
 
-	mu       sync.Mutex
-	base     int64  // where buffer belongs: the sector that written is in
-	buffer   []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
-	own      []byte
-	lent     *[]byte // buffer, when it is not own
-	written  int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
-	filled   int64   // written around the page cache up to here, and so how long the file is; 0: nothing yet
-	unsynced bool    // the file has something that no sync has seen
-	cached   bool    // by way of the page cache: the file system or the disk does not do otherwise
-	plain    bool    // it was used as a log is not, or closed, and is an ordinary file now
-	gone     bool    // closed
-	failed   error   // a write or sync failed, so something is missing in the file: nothing more is appended or synced (LOGFILE3)
+	journal *Journal // nil: none
+	name    string   // in the journal
+
+	mu        sync.Mutex
+	base      int64  // where buffer belongs: the sector that written is in
+	buffer    []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
+	own       []byte
+	lent      *[]byte // buffer, when it is not own
+	written   int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
+	filled    int64   // written around the page cache up to here, and so how long the file is; 0: nothing yet
+	wished    bool    // a Sync waits for a Commit
+	wanted    int64   // of all up to here
+	journaled int64   // the journal has what is not written, up to here
+	reserved  int64   // up to here
+	unsynced  bool    // the file has something that no sync has seen
+	cached    bool    // by way of the page cache: the file system or the disk does not do otherwise
+	plain     bool    // it was used as a log is not, or closed, and is an ordinary file now
+	gone      bool    // closed
+	failed    error   // a write or sync failed, so something is missing in the file: nothing more is appended or synced (LOGFILE3)
 }
 
 func newLogFile(disk logDisk, room []byte) *logFile {
@@ -146,6 +156,7 @@ func (f *logFile) put(sync bool) error {
 		f.failed = f.disk.Datasync()
 		f.unsynced = f.failed != nil
 	}
+	f.wished = f.wished && (!sync || f.failed != nil)
 	return f.failed
 }
 
@@ -155,6 +166,10 @@ func (f *logFile) direct(sync bool) error {
 	whole := f.buffer[:(n+sector-1)/sector*sector]
 	copy(whole[n:], f.room[n%sector:])
 	to := f.base + int64(len(whole))
+	if to > max(f.reserved, reserveFrom) {
+		f.reserved = to + min(to, mostReserve)
+		f.disk.Reserve(f.base, f.reserved-f.base)
+	}
 	var more []byte
 	if to > f.filled && len(whole) <= roomUpTo {
 		more = f.room[:min(max(to, leastRoom), mostRoom)]
@@ -195,12 +210,16 @@ func (f *logFile) keepTail() {
 	f.giveBack()
 }
 
-// Sync makes durable what was appended before. What is appended meanwhile waits.
+// Sync makes durable what was appended before, or has the journal's next Commit do it. What is appended meanwhile waits.
 func (f *logFile) Sync() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.plain {
 		return f.disk.Sync()
+	}
+	if f.journal != nil && f.failed == nil {
+		f.wished, f.wanted = true, f.end()
+		return nil
 	}
 	return f.put(true)
 }
@@ -241,7 +260,7 @@ func (f *logFile) Close() error {
 	defer f.mu.Unlock()
 	var err error
 	if !f.plain {
-		if err = f.put(false); err == nil && f.filled > f.written {
+		if err = f.put(f.journal != nil); err == nil && max(f.filled, f.reserved) > f.written { // the journal cannot sync it later
 			err = f.disk.Truncate(f.written)
 		}
 		f.giveBack() // after a failure

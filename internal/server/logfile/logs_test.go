@@ -85,37 +85,24 @@ func TestClosedLogIsForgotten(t *testing.T) {
 	}
 }
 
-// Room is reserved for the files of the system that ask for it, and without changing their size.
+// A log takes of the disk in proportion to what it holds, and gives back what it has not used.
 func TestReserve(t *testing.T) {
-	dir := t.TempDir()
-	f := Wrap(vfs.Default, Options{Reserve: func(path string) int64 {
-		if filepath.Ext(path) == ".log" {
-			return 1 << 20
-		}
-		return 0
-	}})
-	for name, want := range map[string]bool{"a.log": true, "a.index": false} {
-		if err := create(f, filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
-		info, err := f.Stat(filepath.Join(dir, name))
-		if err != nil || info.Size() != 0 {
-			t.Fatal(info.Size(), err)
-		}
-		if st, ok := info.Sys().(*syscall.Stat_t); !ok || (st.Blocks*512 >= 1<<20) != want {
-			t.Errorf("%s has %d blocks", name, st.Blocks)
+	path := filepath.Join(t.TempDir(), "a.log")
+	f, _ := createLog(t, Wrap(vfs.Default, Options{Log: isLog}), path)
+	takes := func() int64 {
+		var st syscall.Stat_t
+		check(t, syscall.Stat(path, &st))
+		return st.Blocks * 512
+	}
+	var holds int64
+	for _, size := range []int64{100, 100 << 10, 2 << 20, 2 << 20} {
+		_, err := f.Write(make([]byte, size))
+		check(t, err, f.Sync())
+		if holds += size; takes() > 2*holds+64<<10 {
+			t.Errorf("%d bytes take %d", holds, takes())
 		}
 	}
-	if err := create(Wrap(vfs.NewMem(), Options{Reserve: func(string) int64 { return 1 << 20 }}), "a"); err != nil {
-		t.Error(err)
+	if check(t, f.Close()); takes() > holds+64<<10 {
+		t.Errorf("closed, %d bytes take %d", holds, takes())
 	}
-}
-
-// create makes an empty file.
-func create(f vfs.FS, path string) error {
-	file, err := f.Create(path)
-	if err == nil {
-		err = file.Close()
-	}
-	return err
 }

@@ -48,6 +48,8 @@ func (d *powerDisk) WriteDirect(p, more []byte, at int64, sync bool) error {
 	return nil
 }
 
+func (d *powerDisk) Reserve(_, _ int64) {}
+
 func (d *powerDisk) Datasync() error {
 	d.synced = bytes.Clone(d.now)
 	return nil

@@ -4,9 +4,12 @@ import "time"
 
 const (
 	defaultProbeInterval = 500 * time.Millisecond
-	defaultProbeTimeout  = 200 * time.Millisecond
+	manyNodes            = 32
 
-	lookInterval   = 200 * time.Millisecond // a suspect is seen this much late at most
+	lookInterval   = time.Second            // between two looks at the load
+	lookAnyway     = 10                     // intervals after which memberlist's table is read without a sign of news
+	lookShare      = 20                     // reading that table takes at most this part of the time
+	newsTime       = 10 * time.Millisecond  // that memberlist has to digest news
 	returnInterval = 2 * time.Second        // between two attempts to join nodes that are not alive
 	sleepAfter     = 2 * time.Second        // a watcher that was not scheduled for so long asks what it missed
 	sleeperAsks    = 3                      // how many others it asks
@@ -23,6 +26,7 @@ const (
 	partSize     = 16 << 10  // bytes of a stream's message in one packet
 	maxMessage   = 128 << 10 // bytes of a stream's message: the table of 1024 nodes has about 90 KiB
 	maxParts     = maxMessage / partSize
+	newsSize     = 8 << 10  // bytes of news in one packet: enough for a hundred nodes that start at once
 	maxPacket    = 64 << 10 // bytes of a packet
 	maxIndirects = 256      // indirect probes a second done for others; each costs memberlist a goroutine
 	maxLogLines  = 20       // lines of memberlist a second that are logged

@@ -49,6 +49,7 @@
 //
 // # Goroutines
 //
+//	run       starts memberlist on the grid, and ends it. Waited for by Close
 //	watcher   looks at memberlist's table, calls Changed, spreads the load. Stopped and waited for by Close
 //	returner  joins nodes that are not alive; waits in an exchange, which Close breaks off. Waited for by Close
 //	memberlist's own: three that end at once, and its prober, whose last probe may outlive Close by one scaled
@@ -56,7 +57,8 @@
 //
 // Three oddities of memberlist shaped this package:
 //   - Members never sets Node.State. So the watcher asks for the table by a stream to itself, which shows suspects.
-//   - A send that fails with any error but a socket's ends a probe without a verdict. So the network reports none.
+//   - A send that fails with any error but a socket's ends a probe without a verdict. So the network reports one only
+//     while the cluster starts.
 //   - memberlist forgets a dead node after a while. So the table remembers it.
 //
 // # Cost

@@ -78,6 +78,14 @@ func checkPacket(b []byte) (indirects int, ok bool) {
 	return indirects, len(rest) == 0
 }
 
+// hasNews says whether a packet tells of a node's state. A probe or its answer is a compound only if news rides on it.
+func hasNews(b []byte) bool {
+	if len(b) > 5 && b[0] == typeCRC {
+		b = b[5:]
+	}
+	return len(b) > 0 && (b[0] == typeCompound || b[0] == typeSuspect || b[0] == typeAlive || b[0] == typeDead)
+}
+
 func checkMessage(b []byte) (indirects int, ok bool) {
 	if len(b) == 0 {
 		return 0, false

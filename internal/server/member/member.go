@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"dmalloc/internal/grid"
 	"dmalloc/message"
 )
 
@@ -29,8 +30,14 @@ type Config struct {
 	Nodes   []message.NodeID // of the directory; self is among them, said or not
 	Log     *slog.Logger     // nil is silence. memberlist's words go to it at level debug, so many a second
 
-	ProbeInterval time.Duration // between two probes by a node; 0 means 500 ms
-	ProbeTimeout  time.Duration // until others are asked to probe; 0 means 200 ms
+	ProbeInterval time.Duration // between two probes by a node; 0 means 500 ms, and a second from 32 nodes on
+	ProbeTimeout  time.Duration // until others are asked to probe; 0 means two fifths of that
+
+	// Many nodes that start together on one machine answer late, and gossip about each of them would keep them busy. So a node
+	// neither probes nor gossips for the time of Rush, or until another one does. Meanwhile it learns of the others by exchanging
+	// tables, from when Started is closed.
+	Rush    time.Duration
+	Started <-chan struct{}
 
 	Load    func() uint16 // jobs running here, told to the others; nil means always 0
 	Changed func(Status)  // told of each change of a state, one at a time and in order; must not call Close
@@ -40,9 +47,12 @@ type Config struct {
 func (c Config) WithDefaults() (Config, error) {
 	if c.ProbeInterval == 0 {
 		c.ProbeInterval = defaultProbeInterval
+		if len(c.Nodes) >= manyNodes {
+			c.ProbeInterval *= 2
+		}
 	}
 	if c.ProbeTimeout == 0 {
-		c.ProbeTimeout = min(defaultProbeTimeout, c.ProbeInterval*2/5)
+		c.ProbeTimeout = c.ProbeInterval * 2 / 5
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -81,7 +91,7 @@ type Members struct {
 	slept   atomic.Bool   // the returner shall ask others what was missed
 	closing sync.Once
 	done    chan struct{}
-	running sync.WaitGroup // watcher, returner
+	running sync.WaitGroup // run, watcher, returner
 }
 
 // New starts to probe and to be probed. Close ends it.
@@ -95,12 +105,24 @@ func New(cfg Config) (*Members, error) {
 	first, _ := newTable(nil).next(m.ids(), cfg.Self, nil, time.Now())
 	m.table.Store(first)
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.knows)
+	m.network.news = m.poke
+	m.network.rush.Store(int64(grid.Now() + cfg.Rush))
+	m.running.Go(m.run)
+	return m, nil
+}
+
+// run begins on the grid, for memberlist's tickers count from their start. Packets wait for it.
+func (m *Members) run() {
+	m.pause(grid.Until(grid.Beat))
+	var err error
 	if m.list, err = memberlist.Create(m.settings()); err != nil {
-		return nil, &message.Error{Op: "member.New", Code: message.Internal, Text: "the failure detector does not start", Err: err}
+		m.cfg.Log.Error("the failure detector does not start", "error", err)
+		return
 	}
 	m.running.Go(m.watch)
 	m.running.Go(m.bringBack)
-	return m, nil
+	<-m.done
+	m.list.Shutdown() // fails only if the network's Shutdown does, which never does
 }
 
 // Receive takes a packet that the carrier brought from a node. It never waits, and keeps nothing of the
@@ -159,10 +181,7 @@ func (m *Members) Counters() []message.Counter {
 
 // Close ends probing. The others are not told: to them the node is gone, as any that ends is.
 func (m *Members) Close() {
-	m.closing.Do(func() {
-		close(m.done)
-		m.list.Shutdown() // fails only if the network's Shutdown does, which never does
-	})
+	m.closing.Do(func() { close(m.done) })
 	m.running.Wait()
 }
 

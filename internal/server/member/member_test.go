@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/grid"
 	"dmalloc/message"
 )
 
@@ -241,6 +242,30 @@ func TestCloseWhileJoining(t *testing.T) {
 	awaitNoGoroutines(t, before)
 }
 
+// In the rush of a start nodes join nobody until they have started, and suspect nobody.
+func TestRush(t *testing.T) {
+	started := make(chan struct{})
+	w := newWorld(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
+	time.Sleep(5 * grid.Beat) // only so long does a wrong one have for being found out
+	for id := range message.NodeID(2) {
+		if sent := w.node(id).m.network.counts.sent.Load(); sent > 0 {
+			t.Errorf("node %s has sent %d packets", id, sent)
+		}
+	}
+	close(started)
+	w.await("both are alive", w.all(Alive, ids(0, 2), 0, 1))
+	w.setCut(true, [2]message.NodeID{0, 1})
+	time.Sleep(10 * grid.Beat) // likewise
+	if !w.all(Alive, ids(0, 2), 0, 1)() {
+		t.Errorf("in the rush: %s", w.beliefs())
+	}
+	w.setCut(false, [2]message.NodeID{0, 1})
+	w.node(1).m.network.rush.Store(0)
+	w.await("the end of the other's rush", func() bool { return w.node(0).m.network.rush.Load() == 0 })
+	w.kill(1)
+	w.await("its death", w.all(Dead, ids(1, 2), 0))
+}
+
 func TestConfig(t *testing.T) {
 	fits := Config{Self: 1, Carrier: carrier{}}
 	for name, edit := range map[string]func(*Config){
@@ -255,7 +280,7 @@ func TestConfig(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if c, err := fits.WithDefaults(); err != nil || c.ProbeInterval != defaultProbeInterval || c.ProbeTimeout != defaultProbeTimeout {
+	if c, err := fits.WithDefaults(); err != nil || c.ProbeInterval != defaultProbeInterval || c.ProbeTimeout != 200*time.Millisecond {
 		t.Errorf("%+v, %v", c, err)
 	}
 }

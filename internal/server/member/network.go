@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"dmalloc/internal/grid"
 	"dmalloc/message"
 )
 
@@ -21,6 +22,8 @@ type network struct {
 	cluster uint32
 	carrier Carrier
 	known   func(message.NodeID) bool
+	news    func()       // hears that a packet with news comes or goes
+	rush    atomic.Int64 // until when, by package grid, no packet is sent
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	done    chan struct{}
@@ -58,7 +61,7 @@ type question struct {
 type counts struct{ sent, unsent, received, dropped, refused atomic.Uint64 }
 
 func newNetwork(self message.NodeID, cluster string, carrier Carrier, known func(message.NodeID) bool) *network {
-	return &network{self: self, cluster: clusterSum(cluster), carrier: carrier, known: known,
+	return &network{self: self, cluster: clusterSum(cluster), carrier: carrier, known: known, news: func() {},
 		packets: make(chan *memberlist.Packet, maxPackets), streams: make(chan net.Conn, maxStreams), done: make(chan struct{}),
 		dialed: map[uint64]*dialed{}, arriving: map[asker]*question{}, serving: map[*stream]struct{}{}}
 }
@@ -78,11 +81,20 @@ func (n *network) WriteTo(b []byte, to string) (time.Time, error) {
 // WriteToAddress never fails: a packet that cannot be sent is a packet lost. memberlist would take an error
 // for a fault of its own, and end its probe without a verdict.
 func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	if int64(grid.Now()) < n.rush.Load() {
+		return time.Now(), errRush
+	}
 	if id, ok := parseAddress(to.Addr); ok {
 		n.carry(id, packetFrame(n.cluster, b))
 	}
+	if hasNews(b) {
+		n.news()
+	}
 	return time.Now(), nil
 }
+
+// errRush ends a probe without a verdict.
+var errRush = errors.New("the cluster is starting")
 
 func (n *network) carry(to message.NodeID, frame []byte) {
 	select {
@@ -198,9 +210,13 @@ func (n *network) packet(from message.NodeID, b []byte) {
 		n.counts.dropped.Add(1)
 		return
 	}
+	n.rush.Store(0)
 	// memberlist keeps pieces of a packet until it has digested them.
 	select {
 	case n.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: address(from), Timestamp: now}:
+		if hasNews(b) {
+			n.news()
+		}
 	default:
 		n.counts.dropped.Add(1)
 	}

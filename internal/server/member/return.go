@@ -10,6 +10,11 @@ import (
 // bringBack joins nodes that are not alive: at the start everybody, later those that died or are new (MEMBER5). It
 // goes round one at a time, so that a cluster of n finds a node that is back n times in an interval.
 func (m *Members) bringBack() {
+	select {
+	case <-m.cfg.Started:
+	case <-time.After(m.cfg.Rush):
+	case <-m.done:
+	}
 	at := rand.IntN(len(m.ids())) // a cluster that starts at once shall not ask the same node
 	for pause := time.Duration(0); ; {
 		timer := time.NewTimer(pause)

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// settings make a memberlist that suits tens of processes on one machine or in one room.
+// settings make a memberlist that suits up to some hundred processes on one machine or in one room.
 func (m *Members) settings() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = name(m.cfg.Self)
@@ -23,6 +23,10 @@ func (m *Members) settings() *memberlist.Config {
 	c.AwarenessMaxMultiplier = 3
 	c.GossipInterval, c.GossipNodes, c.GossipToTheDeadTime = gossipInterval, 3, gossipToDead
 	c.PushPullInterval, c.TCPTimeout = pushPullEvery, streamTime
+	if len(m.cfg.Nodes) >= 100 { // news is passed on this often for each digit of the number of nodes: 8 times below, and 9 from here on
+		c.RetransmitMult = 3
+	}
+	c.UDPBufferSize = newsSize
 	c.DisableTcpPings = true
 	c.EnableCompression = false
 	c.HandoffQueueDepth = maxHandoff

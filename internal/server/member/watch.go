@@ -4,25 +4,30 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/grid"
 	"dmalloc/message"
 )
 
 // ask is the question for memberlist's table: a message of type push-pull with the table of nobody.
 var ask = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
 
-// watch looks at memberlist's table whenever it may have changed and, for suspects, of which memberlist tells
-// nobody, at an interval.
+// watch looks at memberlist's table whenever it may have changed. memberlist tells nobody of suspects, but it gossips of them.
 func (m *Members) watch() {
-	tick := time.NewTicker(lookInterval)
-	defer tick.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	spread := spreader{at: time.Now()}
-	for last := time.Now(); ; {
-		m.see()
+	for last, ticks := time.Now(), 0; ; {
 		select {
 		case <-m.done:
 			return
 		case <-m.look:
-		case <-tick.C:
+			m.seeNews()
+			continue
+		case <-timer.C:
+		}
+		timer.Reset(grid.Until(lookInterval))
+		if ticks++; ticks%lookAnyway == 1 {
+			m.see()
 		}
 		now := time.Now()
 		if now.Sub(last) > sleepAfter {
@@ -33,7 +38,24 @@ func (m *Members) watch() {
 		if spread.due(uint16(m.told.Load()), m.cfg.Load(), now) {
 			// It waits for the news to be out; nobody here does.
 			m.list.UpdateNode(time.Millisecond)
+			m.poke()
 		}
+	}
+}
+
+// seeNews looks once memberlist has digested what came, and then lets further news gather: a look costs as much as there are
+// nodes, and when a cluster starts there is news of each.
+func (m *Members) seeNews() {
+	m.pause(newsTime)
+	begin := time.Now()
+	m.see()
+	m.pause(min(lookShare*time.Since(begin), m.cfg.ProbeInterval/2))
+}
+
+func (m *Members) pause(d time.Duration) {
+	select {
+	case <-m.done:
+	case <-time.After(d):
 	}
 }
 

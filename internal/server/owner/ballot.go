@@ -13,7 +13,8 @@ import (
 // requests for votes until its election timeout is over. They have exceptions, so what leaves this node is looked at:
 //
 //	OWNER11  Who acknowledges a leader of term t (HeartbeatResp, ReplicateResp) grants no vote of a greater term for
-//	     the binding time, measured from when the acknowledgement left. The message with such a vote is dropped.
+//	     the binding time, measured from when the acknowledgement left. The message with such a vote is dropped,
+//	     and so is its request for votes.
 //	OWNER12  Who has granted a vote of a greater term acknowledges no leader of term t any more. So the two cannot
 //	     overtake each other between this node's connections.
 //	OWNER13  A replica that has just been started again grants no votes for the binding time: it may have acknowledged a
@@ -90,6 +91,13 @@ func (b *ballots) acknowledge(shard, term uint64) bool {
 	return true
 }
 
+// boundFor is how much longer a replica is bound to its leader.
+func (b *ballots) boundFor(shard uint64) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(0, b.ballot(shard).bound-b.now())
+}
+
 // grant says whether a vote may leave.
 func (b *ballots) grant(shard, term uint64) bool {
 	if !b.vote(shard, term) {
@@ -120,15 +128,18 @@ func (b *ballots) asked(shard, term uint64) {
 	x.handed = max(x.handed, term)
 }
 
-// pass gives those of the messages that may leave. The list is Dragonboat's: it is copied where one may not.
-func (b *ballots) pass(all []pb.Message) []pb.Message {
+// pass gives those of the messages that may leave.
+func (b *ballots) pass(all []pb.Message) []pb.Message { return passing(all, b.may) }
+
+// passing asks once for each message whether it may leave. The list is Dragonboat's: it is copied where one may not.
+func passing(all []pb.Message, may func(*pb.Message) bool) []pb.Message {
 	for i := range all {
-		if b.may(&all[i]) {
+		if may(&all[i]) {
 			continue
 		}
 		kept := append([]pb.Message(nil), all[:i]...)
 		for j := i + 1; j < len(all); j++ {
-			if b.may(&all[j]) {
+			if may(&all[j]) {
 				kept = append(kept, all[j])
 			}
 		}
@@ -141,6 +152,8 @@ func (b *ballots) may(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:
 		return b.acknowledge(m.ShardID, m.Term)
+	case pb.RequestVote: // its sender has voted for itself
+		return m.Hint == m.From || b.boundFor(m.ShardID) == 0
 	case pb.RequestVoteResp:
 		return m.Reject || b.grant(m.ShardID, m.Term)
 	case pb.TimeoutNow:

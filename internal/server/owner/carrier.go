@@ -31,15 +31,17 @@ type Inbox struct {
 // open is where deliveries go, nil if nowhere. The caller holds it open until it calls gate.RUnlock.
 func (in *Inbox) open() *raftTransport {
 	t := in.to.Load()
-	if t == nil {
-		return nil
-	}
-	t.gate.RLock()
-	if t.closed {
-		t.gate.RUnlock()
+	if t == nil || !t.enter() {
 		return nil
 	}
 	return t
+}
+
+// HungUp hears that a connection which carried batches to or from a node has ended.
+func (in *Inbox) HungUp(node message.NodeID) {
+	if t := in.to.Load(); t != nil {
+		t.pacer.hungUp(node)
+	}
 }
 
 // Batch takes a batch of Raft messages that arrived from a node. It keeps nothing of the payload.
@@ -58,7 +60,9 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 	t.votes.note(batch.Requests)
-	t.messages(*batch)
+	if batch.Requests = t.pacer.arriving(place{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
+		t.messages(*batch)
+	}
 }
 
 // Chunk takes a piece of a snapshot; false ends the sender's stream.
@@ -100,20 +104,16 @@ func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
 }
 
 // factory makes the transport that Dragonboat sees.
-type factory struct {
-	cfg     Config
-	ballots *ballots
-	traffic *traffic
-	votes   *votes
-}
+type factory struct{ h *Host }
 
 func (f *factory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
-	return &raftTransport{owner: f.cfg, ballots: f.ballots, traffic: f.traffic, votes: f.votes, cfg: nh, messages: messages, chunks: chunks}
+	h := f.h
+	return &raftTransport{owner: h.cfg, ballots: h.ballots, traffic: h.traffic, votes: h.votes, pacer: h.pacer, cfg: nh, messages: messages, chunks: chunks}
 }
 
 // Validate accepts the logical addresses of this cluster's nodes.
 func (f *factory) Validate(address string) bool {
-	_, _, ok := parseTarget(f.cfg.Settings.Cluster, address)
+	_, _, ok := parseTarget(f.h.cfg.Settings.Cluster, address)
 	return ok
 }
 
@@ -122,6 +122,7 @@ type raftTransport struct {
 	ballots  *ballots
 	traffic  *traffic
 	votes    *votes
+	pacer    *pacer
 	cfg      config.NodeHostConfig
 	messages raftio.MessageHandler
 	chunks   raftio.ChunkHandler
@@ -133,6 +134,21 @@ type raftTransport struct {
 }
 
 var _ raftio.ITransport = (*raftTransport)(nil)
+
+// enter says whether something can be delivered. If so, the caller calls gate.RUnlock after that.
+func (t *raftTransport) enter() bool {
+	t.gate.RLock()
+	if t.closed {
+		t.gate.RUnlock()
+		return false
+	}
+	return true
+}
+
+// batch is a batch as Dragonboat takes it.
+func (t *raftTransport) batch(all []pb.Message) pb.MessageBatch {
+	return pb.MessageBatch{Requests: all, DeploymentId: t.cfg.GetDeploymentID(), BinVer: raftio.TransportBinVersion}
+}
 
 var errMisdirected = errors.New("not addressed to this node, or not sent by the node that it names")
 
@@ -180,6 +196,7 @@ func local(t pb.MessageType) bool {
 func (t *raftTransport) Name() string { return "dmalloc" }
 
 func (t *raftTransport) Start() error {
+	t.pacer.through.Store(t)
 	t.owner.Inbox.to.Store(t)
 	return nil
 }
@@ -206,18 +223,14 @@ func (t *raftTransport) connect(ctx context.Context, address string) (*connectio
 	if !ok {
 		return nil, message.Errorf(message.Internal, "%s is no Raft address", address)
 	}
-	return &connection{ctx, t.owner.Carrier, t.ballots, t.traffic, t.votes, reached{}, n, i}, nil
+	return &connection{ctx, t, reached{}, place{n, i}}, nil
 }
 
 type connection struct {
-	ctx         context.Context
-	carrier     Carrier
-	ballots     *ballots
-	traffic     *traffic
-	votes       *votes
-	reached     reached // of the one goroutine that sends batches
-	to          message.NodeID
-	incarnation uint64
+	ctx     context.Context
+	t       *raftTransport
+	reached reached // of the one goroutine that sends batches
+	to      place
 }
 
 func (c *connection) Close() {}
@@ -225,7 +238,8 @@ func (c *connection) Close() {}
 // SendMessageBatch drops what cannot be sent: an error would make Dragonboat hold the peer back for
 // longer than our own reconnecting takes.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
-	b.Requests = c.ballots.pass(b.Requests)
+	c.t.pacer.leaving(c.to, b.Requests)
+	b.Requests = c.t.pacer.h.withoutNotices(c.to, c.t.ballots.pass(b.Requests))
 	if len(b.Requests) == 0 {
 		return nil
 	}
@@ -237,9 +251,9 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	for _, p := range parts {
 		size += len(p)
 	}
-	c.traffic.count(c.reached, b.Requests, size)
-	c.votes.note(b.Requests)
-	_ = c.carrier.SendRaft(c.to, c.incarnation, parts...)
+	c.t.traffic.count(c.reached, b.Requests, size)
+	c.t.votes.note(b.Requests)
+	_ = c.t.owner.Carrier.SendRaft(c.to.node, c.to.incarnation, parts...)
 	return nil
 }
 
@@ -248,6 +262,6 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	if err != nil {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
 	}
-	c.traffic.snapshot.Add(uint64(len(payload)))
-	return c.carrier.SendChunk(c.ctx, c.to, c.incarnation, payload)
+	c.t.traffic.snapshot.Add(uint64(len(payload)))
+	return c.t.owner.Carrier.SendChunk(c.ctx, c.to.node, c.to.incarnation, payload)
 }

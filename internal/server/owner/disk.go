@@ -32,32 +32,28 @@ type sentinel struct {
 	armed  atomic.Bool // holds the caller of what failed; not while the caller is ours
 	failed chan struct{}
 
-	inner vfs.FS // that the failures are not told of
-	fs    vfs.FS
+	inner   vfs.FS // that the failures are not told of
+	fs      vfs.FS
+	disk    faultfs.Disk
+	journal *logfile.Journal // nil: none
 
 	mu  sync.Mutex
 	err error // the first failure
 }
 
-// reserved is what Dragonboat's log reserves for each of its files: as much as it writes before it begins
-// the next one.
-const reserved = 64<<20 + 128<<10
-
 func newSentinel(cfg Config) *sentinel {
-	s := &sentinel{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{})}
-	s.inner = cfg.Files
+	s := &sentinel{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
 	if s.inner == nil {
 		s.inner = vfs.Default
 	}
-	log := func(path string) bool { return filepath.Ext(path) == ".log" }
-	files := logfile.Wrap(s.inner, logfile.Options{Log: log, Room: tanlog.RoomMark(), Reserve: func(path string) int64 {
-		if log(path) {
-			return reserved
-		}
-		return 0
-	}})
-	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: cfg.Disk, Failed: s.heard})
+	s.wrap()
 	return s
+}
+
+// wrap makes the file system that Dragonboat gets.
+func (s *sentinel) wrap() {
+	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Room: tanlog.RoomMark(), Journal: s.journal})
+	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.heard})
 }
 
 // heard is told of each failure, in the goroutine that met it.
@@ -225,10 +221,10 @@ func (s *sentinel) settle(dir string) error {
 }
 
 // trim gives back what was reserved behind the end of a log that nobody writes any more: each start begins a new one,
-// and a node that is killed every few seconds would fill the disk with 64 MiB a company and start. What cannot be given
+// and a node that is killed again and again would fill the disk. What cannot be given
 // back stays reserved, which hurts nobody else.
 func (s *sentinel) trim(path string, size int64) {
-	if filepath.Ext(path) == ".log" && s.inner == vfs.Default {
+	if isLog(path) && s.inner == vfs.Default {
 		_ = os.Truncate(path, size)
 	}
 }

@@ -362,7 +362,7 @@ func liveOn(h *Host, r *Replica, failed chan error) {
 		if seq != lifeWrites/2 {
 			continue
 		}
-		if s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, time.Second); err == nil {
+		if s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.pacer.timeout(time.Second)); err == nil {
 			select {
 			case <-s.ResultC():
 			case err := <-failed:

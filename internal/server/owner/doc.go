@@ -28,7 +28,10 @@
 // Refusals that depend on the company's state are made by Apply alone. A deposed owner that does not know it
 // would otherwise refuse what its successor has made possible.
 //
-// Goroutines: each Replica has its lanes, ended by Stop; the Host has one that asks for snapshots and one that
+// Raft's clock is not Dragonboat's: pacer.go ticks for the replicas that have work, and lets the others rest. So every request to
+// Dragonboat goes between begin and end, and takes its timeout from ticks.go.
+//
+// Goroutines: each Replica has its lanes, ended by Stop; the Host has one that ticks, one that asks for snapshots and one that
 // waits for the disk to fail; what Dragonboat starts ends with Close. After a failure of the disk Close leaves
 // Dragonboat as it is, for goroutines that are held there end only with the process.
 //

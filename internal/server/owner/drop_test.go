@@ -29,7 +29,7 @@ func TestDropCutShort(t *testing.T) {
 				}
 			}
 			if snapshot {
-				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, 10*time.Second)
+				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.pacer.timeout(10*time.Second))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -47,6 +47,11 @@ type Config struct {
 	Index func(took time.Duration)
 	Files vfs.FS       // where Dir is; nil means the machine's files. Other files are not checked before they are opened
 	Disk  faultfs.Disk // what is wrong with the disk on purpose; nil: nothing
+	// Journal counts only with the machine's files.
+	Journal Journal
+	// OnGrid has Open wait for a beat of package grid, so that Dragonboat wakes an idle process only when something else does.
+	OnGrid bool
+	Rush   time.Duration // from Open on, in which followers wait four times as long for their leaders
 	// Now is the node's clock: it says how long a leader's entries are apart, which moves the company's clock.
 	// nil: time.Now.
 	Now func() time.Time
@@ -78,6 +83,7 @@ type Host struct {
 	ballots *ballots
 	traffic *traffic
 	votes   *votes
+	pacer   *pacer
 
 	// This node's owners by company. They change under mu, and are found without it: there is a look for each request.
 	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
@@ -102,7 +108,7 @@ const (
 
 // Open checks the kept files and opens them. A *tanlog.DamageError means that they were altered, a
 // *message.Error of class Unavailable that the disk does not take what is written.
-func Open(cfg Config) (*Host, error) {
+func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
@@ -111,10 +117,18 @@ func Open(cfg Config) (*Host, error) {
 	}
 	dir := filepath.Join(cfg.Dir, "raft")
 	disk := newSentinel(cfg)
+	defer func() {
+		if err != nil {
+			disk.closeJournal()
+		}
+	}()
 	if err := disk.prepare(dir); err != nil {
 		return nil, err
 	}
 	if cfg.Files == nil {
+		if err := disk.replay(cfg.Journal); err != nil {
+			return nil, err
+		}
 		kept, err := tanlog.Check(dir, pairs(cfg.Leaving)...)
 		if err == nil {
 			err = disk.cut(kept.Room)
@@ -131,6 +145,7 @@ func Open(cfg Config) (*Host, error) {
 		nodes: map[[2]uint64]message.NodeID{}, strangers: map[message.CompanyID]raftio.LeaderInfo{}, outgrown: make(chan message.CompanyID, message.MaxCompany+1),
 		disk: disk, traffic: &traffic{}}
 	h.votes = &votes{tell: cfg.Voted, node: h.nodeOf}
+	h.pacer = newPacer(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
 	h.lease, h.ballots = leaseOf(election), newBallots(h.clock.Now, bindingOf(election), h.barLease)
@@ -144,14 +159,15 @@ func Open(cfg Config) (*Host, error) {
 	h.nh, err = h.disk.open(config.NodeHostConfig{
 		DeploymentID:        cluster,
 		NodeHostDir:         dir,
-		RTTMillisecond:      uint64(cfg.Settings.Tick),
+		RTTMillisecond:      uint64(ownTick.Milliseconds()),
 		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,
 		RaftEventListener:   listener{h},
+		SystemEventListener: events{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{},
-			TransportFactory: &factory{cfg: cfg, ballots: h.ballots, traffic: h.traffic, votes: h.votes},
+			LogDBFactory:     logFactory{disk.commit, cfg.OnGrid},
+			TransportFactory: &factory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
 				SnapshotShards: 1, CloseShards: 1},
@@ -166,6 +182,7 @@ func Open(cfg Config) (*Host, error) {
 			h.ballots.restarted(n.ShardID)
 		}
 	}
+	h.tasks.Go(h.pacer.keepTime)
 	h.tasks.Go(h.snapshots)
 	h.tasks.Go(h.resign)
 	return h, nil
@@ -190,7 +207,7 @@ func (h *Host) Close() {
 	for _, r := range all {
 		r.stop()
 	}
-	_ = h.disk.run(func() error { h.nh.Close(); return nil }) // what failed has been reported
+	_ = h.disk.run(func() error { h.nh.Close(); h.disk.closeJournal(); return nil }) // what failed has been reported
 	h.tasks.Wait()
 }
 
@@ -247,6 +264,7 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 		r.stop()
 		return nil, fmt.Errorf("start replica %d of company %s: %w", seat.Replica, seat.Company, err)
 	}
+	r.stir()
 	return r, nil
 }
 

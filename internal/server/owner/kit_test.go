@@ -93,6 +93,14 @@ func alone(dir string) Config {
 		Settings: message.Settings{Cluster: kitCluster, Tick: 1, Election: 10, Heartbeat: 1, Executors: 1, LogShards: 1}}
 }
 
+// emptyHost has no files, no Dragonboat and no replicas.
+func emptyHost(cfg Config) *Host {
+	cfg.Settings = alone("").Settings
+	h := &Host{cfg: cfg}
+	h.pacer = newPacer(h)
+	return h
+}
+
 // kitSeat is the one replica of such a node. Who has a log needs no founders.
 func kitSeat(h *Host) Seat {
 	s := Seat{Company: 1, Replica: 1, Voting: true}

@@ -24,7 +24,7 @@ func TestEntriesAreNotForwarded(t *testing.T) {
 // What waited while the process stood still is refused as a whole, nothing having been done (OWNER17).
 func TestLateBatch(t *testing.T) {
 	now := time.Duration(0)
-	h := &Host{cfg: Config{Gap: gap.New(func() time.Duration { return now })}}
+	h := emptyHost(Config{Gap: gap.New(func() time.Duration { return now })})
 	r := newReplica(h, Seat{Company: 1}, nil)
 	var answers []message.Code
 	ask := func() request {

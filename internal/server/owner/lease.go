@@ -118,7 +118,9 @@ func (r *Replica) index(l *leadership) bool {
 		return false
 	}
 	begin := r.host.clock.Now()
-	state, err := r.host.nh.ReadIndex(r.shard(), entryTimeout)
+	r.begin()
+	defer r.end(false)
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(entryTimeout))
 	if err != nil {
 		return false
 	}

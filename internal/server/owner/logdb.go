@@ -3,25 +3,35 @@ package owner
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/plugin/tan"
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/grid"
+	"dmalloc/internal/server/owner/tanlog"
 )
 
 // logFactory makes tan's logs, without the syncs that Raft does not need, and read in pieces. Its name is that of the
 // log itself, for that is what the files say.
-type logFactory struct{}
+type logFactory struct {
+	commit func(dirs ...string) error // completes the syncs that tan has asked for
+	onGrid bool                       // as in Config
+}
 
 func (logFactory) Name() string { return tan.Factory.Name() }
 
-func (logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
+func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
 	db, err := tan.Factory.Create(cfg, hear, dirs, low)
 	if err != nil {
 		return nil, err
 	}
-	return pieces{&stateLog{ILogDB: db, states: map[replicaKey]raftpb.State{}}}, nil
+	if f.onGrid { // Dragonboat makes its tickers next
+		time.Sleep(grid.Until(grid.Beat))
+	}
+	return pieces{&stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, nil
 }
 
 type replicaKey struct{ shard, replica uint64 }
@@ -71,4 +81,48 @@ func (l *stateLog) forget(shard, replica uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.states, replicaKey{shard, replica})
+}
+
+// committing completes the syncs of each call that has any before it returns. tan asks for one sync of each replica's log; the
+// journal makes one of all.
+type committing struct {
+	raftio.ILogDB
+	commit func(dirs ...string) error
+}
+
+func (c committing) then(err error) error {
+	if err != nil {
+		return err
+	}
+	return c.commit()
+}
+
+func (c committing) SaveRaftState(updates []raftpb.Update, worker uint64) error {
+	if len(updates) == 0 {
+		return nil
+	}
+	if err := c.ILogDB.SaveRaftState(updates, worker); err != nil {
+		return err
+	}
+	dirs := make([]string, len(updates))
+	for i := range updates {
+		dirs[i] = tanlog.Dir(updates[i].ShardID, updates[i].ReplicaID)
+	}
+	return c.commit(dirs...) // not those of the other workers, which sync theirs meanwhile
+}
+
+func (c committing) SaveSnapshots(updates []raftpb.Update) error {
+	return c.then(c.ILogDB.SaveSnapshots(updates))
+}
+
+func (c committing) RemoveEntriesTo(shard, replica, index uint64) error {
+	return c.then(c.ILogDB.RemoveEntriesTo(shard, replica, index))
+}
+
+func (c committing) RemoveNodeData(shard, replica uint64) error {
+	return c.then(c.ILogDB.RemoveNodeData(shard, replica))
+}
+
+func (c committing) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
+	return c.then(c.ILogDB.ImportSnapshot(s, replica))
 }

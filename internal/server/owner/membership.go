@@ -16,10 +16,19 @@ import (
 // nothing of that.
 const membersAgain = time.Second
 
+// members asks a majority once.
+func (r *Replica) members(ctx context.Context) (m *dragonboat.Membership, err error) {
+	err = r.ask(ctx, func(ctx context.Context) error {
+		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
+		return err
+	})
+	return m, err
+}
+
 func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error) {
 	for {
 		short, cancel := context.WithTimeout(ctx, membersAgain)
-		m, err := r.host.nh.SyncGetShardMembership(short, r.shard())
+		m, err := r.members(short)
 		cancel()
 		if !errors.Is(err, dragonboat.ErrTimeout) || ctx.Err() != nil {
 			return m, err
@@ -33,6 +42,20 @@ func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Membe
 	if err != nil {
 		return ring.Members{}, 0, fmt.Errorf("ask company %s for its members: %w", r.ID, err)
 	}
+	r.known.Store(m)
+	return r.sortOut(m, d), m.ConfigChangeID, nil
+}
+
+// KnownMembers is Members without a question to anybody, if this replica has applied no change since it asked last.
+func (r *Replica) KnownMembers(d *message.Directory) (_ ring.Members, known bool) {
+	m := r.known.Load()
+	if m == nil || r.host.changed()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
+		return ring.Members{}, false
+	}
+	return r.sortOut(m, d), true
+}
+
+func (r *Replica) sortOut(m *dragonboat.Membership, d *message.Directory) ring.Members {
 	cluster := r.host.cfg.Settings.Cluster
 	out := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
 	for replica, address := range m.Nodes {
@@ -48,18 +71,23 @@ func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Membe
 	for replica := range m.Removed {
 		out.Gone[replica] = true
 	}
-	return out, m.ConfigChangeID, nil
+	return out
 }
 
-// Status is what all replicas of this node know of themselves, by company, with the entry that changed the members last
-// as far as each has applied them. Dragonboat tells that of all its groups at once, so it is asked once.
-func (h *Host) Status() []message.ReplicaStatus {
+// changed is, for each replica, the entry that changed its members last. Dragonboat tells that of all its groups at once.
+func (h *Host) changed() map[replicaKey]uint64 {
 	members := map[replicaKey]uint64{}
 	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
 		for _, s := range info.ShardInfoList {
 			members[replicaKey{s.ShardID, s.ReplicaID}] = s.ConfigChangeIndex
 		}
 	}
+	return members
+}
+
+// Status is what all replicas of this node know of themselves, by company.
+func (h *Host) Status() []message.ReplicaStatus {
+	members := h.changed()
 	var all []message.ReplicaStatus
 	for _, r := range h.Replicas() {
 		s := r.Status()
@@ -71,7 +99,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 
 // Counts says whether a replica belongs to the company now, with or without a vote.
 func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
-	m, err := r.host.nh.SyncGetShardMembership(ctx, r.shard())
+	m, err := r.members(ctx)
 	if err != nil {
 		return false, message.Errorf(message.Unavailable, "company %s does not say who belongs to it: %v", r.ID, err)
 	}
@@ -85,17 +113,20 @@ func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
-	var err error
-	switch s.Kind {
-	case ring.Handover:
+	if s.Kind == ring.Handover {
 		return r.Transfer(s.Replica)
-	case ring.Join:
-		err = nh.SyncRequestAddNonVoting(ctx, shard, s.Replica, address, order)
-	case ring.Remove:
-		err = nh.SyncRequestDeleteReplica(ctx, shard, s.Replica, order)
-	case ring.Promote:
-		err = nh.SyncRequestAddReplica(ctx, shard, s.Replica, address, order)
 	}
+	err := r.ask(ctx, func(ctx context.Context) error {
+		switch s.Kind {
+		case ring.Join:
+			return nh.SyncRequestAddNonVoting(ctx, shard, s.Replica, address, order)
+		case ring.Remove:
+			return nh.SyncRequestDeleteReplica(ctx, shard, s.Replica, order)
+		case ring.Promote:
+			return nh.SyncRequestAddReplica(ctx, shard, s.Replica, address, order)
+		}
+		return nil
+	})
 	if err != nil {
 		return fmt.Errorf("change replica %d of company %s: %w", s.Replica, r.ID, err)
 	}

@@ -114,7 +114,7 @@ func (w *world) run(power bool) {
 		})
 	}
 	if w.rnd.IntN(3) == 0 { // the end comes while a snapshot is under way, or after it
-		s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 10}, time.Second)
+		s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 10}, h.pacer.timeout(time.Second))
 		if err == nil && w.rnd.IntN(2) == 0 {
 			<-s.ResultC()
 		}

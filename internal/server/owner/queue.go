@@ -174,6 +174,13 @@ func (q *queue) close() []request {
 	return left
 }
 
+// crowded says whether many clients are at work.
+func (q *queue) crowded() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.gather.many()
+}
+
 // load is about how many bytes the waiting requests take.
 func (q *queue) load() uint64 {
 	q.mu.Lock()

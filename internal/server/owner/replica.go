@@ -11,6 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/client"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/pace"
 	"dmalloc/internal/gap"
 	"dmalloc/message"
 )
@@ -50,6 +51,10 @@ type Replica struct {
 	copies  copies
 	acks    acks
 	flying  atomic.Int64 // bytes of entries that were proposed and have no outcome yet
+	paced   paced
+	notices notices
+	owing   atomic.Bool                           // the last entry had changes that every owner must have
+	known   atomic.Pointer[dragonboat.Membership] // as a majority said last
 	lanes   sync.WaitGroup
 	ended   chan struct{} // closed by stop
 
@@ -64,6 +69,7 @@ type Replica struct {
 func newReplica(h *Host, seat Seat, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newGathering(&h.queued), reads: newQueue(&h.queued), ended: make(chan struct{}), renewal: make(chan struct{}, 1)}
 	r.acks.r = r
+	r.paced = paced{pace.New(h.pacer.times), map[uint64]place{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
 	return r
 }
@@ -90,6 +96,7 @@ func (r *Replica) stop() {
 	}
 	r.setLeader(message.NoNode, 0, false)
 	r.acks.close()
+	r.notices.close()
 	r.machine.arrivals.leave()
 	r.lanes.Wait()
 }
@@ -194,7 +201,10 @@ func (r *Replica) propose(batch []request) {
 	if r.late(batch) {
 		return
 	}
-	state, err := r.host.nh.Propose(r.session, entry, entryTimeout)
+	r.expect(r.ID != 0 && r.writes.crowded() && !r.owing.Load())
+	r.begin()
+	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
+	defer r.end(err != nil || len(entry) >= longWrites)
 	lend(entry) // Dragonboat has copied it
 	if err != nil {
 		for _, q := range batch {
@@ -226,7 +236,12 @@ func (r *Replica) propose(batch []request) {
 	r.host.cfg.Together(func() {
 		var answers []message.Message // room for the next ones
 		var due []*owed
-		defer func() { r.acks.owe(due) }()
+		defer func() {
+			if r.owing.Store(len(due) > 0); len(due) > 0 {
+				r.expect(false)
+			}
+			r.acks.owe(due)
+		}()
 		for i, q := range batch {
 			if results == nil {
 				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was under way", r.ID)))
@@ -307,7 +322,9 @@ func (r *Replica) CatchUp(ctx context.Context) error {
 
 // confirm says whether one ReadIndex succeeded.
 func (r *Replica) confirm(ctx context.Context, most time.Duration) bool {
-	state, err := r.host.nh.ReadIndex(r.shard(), most)
+	r.begin()
+	defer r.end(false)
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(most))
 	if err != nil {
 		return false
 	}
@@ -413,6 +430,7 @@ func (r *Replica) View(f func(Machine)) {
 
 // Transfer asks the leader's role to go to another replica.
 func (r *Replica) Transfer(to uint64) error {
+	r.stir()
 	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {
 		return message.Errorf(message.Unavailable, "company %s cannot move its leader now: %v", r.ID, err)
 	}

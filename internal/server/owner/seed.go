@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lni/dragonboat/v4"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/company"
@@ -210,7 +209,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 			return nil
 		}
 		// A refusal is no failure: nothing new was applied, or another snapshot is under way.
-		_, _ = r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true})
+		r.snapshot(ctx, 0)
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-r.ended:

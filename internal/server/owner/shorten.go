@@ -102,9 +102,17 @@ func (h *Host) snapshot(r *Replica) {
 	ctx, cancel := context.WithTimeout(h.ctx, snapshotTime)
 	defer cancel()
 	// A refusal is no failure: the log keeps everything, and its growth will ask again.
-	_, _ = h.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: r.machine.kept()})
+	r.snapshot(ctx, r.machine.kept())
 	r.machine.saved.Store(time.Now().UnixNano())
 	r.machine.asked.Store(false)
+}
+
+// snapshot has Raft take a snapshot, and leave so many entries behind it in the log.
+func (r *Replica) snapshot(ctx context.Context, kept uint64) {
+	_ = r.ask(ctx, func(ctx context.Context) error {
+		_, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
+		return err
+	})
 }
 
 // outgrow gives a machine the way to ask for a snapshot.

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Logs of earlier starts take as much of the disk as they hold: Dragonboat reserves 64 MiB for each.
+// Logs of earlier starts take as much of the disk as they hold, whatever was reserved for them.
 func TestOldLogsAreTrimmed(t *testing.T) {
 	dir := t.TempDir()
 	const starts = 4

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"dmalloc/internal/core/register"
@@ -21,43 +22,57 @@ const (
 	askTime       = 2 * time.Second        // for one question to a peer
 )
 
-// catchUp brings in what this replica missed, from one peer at a time: first from all, for it may have been
+// catchUp brings in what this replica missed, from one peer at a time: first from all, if it may have been
 // away, then now and again. What it stores has the tag that its writer gave it, so this is never wrong and
 // only sometimes useless.
 func (k *Keeper) catchUp() {
 	var first []message.Member
-	for _, m := range k.Registers().Members {
-		if m.Node != k.cfg.Self.Node {
-			first = append(first, m)
-		}
+	if k.cfg.Known || k.cfg.Self.Incarnation > 0 {
+		first = k.neighbours()
 	}
-	rand.Shuffle(len(first), func(i, j int) { first[i], first[j] = first[j], first[i] })
-	wait := exchangeFirst
 	for {
+		wait := exchangeFirst
+		if len(first) == 0 {
+			wait = exchangeEvery*3/4 + rand.N(exchangeEvery/2)
+		}
 		select {
 		case <-k.ctx.Done():
 			return
 		case <-time.After(wait):
 		}
-		var peer message.Member
-		if len(first) > 0 {
-			peer, first = first[0], first[1:]
-		} else {
-			wait = exchangeEvery*3/4 + rand.N(exchangeEvery/2)
-			peers := k.Registers().Members
-			if len(peers) == 0 {
+		if len(first) == 0 {
+			if first = k.neighbours(); len(first) == 0 {
 				continue
 			}
-			if peer = peers[rand.IntN(len(peers))]; peer.Node == k.cfg.Self.Node {
-				continue
-			}
+			first = first[:1]
 		}
+		peer := first[0]
+		first = first[1:]
 		if n, err := k.exchange(k.ctx, peer); err != nil && k.ctx.Err() == nil {
 			k.cfg.Log.Debug("catch up on registers", "peer", peer, "error", err)
 		} else if n > 0 {
 			k.cfg.Log.Info("caught up on registers", "peer", peer, "registers", n)
 		}
 	}
+}
+
+// neighbours are the members that keep a shard together with this one, in any order.
+func (k *Keeper) neighbours() (all []message.Member) {
+	place := k.placement()
+	for s := range ring.Shards {
+		if !place.Holds(s, k.cfg.Self) {
+			continue
+		}
+		for _, group := range place.Groups(s) {
+			for _, m := range group {
+				if m.Node != k.cfg.Self.Node && !slices.Contains(all, m) {
+					all = append(all, m)
+				}
+			}
+		}
+	}
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
 }
 
 // exchange compares with a peer and stores what is newer there. It returns how many registers that were.

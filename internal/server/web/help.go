@@ -84,6 +84,11 @@ var help = map[string]string{
 	"dmalloc_gossip_packets_sent_total":     "Packets of the failure detector that were sent.",
 	"dmalloc_gossip_packets_unsent_total":   "Packets of the failure detector that could not be sent.",
 
+	"dmalloc_log_syncs_total":            "Times that the log of one company was synced by itself. Counted in clusters of version 5.",
+	"dmalloc_journal_syncs_total":        "Writes to the journal, each of which made the logs of several companies durable.",
+	"dmalloc_journal_syncs_shared_total": "Syncs of logs that the writes to the journal stood for.",
+	"dmalloc_replicas_resting":           "Replicas of this node whose companies have no work, and exchange no heartbeats.",
+
 	"dmalloc_raft_batches_refused_total":       "Batches of Raft's messages that were refused because a queue was full.",
 	"dmalloc_raft_log_again_bytes_out_total":   "Bytes of log entries that were sent to an owner again.",
 	"dmalloc_raft_log_bytes_out_total":         "Bytes of log entries that were sent to other owners.",

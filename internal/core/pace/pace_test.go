@@ -1,0 +1,213 @@
+package pace
+
+import (
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+var usual = Times{Tick: 30 * time.Millisecond, Election: 10, Heartbeat: 2}
+
+// driven is a replica with the timer that its node would have.
+type driven struct {
+	*Replica
+	leads bool
+	now   time.Duration
+	given int // ticks
+}
+
+// step goes on to the timer's next moment.
+func (d *driven) step() Due {
+	period := usual.Tick
+	if d.Resting() {
+		period = usual.Look()
+	}
+	before := d.now
+	d.now += period - d.now%period
+	due := d.Step(d.now, usual.Between(before, d.now), d.leads)
+	d.given += due.Ticks
+	return due
+}
+
+// leader is one that has just begun to rest, with followers that have so much of its log.
+func leader(t *testing.T, commits ...uint64) (*driven, Due) {
+	t.Helper()
+	d := &driven{Replica: New(usual), leads: true}
+	for range 100 {
+		due := d.step()
+		if d.Resting() {
+			return d, due
+		}
+		for i, commit := range commits {
+			d.Sent(uint64(i+2), Beat{1, 7, commit})
+		}
+	}
+	t.Fatal("the leader does not rest")
+	return nil, Due{}
+}
+
+// PACE3: Raft checks a majority once in an election timeout, for the time since the last check. Two make one whole round.
+func TestALeaderRestsAfterAWholeCheck(t *testing.T) {
+	d, due := leader(t, 40, 38)
+	if d.given < 2*usual.Election || d.given > 3*usual.Election {
+		t.Errorf("it rests after %d ticks", d.given)
+	}
+	if len(due.Lull) != 2 || due.Lull[0].Beat != (Beat{1, 7, 40}) || due.Lull[1].Beat != (Beat{1, 7, 40}) {
+		t.Errorf("its first lulls are %+v", due.Lull)
+	}
+}
+
+func TestARestingLeaderOnlyLulls(t *testing.T) {
+	for _, c := range []struct {
+		followers, answering int
+		rests                bool
+	}{{0, 0, true}, {1, 1, true}, {1, 0, false}, {2, 1, true}, {2, 0, false}, {4, 2, true}, {4, 1, false}} {
+		d, _ := leader(t, make([]uint64, c.followers)...)
+		begin, last, given := d.now, d.now, d.given
+		for d.now < time.Minute && d.Resting() {
+			due := d.step()
+			if c.followers == 0 || len(due.Lull) > 0 {
+				last = d.now
+			}
+			if d.now-last >= usual.Lull() {
+				t.Fatalf("%+v: no lull from %v to %v", c, last, d.now)
+			}
+			for i := 0; due.Ask && i < c.answering; i++ {
+				d.Answered(due.Lull[i].Replica)
+			}
+		}
+		if d.Resting() != c.rests || d.given != given || !c.rests && d.now-begin > 2*askEvery*usual.Lull() {
+			t.Errorf("%+v: after %v it rests: %v, with %d ticks", c, d.now-begin, d.Resting(), d.given-given)
+		}
+	}
+}
+
+func TestAFormerFollowerGetsNoLulls(t *testing.T) {
+	d := &driven{Replica: New(usual), leads: true}
+	d.Sent(9, Beat{1, 7, 3})
+	for {
+		d.Sent(2, Beat{1, 7, 5})
+		if due := d.step(); d.Resting() {
+			if len(due.Lull) != 1 || due.Lull[0].Replica != 2 {
+				t.Errorf("lulls go to %+v", due.Lull)
+			}
+			return
+		}
+	}
+}
+
+// PACE4.
+func TestRequestsKeepAReplicaAwake(t *testing.T) {
+	d, _ := leader(t, 1, 1)
+	d.Begin(d.now)
+	for d.now < time.Minute {
+		if d.step(); d.Resting() {
+			t.Fatal("a leader rests while a request waits")
+		}
+	}
+	d.End(true)
+	for given := d.given; !d.Resting(); d.step() {
+		if d.given-given > 20*usual.Election {
+			t.Fatal("it never rests again")
+		}
+	}
+	if d.now < time.Minute+11*time.Duration(usual.Election)*usual.Tick {
+		t.Errorf("after heavy work it rests at %v", d.now)
+	}
+
+	f, b := New(usual), Beat{1, 7, 5}
+	f.Heartbeat(b)
+	f.Begin(0)
+	if beat, object := f.Lulled(0, b, true); !beat || object || f.Resting() {
+		t.Errorf("a follower with a request: beat %v, object %v, resting %v", beat, object, f.Resting())
+	}
+}
+
+// PACE1.
+func TestAFollowerRestsOnlyWithAllOfTheLog(t *testing.T) {
+	heard := Beat{1, 7, 5}
+	for _, c := range []struct {
+		lull           Beat
+		follows, rests bool
+	}{{heard, true, true}, {heard, false, false}, {Beat{1, 7, 6}, true, false}, {Beat{1, 8, 5}, true, false}, {Beat{2, 7, 5}, true, false}} {
+		r := New(usual)
+		r.Heartbeat(heard)
+		if beat, object := r.Lulled(0, c.lull, c.follows); !beat || object == c.rests || r.Resting() != c.rests {
+			t.Errorf("%+v: beat %v, object %v, resting %v", c, beat, object, r.Resting())
+		}
+		if beat, _ := r.Lulled(usual.Lull(), c.lull, c.follows); beat == c.rests {
+			t.Errorf("%+v: the second lull is a heartbeat: %v", c, beat)
+		}
+	}
+}
+
+// resting is a follower that has had its last lull at a moment.
+func resting(at time.Duration) *driven {
+	d, b := &driven{Replica: New(usual), now: at}, Beat{1, 7, 5}
+	d.Heartbeat(b)
+	d.Lulled(at, b, true)
+	return d
+}
+
+// stands is when a follower has got the ticks of a timeout.
+func (d *driven) stands(timeout int) time.Duration {
+	for d.given < timeout {
+		d.step()
+	}
+	return d.now
+}
+
+func TestLullsThatComeInTimeGiveNoTicks(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		sent := time.Duration(rapid.Int64Range(0, int64(time.Second)).Draw(t, "first"))
+		d := resting(sent)
+		for range 20 {
+			sent += usual.Lull()
+			comes := sent + time.Duration(rapid.Int64Range(0, int64(usual.Look()/2)).Draw(t, "late"))
+			for (d.now/usual.Look()+1)*usual.Look() < comes {
+				d.step()
+			}
+			d.Lulled(comes, Beat{1, 7, 5}, true)
+		}
+		if d.given > 0 {
+			t.Fatalf("it got %d ticks", d.given)
+		}
+	})
+}
+
+// PACE2: over all phases of the follower's timer and all of Raft's random timeouts.
+func TestASilentLeaderIsMissedAsSoonAsEver(t *testing.T) {
+	var rested, awake, n time.Duration
+	for at := time.Second; at < 2*time.Second; at += 7 * time.Millisecond {
+		for timeout := usual.Election; timeout < 2*usual.Election; timeout++ {
+			silence := resting(at).stands(timeout) - at
+			if silence < time.Duration(usual.Election-1)*usual.Tick {
+				t.Fatalf("with a timeout of %d ticks it stands after %v", timeout, silence)
+			}
+			rested += silence - usual.Lull()/2
+			awake += (&driven{Replica: New(usual), now: at}).stands(timeout) - at - time.Duration(usual.Heartbeat)*usual.Tick/2
+			n++
+		}
+	}
+	if rested/n > awake/n+usual.Tick/3 {
+		t.Errorf("it stands %v after its leader's death; awake it would after %v", rested/n, awake/n)
+	}
+}
+
+// PACE5.
+func TestAnOrphanWaitsOnlyWhileItIsBound(t *testing.T) {
+	for _, wait := range []time.Duration{0, 180 * time.Millisecond} {
+		d := resting(time.Second)
+		d.given += d.Orphaned(d.now, wait)
+		if took := d.stands(usual.Election) - time.Second; took < wait || took > wait+usual.Tick {
+			t.Errorf("bound for %v, it stands after %v", wait, took)
+		}
+	}
+	d := resting(time.Second)
+	d.Orphaned(d.now, 100*time.Millisecond)
+	d.Heard()
+	if took := d.stands(usual.Election) - time.Second; took < time.Duration(usual.Election-1)*usual.Tick {
+		t.Errorf("its leader has dialled again, and it stands after %v", took)
+	}
+}

@@ -1,0 +1,17 @@
+package grid
+
+import "time"
+
+// Beat is the period of an idle node's most frequent timer. Those of its libraries have multiples of it.
+const Beat = 100 * time.Millisecond
+
+var started = time.Now()
+
+// Now is the time since 1970 as it was when the process started, and from then on by a clock that nobody sets.
+func Now() time.Duration { return time.Duration(started.UnixNano()) + time.Since(started) }
+
+// Until is how long it is until the next multiple of period.
+func Until(period time.Duration) time.Duration { return Next(Now(), period) }
+
+// Next is how long it is from a moment until the next multiple of period.
+func Next(now, period time.Duration) time.Duration { return period - (now%period+period)%period }

@@ -1,0 +1,116 @@
+package logfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+)
+
+// ErrUnfit says that a journal and its logs do not belong together.
+var ErrUnfit = errors.New("the journal does not fit the logs")
+
+// Replay puts the records of a journal back into its logs. It may be cut short and done again: it writes the bytes that
+// belong there.
+type Replay struct {
+	Dir string                 // of the journal
+	Log func(path string) bool // as in Options
+
+	files map[string]*replayed // nil: the log was deleted since
+}
+
+type replayed struct {
+	*os.File
+	size int64
+}
+
+// Record replays one record.
+func (r *Replay) Record(record []byte) error {
+	pieces, ok := parsePieces(record)
+	if !ok {
+		return fmt.Errorf("%w: a record has no pieces of logs", ErrUnfit)
+	}
+	for _, p := range pieces {
+		f, err := r.file(p.Name)
+		switch {
+		case err != nil:
+			return err
+		case f == nil:
+			continue
+		case p.At > f.size:
+			return fmt.Errorf("%w: %s ends at offset %d, and the journal goes on from %d", ErrUnfit, p.Name, f.size, p.At)
+		}
+		if _, err := f.WriteAt(p.Bytes, p.At); err != nil {
+			return err
+		}
+		f.size = max(f.size, p.At+int64(len(p.Bytes)))
+	}
+	return nil
+}
+
+// file opens a log. One that is missing and should not be is found by those who check the logs.
+func (r *Replay) file(name string) (*replayed, error) {
+	if f, known := r.files[name]; known {
+		return f, nil
+	}
+	path := filepath.Join(r.Dir, name)
+	if !filepath.IsLocal(name) || !r.Log(path) {
+		return nil, fmt.Errorf("%w: %q is no log", ErrUnfit, name)
+	}
+	if r.files == nil {
+		r.files = map[string]*replayed{}
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		r.files[name] = nil
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	r.files[name] = &replayed{f, info.Size()}
+	return r.files[name], nil
+}
+
+// Close makes durable what was replayed.
+func (r *Replay) Close() (err error) {
+	for _, f := range r.files {
+		if f != nil {
+			err = errors.Join(err, f.Sync(), f.Close())
+		}
+	}
+	return err
+}
+
+func parsePieces(b []byte) (all []Piece, ok bool) {
+	ok = true
+	number := func(most uint64) uint64 {
+		x, n := binary.Uvarint(b)
+		if n <= 0 || x > most {
+			ok, b = false, nil
+			return 0
+		}
+		b = b[n:]
+		return x
+	}
+	bytes := func() (some []byte) {
+		if n := number(math.MaxInt32); n <= uint64(len(b)) {
+			some, b = b[:n], b[n:]
+		} else {
+			ok, b = false, nil
+		}
+		return some
+	}
+	for len(b) > 0 {
+		name, at := string(bytes()), int64(number(math.MaxInt64/2))
+		all = append(all, Piece{name, at, bytes()})
+	}
+	return all, ok
+}

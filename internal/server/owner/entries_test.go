@@ -1,0 +1,9 @@
+package owner
+
+import "testing"
+
+func TestDragonboatHasTheSettingsThatAreLinked(t *testing.T) {
+	if !linked {
+		t.Error("Dragonboat has renamed what entries.go sets; each entry allocates 45 KB again")
+	}
+}

@@ -1,0 +1,90 @@
+package owner
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"dmalloc/internal/server/logfile"
+	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/message"
+)
+
+// Journal says whether the logs of a node share syncs, through the journal of package logfile.
+type Journal uint8
+
+const (
+	NoJournal   Journal = iota // each log syncs by itself, as programs expect that know no journal
+	NewJournal                 // there may be none yet
+	KeptJournal                // there was one: without it acknowledged entries may be missing
+)
+
+const journalFile = "journal"
+
+func isLog(path string) bool { return filepath.Ext(path) == ".log" }
+
+// replay puts into the logs what only the journal has, and begins an empty one. It comes before the logs are checked.
+func (s *sentinel) replay(want Journal) error {
+	path := filepath.Join(s.dir, journalFile)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == KeptJournal {
+		into := logfile.Replay{Dir: s.dir, Log: isLog}
+		err := tanlog.ReadRecords(path, into.Record)
+		if closed := into.Close(); err == nil {
+			err = closed
+		}
+		var ours *message.Error
+		switch {
+		case errors.Is(err, logfile.ErrUnfit):
+			return &tanlog.DamageError{File: path, Why: err.Error()}
+		case errors.As(err, &ours):
+			return err
+		case err != nil:
+			return s.explain("replay", path, err)
+		}
+	} else if want == NoJournal {
+		return nil
+	}
+	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.RoomMark())
+	if err != nil {
+		return s.explain("create", path, err)
+	}
+	if want == NoJournal {
+		return j.Close()
+	}
+	s.journal = j
+	s.wrap()
+	return nil
+}
+
+// commit makes durable what Dragonboat has asked to be synced, of the logs in these directories or of all.
+func (s *sentinel) commit(dirs ...string) error {
+	if s.journal == nil {
+		return nil
+	}
+	err := s.journal.Commit(dirs...)
+	if err != nil {
+		path := filepath.Join(s.dir, journalFile)
+		if of := (*fs.PathError)(nil); errors.As(err, &of) {
+			path = of.Path
+		}
+		s.heard("sync", path, err)
+	}
+	return err
+}
+
+// closeJournal leaves an empty journal. If that fails, the next start replays it.
+func (s *sentinel) closeJournal() {
+	if s.journal != nil && s.failure() == nil {
+		_ = s.journal.Close()
+	}
+}
+
+// Syncs are the counters of how the logs were made durable.
+func (h *Host) Syncs() []message.Counter {
+	var c logfile.Commits
+	if j := h.disk.journal; j != nil {
+		c = j.Commits()
+	}
+	return []message.Counter{{Name: "log_syncs", Value: c.Own}, {Name: "journal_syncs", Value: c.Writes}, {Name: "journal_syncs_shared", Value: c.Shared}}
+}

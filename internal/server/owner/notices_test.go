@@ -1,0 +1,76 @@
+package owner
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/message"
+)
+
+// overheard is a network that tells the commit index of each Replicate.
+type overheard struct {
+	nowhere
+	commits chan uint64
+}
+
+func (o overheard) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) error {
+	var b pb.MessageBatch
+	err := b.Unmarshal(bytes.Join(parts, nil))
+	for _, m := range b.Requests {
+		if m.Type == pb.Replicate {
+			o.commits <- m.Commit
+		}
+	}
+	return err
+}
+
+func TestANoticeIsHeldAndNotLost(t *testing.T) {
+	cfg, net := alone(t.TempDir()), overheard{commits: make(chan uint64, 4)}
+	cfg.Carrier = net
+	h, r, _, err := openAlone(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	caughtUp(t, r)
+	propose(r, 1, 0) // after which no lane sets what is expected
+	leaves := func(commit uint64, entries ...pb.Entry) bool {
+		return len(h.withoutNotices(place{1, 1}, []pb.Message{{Type: pb.Replicate, ShardID: r.shard(), From: r.Replica, To: 2, Commit: commit, Entries: entries}})) == 1
+	}
+	if !leaves(1) {
+		t.Error("a notice is held although no entry is expected")
+	}
+	r.expect(true)
+	if !leaves(2, pb.Entry{}) || leaves(3) {
+		t.Error("under a crowd entries are to leave at once, and notices not")
+	}
+	if got := <-net.commits; got != 3 {
+		t.Errorf("the notice that was held tells of %d", got)
+	}
+}
+
+// Raft sends a follower nothing until it hears how its snapshot has ended, which Dragonboat's own clock would tell it days later.
+func TestRaftHearsOfSnapshots(t *testing.T) {
+	h := emptyHost(Config{})
+	r := newReplica(h, Seat{Company: 1, Replica: 1}, nil)
+	h.replicas[1].Store(r)
+	p, info := h.pacer, raftio.SnapshotInfo{ShardID: r.shard(), ReplicaID: 2}
+	election := time.Duration(p.times.Election) * p.times.Tick
+	for i, c := range []struct {
+		failed bool
+		after  time.Duration
+	}{{true, election}, {true, 2 * election}, {true, 4 * election}, {false, election}, {true, election}} {
+		p.sent(info, c.failed)
+		if early := p.appendStatuses(nil, p.run+c.after-1); len(early) > 0 {
+			t.Fatalf("%d: told before %v", i, c.after)
+		}
+		got := p.appendStatuses(nil, p.run+c.after+p.times.Look()+p.times.Tick)
+		if len(got) != 1 || got[0].Type != pb.SnapshotStatus || got[0].From != 2 || got[0].To != 1 || got[0].Reject != c.failed {
+			t.Fatalf("%d: %+v", i, got)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package tanlog
+
+import (
+	"encoding/binary"
+	"io"
+	"strconv"
+)
+
+// AppendRecord appends a record to b as it stands at an offset of a log. With it, a file that is not Dragonboat's is checked
+// like one that is: the journal of package logfile.
+func AppendRecord(b []byte, at int64, record []byte) []byte {
+	for first := true; ; first = false {
+		left := int(blockSize - at%blockSize)
+		if left < headerSize {
+			b, at, left = append(b, zeros[:left]...), at+int64(left), blockSize
+		}
+		n := min(len(record), left-headerSize)
+		last := n == len(record)
+		kind := byte(middleChunk)
+		switch {
+		case first && last:
+			kind = fullChunk
+		case first:
+			kind = firstChunk
+		case last:
+			kind = lastChunk
+		}
+		begin := len(b)
+		b = append(append(b, 0, 0, 0, 0, byte(n), byte(n>>8), kind), record[:n]...)
+		binary.LittleEndian.PutUint32(b[begin:], checksum(b[begin+6:]))
+		if last {
+			return b
+		}
+		record, at = record[n:], at+int64(headerSize+n)
+	}
+}
+
+// ReadRecords gives each the whole records of such a file, if it is not damaged. Its end may be torn (TANLOG3, TANLOG6).
+func ReadRecords(path string, each func(record []byte) error) error {
+	f, size, err := new(checker).open(path)
+	if err != nil {
+		return named(path, err)
+	}
+	defer func() { _ = f.Close() }() // opened for reading only
+	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), room: f, size: size}).scan(); err != nil {
+		return named(path, err)
+	}
+	s := &scanner{r: io.NewSectionReader(f, 0, size), room: f, size: size, keep: true, each: func(_, _ int64, record []byte) error { return each(record) }}
+	if _, err = s.scan(); s.refused {
+		return err
+	}
+	return named(path, err)
+}
+
+// Dir is the name of the directory that has the logs of a replica.
+func Dir(shard, replica uint64) string {
+	return "node-" + strconv.FormatUint(shard, 10) + "-" + strconv.FormatUint(replica, 10)
+}
