@@ -118,6 +118,9 @@ const (
 	slowSync    = 20 * time.Millisecond
 	noDisk      = 64 << 20  // bytes
 	nodeMemory  = 128 << 20 // bytes that a node takes with little in it
+	nodeDisk    = 512 << 10 // bytes of disk that such a node takes at most
+	diskTimes   = 4         // its state: a log of twice its size, a snapshot, and the next one
+	logsDisk    = 512 << 20 // bytes: four logs that are not yet shortened, of two files each
 	filesBase   = 256
 	filesANode  = 8 // connections, logs and pipes that grow with the number of nodes
 	clockApart  = 500 * time.Millisecond
@@ -184,15 +187,17 @@ func disk(f Facts) (out []Finding) {
 		where += " (temporary; --data DIR checks another one)"
 	}
 	out = append(out, finding("data", Pass, "", "%s can be written", where))
-	free := message.RoughSize(d.Free)
+	empty := uint64(max(f.Nodes, 1)) * nodeDisk
+	space := fmt.Sprintf("%s are free; an empty cluster of %s needs %s, and each node up to %d times what it holds and %s more",
+		message.RoughSize(d.Free), plural(max(f.Nodes, 1)), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
 	switch {
 	case d.Total == 0:
-	case d.Free < noDisk:
-		out = append(out, finding("space", Fail, "make room, or choose another file system", "%s are free", free))
+	case d.Free < max(noDisk, empty):
+		out = append(out, finding("space", Fail, "make room, or choose another file system", "%s", space))
 	case d.Free < LittleDisk || d.Free < f.Memory:
-		out = append(out, finding("space", Warn, "make room: the logs alone can take several times as much as is written", "%s are free", free))
+		out = append(out, finding("space", Warn, "make room: the logs alone can take several times as much as is written", "%s", space))
 	default:
-		out = append(out, finding("space", Pass, "", "%s are free", free))
+		out = append(out, finding("space", Pass, "", "%s", space))
 	}
 	if len(d.Syncs) == 0 {
 		return out

@@ -41,6 +41,7 @@ func TestJudge(t *testing.T) {
 		{"port taken", Facts{Ports: []Port{{Address: "127.0.0.1:7000"}, {Address: "127.0.0.1:7001", Err: "address already in use"}}}, Fail},
 		{"data not writable", Facts{Disk: &Disk{Dir: "/data", Err: "permission denied"}}, Fail},
 		{"disk full", Facts{Disk: &Disk{Dir: "/data", Free: 1 << 20, Total: 1 << 40}}, Fail},
+		{"too little disk for many nodes", Facts{Nodes: 1000, Disk: &Disk{Dir: "/data", Free: 200 << 20, Total: 1 << 40}}, Fail},
 		{"disk nearly full", Facts{Disk: &Disk{Dir: "/data", Free: 500 << 20, Total: 1 << 40}}, Warn},
 		{"less disk than memory", Facts{Memory: 8 << 30, Disk: &Disk{Dir: "/data", Free: 4 << 30, Total: 1 << 40}}, Warn},
 		{"slow syncs", Facts{Disk: &Disk{Dir: "/data", Free: 1 << 40, Total: 1 << 41, Syncs: durations(50, ms, 21*ms)}}, Warn},
