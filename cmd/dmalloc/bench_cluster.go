@@ -17,7 +17,7 @@ type measured struct {
 
 // startMeasured starts one that says nothing.
 func startMeasured(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
-	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed}
+	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill}
 	if s.Memory > 0 {
 		cfg.Memory = max(cluster.DefaultMemory, s.Memory)
 	}

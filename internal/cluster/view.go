@@ -27,6 +27,16 @@ func (l *Launcher) Directory() *message.Directory {
 	return d
 }
 
+// Dirs are the directories of the nodes, each on its host.
+func (l *Launcher) Dirs() (all []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.nodes {
+		all = append(all, m.dir)
+	}
+	return all
+}
+
 // Nodes says what became of the nodes' processes, as clients show it.
 func (l *Launcher) Nodes(context.Context) ([]client.Node, error) {
 	states := l.States()

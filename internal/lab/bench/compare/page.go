@@ -77,6 +77,10 @@ func (t Task) shape() string {
 		return fmt.Sprintf("%s, %s, %s in one process", t.Peer, t.Work, message.SizeText(t.Size))
 	case Failover:
 		return t.Peer + ", one client that knows all members, one write at a time"
+	case Idle:
+		return t.Peer + ", the processes of all replicas, from 3 s after their last work"
+	case Start:
+		return t.Peer + ", from no files until it can be used"
 	case peer.Event:
 		return fmt.Sprintf("%s, a change each millisecond through one client, and another client that watches", t.Peer)
 	case peer.Crowd:
@@ -117,7 +121,7 @@ const howFair = `
 
 * Each replica of each system is a process, and all files are on one file system. Each measurement has a client process of its own. All clients
   are written in the same language, driven by the same code, and use one processor. Only the two systems that are compared are running. While
-  one is measured the other is idle; an idle heap of three nodes takes 6 % of two processors.
+  one is measured the other is idle; the row ` + "`idle-etcd`" + ` says what that takes.
 * The two systems take turns at being measured first, round by round.
 * Each protocol is used as far as it goes. etcd (HTTP/2), dmalloc and raw Dragonboat have 8 connections, which share the operations in flight.
   Redis has a connection for each operation, because WAIT holds up every later command on its connection. Reads are compared without

@@ -17,6 +17,7 @@ const (
 	Microseconds Unit = "µs (p50)"
 	Tail         Unit = "µs (p99)"
 	Seconds      Unit = "s"
+	Percent      Unit = "% of a core"
 )
 
 // Works that are not those of package peer.
@@ -26,6 +27,8 @@ const (
 	Download = "read into a file"      // through the shell; the peer gets it through a connection
 	Receive  = "receive"               // through a connection, into nothing
 	Failover = "failover"
+	Idle     = "idle"
+	Start    = "start" // of another system of the kind
 
 	EventFailover = "failover to the next event"
 
@@ -167,6 +170,7 @@ func Rows(bulk, held uint64) []Row {
 		{Name: "snap-wait", Work: "wait of writers for a snapshot, five companies, 64 writes in flight", Against: "a write without snapshots, at the same load", Group: "dmalloc",
 			Unit: Microseconds, Aim: 2.5, Most: true, Ours: in(peer.HeapFive, SnapWait, word, 8, 64), Theirs: in(peer.HeapFive, "write", word, 8, 64)},
 	}
+	rows = append(rows, featureRows()...)
 	rows = append(rows, snapRows(held, peer.Restic, "restic backup", "restic forget --prune")...)
 	rows = append(rows, snapRows(held, peer.Borg, "borg create", "borg delete, compact")...)
 	rows = append(rows,

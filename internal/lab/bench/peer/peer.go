@@ -28,6 +28,8 @@ const (
 	HeapOne       = "dmalloc, one company" // all of it in one Raft group, as peers that have only one
 	HeapFive      = "dmalloc, five companies"
 	HeapSigned    = "dmalloc, signed registers"
+	HeapRuns      = "dmalloc, runs"
+	HeapSpill     = "dmalloc, spill"
 	Etcd          = "etcd"
 	Redis         = "redis"          // durable: append-only files, synced at once, and replicas that are waited for
 	RedisVolatile = "redis-volatile" // one process without files
@@ -84,7 +86,8 @@ type Result struct {
 // dialers make the i-th connection of an order.
 func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
 	return map[string]func(context.Context, *Order, int) (Conn, error){
-		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
+		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
+		Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
 	}
 }
 

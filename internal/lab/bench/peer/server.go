@@ -74,7 +74,8 @@ func (m *Missing) Error() string {
 // Server is a peer that is up.
 type Server struct {
 	Version   string
-	Addresses []string // where clients connect
+	Addresses []string      // where clients connect
+	Started   time.Duration // from its first process until it could be used
 
 	kind      kind
 	before    []string
@@ -94,6 +95,14 @@ func Start(ctx context.Context, name string, cfg Config) (*Server, error) {
 	return nil, message.Errorf(message.InvalidArgument, "%s is not a peer that can be started", message.Quote(name))
 }
 
+// Processes are the ids of the peer's.
+func (s *Server) Processes() (pids []int) {
+	for _, p := range s.processes {
+		pids = append(pids, p.cmd.Process.Pid)
+	}
+	return pids
+}
+
 // start tries again where a process ends: its port was free, and somebody else may have taken it.
 func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 	version, err := k.installed(ctx)
@@ -101,9 +110,10 @@ func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	for try := 1; ; try++ {
+		begin := time.Now()
 		s, err := k.startOnce(ctx, cfg)
 		if err == nil {
-			s.Version = version
+			s.Version, s.Started = version, time.Since(begin)
 			return s, nil
 		}
 		var ended *endedError

@@ -20,13 +20,20 @@ const (
 	TableGet  = "table get"
 )
 
-const measured = "measured" // name of the table
+const measured = "measured" // name of the table, and of an allocation
 
 // differently has connections do as writes or reads what an order asks for, and says which. Other work stays what it is.
 func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
 	as := func(c Conn) Conn { return c }
 	kind, release = "write", func() {}
+	if f, is := features[o.Work]; is {
+		kind, as = f.kind, func(c Conn) Conn { return f.as(c.(*client.Conn)) }
+	}
 	switch o.Work {
+	case Lookup:
+		if release, err = named(ctx, conns[0].(*client.Conn)); err != nil {
+			return nil, "", release, err
+		}
 	case Change:
 		as = changing
 	case ChangeTwo:
@@ -51,7 +58,9 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 			return nil, "", release, err
 		}
 	default:
-		kind = o.Work
+		if _, is := features[o.Work]; !is {
+			kind = o.Work
+		}
 	}
 	for _, c := range conns {
 		under = append(under, as(c))

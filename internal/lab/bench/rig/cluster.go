@@ -16,6 +16,7 @@ type Cluster interface {
 	Directory() *message.Directory // with the nodes and addresses of now
 	Settings() message.Settings
 	Processes() map[message.NodeID]int // the process of each node; 0 for a dead one
+	Dirs() []string                    // of the nodes
 	AddNode(ctx context.Context) (message.NodeID, error)
 	RemoveNode(ctx context.Context, id message.NodeID) error
 	Close()
@@ -27,6 +28,8 @@ type Shape struct {
 	RegisterReplicas           int
 	Signed                     bool // registers
 	Memory                     uint64
+	Runs                       int
+	Spill                      string
 }
 
 // Start starts a cluster and returns when every company has a leader.

@@ -74,29 +74,45 @@ func (c *Comparison) End() {
 
 // Open starts a peer, or a heap.
 func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
-	if server == peer.Heap || server == peer.HeapOne || server == peer.HeapFive || server == peer.HeapSigned {
-		// The file has to fit beside what else is written; memory that is not written takes none.
-		shape := Shape{Nodes: c.cfg.Replicas, Replicas: c.cfg.Replicas, RegisterReplicas: c.cfg.Replicas, Memory: 3 * max(c.cfg.Size, c.cfg.Held)}
-		switch server {
-		case peer.HeapOne:
-			shape.Companies = 1
-		case peer.HeapFive:
-			shape.Companies = 5
-		case peer.HeapSigned:
-			shape.Nodes, shape.RegisterReplicas, shape.Signed = max(shape.Nodes, signed.FewestReplicas), signed.FewestReplicas, true
-		}
+	if shape, ours := c.shape(server); ours {
 		h, err := c.cfg.Start(ctx, shape)
 		if err == nil {
 			c.heaps[server] = h
 		}
 		return c.cfg.Version, err
 	}
-	s, err := peer.Start(ctx, server, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"}, Raft: c.cfg.Raft})
+	s, err := c.startPeer(ctx, server)
 	if err != nil {
 		return "", err
 	}
 	c.servers[server] = s
 	return s.Version, nil
+}
+
+func (c *Comparison) startPeer(ctx context.Context, name string) (*peer.Server, error) {
+	return peer.Start(ctx, name, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"}, Raft: c.cfg.Raft})
+}
+
+// shape is that of a heap by its name; false for a peer.
+func (c *Comparison) shape(name string) (Shape, bool) {
+	// The file has to fit beside what else is written; memory that is not written takes none.
+	s := Shape{Nodes: c.cfg.Replicas, Replicas: c.cfg.Replicas, RegisterReplicas: c.cfg.Replicas, Memory: 3 * max(c.cfg.Size, c.cfg.Held)}
+	switch name {
+	case peer.Heap:
+	case peer.HeapOne:
+		s.Companies = 1
+	case peer.HeapFive:
+		s.Companies = 5
+	case peer.HeapSigned:
+		s.Nodes, s.RegisterReplicas, s.Signed = max(s.Nodes, signed.FewestReplicas), signed.FewestReplicas, true
+	case peer.HeapRuns:
+		s.Runs = 64
+	case peer.HeapSpill:
+		s.Spill = c.dir
+	default:
+		return s, false
+	}
+	return s, true
 }
 
 // Close ends it.
@@ -146,6 +162,12 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		return compare.Sample{Value: took.Seconds()}, err
 	case compare.EventFailover:
 		took, err := c.nextEvent(ctx, t)
+		return compare.Sample{Value: took.Seconds()}, err
+	case compare.Idle:
+		percent, err := c.idle(ctx, t.Peer)
+		return compare.Sample{Value: percent}, err
+	case compare.Start:
+		took, err := c.startTime(ctx, t.Peer)
 		return compare.Sample{Value: took.Seconds()}, err
 	case compare.Failover:
 		took, err := c.failover(ctx, t)

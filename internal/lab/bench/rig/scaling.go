@@ -12,9 +12,7 @@ import (
 
 const (
 	scaleConns = 8               // connections that operations in flight share
-	restFor    = 2 * time.Second // at least, that an idle cluster is watched
-	restAfter  = time.Second     // since it was started
-	ticks      = 100             // of processor time in a second, as the kernel tells it
+	restFor    = 3 * time.Second // at least, that an idle cluster is watched
 	fillers    = 256             // allocations under way at once
 )
 
@@ -59,10 +57,7 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 	if err != nil {
 		return scale.Rest{}, err
 	}
-	if err := pause(ctx, max(restFor, 2*s.Length)); err != nil {
-		return scale.Rest{}, err
-	}
-	used, err := s.processors() // before the nodes are asked
+	cpu, err := share(ctx, s.pids(), max(restFor, 2*s.Length))
 	if err != nil {
 		return scale.Rest{}, err
 	}
@@ -71,7 +66,7 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 		return scale.Rest{}, err
 	}
 	seconds := to.at.Sub(from.at).Seconds()
-	return scale.Rest{CPU: 100 * (used - from.cpu).Seconds() / seconds, Frames: float64(to.frames-from.frames) / seconds,
+	return scale.Rest{CPU: cpu, Disk: float64(diskUse(s.cluster.Dirs())), Frames: float64(to.frames-from.frames) / seconds,
 		Bytes: float64(to.bytes-from.bytes) / seconds, Resident: float64(to.resident) / float64(to.nodes)}, nil
 }
 

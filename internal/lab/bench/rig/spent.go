@@ -1,12 +1,10 @@
 package rig
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"os"
+	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"dmalloc/client"
@@ -85,35 +83,6 @@ func patiently(ctx context.Context, what string, ask func() bool) error {
 }
 
 // processors is what all nodes have used of processors' time.
-func (s *Scaling) processors() (sum time.Duration, err error) {
-	for id, pid := range s.cluster.Processes() {
-		used, err := processorTime(pid)
-		if err != nil {
-			return 0, fmt.Errorf("node %s: %w", id, err)
-		}
-		sum += used
-	}
-	return sum, nil
-}
+func (s *Scaling) processors() (time.Duration, error) { return processorTime(s.pids()) }
 
-// processorTime is what a process of this machine has used.
-func processorTime(pid int) (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, fmt.Errorf("its processor time cannot be read: %w", err)
-	}
-	// What the program is called may hold anything, so one begins to count behind it.
-	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("its processor time cannot be read: %q", b)
-	}
-	var sum uint64
-	for _, f := range fields[11:13] { // utime, stime
-		n, err := strconv.ParseUint(string(f), 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("its processor time cannot be read: %w", err)
-		}
-		sum += n
-	}
-	return time.Duration(sum) * time.Second / ticks, nil
-}
+func (s *Scaling) pids() []int { return slices.Collect(maps.Values(s.cluster.Processes())) }

@@ -116,10 +116,10 @@ func rest(s *Sweep, results []Result) [][]string {
 		switch {
 		case r.Rest != nil:
 			if rows == nil {
-				rows = [][]string{{s.Axis, "start s", "CPU % of a core", "frames/s", "KiB/s", "MiB a node"}}
+				rows = [][]string{{s.Axis, "start s", "CPU % of a core", "frames/s", "KiB/s", "MiB a node", "MiB of disk"}}
 			}
 			rows = append(rows, []string{value, compare.Number(r.Start.Seconds()), compare.Number(r.Rest.CPU), compare.Number(r.Rest.Frames),
-				compare.Number(r.Rest.Bytes / (1 << 10)), compare.Number(r.Rest.Resident / (1 << 20))})
+				compare.Number(r.Rest.Bytes / (1 << 10)), compare.Number(r.Rest.Resident / (1 << 20)), compare.Number(r.Rest.Disk / (1 << 20))})
 		case r.Memory != nil:
 			if rows == nil {
 				rows = [][]string{{s.Axis, "bytes counted", "bytes resident"}}

@@ -27,6 +27,7 @@ type Rest struct {
 	Frames   float64 `json:"frames_per_second"`
 	Bytes    float64 `json:"bytes_per_second"`
 	Resident float64 `json:"resident_bytes_per_node"`
+	Disk     float64 `json:"disk_bytes"` // all nodes together
 }
 
 // Memory is what one allocation takes in one replica.

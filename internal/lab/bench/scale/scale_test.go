@@ -64,7 +64,7 @@ func (u under) Close() {
 }
 
 func (u under) Rest(context.Context) (Rest, error) {
-	return Rest{CPU: float64(u.shape.Nodes) * 1.5, Frames: 100, Bytes: 4096, Resident: 40 << 20}, u.say(u.T, "rest")
+	return Rest{CPU: float64(u.shape.Nodes) * 1.5, Frames: 100, Bytes: 4096, Resident: 40 << 20, Disk: 3 << 20}, u.say(u.T, "rest")
 }
 
 func (u under) Fill(_ context.Context, live int) (Memory, error) {
@@ -97,7 +97,7 @@ func TestRunOpensClusters(t *testing.T) {
 	each := "open rest write 256 write 1 read 256 read 1 close"
 	churned := " pair 256 pair 1"
 	want := "open write 1 read 1 write 4 read 4 write 16 read 16 write 64 read 64 write 256 read 256 write 1024 read 1024 close " +
-		strings.Repeat(each+" ", 6) + "open fill 1000" + churned + " fill 10000" + churned + " close"
+		strings.Repeat(each+" ", 9) + "open fill 1000" + churned + " fill 10000" + churned + " close"
 	if s := strings.Join(p.said, " "); s != want {
 		t.Errorf("%s\nwant %s", s, want)
 	}
@@ -185,7 +185,7 @@ func TestSelect(t *testing.T) {
 		names string
 		most  int
 		want  int // points
-	}{{"", 1 << 30, 26}, {"nodes", 20, 6}, {"nodes,replicas", 5, 5}, {"", 1, 3}, {"nodes", 2, -1}, {"x", 5, -1}} {
+	}{{"", 1 << 30, 29}, {"nodes", 20, 6}, {"nodes,replicas", 5, 5}, {"", 1, 3}, {"nodes", 2, -1}, {"x", 5, -1}} {
 		var names []string
 		if c.names != "" {
 			names = strings.Split(c.names, ",")

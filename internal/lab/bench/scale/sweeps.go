@@ -81,7 +81,7 @@ func Sweeps() []Sweep {
 		sweep("companies", "companies on 3 nodes", "companies", true, []int{1, 2, 4, 8, 16, 32, 64}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: three, Companies: v, Replicas: three}, Loads: both(many, true)}
 		}),
-		sweep("nodes", "nodes on one machine, a company for each", "nodes", true, []int{3, 5, 8, 12, 16, 20}, func(v int) Point {
+		sweep("nodes", "nodes on one machine, a company for each up to 64", "nodes", true, []int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: v, Replicas: three}, Loads: both(many, true)}
 		}),
 		sweep("allocations", "live allocations of 16 B, 3 nodes", "live allocations", false, []int{1e3, 1e4, 1e5, 1e6}, func(v int) Point {

@@ -1,0 +1,38 @@
+package compare
+
+import "dmalloc/internal/lab/bench/peer"
+
+// featureRows say what single features cost, most of them beside the heap without them.
+func featureRows() []Row {
+	const heap, word, page = peer.Heap, 16, 4096
+	row := func(name, work, against string, unit Unit, ours, theirs Task) Row {
+		r := Row{Name: name, Work: work, Against: against, Group: "dmalloc", Unit: unit, Most: unit != PerSecond, Ours: ours, Theirs: theirs}
+		if theirs.Peer != ours.Peer {
+			r.Server = theirs.Peer
+		}
+		if theirs.Peer == peer.Etcd {
+			r.Group = "etcd"
+		}
+		return r
+	}
+	aimed := func(aim float64, r Row) Row {
+		r.Aim = aim
+		return r
+	}
+	many := func(who, work string) Task { return in(who, work, word, 8, 256) }
+	one := func(who, work string) Task { return in(who, work, word, 1, 1) }
+	return []Row{
+		row("acks-all", "16 B writes that every owner has, 256 in flight", "writes that a majority has", PerSecond, many(heap, peer.WriteAll), many(heap, "write")),
+		row("receipt-writes", "16 B writes that can be proved, 256 in flight", "plain writes", PerSecond, many(heap, peer.WriteProvable), many(heap, "write")),
+		row("receipt", "16 B write and its signed receipt, 1 in flight", "a write", Microseconds, one(heap, peer.WriteProved), one(heap, "write")),
+		row("job", "SHA-256 of 1 MiB by a job, 1 in flight", "reading it, and hashing it in the client", Microseconds,
+			in(heap, peer.HashThere, 1<<20, 1, 1), in(heap, peer.HashHere, 1<<20, 1, 1)),
+		row("picture", "the picture that the page and top draw", "status", Microseconds, one(heap, peer.Picture), one(heap, peer.Status)),
+		aimed(0.9, row("companies", "durable 16 B writes, 256 in flight, a company for each node", "one company", PerSecond, many(heap, "write"), many(peer.HeapOne, "write"))),
+		row("runs", "malloc of 16 B from runs of 64, 1 in flight", "without runs", Microseconds, one(peer.HeapRuns, "malloc"), one(heap, "malloc")),
+		row("spill", "durable 4 KiB writes with --spill, 64 in flight", "pages in memory", PerSecond, in(peer.HeapSpill, "write", page, 8, 64), in(heap, "write", page, 8, 64)),
+		row("idle-etcd", "processor time while nobody uses it", "etcd", Percent, one(heap, Idle), one(peer.Etcd, Idle)),
+		row("start-etcd", "start of a new cluster", "etcd", Seconds, one(heap, Start), one(peer.Etcd, Start)),
+		row("name-etcd", "look-ups of a name, 64 in flight", "etcd get, linearizable", PerSecond, in(heap, peer.Lookup, word, 8, 64), in(peer.Etcd, "read", word, 8, 64)),
+	}
+}

@@ -1,0 +1,107 @@
+package peer
+
+import (
+	"context"
+	"crypto/sha256"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Works that are one feature of the heap each. They are measured as writes and reads.
+const (
+	WriteAll      = "write that every owner has"
+	WriteProvable = "write that can be proved"
+	WriteProved   = "write and its receipt"
+	Lookup        = "look-up of a name"
+	HashThere     = "job sha256"
+	HashHere      = "read and SHA-256"
+	Picture       = "picture"
+	Status        = "status"
+)
+
+// features says of each such work whether it is measured as a write or a read, and what it does differently.
+var features = map[string]struct {
+	kind string
+	as   func(*client.Conn) featureConn
+}{
+	WriteAll: {"write", func(c *client.Conn) featureConn {
+		return featureConn{Conn: c, options: client.MallocOptions{Acks: message.AcksAll}}
+	}},
+	WriteProvable: {"write", func(c *client.Conn) featureConn { return proving(c, false) }},
+	WriteProved:   {"write", func(c *client.Conn) featureConn { return proving(c, true) }},
+	Lookup: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
+		_, err := c.Named(ctx, measured)
+		return err
+	})},
+	HashThere: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, a message.Addr) error {
+		_, err := c.RunJob(ctx, message.JobRequest{Job: "sha256", Addresses: []message.JobAddress{{Heap: true, Number: uint64(a)}}})
+		return err
+	})},
+	HashHere: {"read", reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
+		err := c.ReadAt(ctx, p, a)
+		sum := sha256.Sum256(p)
+		copy(p, sum[:])
+		return err
+	})},
+	Picture: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
+		_, err := c.Picture(ctx)
+		return err
+	})},
+	Status: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
+		_, err := c.Status(ctx)
+		return err
+	})},
+}
+
+// featureConn does instead, where there is one, as its write and its read.
+type featureConn struct {
+	*client.Conn
+	options client.MallocOptions
+	instead func(context.Context, *client.Conn, []byte, message.Addr) error
+}
+
+func reading(read func(context.Context, *client.Conn, []byte, message.Addr) error) func(*client.Conn) featureConn {
+	return func(c *client.Conn) featureConn { return featureConn{Conn: c, instead: read} }
+}
+
+func proving(c *client.Conn, fetch bool) featureConn {
+	return featureConn{Conn: c, instead: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
+		asking, got := client.WithReceipts(ctx)
+		if _, err := c.WriteAt(asking, p, a); err != nil || !fetch {
+			return err
+		}
+		leaves := got.Leaves()
+		if len(leaves) != 1 {
+			return message.Errorf(message.Internal, "a write has %d receipts, and should have one", len(leaves))
+		}
+		_, err := c.Receipt(ctx, leaves[0])
+		return err
+	}}
+}
+
+// Malloc writes the block, for pages that were never written cost nothing to read.
+func (c featureConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	a, err := c.MallocWith(ctx, size, c.options)
+	if err == nil {
+		_, err = c.Conn.WriteAt(ctx, letters(make([]byte, size))[:size], a.Address)
+	}
+	return a, err
+}
+
+func (c featureConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
+	if c.instead == nil {
+		return c.Conn.WriteAt(ctx, p, a)
+	}
+	return 0, c.instead(ctx, c.Conn, p, a)
+}
+
+func (c featureConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
+	return c.instead(ctx, c.Conn, p, a)
+}
+
+// named gives the name that Lookup asks for, until release.
+func named(ctx context.Context, c *client.Conn) (release func(), err error) {
+	a, err := c.MallocNamed(ctx, 1, measured)
+	return func() { _ = c.Free(context.WithoutCancel(ctx), a.Address) }, err
+}

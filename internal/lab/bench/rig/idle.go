@@ -1,0 +1,92 @@
+package rig
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// restAfter is how long after its start, or its last work, a system counts as idle.
+const restAfter = 3 * time.Second
+
+// idle is what the processes of a system take while nobody uses it, in percent of a core.
+func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
+	var pids []int
+	if h := c.heaps[who]; h != nil {
+		pids = slices.Collect(maps.Values(h.Processes()))
+	} else {
+		pids = c.servers[who].Processes()
+	}
+	if err := pause(ctx, restAfter); err != nil {
+		return 0, err
+	}
+	return share(ctx, pids, c.cfg.Length)
+}
+
+// share watches processes for a time, and says how many percent of a core they took.
+func share(ctx context.Context, pids []int, length time.Duration) (float64, error) {
+	begin := time.Now()
+	from, err := processorTime(pids)
+	if err == nil {
+		err = pause(ctx, length)
+	}
+	if err != nil {
+		return 0, err
+	}
+	to, err := processorTime(pids)
+	return 100 * (to - from).Seconds() / time.Since(begin).Seconds(), err
+}
+
+// startTime starts another system of a kind, and ends it again.
+func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, error) {
+	begin := time.Now()
+	if shape, ours := c.shape(who); ours {
+		h, err := c.cfg.Start(ctx, shape)
+		if err != nil {
+			return 0, err
+		}
+		defer h.Close()
+		return time.Since(begin), nil
+	}
+	s, err := c.startPeer(ctx, who)
+	if err != nil {
+		return 0, err
+	}
+	defer s.Close()
+	return s.Started, nil
+}
+
+// processorTime is what processes of this machine have used together.
+func processorTime(pids []int) (sum time.Duration, err error) {
+	for _, pid := range pids {
+		var used unix.Timespec
+		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock that clock_getcpuclockid(3) names on Linux
+			return 0, fmt.Errorf("the processor time of process %d cannot be read: %w", pid, err)
+		}
+		sum += time.Duration(used.Nano())
+	}
+	return sum, nil
+}
+
+// diskUse is how many bytes of the disk all below some directories takes. What is deleted meanwhile takes none.
+func diskUse(dirs []string) (sum uint64) {
+	count := func(_ string, e fs.DirEntry, err error) error {
+		if err == nil {
+			if info, err := e.Info(); err == nil {
+				sum += uint64(info.Sys().(*syscall.Stat_t).Blocks) * 512
+			}
+		}
+		return nil
+	}
+	for _, dir := range dirs {
+		_ = filepath.WalkDir(dir, count)
+	}
+	return sum
+}
