@@ -105,6 +105,7 @@ func (d *desk) kill() {
 // A bank whose accounts lie in several companies keeps its sum while leaders are killed, links are cut, and clients are killed in the
 // middle of a commit. What these had begun ends without them.
 func TestBankKeepsItsSum(t *testing.T) {
+	t.Parallel()
 	const deposit = 1 << 20
 	l := start(t, "-n", "3", "--memory", "64MiB")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

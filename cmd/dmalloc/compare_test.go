@@ -13,6 +13,7 @@ import (
 
 // However a measurement ends, all that it started ends, and nothing is left of its files.
 func TestBenchLeavesNothing(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		begun string // what there is in its directory when it is at work
 		args  []string

@@ -8,6 +8,7 @@ import (
 
 // People know a node by the address that their browser shows.
 func TestConnectByHTTP(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "2")
 	nodes := l.do("nodes").Nodes
 	for address, want := range map[string]struct {

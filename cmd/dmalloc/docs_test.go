@@ -62,6 +62,7 @@ func failed(t *testing.T, out, errs string, want int) {
 // Every example that h shows works as it stands, given a heap of one page at the first address, the files
 // that it names, and nodes in the state that it expects.
 func TestHelpExamples(t *testing.T) {
+	t.Parallel()
 	before := map[string]string{"revive 2": "kill 2", "revive 2 --wipe --yes": "kill 2", "resume 1": "pause 1",
 		"commit": "begin", "abort": "begin", "disk full 2": "kill 2", "corrupt 2": "kill 2", "corrupt 2 --seed 7": "kill 2",
 		"release 0x500000001000": "lease 0x500000001000 w", "release _": "lease _ w",

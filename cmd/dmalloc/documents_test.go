@@ -12,6 +12,7 @@ import (
 // Documents over HTTP: each request goes to the next node. A change with an Idempotency-Key is done once, also after its condition has
 // ceased to hold by it, tokens reach as far as their scopes, and the page of an allowed site may read the answers.
 func TestDocumentsHTTP(t *testing.T) {
+	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte("all\nlist documents:todo\nread documents:todo:read\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 // With a majority of the nodes killed, the one that is left still says what is missing: over HTTP, to doctor and
 // to sysdump.
 func TestStatusWithoutAQuorum(t *testing.T) {
+	t.Parallel()
 	c := start(t, "-n", "3")
 	last := c.do("nodes").Nodes[2]
 	for _, line := range []string{"kill 0", "kill 1"} {

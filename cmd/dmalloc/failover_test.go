@@ -25,6 +25,7 @@ func (l *live) failover(line string) (f takenOver) {
 
 // Whoever takes a leader down is told who leads instead. Without a majority nobody can, and the answer says so.
 func TestFailoverIsTold(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	for _, fault := range [][2]string{{"kill 0", "revive 0"}, {"pause 0", "resume 0"}, {"kill 0 --for 1h", "revive 0"}} {
 		l.must("lead 1 0")

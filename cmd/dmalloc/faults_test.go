@@ -51,6 +51,7 @@ func (l *live) until(what string, right func() bool) {
 
 // Two of five nodes are cut off: they refuse in time, and the other three go on. Healed, all have what the three wrote.
 func TestPartition(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "5", "--replicas", "5", "--register-replicas", "5")
 	at := l.must("m 100").Address
 	l.must("w " + at + " 5 first")
@@ -94,6 +95,7 @@ func TestPartition(t *testing.T) {
 
 // What one direction loses, both need: of two nodes, neither can write. It ends by itself.
 func TestOneWayEndsByItself(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "2", "--replicas", "2")
 	at := l.must("m 100").Address
 	l.must("partition 0>1 --for 3s")
@@ -111,6 +113,7 @@ func TestOneWayEndsByItself(t *testing.T) {
 
 // A node whose disk is full ends with a line that says so, and stays dead until there is room; the others go on.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	at := l.must("m 100").Address
 	l.must("disk slow 1 20ms")
@@ -139,6 +142,7 @@ func TestFullDisk(t *testing.T) {
 
 // The same faults over HTTP, on any node, and from a shell that came later.
 func TestFaultsFromElsewhere(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	var f struct {
 		ID    uint64
@@ -185,6 +189,7 @@ func TestFaultsFromElsewhere(t *testing.T) {
 
 // What is killed or frozen for a time comes back by itself.
 func TestKillForAWhile(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	at := l.must("m 100").Address
 	l.must("kill 1 --for 300ms")

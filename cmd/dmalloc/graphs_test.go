@@ -10,6 +10,7 @@ import (
 
 // Pictures follow the cluster: those of --graph and of graph --follow show a death, and an allocation, while the shell goes on.
 func TestPicturesFollow(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3", "--graph", "heap.dot", "--graph", "cluster=cluster.dot")
 	has := func(file, word string) {
 		t.Helper()

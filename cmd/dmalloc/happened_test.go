@@ -11,6 +11,7 @@ import (
 
 // Those who look later see what happened before: deaths, new leaders, faults, and what a drill said.
 func TestWhatHappened(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it runs a drill")
 	}

@@ -122,6 +122,7 @@ func (m machines) named(t *testing.T, names ...string) (on func(i int, args ...s
 
 // Two machines that know each other by name, as a stock Debian names them: the nodes meet, and each machine holds copies.
 func TestHostsByName(t *testing.T) {
+	t.Parallel()
 	m := newMachines(t, 2)
 	on, agent := m.named(t, "alpha", "beta")
 	dir := t.TempDir()
@@ -156,6 +157,7 @@ func TestHostsByName(t *testing.T) {
 
 // Hosts that the launcher reaches, and that do not reach each other, are named. Before, there were two clusters.
 func TestHostsThatCannotMeet(t *testing.T) {
+	t.Parallel()
 	m := newMachines(t, 4)
 	part := func(from, to int) {
 		t.Helper()
@@ -212,6 +214,7 @@ func (m machines) command(t *testing.T, dir string, args ...string) *exec.Cmd {
 // A client that reaches any node can have nodes killed, revived and added, from any machine, although the launcher's port is open
 // to its own machine only.
 func TestOrdersFromOtherHosts(t *testing.T) {
+	t.Parallel()
 	m := newMachines(t, 4)
 	dir := filepath.Join(t.TempDir(), "certs")
 	if err := certs.Make(dir, []string{m.address(2), m.address(3)}, 4); err != nil {

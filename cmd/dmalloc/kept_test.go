@@ -56,6 +56,7 @@ func unpack(t *testing.T, file, dir string) {
 //
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
 func TestKeptFormats(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/kept/*.tar.gz")
 	if err != nil || len(files) < 2 {
 		t.Fatal("the directories of released formats are missing", err)
@@ -90,6 +91,7 @@ func TestKeptFormats(t *testing.T) {
 // A cluster of an older format has no names until it is raised. What it keeps then is there at the next start, a name goes with
 // its allocation, and its first directory is still computed as it was.
 func TestUpgradeOfAKeptCluster(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	unpack(t, "testdata/kept/format-4.tar.gz", dir)
 	run := func(script string) (string, error) {

@@ -16,6 +16,7 @@ import (
 // the frozen one goes on, it finds what is old in its sockets: none of that is done any more. Who still waits is served. Each round has another node,
 // another kind of request and another moment, by a seed.
 func TestNothingIsDoneLate(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3", "--memory", "64MiB")
 	http3 := make([]string, 3)
 	for _, n := range l.do("nodes").Nodes {

@@ -15,6 +15,7 @@ import (
 // Clients on three nodes take leases of pages that they share, to read and to write, give them back or let them end,
 // and work on the words there while holders and leaders are killed and frozen: nobody ever sees old bytes.
 func TestLinearizableUnderLeases(t *testing.T) {
+	t.Parallel()
 	var taken, given atomic.Int64
 	linearizable(t, [][2]string{{"pause 0", "resume 0"}, {"kill 1", "revive 1"}, {"pause 2", "resume 2"}, {"lead 1 2", "lead 2 0"}, {"kill 0", "revive 0"}, {"pause 1", "resume 1"}},
 		func(rng *rand.Rand, c *client.Heap, a message.Addr) bool {
@@ -130,6 +131,7 @@ func leases(t *testing.T, c *client.Heap, a message.Addr, mode string, length ti
 
 // A write by a third node has two readers give their leases back at once, and both then see it.
 func TestWriteRevokesReaders(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	a := l.alloc()
 	first, second, third := l.dial(0), l.dial(1), l.dial(2)
@@ -159,6 +161,7 @@ func TestWriteRevokesReaders(t *testing.T) {
 
 // An exclusive lease goes from one node to the next that wants it, and what was written under it is seen.
 func TestLeaseGoesRound(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	a := l.alloc()
 	clients := []*client.Heap{l.dial(0), l.dial(1), l.dial(2)}
@@ -177,6 +180,7 @@ func TestLeaseGoesRound(t *testing.T) {
 // A holder that dies makes a write wait for the length of its lease at most, and one that is frozen for longer than
 // that does not answer from its copy when it is back.
 func TestHolderDiesOrFreezes(t *testing.T) {
+	t.Parallel()
 	for _, fault := range [][2]string{{"kill", "revive"}, {"pause", "resume"}} {
 		t.Run(fault[0], func(t *testing.T) {
 			l := start(t, "-n", "4", "--replicas", "3")
@@ -211,6 +215,7 @@ func TestHolderDiesOrFreezes(t *testing.T) {
 // A holder that is cut off from all others hears of nothing; when its lease is over by its own clock it stops to
 // answer from its copy, and it does so before anybody else may write.
 func TestHolderIsCutOff(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3")
 	a := l.alloc()
 	lead := l.leader(l.dial(0), a)
@@ -241,6 +246,7 @@ func TestHolderIsCutOff(t *testing.T) {
 // What a holder has only absorbed is read by others, for it is written back first; what it has not written back when
 // it dies is lost, and the answer said so.
 func TestWriteBackIsSaid(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()
 	lead := l.leader(l.dial(0), a)
@@ -269,6 +275,7 @@ func TestWriteBackIsSaid(t *testing.T) {
 // What a holder has absorbed is not lost when it takes a lease anew: it is written back before, for the new lease
 // fences what comes under the old one.
 func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()
 	lead := l.leader(l.dial(0), a)
@@ -288,6 +295,7 @@ func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
 // A holder that leads the company shows what it has absorbed to nobody else before it is in the log: what was seen
 // elsewhere does not die with it.
 func TestLeaderShowsNothingAbsorbed(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()
 	lead := l.leader(l.dial(0), a)

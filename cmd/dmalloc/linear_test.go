@@ -74,6 +74,7 @@ var words = porcupine.Model{
 // Clients read, write, swap and add while leaders are killed, frozen, handed over and healed: the whole
 // history must be one that a single memory could have had, and nothing may be done twice.
 func TestLinearizable(t *testing.T) {
+	t.Parallel()
 	linearizable(t, [][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"lead 1 2", "lead 2 0"}, {"kill 1", "revive 1"}, {"pause 0", "resume 0"}, {"kill 2", "revive 2"}},
 		func(*rand.Rand, *client.Heap, message.Addr) bool { return false })
 }

@@ -14,6 +14,7 @@ import (
 
 // What the README and the pages link to exists, and so does each file and package that they name.
 func TestLinks(t *testing.T) {
+	t.Parallel()
 	blocks := regexp.MustCompile("(?ms)^```.*?^```")
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	path := regexp.MustCompile("`([a-z]+/[^`\\s]*)`")
@@ -79,6 +80,7 @@ func hasAnchor(page, anchor string) bool {
 
 // The map of the code has a row for each package.
 func TestMap(t *testing.T) {
+	t.Parallel()
 	rows := string(read(t, "../../docs/design/rooms.md"))
 	err := filepath.WalkDir("../..", func(file string, entry fs.DirEntry, err error) error {
 		if entry.IsDir() && (entry.Name() == "testdata" || entry.Name() == ".git") {
@@ -98,6 +100,7 @@ func TestMap(t *testing.T) {
 
 // The protocol's specification has every operation and code, with its number.
 func TestProtocolNumbers(t *testing.T) {
+	t.Parallel()
 	text := string(read(t, "../../message/doc.go"))
 	_, operations, _ := strings.Cut(text, "// # 13. ")
 	_, codes, _ := strings.Cut(text, "// # 8. ")

@@ -101,6 +101,7 @@ func (l *live) do(format string, args ...any) answer {
 
 // Random bytes, half messages and silence on every port: nobody dies, and the heap goes on.
 func TestHostileBytes(t *testing.T) {
+	t.Parallel()
 	t.Run("plain", func(t *testing.T) { hostileBytes(t) })
 	t.Run("certificates", func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "certs")
@@ -166,6 +167,7 @@ func hostileBytes(t *testing.T, args ...string) {
 
 // The heap over HTTP, on each node, beside the shell on the same cluster.
 func TestHTTP(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	nodes := l.do("nodes").Nodes
 	call := func(node int, verb, path, body string, want int) string {
@@ -227,6 +229,7 @@ func TestHTTP(t *testing.T) {
 // However the launcher dies, no process and no temporary file of the cluster outlives it by more than a
 // moment, not even a frozen node.
 func TestLauncherKilled(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	if a := l.do("pause 1"); !a.OK {
 		t.Fatal(a.Error)
@@ -256,6 +259,7 @@ func TestLauncherKilled(t *testing.T) {
 
 // Two nodes of three on "another host", which an agent reaches; here it runs the command on this machine.
 func TestAgent(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	agent, hosts := filepath.Join(dir, "agent"), filepath.Join(dir, "hosts")
 	for name, text := range map[string]string{agent: "#!/bin/sh\nshift\nexec \"$@\"\n", hosts: "localhost slots=1\n127.0.0.2 slots=2\n"} {

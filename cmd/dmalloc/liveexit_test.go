@@ -15,6 +15,7 @@ import (
 
 // Somebody leaves the shell while live documents are edited. What was acknowledged by then is there at the next start.
 func TestExitWhileLiveDocumentsAreEdited(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	up := func() *live {
 		return drive(t, t.TempDir(), exec.Command(binary, "up", "-q", "-o", "json", "-n", "3", "--data", dir))

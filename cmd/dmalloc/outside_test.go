@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -13,7 +15,7 @@ import (
 
 // A program in another module gets dmalloc from a git repository, by the commands that its comment and the README show,
 // and uses a heap that the installed program started.
-func TestOutside(t *testing.T) {
+func TestLongOutside(t *testing.T) {
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		t.Skip("this is no git checkout, so there is no repository to serve")

@@ -70,9 +70,10 @@ func ofKind(t *testing.T, kind string) (some []block) {
 
 // Every line that a page gives to the shell works.
 func TestPagesShell(t *testing.T) {
+	t.Parallel()
 	for _, b := range ofKind(t, "dmalloc") {
 		t.Run(b.page, func(t *testing.T) {
-			t.Chdir(t.TempDir()) // some lines write files
+			t.Parallel()
 			commands := 0
 			for _, line := range b.lines {
 				if line != "" && !strings.HasPrefix(line, "#") {
@@ -93,6 +94,7 @@ var width = regexp.MustCompile(`(?: bytes)? +`)
 
 // A session that a page shows has the output that is shown.
 func TestPagesConsole(t *testing.T) {
+	t.Parallel()
 	for _, b := range ofKind(t, "console") {
 		t.Run(b.page, func(t *testing.T) {
 			var commands, want []string
@@ -129,6 +131,7 @@ func TestPagesConsole(t *testing.T) {
 
 // Every request that a page makes is answered with success.
 func TestPagesHTTP(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("there is no curl on this machine")
 	}
@@ -137,14 +140,17 @@ func TestPagesHTTP(t *testing.T) {
 			continue
 		}
 		t.Run(b.page, func(t *testing.T) {
-			t.Chdir(t.TempDir())
+			t.Parallel()
+			dir := t.TempDir() // some lines write files
 			nodes := start(t, "-n", "5").do("nodes")
 			for _, line := range b.lines {
 				for i, n := range nodes.Nodes { // a person finds node i at port 8000+i
 					line = strings.ReplaceAll(line, "localhost:800"+string(rune('0'+i)), n.HTTP)
 				}
 				line = strings.Replace(line, "curl", "curl -sS --fail-with-body", 1)
-				if out, err := exec.Command("sh", "-c", line).CombinedOutput(); err != nil {
+				cmd := exec.Command("sh", "-c", line)
+				cmd.Dir = dir
+				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Errorf("%s\n%v\n%s", line, err, out)
 				}
 			}
@@ -154,6 +160,7 @@ func TestPagesHTTP(t *testing.T) {
 
 // Every command line of the program that a page shows has a command and flags that exist.
 func TestPagesFlags(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "script.txt"), nil, 0o600); err != nil {
 		t.Fatal(err)

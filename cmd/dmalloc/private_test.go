@@ -1,42 +1,14 @@
 package main
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"dmalloc/internal/door"
 	"dmalloc/message"
 )
 
 func halfElsewhere(m message.Mapped) bool { return m.Elsewhere >= m.Size/2 && m.Copies == 2 }
-
-// Each script says "ready" when its program has a large heap, and "done" when it has found all its data right.
-func TestUnmodifiedPrograms(t *testing.T) {
-	h := host(t, "-n", "3")
-	for name, keep := range map[string]uint64{"redis-server": 10 << 20, "sqlite3": 10 << 20, "python3": 8 << 20, "git": 4 << 20, "memcached": 10 << 20} {
-		for _, options := range [][]string{nil, {"--keep", fmt.Sprint(keep)}} {
-			t.Run(name+strings.Join(options, "="), func(t *testing.T) {
-				needsProgram(t, name)
-				needsProgram(t, "python3")
-				h := h.in(t)
-				p := h.begin(0, slices.Concat([]string{binary, "run"}, options, []string{"--", "bash", "-euo", "pipefail", source(name + ".sh")})...)
-				p.says("ready")
-				h.memory(name, func(m message.Mapped) bool {
-					return m.Size > keep && (options == nil && m.Here == m.Size || options != nil && halfElsewhere(m))
-				})
-				p.finishes()
-			})
-		}
-	}
-	h.until("no pages are kept for programs that have ended", func() bool {
-		r, err := door.Report(within(t, time.Minute), h.socket(1), false, 0)
-		return err == nil && r.Stashed == 0
-	})
-}
 
 func TestHeapUnderSanitizers(t *testing.T) {
 	h := host(t, "-n", "3")

@@ -52,6 +52,7 @@ func (l *live) askWithin(patience time.Duration, method, address, path, body str
 // Clients write and read a few registers over HTTP, each request at another node, while nodes are killed,
 // frozen and wiped and the registers move: the whole history is one that a single memory could have had.
 func TestRegistersLinearizableOverHTTP(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "5")
 	nodes := l.do("nodes").Nodes
 	var (
@@ -125,6 +126,7 @@ func TestRegistersLinearizableOverHTTP(t *testing.T) {
 
 // Without a majority a register answers 503 in bounded time, wherever it is asked, and nothing is written.
 func TestRegistersWithoutMajority(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	nodes := l.do("nodes").Nodes
 	if status, _ := l.ask("POST", nodes[0].HTTP, "/write", `{"addr":1,"value":"kept"}`); status != 200 {
@@ -146,6 +148,7 @@ func TestRegistersWithoutMajority(t *testing.T) {
 
 // The failure detector finds a killed and a frozen node, and the frozen one alive again.
 func TestDetector(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "4")
 	state := func(id int) string {
 		a := l.do("nodes")
@@ -181,6 +184,7 @@ func TestDetector(t *testing.T) {
 
 // Jobs run where most of their data is; a module that loops or traps fails alone.
 func TestJobs(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "5")
 	nodes := l.do("nodes").Nodes
 	for a, v := range []string{"20", "22", "0.5"} {

@@ -58,6 +58,7 @@ func until(t *testing.T, what string, ready func() bool) {
 // A node hands small blocks out by itself and is killed in the middle of it: whatever it handed out is there, and can be
 // read, written and freed by others; whatever it had besides comes back when it starts again.
 func TestRuns(t *testing.T) {
+	t.Parallel()
 	const blocks, size = 200, 100
 	l := start(t, "-n", "3", "--data", "d", "--runs", "64")
 	near, far := l.dial(1), l.dial(0)

@@ -58,6 +58,7 @@ func request(t *testing.T, verb, url, body, token string, with *tls.Config) (int
 
 // With certificates and tokens a cluster serves its friends on every port, and nobody else on any.
 func TestSecure(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	own, other, tokens := filepath.Join(dir, "own"), filepath.Join(dir, "other"), filepath.Join(dir, "tokens")
 	for _, d := range []string{own, other} {
@@ -168,6 +169,7 @@ func TestSecure(t *testing.T) {
 
 // Tokens work without certificates, too, and a node that comes back still asks for them.
 func TestTokensAlone(t *testing.T) {
+	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -204,6 +206,7 @@ func TestTokensAlone(t *testing.T) {
 
 // What would give more rights than it seems to is refused before anything starts.
 func TestUnclearRights(t *testing.T) {
+	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte("secret\nlist documnets:todo\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 // A terminal whose input ends while the cluster starts, as that of script -c with no input does, leaves no cluster behind.
 func TestInputEndsDuringTheStart(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	dir := t.TempDir()

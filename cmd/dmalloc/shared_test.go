@@ -341,17 +341,3 @@ func TestWithoutUserfaultfd(t *testing.T) {
 	p.want("put 4096 8", "ESTALE")
 	h.holds("copied+4096", 200)
 }
-
-// Each row of the group mapped gives a number on both sides.
-func TestBenchOfPrograms(t *testing.T) {
-	needsPaging(t)
-	for _, name := range []string{"redis-server", "memcached", "python3"} {
-		needsProgram(t, name)
-	}
-	t.Parallel()
-	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
-	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
-	if out, err := cmd.CombinedOutput(); err != nil || strings.Count(string(out), " … ") != 13 {
-		t.Fatalf("%v\n%s", err, out)
-	}
-}

@@ -20,6 +20,7 @@ func (l *live) says(line string) string {
 
 // A node lies, reads stay right, the liar is named, and the evidence holds outside the cluster and over its restart.
 func TestSignedRegisters(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	l := start(t, "-n", "4", "--registers", "signed", "--data", data, "--timeout", "30s")
 	l.must("reg w 1 first")
@@ -116,6 +117,7 @@ func checkEvidence(t *testing.T, dir string) {
 
 // The same faults pass on signed registers and fail on plain ones.
 func TestDrillWithLiars(t *testing.T) {
+	t.Parallel()
 	script := filepath.Join(t.TempDir(), "lies.txt")
 	if err := os.WriteFile(script, []byte("lie 1 other\nsleep 1.5\nheal\nkill 2\nsleep 0.5\nrevive 2\nlie 3 split\nsleep 1\nheal\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -129,6 +131,7 @@ func TestDrillWithLiars(t *testing.T) {
 }
 
 func TestSignedCommandLines(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"up -n 3 --registers signed -c t":                       "start it with -n 4",
 		"up -n 5 --registers signed --register-replicas 5 -c t": "4 to bear one liar, or 7 to bear two",

@@ -14,6 +14,7 @@ import (
 
 // A heap whose pages are in files is kept and loaded like any other, its pages count no memory, and nothing of the files is left.
 func TestSpill(t *testing.T) {
+	t.Parallel()
 	dir, data := t.TempDir(), t.TempDir()
 	if spill.InMemory(dir) {
 		t.Skip("temporary files are in memory here")

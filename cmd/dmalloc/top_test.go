@@ -12,6 +12,7 @@ import (
 
 // Scripts get the state from any node, also when most others are dead, and a status that says whether a cluster was there.
 func TestTopOnce(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	nodes := l.do("nodes").Nodes
 	top := func(args ...string) (string, int) {

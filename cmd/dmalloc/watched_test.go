@@ -14,6 +14,7 @@ import (
 // A viewer of one node sees another one die and who leads instead, and then that the last one alone is not enough. What it has
 // at the end is what the node answers to a single question.
 func TestKillsAreWatched(t *testing.T) {
+	t.Parallel()
 	l := start(t, "-n", "3")
 	l.must("lead 1 0")
 	url := "http://" + l.must("nodes").Nodes[2].HTTP + "/v1/picture"

@@ -79,6 +79,7 @@ func (b *books) Continues(_ context.Context, _ message.CompanyID, _ uint64, size
 
 // A witness that is started again and again notices a history that was changed in between, and keeps the evidence.
 func TestWitnessRemembers(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "seen.txt")
 	visit := func(b *books) (w *watch, good bool) {
 		t.Helper()

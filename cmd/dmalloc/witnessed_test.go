@@ -11,6 +11,7 @@ import (
 // A witness follows a cluster over restarts and a restore. It cries out when the cluster goes on from an older copy of its files, as
 // people would do who want to undo what has a receipt.
 func TestWitnessOfACluster(t *testing.T) {
+	t.Parallel()
 	data, old, dir := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "old"), t.TempDir()
 	visit := func(work string) (said string, err error) {
 		t.Helper()

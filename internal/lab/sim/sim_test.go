@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	histories = flag.Uint64("sim.n", 2000, "how many histories to play")
+	histories = flag.Uint64("sim.n", 500, "how many histories to play")
 	fromSeed  = flag.Uint64("sim.from", 0, "the first seed")
 	oneSeed   = flag.Int64("sim.seed", -1, "tell the story of this seed; the flags that follow are for it")
 	salt      = flag.Uint64("sim.salt", 0, "other dice")

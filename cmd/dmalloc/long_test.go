@@ -1,0 +1,60 @@
+//go:build long
+
+// Tests that keep the processors busy for a minute each. .ci/run has them:
+//
+//	go test -tags long -run '^TestLong' ./cmd/dmalloc
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/internal/door"
+	"dmalloc/message"
+)
+
+func TestLongScripts(t *testing.T) { scripts(t, "testdata/long") }
+
+// Each script says "ready" when its program has a large heap, and "done" when it has found all its data right.
+func TestLongUnmodifiedPrograms(t *testing.T) {
+	h := host(t, "-n", "3")
+	for name, keep := range map[string]uint64{"redis-server": 10 << 20, "sqlite3": 10 << 20, "python3": 8 << 20, "git": 4 << 20, "memcached": 10 << 20} {
+		for _, options := range [][]string{nil, {"--keep", fmt.Sprint(keep)}} {
+			t.Run(name+strings.Join(options, "="), func(t *testing.T) {
+				needsProgram(t, name)
+				needsProgram(t, "python3")
+				h := h.in(t)
+				p := h.begin(0, slices.Concat([]string{binary, "run"}, options, []string{"--", "bash", "-euo", "pipefail", source(name + ".sh")})...)
+				p.says("ready")
+				h.memory(name, func(m message.Mapped) bool {
+					return m.Size > keep && (options == nil && m.Here == m.Size || options != nil && halfElsewhere(m))
+				})
+				p.finishes()
+			})
+		}
+	}
+	h.until("no pages are kept for programs that have ended", func() bool {
+		r, err := door.Report(within(t, time.Minute), h.socket(1), false, 0)
+		return err == nil && r.Stashed == 0
+	})
+}
+
+// Each row of the group mapped gives a number on both sides.
+func TestLongBenchOfPrograms(t *testing.T) {
+	needsPaging(t)
+	for _, name := range []string{"redis-server", "memcached", "python3"} {
+		needsProgram(t, name)
+	}
+	t.Parallel()
+	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
+	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
+	if out, err := cmd.CombinedOutput(); err != nil || strings.Count(string(out), " … ") != 13 {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
