@@ -48,6 +48,7 @@ func (h *herd) slowly(id message.NodeID, by time.Duration) {
 // What is acknowledged is on every owner at that moment (ACKS1), whoever writes how much beside it, and also where only the
 // allocation asks for it.
 func TestAcksAll(t *testing.T) {
+	t.Parallel()
 	for _, setting := range []string{"all", "majority"} {
 		t.Run(setting, func(t *testing.T) {
 			h := newHerd(t, 3, -1, func(s *message.Settings) { s.Acks, s.Version = setting, logsMore })
@@ -113,6 +114,7 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 
 // A change waits for an owner that is stopped, or cut off, and reads go on meanwhile (ACKS3).
 func TestAcksWait(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, acksAll)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -138,6 +140,7 @@ func TestAcksWait(t *testing.T) {
 
 // An owner whose place another one has taken is not waited for (ACKS2).
 func TestAcksOfReplaced(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, 1500, acksAll)
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
 	defer cancel()

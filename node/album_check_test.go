@@ -73,6 +73,7 @@ func spoil(t *testing.T, n *Node) {
 
 // Flipped bits are found by `snap check`, and mended from other nodes. Where no node has a piece, its allocation is named.
 func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -31,6 +31,7 @@ func filesOf(t *testing.T, dir string) string {
 
 // The snapshots of a dead node can be read without a change to its files, and flipped bits are found.
 func TestLookAtAlbums(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, restorable)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -71,6 +71,7 @@ func (c counters) check(ctx context.Context, t *testing.T, heap *client.Heap, id
 // Q1 and Q2: a snapshot is the heap at one instant between the question and the answer, while others write, and all owners have
 // the same one.
 func TestSnapshotsAreOfOneInstant(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -31,6 +31,7 @@ func texts(d *client.Document) string {
 
 // Documents are made, edited through any node, replaced and removed; what is refused changes nothing, and says what to do. V14, V22
 func TestDocuments(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -159,6 +160,7 @@ func TestDocuments(t *testing.T) {
 
 // Edits from many goroutines, through all nodes, are all in the document.
 func TestDocumentManyEdit(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -187,6 +189,7 @@ func TestDocumentManyEdit(t *testing.T) {
 
 // What is asked for under a key of its own is done once, also if the document has changed since, or is gone.
 func TestDocumentsIdempotent(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -221,6 +224,7 @@ func TestDocumentsIdempotent(t *testing.T) {
 
 // A snapshot has the documents as they were. A restore brings them back, and their versions go on growing.
 func TestDocumentsOfASnapshot(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, restorable, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -271,6 +275,7 @@ func second[T any](_ T, err error) error { return err }
 
 // A company without room refuses what needs more, and says which one it is. What takes as much room as before goes on.
 func TestDocumentsWithoutRoom(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Memory = directory.Latest, 1<<20 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -26,6 +26,7 @@ func selects(ctx context.Context, t *testing.T, n *Node, query, want string) {
 
 // V21: SQL lists the documents that a node has, also more than are read at once.
 func TestDocumentsInSQL(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -58,6 +59,7 @@ func TestDocumentsInSQL(t *testing.T) {
 
 // V19, V21: a live document is dirty at its leader until the log has it.
 func TestDirtyDocumentsInSQL(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	const query = "select name, rev, dirty from documents"
 	setEntry(ctx, t, h.nodes[0].heap, "cursors/ann", "at", "1")

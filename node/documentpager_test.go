@@ -64,6 +64,7 @@ func (r *recorder) hears(ctx context.Context, what string, want ...string) {
 
 // D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
 func TestPagerHearsOfWatchers(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version, s.Replicas, s.RegisterReplicas = directory.Latest, 1, 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

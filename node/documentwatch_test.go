@@ -101,6 +101,7 @@ func setEntry(ctx context.Context, t *testing.T, h *client.Heap, name, id, text 
 // Whoever watches at any node is told what becomes of documents: that they are made, edited, removed and made again, also if their
 // namespace is. V9, V12.
 func TestWatchDocuments(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, -1, func(s *message.Settings) { s.Version, s.Replicas = directory.Latest, 3 })
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -165,6 +166,7 @@ func TestWatchDocuments(t *testing.T) {
 
 // Revs of a name grow also if its namespace is removed and made again: copies take a lesser one for old news.
 func TestRevsGrowOverNamespaces(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	heap := h.nodes[0].heap
 	last := map[string]uint64{}
@@ -189,6 +191,7 @@ func TestRevsGrowOverNamespaces(t *testing.T) {
 
 // V43: watchers get what no list of changes can say: another link back, another type, or another body under an old sig.
 func TestWatchWhatChangesCannotSay(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	heap := h.nodes[0].heap
 	const name = "todo/a"
@@ -219,6 +222,7 @@ func TestWatchWhatChangesCannotSay(t *testing.T) {
 
 // A company is recovered from an owner that lacks the last edit. Watchers are told what is left, under a greater rev.
 func TestWatchThroughRecovery(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 5, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

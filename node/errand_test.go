@@ -37,6 +37,7 @@ func waits(writes bool) []byte {
 // A job whose node goes away is run again, if it has written nothing. It does not matter whether that is the node that the
 // client has asked, or the one that it has passed the job on to.
 func TestJobOutlivesItsNode(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name                   string
 		passed, writes, killed bool

@@ -37,6 +37,7 @@ func feedRows(t *testing.T, a *message.Message) []message.FeedRow {
 // Each owner tells the same changes, in the order of the log, to whoever asks with whichever owner's cursor. Without a majority none
 // says that there was nothing. What nobody asks for is not kept.
 func TestFeed(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -114,6 +115,7 @@ func TestFeed(t *testing.T) {
 
 // Whoever asks while the heap is restored hears that nobody knows what has changed, before anything of the new state.
 func TestFeedRestored(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

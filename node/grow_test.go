@@ -250,6 +250,7 @@ func nobody(message.NodeID) bool { return false }
 
 // A sixth node comes while clients work, gets its share, and leaves again; nobody sees an error.
 func TestANodeComesAndGoes(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 5, -1)
 	l := h.load(h.any().heap)
 	begin := time.Now()
@@ -375,6 +376,7 @@ func (h *herd) agree(d *message.Directory) {
 // The directory lies on all four nodes, and there is no fifth for the one that stays dead: it is given up, for of three
 // two will do. Until then, and no longer, the others say that something is missing; so they do when it is back.
 func TestTheDirectoryGivesUpADeadOwner(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, 1000)
 	n := h.nodes[0]
 	if thin := n.thin(); len(thin) > 0 {
@@ -402,6 +404,7 @@ func TestTheDirectoryGivesUpADeadOwner(t *testing.T) {
 
 // When owners have come and gone leadership is spread, also that of companies that nothing has happened to.
 func TestLeadershipIsSpreadAfterAChange(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, 1000)
 	n := h.nodes[0]
 	ctx, cancel := context.WithTimeout(t.Context(), 120*time.Second)
@@ -446,6 +449,7 @@ func (h *herd) wait(what string, is func() bool) {
 
 // A node that stays dead is replaced everywhere. When it is back it holds nothing of before, and gets work again.
 func TestADeadNodeIsReplaced(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 6, 1000) // the directory is on 0 to 4, so that there is one for it, too
 	l := h.load(h.nodes[0].heap)
 	h.stop(2)

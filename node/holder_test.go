@@ -14,6 +14,7 @@ import (
 // A node that asks for a lease again while it writes under the old one loses nothing of what it has absorbed: what is
 // on its way to the log under the old token would be fenced by its own new lease.
 func TestRenewalFencesNothing(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.WriteBack = true })
 	n := h.any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -82,6 +83,7 @@ func TestRenewalFencesNothing(t *testing.T) {
 
 // A write that was under way while the holder began anew is not absorbed: nobody here knows whether it was before.
 func TestWriteOfAnotherSession(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.WriteBack = true })
 	n := h.any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -112,6 +114,7 @@ func TestWriteOfAnotherSession(t *testing.T) {
 
 // Who gives a lease back hears what of its writes is lost: the leader has ended it before they were written back.
 func TestReleaseSaysWhatIsLost(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.WriteBack = true })
 	n := h.any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

@@ -7,6 +7,7 @@ import (
 
 // STATS and /metrics show the counters of every room, each name once.
 func TestCounters(t *testing.T) {
+	t.Parallel()
 	n := newHerd(t, 1, 60000).any()
 	seen := map[string]bool{}
 	for _, c := range n.counters() {

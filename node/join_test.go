@@ -22,6 +22,7 @@ func (h *herd) sent(name string) (sum uint64) {
 
 // A node that comes is sent what the replicas that it gets hold, and not again what others have written over.
 func TestWhoJoinsIsSentTheState(t *testing.T) {
+	t.Parallel()
 	const nodes, again, size = 3, 12, message.MaxData
 	h := newHerd(t, nodes, -1, func(s *message.Settings) { s.Election = 100 }) // a leader that is new has a long log
 	ctx, heap := context.Background(), h.any().heap

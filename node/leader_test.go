@@ -9,6 +9,7 @@ import (
 
 // A company may be led here before this node's directory has it.
 func TestLeadOfACompanyThatIsNotKnownYet(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, 60000)
 	n := h.any()
 	d := n.directory.Load().Clone()
@@ -25,6 +26,7 @@ func TestLeadOfACompanyThatIsNotKnownYet(t *testing.T) {
 
 // A leader that the others no longer reach does not say that it leads: they may have another one.
 func TestLeadOfALeaderThatIsCutOff(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Election = 100 }) // it believes in itself for 2 s
 	n := h.nodes[0]
 	if err := n.heap.Lead(t.Context(), 1, 0); err != nil {
@@ -45,6 +47,7 @@ func TestLeadOfALeaderThatIsCutOff(t *testing.T) {
 
 // A node names the leader that it has heard of, and none of a company whose replica here is deleted.
 func TestWhoIsLeader(t *testing.T) {
+	t.Parallel()
 	n := newHerd(t, 1, 60000).any()
 	ask := func() (answer *message.Message) {
 		m := message.New(message.WHOISLEADER)

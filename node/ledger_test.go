@@ -37,6 +37,7 @@ func (h *herd) signed(ctx context.Context, keys []byte, id message.CompanyID) *c
 
 // What was done can be proved: at once, after all nodes have started again, and by an owner that came later.
 func TestReceipts(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, 1000, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -10,6 +10,7 @@ import (
 
 // A request that meets a lease whose holder does not answer is refused, with the lease and the time that it has left.
 func TestRefusalNamesTheLease(t *testing.T) {
+	t.Parallel()
 	n := newHerd(t, 1, -1).any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()

@@ -28,6 +28,7 @@ func liveHerd(t *testing.T) (*herd, context.Context) {
 // Live documents are edited, put, removed and read like others, by whatever node; the log has each a second later, at the very version
 // that was told (V19).
 func TestLiveDocuments(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	a, b := h.nodes[0].heap, h.nodes[1].heap
 	const name = "cursors/ann"
@@ -146,6 +147,7 @@ func (h *herd) holdBack(ctx context.Context, name string) (leader *Node, release
 
 // A leader that dies loses what it had not written back, and watchers hear of just that, under revs that grow. V19, V20.
 func TestLiveLeaderDies(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	a := h.nodes[0].heap
 	setEntry(ctx, t, a, "cursors/ann", "at", "kept")
@@ -185,6 +187,7 @@ func TestLiveLeaderDies(t *testing.T) {
 
 // Leaders that hand over write back first: nothing that was acknowledged is lost, though edits go on all the time.
 func TestLiveHandover(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	setEntry(ctx, t, h.nodes[0].heap, "cursors/ann", "at", "0")
 	_, id := h.leaderOf(ctx, "ann")
@@ -224,6 +227,7 @@ func TestLiveHandover(t *testing.T) {
 
 // Beyond a bound no more requests wait for live namespaces: they are told so at once.
 func TestLiveWaitsAreBounded(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	var c *liveCompany
 	for c == nil { // a leader that has not heard of the namespace yet puts edits into the log
@@ -252,6 +256,7 @@ func TestLiveWaitsAreBounded(t *testing.T) {
 
 // Live documents may take more room than there is in memory: changes wait until the log has others, and all are there afterwards.
 func TestLiveDocumentsBeyondTheLimit(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	const limit, size, documents = 256 << 10, 32 << 10, 64
 	for _, n := range h.nodes {
@@ -285,6 +290,7 @@ func TestLiveDocumentsBeyondTheLimit(t *testing.T) {
 
 // A read that waits for its turn while the namespace gets another pager still finds the last edit, which only memory has.
 func TestLiveReadWhileThePagerChanges(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	setEntry(ctx, t, h.nodes[0].heap, "cursors/ann", "at", "old")
 	_, id := h.leaderOf(ctx, "ann")
@@ -336,6 +342,7 @@ func keyInMemory(n *Node, id message.CompanyID) (key []byte) {
 // A transaction over several companies changes a live document with FULFIL, long after its PLEDGE. The leader may have answered from
 // memory in between. Watchers still hear of the change, and the next edit gets a greater version and stays: LIVENODE1.
 func TestLiveDocumentInATransaction(t *testing.T) {
+	t.Parallel()
 	h, ctx := liveHerd(t)
 	heap := h.nodes[0].heap
 	const name = "cursors/ann"
@@ -381,6 +388,7 @@ func TestLiveDocumentInATransaction(t *testing.T) {
 // A change that came before its namespace was live may wait for a lease or a snapshot on its way to the log. Nothing is answered from
 // memory until it has ended: LIVENODE1.
 func TestLiveWaitsForEarlierChanges(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -10,6 +10,7 @@ import (
 
 // A master leads what it owns, leaves what a user gives to others, and has all again when it was away.
 func TestMasterLeadsAgain(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	n := h.nodes[0]
 	m, err := n.heap.LeadAll(t.Context(), 2)

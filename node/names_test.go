@@ -11,6 +11,7 @@ import (
 
 // A name goes with its allocation, also if the company's leader has not heard of the name yet.
 func TestNameGoesWithItsAllocation(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -27,6 +27,7 @@ func pulseOf(t *testing.T, n *Node, seen, ms uint64) (message.Pulse, uint64) {
 
 // A node answers when there is news, tells the votes that it saw, and keeps nothing for viewers when they are gone.
 func TestPulse(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n := h.nodes[0]
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -97,6 +98,7 @@ func TestPulse(t *testing.T) {
 
 // Without a slot a question that would wait is refused at once, and open ones end with the node.
 func TestMostPulses(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1)
 	n := h.any()
 	ask := func(seen uint64) <-chan *message.Message {
@@ -155,6 +157,7 @@ func TestTally(t *testing.T) {
 
 // A picture that is watched shows that a node is gone, without a launcher that says so, and who leads now.
 func TestWatchedPictureFollows(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n := h.nodes[0]
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

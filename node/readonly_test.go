@@ -14,6 +14,7 @@ import (
 // V24: a namespace with the pager readonly refuses every change with advice, also through nodes that have not heard of it. Another pager
 // ends that, and nothing is lost.
 func TestReadonlyNamespace(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

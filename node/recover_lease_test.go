@@ -12,6 +12,7 @@ import (
 // A holder has heard of indexes of the log of before. What it writes under a lease of the company that has begun anew
 // it reads, from its copy, too.
 func TestLeaseAfterRecovery(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 5, -1)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -63,6 +64,7 @@ func TestLeaseAfterRecovery(t *testing.T) {
 // What a node has leased of a company it gives up when it hears that the company has begun anew, also when the answer to
 // its LEASE comes later; and the founder refuses everything before all nodes have heard.
 func TestHoldersHearOfANewGeneration(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()

@@ -23,6 +23,7 @@ func written(n *Node, a message.Addr, text string) message.Code {
 // has lost come back where no directory can be asked: they are a majority of what the company was, elect a leader,
 // and serve nobody.
 func TestACompanyBeginsAnew(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 5, -1)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -126,6 +127,7 @@ func (h *herd) onlyNew() bool {
 
 // A founder that has lost its seed does not begin with nothing.
 func TestNoSeedNoCompany(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n := h.nodes[0]
 	n.seatMu.Lock()

@@ -11,6 +11,7 @@ import (
 // Registers are not sent to a node that cannot take them: until the change had ended, which it could not, everything
 // would need that node too.
 func TestRegistersStayWhereNobodyTakesThem(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	h.stop(2)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

@@ -53,6 +53,7 @@ func (h *herd) restingLeader() (leader message.NodeID, others []message.NodeID) 
 func oneCompany(s *message.Settings) { s.Companies = 1 }
 
 func TestCompaniesRestAndWake(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	for range 2 {
 		h.rests(0, 1, 2)
@@ -65,6 +66,7 @@ func TestCompaniesRestAndWake(t *testing.T) {
 
 // Nobody asks the company anything, so only the pace can notice (PACE2, PACE3, PACE5).
 func TestARestingLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
 		t.Run(how, func(t *testing.T) {
 			h := newHerd(t, 3, -1, oneCompany)
@@ -85,6 +87,7 @@ func TestARestingLeaderIsReplaced(t *testing.T) {
 
 // A company rests without a follower that it cannot reach. When that is back it gets what it lacks, unasked (PACE1).
 func TestAFollowerCatchesUpWithARestingLeader(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
 		t.Run(how, func(t *testing.T) {
 			h := newHerd(t, 3, -1, oneCompany)

@@ -39,6 +39,7 @@ func textAt(ctx context.Context, t *testing.T, heap *client.Heap, a message.Addr
 
 // Q4: a restore brings back the whole heap, and what it undoes is in the snapshot that it made, while others write.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, restorable)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -131,6 +132,7 @@ func TestRestore(t *testing.T) {
 
 // Whoever restores may die while all companies are held. Their leaders then give the restore up, and it is not done later.
 func TestAbandonedRestore(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, restorable)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -165,6 +167,7 @@ func TestAbandonedRestore(t *testing.T) {
 
 // The cluster takes snapshots by itself, and removes those that it has taken; others stay.
 func TestSchedule(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, restorable)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -191,6 +194,7 @@ func TestSchedule(t *testing.T) {
 
 // A company without a majority costs a snapshot a few seconds and the others a second; it can be left out.
 func TestSnapWithout(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 5, -1, restorable)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

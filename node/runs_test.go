@@ -89,6 +89,7 @@ func runHerd(t *testing.T) *herd {
 
 // A node that ends in order gives back what it did not hand out, and so does one that is killed, when it is there again.
 func TestRunsAreSettled(t *testing.T) {
+	t.Parallel()
 	h := runHerd(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -132,6 +133,7 @@ func TestRunsAreSettled(t *testing.T) {
 
 // RUN5: where the file is lost, what may have been handed out stays, and all else comes back.
 func TestStrandedRuns(t *testing.T) {
+	t.Parallel()
 	h := runHerd(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()

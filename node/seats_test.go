@@ -43,6 +43,7 @@ func without(d *message.Directory, id message.CompanyID, replica uint64) *messag
 
 // Whatever a directory says, a replica that its company counts is not deleted.
 func TestAMemberIsNotDeleted(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n, r := h.seated(1)
 	n.directory.Store(without(n.directory.Load(), r.ID, r.Replica))
@@ -70,6 +71,7 @@ func TestAMemberIsNotDeleted(t *testing.T) {
 // A founder that has left its company does not found it again, nor does one that joined join again, whatever directory
 // of before its node finds when it comes back.
 func TestWhatWasDroppedNeverStarts(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n := h.nodes[1]
 	d := n.directory.Load().Clone()
@@ -106,6 +108,7 @@ func TestWhatWasDroppedNeverStarts(t *testing.T) {
 
 // A replica that could not be started is tried again, and nothing starts that is not kept.
 func TestAFailedStartIsTriedAgain(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1)
 	n := h.nodes[1]
 	d := n.directory.Load().Clone()
@@ -175,6 +178,7 @@ func TestStuckChanges(t *testing.T) {
 
 // A replica that Raft took in too late, when the directory had given it up already, is removed although nothing changes.
 func TestLeftoversAreRemoved(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 4, -1)
 	n := h.any()
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)

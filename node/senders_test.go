@@ -47,6 +47,7 @@ func TestSenders(t *testing.T) {
 
 // What changes the directory behind users' backs is refused from a client, also through another node.
 func TestClientsCannotPlan(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, 60000)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

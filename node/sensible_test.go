@@ -10,6 +10,7 @@ import (
 
 // What no company could do is refused before it costs an entry, and before a copy under a lease takes it.
 func TestSenselessWritesGoNowhere(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 1, -1, func(s *message.Settings) { s.WriteBack = true })
 	n := h.any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

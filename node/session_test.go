@@ -22,6 +22,7 @@ func wordsAt(ctx context.Context, t *testing.T, h *client.Heap, all []message.Ad
 
 // A transaction over several companies that is asked for again with its id, by another client, is done once and answers the same.
 func TestTransactOnce(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -75,6 +76,7 @@ func TestTransactOnce(t *testing.T) {
 
 // A session reads what it has changed, and others do not before it commits; if they change what it has read, nothing is done.
 func TestSession(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -145,6 +147,7 @@ func TestSession(t *testing.T) {
 
 // Tables are a part of a transaction: in a session, and in a list, whose answer has their versions.
 func TestTransactTables(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -58,6 +58,7 @@ func (h *herd) kept(ctx context.Context, node message.NodeID) string {
 
 // Each lie is borne, and all but silence is proved by the nodes themselves. The liar is a client, too.
 func TestSignedRegistersBearEachLie(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	heap := h.nodes[0].heap
 	for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
@@ -91,6 +92,7 @@ func TestSignedRegistersBearEachLie(t *testing.T) {
 
 // Writers of one register, several of them with one key, all get tags of their own, and the greatest stays.
 func TestSignedWritersMeet(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	h.lie(3, fault.Split)
 	var mu sync.Mutex // guards values
@@ -121,6 +123,7 @@ func TestSignedWritersMeet(t *testing.T) {
 }
 
 func TestSignedRefusals(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	heap := h.nodes[0].heap
 	largest := bytes.Repeat([]byte("x"), message.MaxSigned)
@@ -147,6 +150,7 @@ func TestSignedRefusals(t *testing.T) {
 
 // A write that was given up with permits of two replicas is finished by the client's next one, which they would refuse otherwise.
 func TestSignedWriteThatWasGivenUp(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	heap := h.nodes[0].heap
 	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
@@ -213,6 +217,7 @@ func (r rogue) until(ctx context.Context, value string) (record signed.Record, c
 // A client keeps one write in reserve and gets no second one, also after all replicas have restarted (QUORUM5). Shut out, it gets none
 // when that one is overwritten (DIRECTORY18).
 func TestLyingClient(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	restart := func() {
 		for id := range message.NodeID(4) {
@@ -258,6 +263,7 @@ func TestLyingClient(t *testing.T) {
 
 // An honest client that is shut out hears so, and can still read. One whose key has fallen off the list has it listed again.
 func TestSignedClientAndItsKey(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 4)
 	heap, other := h.nodes[0].heap, h.nodes[1].heap
 	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
@@ -288,6 +294,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 
 // QUORUM6: a replica catches up, and registers move, while a liar lists values that there are not. Certificates outlive their signers.
 func TestSignedRegistersMoveBesideALiar(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 6)
 	heap := h.nodes[0].heap
 	spread := func(nodes ...message.NodeID) {
@@ -322,6 +329,7 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 
 // QUORUM6: a member that lists a register without a certificate is left out of the move, and the register does not come about.
 func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
+	t.Parallel()
 	h, ctx := signedHerd(t, 5)
 	heap := h.nodes[0].heap
 	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {

@@ -15,6 +15,7 @@ import (
 
 // A snapshot has the tables as they were, also those that are gone since, and values in pieces.
 func TestTablesOfASnapshot(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

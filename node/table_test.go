@@ -14,6 +14,7 @@ import (
 
 // Keys of a table lie in all companies, and are listed in order. Conditions, types and transactions hold over all nodes.
 func TestTables(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -27,6 +27,7 @@ type link struct {
 
 // Go's types go into tables and come back, in transactions, too. References lead from one object to the next.
 func TestTablesOfGo(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -16,6 +16,7 @@ import (
 // HOLD5: each snapshot that is taken while clients move money between companies has all of it, and so has the heap that is
 // restored meanwhile.
 func TestSnapshotsBetweenTransactions(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 
 // Accounts lie in several companies. Whatever clients move between them, whoever reads all at once finds the same sum.
 func TestTransactions(t *testing.T) {
+	t.Parallel()
 	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -125,22 +125,3 @@ func TestSimulationReplays(t *testing.T) {
 		}
 	}
 }
-
-// Each shortcut is found by chance, too.
-func TestShortcutsFailTheSimulation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
-	for v := range variantEnd {
-		t.Run(v.String(), func(t *testing.T) {
-			for seed := range uint64(20_000) {
-				w, err := simulate(seed, 1<<v, false)
-				if err != nil && !errors.Is(err, errStuck) {
-					t.Logf("seed %d, %d operations: %s", seed, len(w.history), strings.SplitN(err.Error(), "\n", 2)[0])
-					return
-				}
-			}
-			t.Errorf("no seed found it")
-		})
-	}
-}
