@@ -126,7 +126,7 @@ func FormatSize(n uint64) string {
 func SizeText(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if half := uint64(1) << (39 - 10*i); n >= 2*half && n%half == 0 {
-			return strconv.FormatFloat(float64(n/half)/2, 'f', -1, 64) + " " + unit
+			return strconv.FormatUint(n/half/2, 10) + strings.Repeat(".5", int(n/half%2)) + " " + unit // a float has too few bits
 		}
 	}
 	if n == 1 {

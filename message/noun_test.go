@@ -29,7 +29,8 @@ func TestParseSize(t *testing.T) {
 func TestSizeText(t *testing.T) {
 	for n, want := range map[uint64][2]string{0: {"0 bytes", "0 bytes"}, 1: {"1 byte", "1 byte"}, 100: {"100 bytes", "100 bytes"}, 4096: {"4 KiB", "4 KiB"},
 		4097: {"4097 bytes", "4097 bytes"}, 1536: {"1.5 KiB", "1.5 KiB"}, 3 << 19: {"1.5 MiB", "1.5 MiB"}, 10_000_000: {"10000000 bytes", "9765 KiB"},
-		70 << 20: {"70 MiB", "70 MiB"}, 70<<20 + 5: {"73400325 bytes", "70 MiB"}, 1<<40 + 1<<30: {"1025 GiB", "1025 GiB"}, 1<<64 - 1: {"18446744073709551615 bytes", "16777215 TiB"}} {
+		70 << 20: {"70 MiB", "70 MiB"}, 70<<20 + 5: {"73400325 bytes", "70 MiB"}, 1<<40 + 1<<30: {"1025 GiB", "1025 GiB"}, 1<<64 - 1: {"18446744073709551615 bytes", "16777215 TiB"},
+		1<<64 - 512: {"18014398509481983.5 KiB", "16777215 TiB"}, 18440774463709551616: {"18008568812216359 KiB", "16771786 TiB"}} {
 		if got := SizeText(n); got != want[0] {
 			t.Errorf("SizeText(%d) = %s; want %s", n, got, want[0])
 		}
