@@ -57,7 +57,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			tx.h.refresh(ctx)
 		}
 		if err == nil || code != message.Conflict && code != message.Aborted {
-			if failed != nil && ctx.Err() == nil {
+			if failed != nil && (err == nil || ctx.Err() == nil) {
 				return failed
 			}
 			return err

@@ -62,6 +62,12 @@ func TestTransactions(t *testing.T) {
 	if got := textAt(ctx, t, h.nodes[1].heap, kept, 5); got != "hello" {
 		t.Errorf("it has %q", got)
 	}
+	// A transaction whose context has ended before it did anything has nothing to commit, and has not succeeded for that.
+	over, end := context.WithCancel(ctx)
+	if err := h.any().heap.Atomically(over, func(*client.Tx) error { end(); return errPoor }); !errors.Is(err, errPoor) {
+		t.Errorf("a transaction that failed as its context ended gives %v", err)
+	}
+	end()
 	var wg sync.WaitGroup
 	for id, n := range h.nodes {
 		wg.Go(func() {
