@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"dmalloc/internal/core/chain"
 	"dmalloc/message"
@@ -119,7 +120,8 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	m := message.New(message.SIGN)
 	m.Company, m.Token, m.Size = of.Company, of.Generation, of.Number+1
 	var signed []byte
-	for {
+	// Right after a change, followers are about to hear that it is committed: they are asked again soon.
+	for wait := time.Millisecond; ; wait = min(2*wait, signPause) {
 		var all []signature
 		if all, err = h.sign(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
 			texts := make([][]byte, len(all))
@@ -129,7 +131,7 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 			signed, err = chain.Gather(texts...)
 			break
 		}
-		if !pause(ctx, signPause) {
+		if !pause(ctx, wait) {
 			break
 		}
 	}
