@@ -47,7 +47,7 @@ func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, relea
 	if err != nil {
 		return nil, nil, err
 	}
-	_, release, err = documents(ctx, conns, 0)
+	_, release, err = documents(ctx, conns, DocumentEdit)
 	return &httpCrowd{documentStation{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
 }
 

@@ -13,6 +13,8 @@ import (
 const (
 	DocumentEdit      = "document edit"       // of 10 entries
 	DocumentEditLarge = "large document edit" // of 1000 entries
+	DocumentEditLive  = "live document edit"  // of 10 entries, under that pager
+	DocumentEditFar   = "mirrored document edit"
 )
 
 const measuredDocuments = "measured-documents" // name of the namespace
@@ -24,14 +26,27 @@ type documentConn struct {
 	entries int
 }
 
-// documents has connections edit documents of so many entries.
-func documents(ctx context.Context, conns []Conn, entries int) (as func(Conn) Conn, release func(), err error) {
+// documents has connections edit documents as one of these works says.
+func documents(ctx context.Context, conns []Conn, work string) (as func(Conn) Conn, release func(), err error) {
+	entries, pager := 10, message.Pager{}
+	switch work {
+	case DocumentEditLarge:
+		entries = 1000
+	case DocumentEditLive:
+		pager.Kind = message.PagerLive
+	case DocumentEditFar:
+		pager = message.Pager{Kind: "sim", Options: json.RawMessage(`{"delay":"0s","loss":"0%"}`)}
+	}
 	h := conns[0].(*client.Conn)
-	if _, err := h.MakeNamespace(ctx, measuredDocuments, message.Pager{}); err != nil {
+	if _, err := h.MakeNamespace(ctx, measuredDocuments, pager); err != nil {
 		return nil, nil, err
 	}
-	return func(c Conn) Conn { return &documentConn{c.(*client.Conn), newKeys(), entries} },
-		func() { _ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments) }, nil
+	return func(c Conn) Conn { return &documentConn{c.(*client.Conn), newKeys(), entries} }, func() {
+		_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments)
+		if pager.Mirrors() {
+			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far")
+		}
+	}, nil
 }
 
 func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {

@@ -42,7 +42,7 @@ func stationOf(ctx context.Context, conns []Conn) (s station, release func(), er
 	if !ok {
 		return nil, nil, message.Errorf(message.Unsupported, "nothing can be watched here")
 	}
-	_, release, err = documents(ctx, conns, 0)
+	_, release, err = documents(ctx, conns, DocumentEdit)
 	return &documentStation{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
 }
 

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"crypto/sha256"
+	"sync"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -18,6 +19,8 @@ const (
 	HashHere      = "read and SHA-256"
 	Picture       = "picture"
 	Status        = "status"
+	ReadWritten   = "read of written pages"
+	ReadPast      = "read from a snapshot"
 )
 
 // features says of each such work whether it is measured as a write or a read, and what it does differently.
@@ -44,6 +47,7 @@ var features = map[string]struct {
 		copy(p, sum[:])
 		return err
 	})},
+	ReadWritten: {"read", reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error { return c.ReadAt(ctx, p, a) })},
 	Picture: {"read", reading(func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
 		_, err := c.Picture(ctx)
 		return err
@@ -104,4 +108,26 @@ func (c featureConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error
 func named(ctx context.Context, c *client.Conn) (release func(), err error) {
 	a, err := c.MallocNamed(ctx, 1, measured)
 	return func() { _ = c.Free(context.WithoutCancel(ctx), a.Address) }, err
+}
+
+// snapped has connections read from a snapshot, which the first read takes: then all blocks are there. Each read opens it anew, so
+// that its pieces come from the nodes.
+func snapped(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
+	take := sync.OnceValues(func() (client.Snapped, error) { return h.Snap(ctx, "") })
+	read := reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
+		s, err := take()
+		if err != nil {
+			return err
+		}
+		past, err := c.Past(ctx, s.ID)
+		if err != nil {
+			return err
+		}
+		return past.ReadAt(p, a)
+	})
+	return func(c Conn) Conn { return read(c.(*client.Conn)) }, func() {
+		if s, err := take(); err == nil {
+			_ = h.DropSnapshot(context.WithoutCancel(ctx), s.ID)
+		}
+	}
 }

@@ -49,12 +49,11 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		}
 		release = func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }
 		as = func(c Conn) Conn { return &tableConn{c.(*client.Conn), newKeys()} }
-	case DocumentEdit, DocumentEditLarge:
-		entries := 10
-		if o.Work == DocumentEditLarge {
-			entries = 1000
-		}
-		if as, release, err = documents(ctx, conns, entries); err != nil {
+	case ReadPast:
+		kind = "read"
+		as, release = snapped(ctx, conns[0].(*client.Conn))
+	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
+		if as, release, err = documents(ctx, conns, o.Work); err != nil {
 			return nil, "", release, err
 		}
 	default:

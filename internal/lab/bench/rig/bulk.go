@@ -78,12 +78,20 @@ func (c *Comparison) shell(ctx context.Context, lines string) (out []byte, took 
 	return out, time.Since(begin), err
 }
 
-func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
+// unload takes the file off the heap, where it fills a company.
+func (c *Comparison) unload(ctx context.Context) error {
 	if c.file.at != 0 {
 		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.file.at); err != nil {
-			return 0, fmt.Errorf("free the last file: %w", err)
+			return fmt.Errorf("free the last file: %w", err)
 		}
 		c.file.at = 0
+	}
+	return nil
+}
+
+func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
+	if err := c.unload(ctx); err != nil {
+		return 0, err
 	}
 	at, took, err := c.put(ctx, c.file.name, c.cfg.Size)
 	c.file.at = at

@@ -173,6 +173,9 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		took, err := c.failover(ctx, t)
 		return compare.Sample{Value: took.Seconds()}, err
 	}
+	if err := c.unload(ctx); err != nil {
+		return compare.Sample{}, err
+	}
 	r, err := c.client(ctx, c.order(t, t.Work))
 	s := compare.Sample{Value: r.PerSecond, Errors: r.Errors, Error: r.Error}
 	if u == compare.Microseconds {
