@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -84,7 +86,7 @@ func (o *onlooker) stream(ctx context.Context, names, nodes []string) {
 
 // D5 to D8, V9, V17, V20: documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored from a
 // snapshot. Whoever watches, at whichever node, is told revs that grow, and at the end has what there is.
-func TestWatchDocumentsThroughFaults(t *testing.T) {
+func TestLongWatchDocumentsThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")
 	l.must("ns add todo")

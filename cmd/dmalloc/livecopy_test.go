@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -15,7 +17,7 @@ import (
 
 // V20: leaders of live documents hang, are cut off and die while a copy edits, and each time the last second may be lost, though it was
 // acknowledged. The copy hears of it, and has the cluster get its edits all the same.
-func TestLiveCopyThroughFaults(t *testing.T) {
+func TestLongLiveCopyThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")
 	l.must("ns add cursors live")

@@ -10,16 +10,6 @@ import (
 
 func halfElsewhere(m message.Mapped) bool { return m.Elsewhere >= m.Size/2 && m.Copies == 2 }
 
-func TestHeapUnderSanitizers(t *testing.T) {
-	h := host(t, "-n", "3")
-	for _, options := range []string{"", "keep=5MiB"} {
-		p := h.begin(1, "env", "DMALLOC="+options, compiled(t, "heap-asan"))
-		p.says("ready")
-		h.memory("heap-asan", func(m message.Mapped) bool { return options == "" || halfElsewhere(m) })
-		p.finishes()
-	}
-}
-
 // paged starts heap.c on node 0, and waits until half of its heap is elsewhere.
 func (h hosting) paged() *process {
 	h.t.Helper()

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -111,13 +110,6 @@ func host(t *testing.T, args ...string) hosting {
 	d, err := c.Directory(t.Context())
 	h.check(err)
 	h.heap, h.cluster = c.Heap, d.Settings.Cluster
-	return h
-}
-
-// in is the same cluster for a subtest.
-func (h hosting) in(t *testing.T) hosting {
-	l := *h.live
-	l.t, h.live = t, &l
 	return h
 }
 
@@ -254,15 +246,6 @@ func (p *process) want(line, want string) {
 	p.h.t.Helper()
 	p.tell(line)
 	p.says(want)
-}
-
-func (p *process) number(line string) uint64 {
-	p.h.t.Helper()
-	n, err := strconv.ParseUint(p.ask(line), 10, 64)
-	if err != nil {
-		p.h.t.Fatalf("%s: %v: %s", line, err, p.said())
-	}
-	return n
 }
 
 // finishes ends the input, and expects "done" and nothing else.

@@ -6,19 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/anishathalye/porcupine"
 
 	"dmalloc/message"
 )
@@ -47,81 +41,6 @@ func (l *live) askWithin(patience time.Duration, method, address, path, body str
 	var object map[string]any
 	_ = json.Unmarshal(b, &object)
 	return a.StatusCode, object
-}
-
-// Clients write and read a few registers over HTTP, each request at another node, while nodes are killed,
-// frozen and wiped and the registers move: the whole history is one that a single memory could have had.
-func TestRegistersLinearizableOverHTTP(t *testing.T) {
-	t.Parallel()
-	l := start(t, "-n", "5")
-	nodes := l.do("nodes").Nodes
-	var (
-		mu      sync.Mutex
-		history []porcupine.Operation
-		clients atomic.Int64
-		stop    atomic.Bool
-		done    atomic.Int64
-		wg      sync.WaitGroup
-		begin   = time.Now()
-	)
-	const frozen = 3 * time.Second // a frozen node answers nothing
-	worker := func(n int) {
-		rng := rand.New(rand.NewPCG(9, uint64(n)))
-		id := int(clients.Add(1))
-		for i := 0; !stop.Load(); i++ {
-			in := word{key: rng.IntN(5), kind: []string{"read", "write"}[rng.IntN(2)], arg: uint64(n)<<32 | uint64(i) | 1<<52}
-			node := nodes[rng.IntN(len(nodes))].HTTP
-			call := time.Since(begin).Nanoseconds()
-			var out outcome
-			var status int
-			if in.kind == "write" {
-				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":"%d"}`, in.key, in.arg))
-			} else {
-				var got map[string]any
-				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", in.key), "")
-				if s, ok := got["value"].(string); ok {
-					_, _ = fmt.Sscan(s, &out.value)
-				}
-			}
-			end := time.Since(begin).Nanoseconds()
-			switch {
-			case status == http.StatusOK, in.kind == "read" && status == http.StatusNotFound:
-			case status >= 400 && status < 500 && status != http.StatusNotFound:
-				t.Errorf("%+v: %d", in, status)
-			case in.kind == "read":
-				continue // it told nothing
-			default:
-				out, end = outcome{unknown: true}, math.MaxInt64
-			}
-			mu.Lock()
-			history = append(history, porcupine.Operation{ClientId: id, Input: in, Call: call, Output: out, Return: end})
-			mu.Unlock()
-			if out.unknown {
-				id = int(clients.Add(1))
-			}
-			done.Add(1)
-		}
-	}
-	for n := range 8 {
-		wg.Go(func() { worker(n) })
-	}
-	progress := func(n int64) {
-		for target, deadline := done.Load()+n, time.Now().Add(30*time.Second); done.Load() < target && time.Now().Before(deadline); {
-			time.Sleep(time.Millisecond)
-		}
-	}
-	for i, fault := range [][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}} {
-		progress(150)
-		for _, line := range fault {
-			if a := l.do("%s", line); !a.OK {
-				t.Errorf("round %d: %s: %+v", i, line, a.Error)
-			}
-			progress(100)
-		}
-	}
-	stop.Store(true)
-	wg.Wait()
-	judge(t, history)
 }
 
 // Without a majority a register answers 503 in bounded time, wherever it is asked, and nothing is written.

@@ -1,20 +1,12 @@
 package main
 
 import (
-	"encoding/json"
-	"fmt"
-	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"dmalloc/certs"
-	"dmalloc/internal/lab/drill"
 	"dmalloc/message"
 )
 
@@ -152,93 +144,6 @@ func TestPythonSharesMemory(t *testing.T) {
 	a.want(`list(s.buf[:2])`, "[9, 10]")
 	a.want(`store(odd := SharedMemory("1 unusual name", True, 1), 0, 3)`, "None")
 	b.want(`(odd := SharedMemory("1 unusual name")).buf[0]`, "3")
-}
-
-// Two threads on each of three nodes add to the same words. DMALLOC_SEEDS asks for more seeds.
-func TestAddsAreExactUnderFaults(t *testing.T) {
-	h := host(t, "-n", "3")
-	all := []*process{h.hand(0, "hand", "sum"), h.hand(1, "hand", "sum"), h.hand(2, "hand", "sum")}
-	address := h.memory("sum", func(message.Mapped) bool { return true }).Address
-	company, _ := address.Company()
-	moves := func() {
-		for _, p := range all {
-			before := p.number("counted")
-			h.until("a program counts on", func() bool { return p.number("counted") > before+1000 })
-		}
-	}
-	isolate := func(n int) string { return fmt.Sprintf("partition %d|%d,%d --yes", n, (n+1)%3, (n+2)%3) }
-	during := func(begin, end string, d time.Duration) {
-		h.must(begin)
-		time.Sleep(d)
-		h.must(end)
-	}
-	faults := []func(node int, d time.Duration){
-		func(n int, d time.Duration) {
-			for i := range 4 {
-				h.signalWorker((n+i)%3, syscall.SIGKILL)
-				time.Sleep(d / 4)
-			}
-		},
-		func(n int, d time.Duration) { during(fmt.Sprint("kill --yes ", n), fmt.Sprint("revive ", n), d) },
-		func(n int, d time.Duration) {
-			h.until("the node leads", func() bool { return h.do("lead %s %d", company, n).OK })
-			during(fmt.Sprint("kill --yes ", n), fmt.Sprint("revive ", n), d)
-		},
-		func(n int, d time.Duration) { during(fmt.Sprintf("partition %d>%d --yes", n, (n+1)%3), "heal", d) },
-		func(n int, d time.Duration) { during(isolate(n), "heal", d) },
-		func(n int, d time.Duration) { // a program that fights for the pages is killed
-			p := h.hand(n, "hand", "sum")
-			p.want("count 4 8", "0")
-			time.Sleep(d)
-			p.kill()
-		},
-	}
-	seeds, _ := strconv.Atoi(os.Getenv("DMALLOC_SEEDS"))
-	for seed := range max(seeds, 5) {
-		dice := rand.New(rand.NewPCG(uint64(seed), 0))
-		for _, p := range all {
-			p.want("count 4 0", "0")
-		}
-		for _, i := range dice.Perm(len(faults)) {
-			faults[i](dice.IntN(3), time.Duration(dice.IntN(400))*time.Millisecond)
-			moves()
-		}
-		switch seed % 5 { // for longer than a node may use its pages
-		case 1:
-			h.signalWorker(dice.IntN(3), syscall.SIGSTOP)
-		case 3:
-			during(isolate(dice.IntN(3)), "heal", 3500*time.Millisecond)
-		}
-		moves()
-		var counted, read uint64
-		for _, p := range all {
-			counted += p.number("stop")
-		}
-		for page := range message.Addr(4) {
-			n, err := h.heap.FetchAdd(within(t, time.Minute), address+page*message.PageSize, 0)
-			h.check(err)
-			read += n
-		}
-		if seen := all[seed%3].number("sum"); seen != counted || read != counted {
-			t.Fatalf("seed %d: %d were added; a program sees %d, and a client %d", seed, counted, seen, read)
-		}
-		t.Logf("seed %d: %d", seed, counted)
-	}
-}
-
-// DRILL71, DRILL72. Workers are killed beside the drill's own faults.
-func TestProgramsAndClientsAreLinearizable(t *testing.T) {
-	h := host(t, "-n", "3")
-	fmt.Fprintln(h.live.in, "drill --seed 18 --for 6s --mapped 3 --clients 1 --stuck 1m --faults kill,pause,partition")
-	for i := range 9 {
-		time.Sleep(600 * time.Millisecond)
-		h.signalWorker(i%3, syscall.SIGKILL)
-	}
-	var r drill.Result
-	if h.out.Scan(); json.Unmarshal(h.out.Bytes(), &r) != nil || !r.OK() || r.Mapped.Programs == 0 || r.Mapped.Clients == 0 {
-		t.Fatalf("%s\n%s", h.out.Text(), h.err)
-	}
-	t.Log(r.Mapped, r.Faults)
 }
 
 // GRANT6, MAPD4. The machine that dies is the home's, and then another.

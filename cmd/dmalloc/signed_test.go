@@ -115,21 +115,6 @@ func checkEvidence(t *testing.T, dir string) {
 	}
 }
 
-// The same faults pass on signed registers and fail on plain ones.
-func TestDrillWithLiars(t *testing.T) {
-	t.Parallel()
-	script := filepath.Join(t.TempDir(), "lies.txt")
-	if err := os.WriteFile(script, []byte("lie 1 other\nsleep 1.5\nheal\nkill 2\nsleep 0.5\nrevive 2\nlie 3 split\nsleep 1\nheal\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for registers, want := range map[string]string{"signed": `"verdict":"pass"`, "plain": "a lie of node"} {
-		out, _ := exec.Command(binary, "drill", "-q", "-o", "json", "-n", "4", "--registers", registers, "--seed", "1", "--replay", script).CombinedOutput()
-		if !strings.Contains(string(out), want) {
-			t.Errorf("%s: %s", registers, out)
-		}
-	}
-}
-
 func TestSignedCommandLines(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{

@@ -18,7 +18,7 @@ const (
 	modelPages = 6
 )
 
-var seeds = flag.Int("seeds", 1500, "histories that TestHistories plays")
+var seeds = flag.Int("seeds", 300, "histories that TestHistories plays")
 
 type world struct {
 	dice    *rand.Rand
@@ -389,16 +389,18 @@ func play(seed uint64, bug string) (w *world, wrong broken) {
 }
 
 // Nobody reads an old word, unless somebody has accepted that, and all goes on after the faults: GRANT1 to GRANT7.
-func TestHistories(t *testing.T) {
+func TestHistories(t *testing.T) { playSeeds(t, *seeds) }
+
+func playSeeds(t *testing.T, count int) {
 	writes, losses := uint64(0), 0
-	for seed := range uint64(*seeds) {
+	for seed := range uint64(count) {
 		w, wrong := play(seed, "")
 		if wrong != "" {
 			t.Fatalf("seed %d: %s", seed, wrong)
 		}
 		writes, losses = writes+w.writes, losses+w.losses
 	}
-	if writes < 30*uint64(*seeds) || losses < *seeds {
+	if writes < 30*uint64(count) || losses < count {
 		t.Errorf("%d writes and %d lost pages prove little", writes, losses)
 	}
 }

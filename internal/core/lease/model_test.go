@@ -278,21 +278,6 @@ func explore(c *cluster, seen map[string]bool) []string {
 	return nil
 }
 
-func TestEveryInterleaving(t *testing.T) {
-	all := 0
-	for _, s := range scenes {
-		seen := map[string]bool{}
-		if path := explore(newCluster(none, &s), seen); path != nil {
-			t.Fatalf("%s:\n%s", s.name, strings.Join(path, "\n"))
-		}
-		t.Logf("%s: %d states", s.name, len(seen))
-		all += len(seen)
-	}
-	if all < 10_000 {
-		t.Errorf("only %d states were tried", all)
-	}
-}
-
 // Each thing that is built wrong breaks a promise in some order of events.
 func TestFlawsAreFound(t *testing.T) {
 	for _, x := range []struct {

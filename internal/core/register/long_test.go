@@ -23,3 +23,5 @@ func TestLongShortcutsFailTheSimulation(t *testing.T) {
 		})
 	}
 }
+
+func TestLongSimulation(t *testing.T) { simulateSeeds(t, 3000) }

@@ -14,7 +14,7 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("seed", 0, "tell the story of the simulation with this seed")
-	histories = flag.Uint64("histories", 3000, "how many seeds to simulate")
+	histories = flag.Uint64("histories", 500, "how many seeds to simulate")
 )
 
 // simulate plays one seed to its end: faults, then calm, in which everything must come to an end, then a last
@@ -102,9 +102,13 @@ func TestSimulation(t *testing.T) {
 	if *seedFlag != 0 {
 		t.Log(story(*seedFlag, 0))
 	}
+	simulateSeeds(t, *histories)
+}
+
+func simulateSeeds(t *testing.T, count uint64) {
 	var hash uint64
 	var ops int
-	for seed := range *histories {
+	for seed := range count {
 		w, err := simulate(seed, 0, false)
 		if err != nil {
 			t.Fatalf("seed %d: %v; again with -seed %d\n%s", seed, err, seed, story(seed, 0))
@@ -112,7 +116,7 @@ func TestSimulation(t *testing.T) {
 		hash ^= w.hash
 		ops += len(w.history)
 	}
-	t.Logf("%d histories, %d operations, trace %016x", *histories, ops, hash)
+	t.Logf("%d histories, %d operations, trace %016x", count, ops, hash)
 }
 
 // A seed is all that a run depends on.

@@ -1,0 +1,224 @@
+//go:build long
+
+// Searches for what faults break. long_test.go says how they are run.
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"dmalloc/internal/lab/drill"
+	"dmalloc/message"
+)
+
+// Clients write and read a few registers over HTTP, each request at another node, while nodes are killed,
+// frozen and wiped and the registers move: the whole history is one that a single memory could have had.
+func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
+	t.Parallel()
+	l := start(t, "-n", "5")
+	nodes := l.do("nodes").Nodes
+	var (
+		mu      sync.Mutex
+		history []porcupine.Operation
+		clients atomic.Int64
+		stop    atomic.Bool
+		done    atomic.Int64
+		wg      sync.WaitGroup
+		begin   = time.Now()
+	)
+	const frozen = 3 * time.Second // a frozen node answers nothing
+	worker := func(n int) {
+		rng := rand.New(rand.NewPCG(9, uint64(n)))
+		id := int(clients.Add(1))
+		for i := 0; !stop.Load(); i++ {
+			in := word{key: rng.IntN(5), kind: []string{"read", "write"}[rng.IntN(2)], arg: uint64(n)<<32 | uint64(i) | 1<<52}
+			node := nodes[rng.IntN(len(nodes))].HTTP
+			call := time.Since(begin).Nanoseconds()
+			var out outcome
+			var status int
+			if in.kind == "write" {
+				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":"%d"}`, in.key, in.arg))
+			} else {
+				var got map[string]any
+				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", in.key), "")
+				if s, ok := got["value"].(string); ok {
+					_, _ = fmt.Sscan(s, &out.value)
+				}
+			}
+			end := time.Since(begin).Nanoseconds()
+			switch {
+			case status == http.StatusOK, in.kind == "read" && status == http.StatusNotFound:
+			case status >= 400 && status < 500 && status != http.StatusNotFound:
+				t.Errorf("%+v: %d", in, status)
+			case in.kind == "read":
+				continue // it told nothing
+			default:
+				out, end = outcome{unknown: true}, math.MaxInt64
+			}
+			mu.Lock()
+			history = append(history, porcupine.Operation{ClientId: id, Input: in, Call: call, Output: out, Return: end})
+			mu.Unlock()
+			if out.unknown {
+				id = int(clients.Add(1))
+			}
+			done.Add(1)
+		}
+	}
+	for n := range 8 {
+		wg.Go(func() { worker(n) })
+	}
+	progress := func(n int64) {
+		for target, deadline := done.Load()+n, time.Now().Add(30*time.Second); done.Load() < target && time.Now().Before(deadline); {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	for i, fault := range [][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}} {
+		progress(150)
+		for _, line := range fault {
+			if a := l.do("%s", line); !a.OK {
+				t.Errorf("round %d: %s: %+v", i, line, a.Error)
+			}
+			progress(100)
+		}
+	}
+	stop.Store(true)
+	wg.Wait()
+	judge(t, history)
+}
+
+// The same faults pass on signed registers and fail on plain ones.
+func TestLongDrillWithLiars(t *testing.T) {
+	t.Parallel()
+	script := filepath.Join(t.TempDir(), "lies.txt")
+	if err := os.WriteFile(script, []byte("lie 1 other\nsleep 1.5\nheal\nkill 2\nsleep 0.5\nrevive 2\nlie 3 split\nsleep 1\nheal\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for registers, want := range map[string]string{"signed": `"verdict":"pass"`, "plain": "a lie of node"} {
+		out, _ := exec.Command(binary, "drill", "-q", "-o", "json", "-n", "4", "--registers", registers, "--seed", "1", "--replay", script).CombinedOutput()
+		if !strings.Contains(string(out), want) {
+			t.Errorf("%s: %s", registers, out)
+		}
+	}
+}
+
+// Two threads on each of three nodes add to the same words. DMALLOC_SEEDS asks for more seeds.
+func TestLongAddsAreExactUnderFaults(t *testing.T) {
+	h := host(t, "-n", "3")
+	all := []*process{h.hand(0, "hand", "sum"), h.hand(1, "hand", "sum"), h.hand(2, "hand", "sum")}
+	address := h.memory("sum", func(message.Mapped) bool { return true }).Address
+	company, _ := address.Company()
+	moves := func() {
+		for _, p := range all {
+			before := p.number("counted")
+			h.until("a program counts on", func() bool { return p.number("counted") > before+1000 })
+		}
+	}
+	isolate := func(n int) string { return fmt.Sprintf("partition %d|%d,%d --yes", n, (n+1)%3, (n+2)%3) }
+	during := func(begin, end string, d time.Duration) {
+		h.must(begin)
+		time.Sleep(d)
+		h.must(end)
+	}
+	faults := []func(node int, d time.Duration){
+		func(n int, d time.Duration) {
+			for i := range 4 {
+				h.signalWorker((n+i)%3, syscall.SIGKILL)
+				time.Sleep(d / 4)
+			}
+		},
+		func(n int, d time.Duration) { during(fmt.Sprint("kill --yes ", n), fmt.Sprint("revive ", n), d) },
+		func(n int, d time.Duration) {
+			h.until("the node leads", func() bool { return h.do("lead %s %d", company, n).OK })
+			during(fmt.Sprint("kill --yes ", n), fmt.Sprint("revive ", n), d)
+		},
+		func(n int, d time.Duration) { during(fmt.Sprintf("partition %d>%d --yes", n, (n+1)%3), "heal", d) },
+		func(n int, d time.Duration) { during(isolate(n), "heal", d) },
+		func(n int, d time.Duration) { // a program that fights for the pages is killed
+			p := h.hand(n, "hand", "sum")
+			p.want("count 4 8", "0")
+			time.Sleep(d)
+			p.kill()
+		},
+	}
+	seeds, _ := strconv.Atoi(os.Getenv("DMALLOC_SEEDS"))
+	for seed := range max(seeds, 5) {
+		dice := rand.New(rand.NewPCG(uint64(seed), 0))
+		for _, p := range all {
+			p.want("count 4 0", "0")
+		}
+		for _, i := range dice.Perm(len(faults)) {
+			faults[i](dice.IntN(3), time.Duration(dice.IntN(400))*time.Millisecond)
+			moves()
+		}
+		switch seed % 5 { // for longer than a node may use its pages
+		case 1:
+			h.signalWorker(dice.IntN(3), syscall.SIGSTOP)
+		case 3:
+			during(isolate(dice.IntN(3)), "heal", 3500*time.Millisecond)
+		}
+		moves()
+		var counted, read uint64
+		for _, p := range all {
+			counted += p.number("stop")
+		}
+		for page := range message.Addr(4) {
+			n, err := h.heap.FetchAdd(within(t, time.Minute), address+page*message.PageSize, 0)
+			h.check(err)
+			read += n
+		}
+		if seen := all[seed%3].number("sum"); seen != counted || read != counted {
+			t.Fatalf("seed %d: %d were added; a program sees %d, and a client %d", seed, counted, seen, read)
+		}
+		t.Logf("seed %d: %d", seed, counted)
+	}
+}
+
+// DRILL71, DRILL72. Workers are killed beside the drill's own faults.
+func TestLongProgramsAndClientsAreLinearizable(t *testing.T) {
+	h := host(t, "-n", "3")
+	fmt.Fprintln(h.live.in, "drill --seed 18 --for 6s --mapped 3 --clients 1 --stuck 1m --faults kill,pause,partition")
+	for i := range 9 {
+		time.Sleep(600 * time.Millisecond)
+		h.signalWorker(i%3, syscall.SIGKILL)
+	}
+	var r drill.Result
+	if h.out.Scan(); json.Unmarshal(h.out.Bytes(), &r) != nil || !r.OK() || r.Mapped.Programs == 0 || r.Mapped.Clients == 0 {
+		t.Fatalf("%s\n%s", h.out.Text(), h.err)
+	}
+	t.Log(r.Mapped, r.Faults)
+}
+
+func TestLongHeapUnderSanitizers(t *testing.T) {
+	h := host(t, "-n", "3")
+	for _, options := range []string{"", "keep=5MiB"} {
+		p := h.begin(1, "env", "DMALLOC="+options, compiled(t, "heap-asan"))
+		p.says("ready")
+		h.memory("heap-asan", func(m message.Mapped) bool { return options == "" || halfElsewhere(m) })
+		p.finishes()
+	}
+}
+
+func (p *process) number(line string) uint64 {
+	p.h.t.Helper()
+	n, err := strconv.ParseUint(p.ask(line), 10, 64)
+	if err != nil {
+		p.h.t.Fatalf("%s: %v: %s", line, err, p.said())
+	}
+	return n
+}
