@@ -12,7 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	_ "dmalloc/internal/quiet" // before any library greets the user
+	_ "dmalloc/internal/quiet"  // before any library greets the user
+	_ "dmalloc/internal/sysmon" // for the whole process
 	"dmalloc/message"
 )
 

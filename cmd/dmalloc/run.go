@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -215,7 +214,6 @@ func mapdCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			runtime.GOMAXPROCS(1) // waking a second thread costs more than a fault
 			run := mapd.Keep
 			if worker {
 				run = mapd.Work

@@ -133,6 +133,7 @@ func Self(args ...string) *exec.Cmd {
 // keep runs a mapd until it ends.
 func (p *Porter) keep() error {
 	cmd := Self("mapd")
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // for its worker, too: waking a second thread costs more than a fault
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{p.listener}, &syscall.SysProcAttr{Setpgid: true}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()

@@ -24,7 +24,7 @@ type group struct {
 var groups = []group{
 	{"message", []string{"message"}, nil},
 	{"core", []string{"block", "election", "dotgen", "internal/core"}, []string{"message"}},
-	{"tools", []string{"internal/quiet", "internal/planted", "internal/boottime", "internal/gap", "internal/grid", "internal/allocs", "internal/here", "internal/lint", "internal/uffd", "internal/preload"}, nil},
+	{"tools", []string{"internal/quiet", "internal/planted", "internal/boottime", "internal/gap", "internal/grid", "internal/sysmon", "internal/allocs", "internal/here", "internal/lint", "internal/uffd", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/door", "internal/vouched"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/cluster"}, []string{"message", "core", "tools", "wire", "client"}},
