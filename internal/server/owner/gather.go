@@ -4,8 +4,10 @@ import "time"
 
 const (
 	fewClients = 8                       // up to which nothing is waited for
-	longestLag = 1500 * time.Microsecond // that who was answered may take to come back
-	longWrites = 256 << 10               // bytes for which nothing is waited: it is they that cost, not the entry
+	leastLag   = 1500 * time.Microsecond // that those who were answered may take to come back
+	lagOfOne   = 50 * time.Microsecond   // or this for each of them, for they share processors
+	longestLag = 4 * time.Millisecond
+	longWrites = 256 << 10 // bytes for which nothing is waited: it is they that cost, not the entry
 )
 
 // gather says how long a queue gathers requests before a lane takes them.
@@ -57,4 +59,6 @@ func (g *gather) done(took time.Duration) {
 
 // lag is how long those who were just answered are given to come back. It is no more than an entry takes, so that waiting in
 // vain does not double what anybody waits.
-func (g *gather) lag() time.Duration { return min(g.took, longestLag) }
+func (g *gather) lag() time.Duration {
+	return min(g.took, max(leastLag, time.Duration(g.crowd)*lagOfOne), longestLag)
+}

@@ -89,7 +89,7 @@ func TestFewAreNotHeldUp(t *testing.T) {
 			}
 			return time.Duration(rand.IntN(1000)) * time.Microsecond
 		})
-		if most := 101 * 2 * (entryTakes + longestLag); took > most {
+		if most := 101 * 2 * (entryTakes + leastLag); took > most {
 			t.Errorf("64 clients took %v for 101 requests each, more than %v", took, most)
 		}
 	})
@@ -176,4 +176,14 @@ func TestEachEntryIsFollowedByARest(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A larger crowd is given more time to come back, but never more than an entry takes.
+func TestLag(t *testing.T) {
+	const ms = time.Millisecond
+	for g, want := range map[gather]time.Duration{{10, ms}: ms, {10, 9 * ms}: leastLag, {60, 9 * ms}: 3 * ms, {60, 2 * ms}: 2 * ms, {5000, 9 * ms}: longestLag} {
+		if got := g.lag(); got != want {
+			t.Errorf("%d clients, entries of %v: %v, want %v", g.crowd, g.took, got, want)
+		}
+	}
 }
