@@ -134,7 +134,14 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 	for n := range 6 {
 		wg.Go(func() { worker(n) })
 	}
-	// Each fault comes when the clients have done some more, and so does its end.
+	l.underFaults(faults, &done)
+	stop.Store(true)
+	wg.Wait()
+	judge(t, history)
+}
+
+// underFaults has each fault come when the clients have done some more, and so its end.
+func (l *live) underFaults(faults [][2]string, done *atomic.Int64) {
 	progress := func(n int64) {
 		for target, deadline := done.Load()+n, time.Now().Add(30*time.Second); done.Load() < target && time.Now().Before(deadline); {
 			time.Sleep(time.Millisecond)
@@ -144,14 +151,11 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 		progress(150)
 		for _, line := range fault {
 			if a := l.do("%s", line); !a.OK {
-				t.Errorf("round %d: %s: %+v", i, line, a.Error)
+				l.t.Errorf("round %d: %s: %+v", i, line, a.Error)
 			}
 			progress(100)
 		}
 	}
-	stop.Store(true)
-	wg.Wait()
-	judge(t, history)
 }
 
 // call does an operation and notes it. What ended otherwise than well may have happened, or happen later; of a read

@@ -83,20 +83,7 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	for n := range 8 {
 		wg.Go(func() { worker(n) })
 	}
-	progress := func(n int64) {
-		for target, deadline := done.Load()+n, time.Now().Add(30*time.Second); done.Load() < target && time.Now().Before(deadline); {
-			time.Sleep(time.Millisecond)
-		}
-	}
-	for i, fault := range [][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}} {
-		progress(150)
-		for _, line := range fault {
-			if a := l.do("%s", line); !a.OK {
-				t.Errorf("round %d: %s: %+v", i, line, a.Error)
-			}
-			progress(100)
-		}
-	}
+	l.underFaults([][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}}, &done)
 	stop.Store(true)
 	wg.Wait()
 	judge(t, history)
