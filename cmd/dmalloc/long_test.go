@@ -1,8 +1,8 @@
 //go:build long
 
-// Tests that keep the processors busy for a minute each. .ci/run has them:
+// Tests that take long have this tag, here and in other packages, and names that begin with TestLong. .ci/run has them:
 //
-//	go test -tags long -run '^TestLong' ./cmd/dmalloc
+//	go test -tags long -run '^TestLong' ./...
 
 package main
 
