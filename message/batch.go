@@ -10,6 +10,15 @@ const (
 	MaxMessages = 8192    // messages of a Raft entry
 )
 
+const (
+	// versionWithFormat is the version of a batch that records its cluster format.
+	versionWithFormat = 2
+	// firstRecordedFormat is the oldest cluster format that batches record. Older clusters keep writing version 1, which
+	// the programs that created them can read.
+	firstRecordedFormat = 6
+	maxFormat           = math.MaxUint16
+)
+
 // Batch is what one Raft entry carries: messages that were waiting together, in the order of their arrival.
 type Batch struct {
 	Origin   uint64 // random number of the proposer's run
@@ -18,11 +27,18 @@ type Batch struct {
 	Node     NodeID // that proposed
 	Elapsed  uint64 // milliseconds since the same leader's previous batch
 	Messages []*Message
+	// Format is the cluster format that the proposer knew. It selects the rules by which the entry is applied, so that an
+	// entry has the same result whenever it is replayed. Formats up to 5 are not recorded and decode as 0.
+	Format int
 }
 
 // AppendHead encodes everything but the messages; AppendMessage follows count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
-	buf = append(buf, Version)
+	if b.Format >= firstRecordedFormat {
+		buf = binary.AppendUvarint(append(buf, versionWithFormat), uint64(b.Format))
+	} else {
+		buf = append(buf, Version)
+	}
 	for _, v := range []uint64{b.Origin, b.Number, b.Term, wireNode(b.Node), b.Elapsed, uint64(count)} {
 		buf = binary.AppendUvarint(buf, v)
 	}
@@ -82,11 +98,17 @@ const mostKept = 1024
 // Read is DecodeBatch. What it returns is the reader's: it holds until Read or Done is called.
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	d.Done()
-	if len(b) == 0 || b[0] != Version {
-		return nil, malformed("the batch is not of version %d", Version)
+	if len(b) == 0 || b[0] != Version && b[0] != versionWithFormat {
+		return nil, malformed("the batch is not of version %d or %d", Version, versionWithFormat)
 	}
 	r := reader{b: b[1:]}
-	d.batch = Batch{Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
+	var format uint64
+	if b[0] == versionWithFormat {
+		if format = r.uvarint(); format < firstRecordedFormat || format > maxFormat {
+			r.fail("a batch of version %d cannot have cluster format %d", versionWithFormat, format)
+		}
+	}
+	d.batch = Batch{Format: int(format), Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
 	node := r.uvarint()
 	if node > MaxNodes {
 		r.fail("node %d is over %d", node, MaxNodes)

@@ -55,7 +55,8 @@ func TestBatchRoundTrip(t *testing.T) {
 	var reader BatchReader
 	rapid.Check(t, func(t *rapid.T) {
 		b := &Batch{Origin: rapid.Uint64().Draw(t, "o"), Number: rapid.Uint64().Draw(t, "n"), Term: rapid.Uint64().Draw(t, "t"),
-			Node: NodeID(rapid.Uint32Range(0, 9).Draw(t, "node")), Elapsed: uint64(rapid.Uint32().Draw(t, "e"))}
+			Node: NodeID(rapid.Uint32Range(0, 9).Draw(t, "node")), Elapsed: uint64(rapid.Uint32().Draw(t, "e")),
+			Format: rapid.IntRange(0, 300).Draw(t, "format")}
 		for range rapid.IntRange(0, 5).Draw(t, "count") {
 			b.Messages = append(b.Messages, genMessage(t))
 		}
@@ -66,6 +67,13 @@ func TestBatchRoundTrip(t *testing.T) {
 		got, err := reader.Read(buf)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if b.Format < firstRecordedFormat { // older programs must be able to read the entry
+			if buf[0] != 1 || got.Format != 0 {
+				t.Fatalf("format %d was written as version %d and read as format %d", b.Format, buf[0], got.Format)
+			}
+		} else if got.Format != b.Format {
+			t.Fatalf("format %d was read as %d", b.Format, got.Format)
 		}
 		if got.Origin != b.Origin || got.Number != b.Number || got.Term != b.Term || got.Node != b.Node || got.Elapsed != b.Elapsed || len(got.Messages) != len(b.Messages) {
 			t.Fatalf("got %+v want %+v", got, b)

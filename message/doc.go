@@ -88,7 +88,9 @@
 // # 3. Wire format of a batch, which is what one Raft entry carries
 //
 //	byte version, 1; varints origin, number, term, node+1, elapsed (ms), count; then each message as a byte string
+//	byte version, 2; varint cluster format, 6 or newer; then the same
 //
+// The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5.
 // Origin and number let the proposer recognise its own batch. Node and term say who proposed it, and as leader of
 // which term. Elapsed is the time since the same leader's previous batch. It drives the company's clock, which moves
 // by the log alone. A batch has up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see one.

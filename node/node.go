@@ -258,12 +258,14 @@ func (n *Node) openFiles() error {
 // openOwners opens the log and starts the replicas that it holds, or those of a new node.
 func (n *Node) openOwners(initial *message.Directory) (err error) {
 	owner.LogTo(n.cfg.Log)
+	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.host, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
 		Carrier: n.transport, Inbox: &n.inbox, Observer: observer{n}, Led: n.led, Voted: n.pulse.voted,
 		Entry: func(wait, commit time.Duration) { n.stats.queue.add(wait); n.stats.commit.add(commit) },
 		Index: n.stats.readIndex.add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
 		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.keep, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
+		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {
 		return err

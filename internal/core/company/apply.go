@@ -73,6 +73,9 @@ type entry struct {
 	index   uint64
 	node    message.NodeID
 	message int // of the batch, that is being done
+	// format selects the rules for this entry: 6 or newer, or 0 for those of older clusters. Just after an upgrade, a new
+	// leader that has not heard of it yet can still log entries with 0.
+	format int
 	*Applied
 }
 
@@ -166,7 +169,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	if c.hold.until != 0 && c.clock >= c.hold.until { // HOLD4
 		c.hold, a.Held = hold{}, true
 	}
-	e := &entry{index: index, node: b.Node, Applied: a}
+	e := &entry{index: index, node: b.Node, format: b.Format, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
 		c.once(e, m, &a.Results[i])

@@ -11,7 +11,7 @@ import (
 
 // Formats of what a cluster keeps. docs/design/formats.md has what each of them brought.
 const (
-	Latest    = 5 // that this program can keep
+	Latest    = 6 // that this program can keep
 	withNames = 5
 )
 

@@ -55,6 +55,8 @@ type Config struct {
 	// Now is the node's clock: it says how long a leader's entries are apart, which moves the company's clock.
 	// nil: time.Now.
 	Now func() time.Time
+	// Format is the cluster format that the node knows now. Each proposed entry records it. nil: that of Settings.
+	Format func() int
 	// Together runs a function that answers many requests, so that what it answers can be sent together. nil: it is just run.
 	Together func(func())
 	// Gap knows when this process stood still: what waited for a lane before is refused (OWNER17). nil: never.
@@ -111,6 +113,9 @@ const (
 func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Format == nil {
+		cfg.Format = func() int { return cfg.Settings.Version }
 	}
 	if cfg.Together == nil {
 		cfg.Together = func(answer func()) { answer() }

@@ -183,7 +183,8 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 	begin := time.Now()
-	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(r.host.cfg.Now())}
+	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(r.host.cfg.Now()),
+		Format: r.host.cfg.Format()}
 	entry, err := encode(&b, batch)
 	if err != nil { // a message that came in decoded cannot fail to encode
 		for _, q := range batch {
