@@ -69,3 +69,8 @@ func upgrade(d *message.Directory, to uint64) company.Result {
 	}
 	return company.Result{Value: uint64(d.Format())}
 }
+
+// changeName applies NAME.
+func changeName(d *message.Directory, m *message.Message) company.Result {
+	return name(d, m.Data, m.Value == 1)
+}
