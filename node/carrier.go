@@ -36,11 +36,12 @@ func (c carrier) start(to message.NodeID, m *message.Message, done func(*message
 	return func() { c.Forget(id) }
 }
 
+// Heard counts only replies. A node behind a one-way cut keeps sending, but will never answer.
 func (c carrier) Heard(to message.NodeID) time.Time {
 	if to == c.n.cfg.ID {
 		return time.Now()
 	}
-	return c.n.transport.Heard(to)
+	return c.n.transport.Replied(to)
 }
 
 // SetDirectory has the node take in a directory that its client has fetched, unless it is older than its own.

@@ -112,7 +112,7 @@ func (n *Node) takeAll(d *message.Directory, due []*owner.Replica) {
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(n.ctx, takeTime)
 			defer cancel()
-			if !n.caughtUp(ctx, d.Company(r.ID), n.cfg.ID) {
+			if leader, _, known := r.Leader(); !known || !n.readyToTake(ctx, d.Company(r.ID), leader) {
 				return // at one of the next ticks
 			}
 			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && n.ctx.Err() == nil {
@@ -121,6 +121,13 @@ func (n *Node) takeAll(d *message.Directory, due []*owner.Replica) {
 		})
 	}
 	all.Wait()
+}
+
+// readyToTake reports whether this node has caught up and gets replies from the company's leader. During a one-way cut
+// the leader would receive the request for a transfer, and then accept no writes until the transfer timed out.
+func (n *Node) readyToTake(ctx context.Context, c *message.Company, leader message.NodeID) bool {
+	at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == leader })
+	return at >= 0 && n.caughtUp(ctx, c, n.cfg.ID) && n.heap.Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
 }
 
 // chosen says whether this node is the master.

@@ -38,11 +38,13 @@ func (c *conn) dispatch(f *frame) error {
 		}
 		return c.request(f, message.NoNode, role, payload)
 	case kindAlive:
+		t.link(f.src).noteReply()
 		if w, ok := t.pending.get(f.id, f.src); ok {
 			w.alive(*f)
 		}
 	case kindAnswer, kindTaken:
 		c.answered = true
+		t.link(f.src).noteReply()
 		if w, ok := t.pending.take(f.id, f.src); ok {
 			w.answer(*f)
 		} else {

@@ -25,6 +25,7 @@ type link struct {
 	t       *Transport
 	node    message.NodeID
 	heard   atomic.Int64         // moment of the last frame from the node; 0: never
+	replied atomic.Int64         // moment of its last reply to this node; 0: never
 	peer    atomic.Pointer[Peer] // nil: no address is known
 	way     atomic.Pointer[way]  // nil: neither faults nor latency
 	outlets [classes]outlet
@@ -98,6 +99,13 @@ func (l *link) hear() {
 	}
 }
 
+// noteReply records that the frame which was just heard is a reply. It reuses that frame's time to save a clock read.
+func (l *link) noteReply() {
+	if l != nil {
+		l.replied.Store(l.heard.Load())
+	}
+}
+
 // SetFault makes frames to a neighbour suffer; the zero LinkFault heals the link.
 func (t *Transport) SetFault(to message.NodeID, f LinkFault) {
 	if l := t.link(to); l != nil {
@@ -126,14 +134,27 @@ func (t *Transport) Delay(to message.NodeID) time.Duration {
 	return 0
 }
 
-// Heard is when the last frame of a node arrived, directly or through others; zero if none ever did.
+// Heard is when the last frame of a node arrived, directly or through others; zero if none ever did. It shows that the
+// node runs, but not that it can be reached: see Replied.
 func (t *Transport) Heard(from message.NodeID) time.Time {
-	l := t.link(from)
-	if l == nil {
-		return time.Time{}
-	}
-	if at := l.heard.Load(); at != 0 {
-		return t.begin.Add(time.Duration(at))
+	if l := t.link(from); l != nil {
+		return t.timeOf(l.heard.Load())
 	}
 	return time.Time{}
+}
+
+// Replied is when a node last replied to a request of this one; zero if it never did. Only a reply shows that the link
+// works in both directions.
+func (t *Transport) Replied(from message.NodeID) time.Time {
+	if l := t.link(from); l != nil {
+		return t.timeOf(l.replied.Load())
+	}
+	return time.Time{}
+}
+
+func (t *Transport) timeOf(moment int64) time.Time {
+	if moment == 0 {
+		return time.Time{}
+	}
+	return t.begin.Add(time.Duration(moment))
 }

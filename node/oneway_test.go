@@ -1,0 +1,74 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
+	"dmalloc/message"
+)
+
+// cutInbound drops everything that the other nodes send to one node. What that node sends still arrives.
+func (h *herd) cutInbound(to message.NodeID) {
+	for id, n := range h.nodes {
+		if id != to {
+			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{to: {Cut: true}}})
+		}
+	}
+}
+
+// The old leader can send but not receive. Its traffic must not make the majority wait for it.
+func TestMajorityWorksDuringOneWayCut(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+	defer cancel()
+	heap := h.nodes[1].heap
+	a, err := heap.Malloc(ctx, 8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	company, _ := a.Address.Company()
+	h.wait("node 0 as the leader", func() bool {
+		if heap.Lead(ctx, company, 0) != nil {
+			return false
+		}
+		_, err := heap.WriteAt(ctx, []byte("before"), a.Address) // node 1 now remembers that leader
+		return err == nil
+	})
+
+	var traffic sync.WaitGroup
+	defer traffic.Wait()
+	defer cancel()
+	traffic.Go(func() { // stands for the retries of clients at node 0
+		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+			_ = h.nodes[0].transport.Tell(1, message.New(message.TEST))
+		}
+	})
+	h.cutInbound(0)
+
+	if _, err := heap.WriteAt(ctx, []byte("during"), a.Address); err != nil {
+		t.Fatalf("write at the majority: %v", err)
+	}
+	got := make([]byte, 6)
+	if err := h.nodes[2].heap.ReadAt(ctx, got, a.Address); err != nil || string(got) != "during" {
+		t.Fatalf("read at the majority: %q, %v", got, err)
+	}
+}
+
+// A master that cannot hear the leader must not ask for the company: the leader would accept no writes while it
+// waits for a transfer that cannot finish.
+func TestUnreachableMasterIsNotReady(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	master := h.nodes[0]
+	c := master.directory.Load().Company(1)
+	h.wait("a master that is ready", func() bool { return master.readyToTake(t.Context(), c, 1) })
+	h.nodes[1].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: {Cut: true}}})
+	if master.readyToTake(t.Context(), c, 1) {
+		t.Error("the master would take a company from a leader that cannot reach it")
+	}
+}
