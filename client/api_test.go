@@ -20,11 +20,11 @@ var rewrite = flag.Bool("rewrite", false, "add what the public packages export t
 
 const apiFile = "testdata/api.txt"
 
-// What client, certs and message export in a release stays: programs in other modules use it. api.txt lists it, one name a
-// line, with its type. A type may move to another package if an alias stays, and a method into an embedded type. What is
-// newer than the last release is not in the list, and may still change.
+// Programs in other modules rely on every name that a release exports from client, client/copy, client/mem, certs and
+// message. api.txt lists these names with their types, one per line. A type may move to another package if an alias stays,
+// and a method may move into an embedded type. Names added since the last release are not listed and may still change.
 func TestAPI(t *testing.T) {
-	packages := load(t, "dmalloc/client", "dmalloc/certs", "dmalloc/message")
+	packages := load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem", "dmalloc/certs", "dmalloc/message")
 	names := aliases(packages)
 	have := map[string]bool{}
 	var listed []string
