@@ -120,6 +120,18 @@
 // and about a million answers, and beyond them forgets the client first that was silent for longest. A request that
 // is repeated after that is done again. A request without a client id is done as often as it comes.
 //
+// From format 6 on, the directory also deduplicates requests. It stores every answer except Busy and Stale for 15 minutes
+// of its clock, regardless of low, up to the newest 65536 answers and 32 MiB. If a request has a token, the answer repeats
+// the token and the data of the request that was applied.
+//
+// RECORD changes only these stored answers. If one is stored under its client and seq, RECORD returns it. Otherwise value
+// selects a step:
+//
+//	0  store nothing, and answer with length 1
+//	1  store data as a success
+//	2  store a refusal, with the code in size and the text in data
+//	3  store the current definition of the table named in data, as JSON (no data if the table does not exist)
+//
 // # 5. Allocation over several companies
 //
 // An allocation that no single company can hold is spread. The client that asked for it sends:

@@ -156,6 +156,11 @@ const (
 	REGKEY    // do step Value with the key of a writer in Data
 	REGLIARS  // do step Value with the evidence that this node keeps
 
+	RECORD // directory: return the outcome stored under this client and seq; if there is none, do step Value: section 4
+
+	TAG  // do step Value with the tag that ties a name to the allocation at Address: section 23
+	TAGS // read which of the names in Data still have their allocation
+
 	opEnd
 )
 
@@ -190,6 +195,7 @@ var opNames = [...]string{
 	FEED: "FEED", REFRESH: "REFRESH", PAGEOUT: "PAGEOUT", SEEK: "SEEK",
 	MAP: "MAP", MAPS: "MAPS", RENEW: "RENEW", MAPD: "MAPD",
 	REGSHOW: "REGSHOW", REGPERMIT: "REGPERMIT", REGSTORE: "REGSTORE", REGKEY: "REGKEY", REGLIARS: "REGLIARS",
+	RECORD: "RECORD", TAG: "TAG", TAGS: "TAGS",
 }
 
 func (o Op) String() string {
@@ -209,7 +215,8 @@ func (o Op) Logged() bool {
 		BOOT, REPLACE, RETIRE, REGCHANGE, REGDONE, JOBADD, JOBDROP,
 		LEASE, RELEASE, EXPIRE, CAPACITY, ADMIT, DISMISS, GONE, MOVE, FOUND, RECOVER,
 		RUN, CLAIM, SETTLE, NAME, UPGRADE,
-		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP, REGKEY:
+		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP, REGKEY,
+		RECORD, TAG:
 		return true
 	}
 	return false
