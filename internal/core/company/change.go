@@ -41,7 +41,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if editOf(items) >= 0 {
 		return c.edit(e, m, items)
 	}
-	refused := c.judge(m, items)
+	refused := c.admit(e, m, items)
 	if refused != nil {
 		return *refused
 	}
@@ -308,6 +308,7 @@ type pledge struct {
 	home   message.CompanyID
 	data   []byte         // its items
 	places []message.Addr // where the values of its keys will lie
+	spans  []byteRange    // the bytes that its items check or change; set by lock
 }
 
 func pledgeLess(a, b *pledge) bool { return a.txn.Less(b.txn) }
@@ -337,7 +338,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "company %s has pledges of %d transactions, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
 	}
 	items, _ := message.ParseItems(m.Data)
-	refused := c.judge(m, items)
+	refused := c.admit(e, m, items)
 	if refused != nil {
 		return *refused
 	}
@@ -345,7 +346,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	p := &pledge{m.Txn, message.CompanyID(m.Value), slices.Clone(m.Data), places}
+	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: slices.Clone(m.Data), places: places}
 	c.pledges.ReplaceOrInsert(p)
 	c.lock(p, items)
 	c.log(e, m, 0, 0)
@@ -370,6 +371,7 @@ func (c *Company) lock(p *pledge, items []message.Item) {
 		if items[i].Length() == 0 {
 			c.lockKey(p, &items[i])
 		} else {
+			p.spans = append(p.spans, byteRange{c.off(items[i].Address), items[i].Length(), items[i].Changes()})
 			first, pages := pagesOf(c.off(items[i].Address), items[i].Length())
 			for page := first; page < first+pages; page++ {
 				c.locks.ReplaceOrInsert(lock{page, p})
@@ -423,7 +425,8 @@ func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refus
 	}
 	first, pages := pagesOf(off, n)
 	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		if l.by.txn != m.Txn && c.touches(l.by, off, n, change) {
+		seen := l.page > first && c.locks.Has(lock{l.page - 1, l.by}) // compare with a pledge once, not for each of its pages
+		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
 			code := message.Retry
 			if transacts(m.Op) {
 				code = message.Conflict // two that wait for each other would wait for ever
@@ -444,7 +447,7 @@ func (c *Company) doubt(a *message.Message, off uint64) {
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*pledge]bool{}
 	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		if l.by != last && !doubts[l.by] && c.touches(l.by, off, a.Size, false) {
+		if l.by != last && !doubts[l.by] && l.by.touches(off, a.Size, false) {
 			doubts[l.by] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
 		}
@@ -460,16 +463,15 @@ func (c *Company) doubt(a *message.Message, off uint64) {
 	}
 }
 
+// byteRange is a range of the window that a pledge checks or changes.
+type byteRange struct {
+	off, n  uint64
+	changes bool
+}
+
 // touches says whether a pledge is about some of n bytes: at all if they are to change, else as what it will change.
-func (c *Company) touches(p *pledge, off, n uint64, change bool) bool {
-	items, err := message.ParseItems(p.data)
-	if err != nil {
-		return true
-	}
-	return slices.ContainsFunc(items, func(x message.Item) bool {
-		at := c.off(x.Address)
-		return (change || x.Changes()) && at < off+n && off < at+x.Length()
-	})
+func (p *pledge) touches(off, n uint64, change bool) bool {
+	return slices.ContainsFunc(p.spans, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
 }
 
 // renounce gives the pledge of a transaction up, if there is one.

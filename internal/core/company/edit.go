@@ -41,10 +41,13 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if refused := c.pledgedKeys(m, x); refused != nil {
 		return *refused
 	}
+	if refused := c.charge(e, items); refused != nil {
+		return *refused
+	}
 	version, stored := c.valueOf(x.Key)
 	next, report, err := document.MergeTo(c.tables.merged, stored, version, x.Data, e.Unasked)
 	if err == nil && next == nil { // EDIT1. What is checked was so before the edit was done
-		return Result{Value: 1, Length: version, Data: report}
+		return Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
 	}
 	c.tables.merged = next
 	for i := range items {
@@ -68,7 +71,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		c.tables.read, c.tables.merged = nil, nil
 	}
 	e.Keys[len(e.Keys)-1].Edit = edit
-	return Result{Value: 1, Length: c.tables.newest, Data: report}
+	return Result{Value: 1, Length: c.tables.newest, Data: c.limitReport(e, report)}
 }
 
 // valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
@@ -89,10 +92,11 @@ func (c *Company) recall(m *message.Message, r *Result) {
 	}
 	items, err := message.ParseItems(m.Data)
 	at := editOf(items)
-	if err != nil || at < 0 {
+	if err != nil || at < 0 || c.usage().reports >= maxEntryReports { // BUDGET2
 		return
 	}
 	version, stored := c.valueOf(items[at].Key)
+	c.usage().reports += len(stored)
 	if next, report, err := document.Merge(stored, version, items[at].Data); err == nil && next == nil {
 		r.Data = report
 	}

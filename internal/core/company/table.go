@@ -59,6 +59,7 @@ type tables struct {
 	ranges *btree.BTreeG[keyLock] // of several; there are few
 	read   []byte                 // memory of valueOf
 	merged []byte                 // and of what an edit makes of it
+	usage  usage                  // of the entry that is being applied
 }
 
 func newTables(cfg Config) tables {

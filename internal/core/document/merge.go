@@ -19,7 +19,7 @@ type Met struct {
 type Report struct {
 	Hash     string // of the document as it is now
 	Met      []Met
-	Dropped  []Change // could not be done: the entry was not there, or another one had its id
+	Dropped  []Change // not done: the entry was missing, another one had its id, or Met already has a refused change of it
 	Repeated bool     // the edit was done before. Met and Dropped are those of then, if the document still remembers them
 }
 
@@ -36,6 +36,12 @@ func appendReport(sum uint32, repeated byte, rows []byte) []byte {
 	b := binary.LittleEndian.AppendUint32(make([]byte, 0, 5+len(rows)), sum)
 	return append(append(b, repeated), rows...)
 }
+
+// ReportHash returns the hash that a report states.
+func ReportHash(report []byte) uint32 { return binary.LittleEndian.Uint32(report) }
+
+// ShortReport returns a copy of a report without what the edit met or dropped.
+func ShortReport(report []byte) []byte { return appendReport(ReportHash(report), report[4], nil) }
 
 // ParseReport reads the report of an edit.
 func ParseReport(b []byte, e *Edit) (*Report, error) {
@@ -77,6 +83,14 @@ type merger struct {
 	quiet bool   // the report needs no hash
 	doubt bool   // the edit may be a repetition of one that is forgotten
 	rows  []byte // of the report
+
+	quoted map[subject]bool // what the report has quoted since it outgrew maxReports
+}
+
+// subject is an entry or a link of the stored document.
+type subject struct {
+	link  Kind
+	entry string
 }
 
 // Merge does an edit on a stored document, nil if there is none, which has a version. It is what each owner does in the log's order, and
@@ -141,10 +155,33 @@ func (m *merger) unseen(i int, kind byte, was []byte) (do bool) {
 		kind |= rowRefused
 	}
 	if !do || c.Was != "" || kind == rowLink {
-		m.row(kind, i)
-		m.rows = append(m.rows, was...)
+		m.quote(kind, i, was)
 	}
 	return do
+}
+
+// quote adds a row with the entry or link that change i met. A report larger than maxReports quotes each of them only once more,
+// and lists further refused changes as dropped, so it is never much larger than the document. Such a report is not stored, which
+// is why this limit does not affect replicated state (DOCUMENT6).
+func (m *merger) quote(kind byte, i int, was []byte) {
+	c := &m.edit.Changes[i]
+	s := subject{entry: c.Entry.ID}
+	if c.Kind == SetHead || c.Kind == SetNext {
+		s.link = c.Kind
+	}
+	if m.quoted[s] {
+		if kind&rowRefused != 0 {
+			m.row(rowDropped, i)
+		}
+		return
+	}
+	m.row(kind, i)
+	if m.rows = append(m.rows, was...); len(m.rows) > maxReports {
+		if m.quoted == nil {
+			m.quoted = map[subject]bool{}
+		}
+		m.quoted[s] = true
+	}
 }
 
 // change does the change with number i, or says in the report why not.

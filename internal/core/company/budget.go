@@ -1,0 +1,98 @@
+package company
+
+import (
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// A short request can cause much work: an edit rewrites its whole document, and a check of 45 bytes hashes a megabyte. The size
+// limit of a log entry therefore bounds neither the time nor the memory that applying it takes. These limits do.
+//
+//	BUDGET1  From format 6 on, an entry that has used up its work budget refuses further transactions and edits with Busy.
+//	BUDGET2  In every format, the edit reports of one entry take bounded memory. Reports are not replicated state.
+
+const (
+	// maxEntryWork is the work budget of one entry, in bytes read or hashed. The request that crosses it still completes.
+	maxEntryWork = 16 << 20
+	// maxEntryReports is how many bytes of edit reports an entry keeps where the work budget does not limit them.
+	maxEntryReports = 16 << 20
+	// baseRequestWork is the work that one request may cause in addition to checking the whole company twice.
+	baseRequestWork = 64 << 20
+	// keyWork is the work of hashing one key of a range.
+	keyWork = 128
+)
+
+// usage is what one entry has used so far.
+type usage struct {
+	index   uint64 // of the entry
+	work    uint64 // the same on all replicas, because it decides results
+	reports int    // bytes of reports that were kept, and of documents that were read to rebuild one
+}
+
+// usage returns the usage of the entry that is being applied.
+func (c *Company) usage() *usage {
+	u := &c.tables.usage
+	if u.index != c.index {
+		*u = usage{index: c.index}
+	}
+	return u
+}
+
+// charge adds the work of a request to its entry, or refuses the request: BUDGET1.
+func (c *Company) charge(e *entry, items []message.Item) *Result {
+	if e.format < 6 {
+		return nil
+	}
+	work := c.workOf(items)
+	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.cells.Len())); work > limit {
+		return wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
+			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
+	}
+	u := c.usage()
+	if u.work >= maxEntryWork {
+		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was done, try again", c.cfg.ID)
+		return &r
+	}
+	u.work += work
+	return nil
+}
+
+// workOf estimates the work that items cause beyond their own length.
+func (c *Company) workOf(items []message.Item) (work uint64) {
+	for i := range items {
+		switch x := &items[i]; x.Kind {
+		case message.CheckBytes:
+			work += x.Size
+		case message.CheckKeys:
+			work += keyWork * min(x.Size, uint64(c.tables.cells.Len()))
+		case message.EditKey:
+			if k, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
+				// The document is rewritten once, and each change may shift the list of its entries.
+				work += k.size + min(uint64(len(x.Data)), 4<<10)*min(k.size, 16<<10)/16
+			}
+		}
+	}
+	return work
+}
+
+// admit charges a transaction to its entry and then evaluates its checks.
+func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Result {
+	if refused := c.charge(e, items); refused != nil {
+		return refused
+	}
+	return c.judge(m, items)
+}
+
+// limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. From format 6 on that is all of it, because
+// the work budget has counted the document, and a report is hardly larger.
+func (c *Company) limitReport(e *entry, report []byte) []byte {
+	u := c.usage()
+	switch {
+	case e.Unasked:
+		return nil
+	case e.format < 6 && u.reports >= maxEntryReports:
+		return document.ShortReport(report)
+	}
+	u.reports += len(report)
+	return report
+}
