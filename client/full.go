@@ -12,10 +12,11 @@ import (
 
 // space is how much one allocation could get within a company.
 type space struct {
-	id    message.CompanyID
-	bytes uint64
-	nodes []message.NodeID
-	away  bool // it had no leader when it was asked last: what it has room for is not known
+	id       message.CompanyID
+	bytes    uint64
+	capacity uint64
+	nodes    []message.NodeID
+	away     bool // it had no leader when it was asked last: what it has room for is not known
 }
 
 // spaces lists what is believed of every company, the roomiest first. The lock is held.
@@ -25,10 +26,15 @@ func (h *Heap) spaces() []space {
 	d := h.directory()
 	for id := message.CompanyID(1); int(id) < len(d.Companies); id++ {
 		r := h.rooms[id]
-		all = append(all, space{id, r.bytes, d.Companies[id].OwnerNodes(), now.Before(r.avoid)})
+		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoid)})
 	}
-	slices.SortStableFunc(all, func(a, b space) int { return cmp.Compare(b.bytes, a.bytes) })
+	sortSpaces(all)
 	return all
+}
+
+// sortSpaces puts the companies with the most free space first.
+func sortSpaces(all []space) {
+	slices.SortStableFunc(all, func(a, b space) int { return cmp.Compare(b.bytes, a.bytes) })
 }
 
 // placesTold is how many companies a refusal names; `companies` has them all.

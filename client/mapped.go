@@ -24,6 +24,7 @@ func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bo
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
 	}
+	ctx = context.WithValue(ctx, unspreadKey{}, true) // an allocation that spans companies cannot be mapped
 	var x message.Allocation
 	if name == "" && only {
 		x, err = h.allocate(ctx, max(size, message.PageSize), message.AcksAsSet)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
 )
@@ -211,6 +212,9 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if len(p) == 0 {
 		return message.Errorf(message.InvalidArgument, "a read of 0 bytes at %s; read at least one", a)
 	}
+	if scope.Active(ctx) {
+		return h.readScoped(ctx, p, a)
+	}
 	if h.cfg.Local != nil && h.cfg.Local.Read(a, message.Txn{}, p) {
 		return nil
 	}
@@ -267,6 +271,9 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 	if len(p) == 0 {
 		return Written{}, message.Errorf(message.InvalidArgument, "a write of 0 bytes at %s; write at least one", a)
 	}
+	if scope.Active(ctx) {
+		return Written{}, h.writeScoped(ctx, p, a)
+	}
 	if len(p) > message.MaxData {
 		if err := h.fitsOn(ctx, "write", len(p), a); err != nil {
 			return Written{}, err
@@ -310,6 +317,9 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 //
 // It fails like WriteAt. InvalidArgument means that a is not a multiple of 8.
 func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
+	if scope.Active(ctx) {
+		return h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return new, is == old })
+	}
 	m := lend(message.CAS)
 	m.Size, m.Value = old, new
 	answer, err := h.access(ctx, a, 8, m)
@@ -325,6 +335,10 @@ func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint
 // FetchAdd adds delta to the 8 bytes at a, a little-endian number, and returns what it was before. a is a multiple of 8. The
 // sum wraps around, so that adding ^uint64(0) subtracts 1. It fails like CompareAndSwap.
 func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error) {
+	if scope.Active(ctx) {
+		old, _, err = h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return is + delta, true })
+		return old, err
+	}
 	m := lend(message.ADD)
 	m.Value = delta
 	answer, err := h.access(ctx, a, 8, m)
@@ -345,6 +359,9 @@ func wordCrosses(a message.Addr) error {
 // Lookup describes the allocation that holds a: its address and size, and the companies and nodes behind it. NotAllocated
 // means that there is none.
 func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
+	if p := pastOf(ctx); p != nil {
+		return h.lookupPast(p, a)
+	}
 	c, err := h.window(ctx, a)
 	if err != nil {
 		return message.Allocation{}, err
@@ -393,6 +410,12 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 // mean that there are no more. The leaders of the companies are asked one after another, so the list is no atomic view.
 // If one fails, the allocations listed so far come with its error.
 func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
+	if p := pastOf(ctx); p != nil {
+		return h.tablePast(p, from, limit)
+	}
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	h.told(ctx)
 	d := h.current(ctx)
 	first := message.CompanyID(1)

@@ -11,14 +11,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
 // Tx is a transaction while its function runs: see Heap.Atomically. Only that function's goroutine may use it.
+//
+// A Tx is also a context. A method that receives it, or a context derived from it, takes part in the transaction or fails with
+// InvalidArgument. The package comment lists the methods that take part.
 type Tx struct {
 	h     *Heap
 	ctx   context.Context //nolint:containedctx // it lives for one call of Atomically
 	items []txItem
+
+	ended   bool     // its function has returned
+	session *Session // that it belongs to, if any
 }
 
 // txItem is what was read, or is to change, in the order in which that was asked for. Its address is one of the heap.
@@ -41,9 +48,13 @@ const (
 // A transaction touches at most 4096 pieces and 1 MiB in each company. Conflict means that others changed what f had read, again and
 // again until ctx ended. Timeout and Unavailable say whether it may have happened.
 func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	for pauseFor := txFirstPause; ; pauseFor = min(2*pauseFor, txLastPause) {
 		tx := &Tx{h: h, ctx: ctx}
 		failed := f(tx)
+		tx.ended = true
 		if failed != nil {
 			tx.giveBack()
 			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
@@ -69,7 +80,12 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 }
 
 // ReadAt reads len(p) bytes at a, with what this transaction has changed there.
-func (tx *Tx) ReadAt(p []byte, a message.Addr) error {
+func (tx *Tx) ReadAt(p []byte, a message.Addr) error { return tx.readAt(tx.ctx, p, a) }
+
+func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
+	if err := tx.usable(); err != nil {
+		return err
+	}
 	if len(p) == 0 || len(p) > message.MaxData {
 		return message.Errorf(message.InvalidArgument, "a transaction reads 1 to %d bytes at once, not %d", message.MaxData, len(p))
 	}
@@ -83,7 +99,7 @@ func (tx *Tx) ReadAt(p []byte, a message.Addr) error {
 	if !slices.ContainsFunc(tx.items, func(x txItem) bool {
 		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // nobody else has it, and it is zero
 	}) {
-		if err := tx.h.ReadAt(tx.ctx, b, from); err != nil {
+		if err := tx.h.ReadAt(ctx, b, from); err != nil {
 			return err
 		}
 		tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(b)), Data: slices.Clone(b)}, from)
@@ -117,6 +133,9 @@ func (x *txItem) apply(b []byte, from message.Addr) {
 
 // WriteAt has p be at a when the transaction commits.
 func (tx *Tx) WriteAt(p []byte, a message.Addr) error {
+	if err := tx.usable(); err != nil {
+		return err
+	}
 	if len(p) == 0 || len(p) > message.MaxData {
 		return message.Errorf(message.InvalidArgument, "a transaction writes 1 to %d bytes at once, not %d", message.MaxData, len(p))
 	}
@@ -138,6 +157,9 @@ func (tx *Tx) Store(a message.Addr, n uint64) error {
 
 // Add adds delta to the 8 bytes at a, a multiple of 8. It reads nothing, so it is in nobody's way.
 func (tx *Tx) Add(a message.Addr, delta uint64) error {
+	if err := tx.usable(); err != nil {
+		return err
+	}
 	if a%8 != 0 {
 		return message.Errorf(message.InvalidArgument, "%s is no multiple of 8, and 8 bytes are added to there", a)
 	}
@@ -388,7 +410,12 @@ func (r *request) certain(ctx context.Context, a *message.Message) *message.Mess
 }
 
 // Malloc allocates size bytes, all zero, in one company. They are free again if the transaction does not commit.
-func (tx *Tx) Malloc(size uint64) (message.Addr, error) {
+func (tx *Tx) Malloc(size uint64) (message.Addr, error) { return tx.malloc(tx.ctx, size) }
+
+func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
+	if err := tx.usable(); err != nil {
+		return 0, err
+	}
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.roomiest(size, tried)
 		if !ok {
@@ -398,7 +425,7 @@ func (tx *Tx) Malloc(size uint64) (message.Addr, error) {
 		seq, _ := tx.h.seqs.begin()
 		m := message.New(message.RESERVE)
 		m.Txn, m.Size, m.Value = message.Txn{Client: tx.h.id, Seq: seq}, size, uint64(c)
-		a, err := tx.h.do(tx.ctx, c, m)
+		a, err := tx.h.do(ctx, c, m)
 		tx.h.seqs.end(seq)
 		if err == nil {
 			err = a.Err()
@@ -416,8 +443,13 @@ func (tx *Tx) Malloc(size uint64) (message.Addr, error) {
 }
 
 // Free frees the allocation that starts at a. One that spans companies cannot be freed in a transaction.
-func (tx *Tx) Free(a message.Addr) error {
-	x, err := tx.h.Lookup(tx.ctx, a)
+func (tx *Tx) Free(a message.Addr) error { return tx.free(tx.ctx, a) }
+
+func (tx *Tx) free(ctx context.Context, a message.Addr) error {
+	if err := tx.usable(); err != nil {
+		return err
+	}
+	x, err := tx.h.Lookup(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -425,7 +457,7 @@ func (tx *Tx) Free(a message.Addr) error {
 		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free that address", a, x.Address)
 	}
 	if tx.h.runs() {
-		tx.h.told(tx.ctx)
+		tx.h.told(ctx)
 	}
 	tx.add(message.Item{Kind: message.FreeBlock, Size: x.Size}, a)
 	return nil

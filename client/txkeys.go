@@ -138,5 +138,8 @@ func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, most uint64) ([
 			rows = slices.Insert(rows, at, r)
 		}
 	}
+	if len(rows) == 0 && more { // the transaction has removed all of them, and an empty result would end the listing
+		return tx.scanKeys(c, end, before, most)
+	}
 	return rows, more, nil
 }

@@ -1,0 +1,200 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/client/internal/scope"
+	"dmalloc/message"
+)
+
+// A table's keys are spread over the companies, and each company answers at another time. To list a page as of one instant, a
+// client first scans without locks and validates the result like a read-only transaction. If writers changed the page
+// meanwhile, it locks the range in every company and scans again. So a listing writes nothing while the page is quiet, and
+// finishes however busy the page is. docs/design/transactions.md has the argument.
+
+// keyRange is the keys from one key up to, and not including, another.
+type keyRange struct{ from, before []byte }
+
+// check is the item that holds while the range begins with these rows, of which there are at most limit.
+func (r keyRange) check(rows []message.Row, limit int) []byte {
+	sum := sha256.New()
+	for _, row := range rows {
+		sum.Write(message.AppendRow(nil, row.Key, row.Version))
+	}
+	return message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: r.from, Last: r.before, Size: uint64(limit), Data: sum.Sum(nil)})
+}
+
+// listPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
+func (h *Heap) listPage(ctx context.Context, s *shelf, from []byte, most int) (rows []message.Row, next []byte, err error) {
+	r := keyRange{from, append([]byte(s.id), spaceKeys+1)}
+	if scope.Active(ctx) { // a snapshot does not change, and a transaction validates what it has read when it commits
+		rows, err = h.scan(ctx, s, r.from, r.before, most+1)
+	} else {
+		rows, most, err = h.scanAtomic(ctx, s, r, most)
+	}
+	if err != nil || len(rows) <= most {
+		return rows, nil, err
+	}
+	return rows[:most], rows[most].Key, nil
+}
+
+// listSized is listPage with the full size and the plain type of each value that is stored in pieces.
+func (h *Heap) listSized(ctx context.Context, s *shelf, from []byte, most int) (rows []message.Row, next []byte, err error) {
+page:
+	for {
+		if rows, next, err = h.listPage(ctx, s, from, most); err != nil {
+			return nil, nil, err
+		}
+		for i := range rows {
+			r := &rows[i]
+			if r.Kind&inPieces == 0 {
+				continue
+			}
+			k, err := h.fetch(ctx, s, r.Key) // the key is the value's hash, so every version has the same size
+			if err != nil {
+				return nil, nil, err
+			}
+			if k.version == 0 { // removed after the page was read
+				continue page
+			}
+			m, err := parseManifest(k.value)
+			if err != nil {
+				return nil, nil, err
+			}
+			r.Kind, r.Size = r.Kind&^inPieces, m.size
+		}
+		return rows, next, nil
+	}
+}
+
+// scanAtomic returns the first most+1 rows of a range as of one instant. size is how many of them make up the page. It is less
+// than most only for a busy page that exceeds one message, in a cluster with a single company.
+func (h *Heap) scanAtomic(ctx context.Context, s *shelf, r keyRange, most int) (rows []message.Row, size int, err error) {
+	companies := s.all()
+	if len(companies) == 1 { // one reply is atomic
+		var more bool
+		if rows, more, err = h.scanKeys(ctx, companies[0], r.from, r.before, uint64(most+1)); err != nil || !more || len(rows) > most {
+			return rows, most, err
+		}
+	}
+	page, ok, err := h.scanOptimistic(ctx, s, r, most+1)
+	if !ok && err == nil && len(companies) == 1 { // a lock needs a second company as its home
+		return rows, len(rows) - 1, nil
+	}
+	for !ok && err == nil {
+		page, ok, err = h.scanLocked(ctx, s, r, most+1)
+	}
+	return page, most, err
+}
+
+// scanOptimistic scans without locks. ok is false if the rows may never have existed together.
+func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
+	parts := make([][]message.Row, len(s.all()))
+	err = each(s.all(), func(c message.CompanyID) (err error) {
+		parts[c-1], err = h.scanOne(ctx, nil, s, c, r.from, r.before, limit)
+		return err
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	checks := map[message.CompanyID][]byte{}
+	rows = firstRows(parts, limit)
+	for i, part := range parts {
+		covered := r
+		if len(rows) == limit && len(rows[limit-1].Key) < message.MaxKey { // changes after the page do not matter
+			covered.before = append(slices.Clone(rows[limit-1].Key), 0)
+			part = slices.DeleteFunc(part, func(x message.Row) bool { return bytes.Compare(x.Key, covered.before) >= 0 })
+		}
+		checks[message.CompanyID(i+1)] = covered.check(part, limit)
+	}
+	ok, err = h.still(ctx, s.all(), checks)
+	if message.CodeOf(err) == message.Conflict {
+		err = nil
+	}
+	return rows, ok, err
+}
+
+// scanLocked locks the range in every company, scans it, and releases the locks. ok is false if a lock was lost meanwhile:
+// it expires like any prepared transaction, and a snapshot or a restore ends it.
+func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
+	if h.seqs.pinned { // the numbers of a keyed client belong to its one change
+		h = h.Idempotent(newID())
+	}
+	ctx = context.WithValue(ctx, receiptsKey{}, nil) // the caller did not ask for receipts of locks
+	companies := s.all()
+	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
+	for i := range locks {
+		seq, _ := h.seqs.begin()
+		h.seqs.end(seq)
+		locks[i] = message.Txn{Client: h.id, Seq: seq}
+	}
+	err = each(companies, func(c message.CompanyID) (err error) {
+		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
+		lock := message.New(message.PLEDGE)
+		lock.Txn, lock.Value, lock.Data = locks[c-1], uint64(companies[int(c)%len(companies)]), r.check(nil, 0)
+		if err := h.awaitPrepared(ctx, c, func() (*message.Message, error) { again := *lock; return &again, nil }); err != nil {
+			return err
+		}
+		// Transactions that were prepared before the lock can still commit. The check passes once none is left.
+		return h.awaitPrepared(ctx, c, func() (*message.Message, error) {
+			look := message.New(message.LOOK)
+			parts[c-1], err = h.scanOne(ctx, nil, s, c, r.from, r.before, limit)
+			look.Data = r.check(parts[c-1], limit)
+			return look, err
+		})
+	})
+	if err == nil {
+		err = each(companies, func(c message.CompanyID) error { return h.releaseLock(ctx, c, locks[c-1]) })
+	}
+	if err == nil {
+		return firstRows(parts, limit), true, nil
+	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
+	defer cancel()
+	_ = each(companies, func(c message.CompanyID) error { return h.end(cleanup, c, message.ABORT, locks[c-1]) }) // the rest expires
+	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
+		err = nil
+	}
+	return nil, false, err
+}
+
+// awaitPrepared sends the messages that next makes until one does not conflict with a prepared transaction.
+func (h *Heap) awaitPrepared(ctx context.Context, c message.CompanyID, next func() (*message.Message, error)) error {
+	for {
+		m, err := next()
+		if err == nil {
+			_, err = h.part(ctx, c, m)
+		}
+		if message.CodeOf(err) != message.Conflict {
+			return err
+		}
+		if !pause(ctx, rand.N(2*txFirstPause)) {
+			return gaveUp(ctx, "the listing waited for transactions in company %s to finish; nothing was changed, try again", c)
+		}
+	}
+}
+
+// releaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.
+func (h *Heap) releaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
+	m := message.New(message.FULFIL)
+	m.Txn = lock
+	a, err := h.do(ctx, c, m)
+	switch {
+	case err != nil:
+		return err
+	case a.Status == message.Done && a.Value == 0:
+		return message.Errorf(message.Aborted, "the lock in company %s has expired", c)
+	}
+	return a.Err()
+}
+
+// firstRows merges the rows of several companies and returns the first limit of them.
+func firstRows(parts [][]message.Row, limit int) []message.Row {
+	all := slices.Concat(parts...)
+	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
+	return all[:min(len(all), limit)]
+}

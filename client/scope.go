@@ -1,0 +1,141 @@
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"dmalloc/client/internal/scope"
+	"dmalloc/message"
+)
+
+// This file has the memory operations for a context that carries a transaction or a snapshot (SCOPE1).
+
+// join returns the transaction that ctx carries. It fails if that transaction cannot be used through h, or if ctx carries a
+// snapshot instead.
+func (h *Heap) join(ctx context.Context) (*Tx, error) {
+	tx := txOf(ctx)
+	switch {
+	case tx == nil:
+		return nil, errPast
+	case tx.h != h:
+		return nil, message.Errorf(message.InvalidArgument, "the transaction belongs to another Heap; use the one that began it")
+	}
+	return tx, tx.usable()
+}
+
+// usable refuses a transaction that has ended. A change added to it would be lost without an error.
+func (tx *Tx) usable() error {
+	switch s := tx.session; {
+	case tx.ended || s != nil && s.over:
+		return message.Errorf(message.InvalidArgument, "the transaction is over; begin a new one")
+	case s != nil && s.asked:
+		return message.Errorf(message.InvalidArgument, "the transaction may have been committed already, so nothing can be added; commit again, which does it once")
+	}
+	return nil
+}
+
+// unscoped returns the context for a session's own requests. ctx may carry the session's transaction, but no other scope.
+func (s *Session) unscoped(ctx context.Context) (context.Context, error) {
+	if txOf(ctx) == s.tx {
+		return scope.Without(ctx), nil
+	}
+	return ctx, scope.Refuse(ctx)
+}
+
+// catalog returns the names and tables as of the snapshot in ctx, or the current ones if there is none. A transaction cannot
+// check them when it commits, so it is refused.
+func (h *Heap) catalog(ctx context.Context) (*message.Directory, error) {
+	if p := pastOf(ctx); p != nil {
+		return &message.Directory{Names: p.Record.Names, Tables: p.Record.Tables}, nil
+	}
+	return h.decided(ctx)
+}
+
+func (h *Heap) readScoped(ctx context.Context, p []byte, a message.Addr) error {
+	if past := pastOf(ctx); past != nil {
+		return past.ReadAt(p, a)
+	}
+	tx, err := h.join(ctx)
+	if err != nil {
+		return err
+	}
+	return tx.readAt(scope.Without(ctx), p, a)
+}
+
+func (h *Heap) writeScoped(ctx context.Context, p []byte, a message.Addr) error {
+	tx, err := h.join(ctx)
+	if err != nil {
+		return err
+	}
+	return tx.WriteAt(p, a)
+}
+
+// updateScoped reads the word at a in the transaction of ctx, and stores what next returns unless that declines.
+func (h *Heap) updateScoped(ctx context.Context, a message.Addr, next func(old uint64) (uint64, bool)) (old uint64, stored bool, err error) {
+	tx, err := h.join(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+	if a%8 != 0 {
+		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; an atomic operation needs an aligned address", a)
+	}
+	var word [8]byte
+	if err := tx.readAt(scope.Without(ctx), word[:], a); err != nil {
+		return 0, false, err
+	}
+	old = binary.LittleEndian.Uint64(word[:])
+	n, store := next(old)
+	if !store {
+		return old, false, nil
+	}
+	return old, true, tx.Store(a, n)
+}
+
+// mallocScoped refuses options, because a transaction's allocation can have neither a name nor its own acks.
+func (h *Heap) mallocScoped(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
+	if o != (MallocOptions{}) {
+		return message.Allocation{}, scope.ErrRefused
+	}
+	tx, err := h.join(ctx)
+	if err != nil {
+		return message.Allocation{}, err
+	}
+	if tx.session != nil { // a reservation would expire before most sessions commit
+		return tx.session.Malloc(ctx, size, o)
+	}
+	a, err := tx.malloc(scope.Without(ctx), size)
+	if err != nil {
+		return message.Allocation{}, err
+	}
+	c, _ := a.Company()
+	blocks := []message.Block{{Address: a, Size: size, Company: c, Behind: a}}
+	return message.Allocation{Address: a, Size: size, State: message.Allocated, Blocks: h.withNodes(blocks)}, nil
+}
+
+func (h *Heap) freeScoped(ctx context.Context, a message.Addr) error {
+	tx, err := h.join(ctx)
+	if err != nil {
+		return err
+	}
+	return tx.free(scope.Without(ctx), a)
+}
+
+// lookupPast is Lookup in a snapshot. The nodes of each block are the current owners of its company, which store the snapshot.
+func (h *Heap) lookupPast(p *Past, a message.Addr) (message.Allocation, error) {
+	x, err := p.Find(a)
+	x.Blocks = h.withNodes(slices.Clone(x.Blocks))
+	return x, err
+}
+
+// tablePast is Table in a snapshot.
+func (h *Heap) tablePast(p *Past, from message.Addr, limit int) (all []message.Allocation, err error) {
+	for x, err := range p.Table(from) {
+		if err != nil || len(all) >= limit {
+			return all, err
+		}
+		x.Blocks = h.withNodes(slices.Clone(x.Blocks))
+		all = append(all, x)
+	}
+	return all, nil
+}
