@@ -136,6 +136,7 @@ func init() {
 		message.RECOVER:   {anybody, directoryLogged},
 		message.NAME:      {anybody, directoryLogged},
 		message.UPGRADE:   {anybody, directoryLogged},
+		message.RECORD:    {anybody, directoryLogged},
 		message.ADMIT:     {joinerOrNode, directoryLogged},
 		message.RETIRE:    {launcherOrNode, directoryLogged},
 		message.DISMISS:   {launcherOrNode, directoryLogged},
