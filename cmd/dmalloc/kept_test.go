@@ -55,6 +55,7 @@ func unpack(t *testing.T, file, dir string) {
 //	reg w 18446744073709551615 the last one; add 0x500000001010 41; m 33; w _ 6 second; m 33; m 33
 //
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
+// Format 5 has more, and its small allocations have other addresses: see released_test.go.
 func TestKeptFormats(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/kept/*.tar.gz")
@@ -72,7 +73,11 @@ func TestKeptFormats(t *testing.T) {
 				}
 				return string(out)
 			}
-			out := run("r 0x500000001000 11; r 0x500000001070 6; r 0x501000001000 13; r 0x5010001ffffe 4; reg r 1; reg r 18446744073709551615; add 0x500000001010 0; t; w 0x500000001000 9 and again; m 3000; verify")
+			second := "0x500000001070"
+			if strings.Contains(file, "format-5") {
+				second = "0x502000001000"
+			}
+			out := run("r 0x500000001000 11; r " + second + " 6; r 0x501000001000 13; r 0x5010001ffffe 4; reg r 1; reg r 18446744073709551615; add 0x500000001010 0; t; w 0x500000001000 9 and again; m 3000; verify")
 			for _, want := range []string{"hello world", "second", "dmalloc keeps", "span", "a register", "the last one", "42", "3145728"} {
 				if !strings.Contains(out, want) {
 					t.Errorf("%q is missing in\n%s", want, out)
