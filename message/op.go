@@ -161,6 +161,8 @@ const (
 	TAG  // do step Value with the tag that ties a name to the allocation at Address: section 23
 	TAGS // read which of the names in Data still have their allocation
 
+	FORMAT // value 0: the newest format that the node's program supports; otherwise: whether all members support format Value
+
 	opEnd
 )
 
@@ -195,7 +197,7 @@ var opNames = [...]string{
 	FEED: "FEED", REFRESH: "REFRESH", PAGEOUT: "PAGEOUT", SEEK: "SEEK",
 	MAP: "MAP", MAPS: "MAPS", RENEW: "RENEW", MAPD: "MAPD",
 	REGSHOW: "REGSHOW", REGPERMIT: "REGPERMIT", REGSTORE: "REGSTORE", REGKEY: "REGKEY", REGLIARS: "REGLIARS",
-	RECORD: "RECORD", TAG: "TAG", TAGS: "TAGS",
+	RECORD: "RECORD", TAG: "TAG", TAGS: "TAGS", FORMAT: "FORMAT",
 }
 
 func (o Op) String() string {
