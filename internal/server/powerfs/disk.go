@@ -1,0 +1,107 @@
+package powerfs
+
+import (
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// Disk records the unsynced changes below one directory.
+type Disk struct {
+	root    string
+	failing atomic.Bool  // Fail has begun
+	power   sync.RWMutex // shared by each operation under way; Fail takes it and keeps it
+
+	mu      sync.Mutex        // guards entries, and the path, handles and names of each; taken before an entry's own
+	entries map[string]*entry // by path: what is open, or has unsynced changes
+}
+
+// entry is a file or a directory.
+type entry struct {
+	path    string
+	info    fs.FileInfo // identifies the file, in case its path is reused behind our back
+	handles int
+	names   []nameChange // of a directory: its unsynced changes, oldest first
+
+	mu         sync.Mutex // guards what follows
+	size       int64
+	syncedSize int64
+	undo       []overwrite // oldest first
+	undoBytes  int
+}
+
+// watched are the Disks of this process. A node has one.
+var watched struct {
+	sync.RWMutex
+	disks []*Disk
+}
+
+// Watch begins to track a directory, in which no file may be open yet.
+func Watch(dir string) *Disk {
+	d := &Disk{root: absolute(dir), entries: map[string]*entry{}}
+	watched.Lock()
+	defer watched.Unlock()
+	watched.disks = append(watched.disks, d)
+	return d
+}
+
+// Close ends the tracking of files that are opened from now on.
+func (d *Disk) Close() {
+	watched.Lock()
+	defer watched.Unlock()
+	watched.disks = slices.DeleteFunc(watched.disks, func(other *Disk) bool { return other == d })
+}
+
+// diskOf returns the Disk that tracks a path, or nil, and the path as that Disk knows it.
+func diskOf(path string) (*Disk, string) {
+	watched.RLock()
+	defer watched.RUnlock()
+	if len(watched.disks) == 0 {
+		return nil, path
+	}
+	path = absolute(path)
+	for _, d := range watched.disks {
+		if within(path, d.root) {
+			return d, path
+		}
+	}
+	return nil, path
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		return abs
+	}
+	return filepath.Clean(path)
+}
+
+// within reports whether path is dir or below it.
+func within(path, dir string) bool {
+	rest, ok := strings.CutPrefix(path, dir)
+	return ok && (rest == "" || rest[0] == filepath.Separator)
+}
+
+// release forgets an entry that nobody has open and that has nothing to lose. d.mu is held.
+func (d *Disk) release(e *entry) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.handles == 0 && len(e.names) == 0 && !e.unsynced() && d.entries[e.path] == e {
+		delete(d.entries, e.path)
+	}
+}
+
+// forget drops the entries of a path and of everything below it. d.mu is held.
+func (d *Disk) forget(path string) {
+	for p, e := range d.entries {
+		if within(p, path) {
+			e.commitNames(len(e.names))
+			delete(d.entries, p)
+		}
+	}
+}
+
+// hang blocks the caller until the process ends, as a machine without power would (POWERFS4).
+func hang() { select {} }

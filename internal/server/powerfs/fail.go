@@ -1,0 +1,128 @@
+package powerfs
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// Fail cuts the power. For the time of grace, writes go on and syncs hang. Then all tracked operations hang, and the unsynced
+// changes are dropped or torn as random decides. The caller must end the process afterwards, and may call Fail only once.
+// Each step leaves a state that a power failure could have left, so the process may also be killed in the middle.
+func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
+	d.failing.Store(true)
+	time.Sleep(grace)
+	d.power.Lock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	// Children come before their parents, while their paths are still valid.
+	for _, path := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) {
+		e := d.entries[path]
+		err := e.loseData(random)
+		if err == nil {
+			err = e.loseNames(random)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("drop the unsynced changes of %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// loseData drops or tears the unsynced writes of a file (POWERFS2).
+func (e *entry) loseData(random *rand.Rand) (err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.unsynced() {
+		return nil
+	}
+	f, err := os.OpenFile(e.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	info, err := f.Stat()
+	if err != nil || !os.SameFile(info, e.info) {
+		return err
+	}
+	torn := random.IntN(2) == 0
+	if size := e.syncedSize; info.Size() > size {
+		if torn {
+			first, last := size/blockSize, (info.Size()+blockSize-1)/blockSize
+			size = max(size, (first+random.Int64N(last-first+1))*blockSize)
+		}
+		if err := f.Truncate(min(size, info.Size())); err != nil {
+			return err
+		}
+	}
+	lost := map[int64]bool{} // by block
+	for _, o := range slices.Backward(e.undo) {
+		for at, old := o.at, o.old; len(old) > 0; {
+			block, n := at/blockSize, min(len(old), int(blockSize-at%blockSize))
+			if _, decided := lost[block]; !decided {
+				lost[block] = !torn || random.IntN(2) == 0
+			}
+			if lost[block] {
+				if _, err := f.WriteAt(old[:n], at); err != nil {
+					return err
+				}
+			}
+			at, old = at+int64(n), old[n:]
+		}
+	}
+	return nil
+}
+
+// loseNames undoes the latest unsynced changes of a directory: all of them in at least half of the cases (POWERFS3).
+func (e *entry) loseNames(random *rand.Rand) error {
+	if len(e.names) == 0 {
+		return nil
+	}
+	keep := 0
+	if random.IntN(2) == 0 {
+		keep = random.IntN(len(e.names) + 1)
+	}
+	for _, c := range slices.Backward(e.names[keep:]) {
+		path := filepath.Join(e.path, c.name)
+		var err error
+		switch {
+		case c.from == "":
+			err = os.RemoveAll(path)
+		case c.replaced == nil:
+			err = os.Rename(path, filepath.Join(e.path, c.from))
+		default:
+			err = restore(path, filepath.Join(e.path, c.from), c.replaced)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restore undoes a rename that replaced a file. At each moment path has either the new or the old content.
+func restore(path, from string, replaced *os.File) error {
+	info, err := replaced.Stat()
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), ".restore-*")
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, replaced)
+	if err = errors.Join(err, f.Chmod(info.Mode()), f.Sync(), f.Close()); err == nil {
+		err = os.Link(path, from)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return os.Rename(f.Name(), path)
+}

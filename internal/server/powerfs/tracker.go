@@ -1,0 +1,232 @@
+package powerfs
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	blockSize = 4096     // what the disk writes completely or not at all
+	maxUndo   = 16 << 20 // bytes of overwritten content kept for one file; beyond them its writes count as durable
+)
+
+// overwrite is synced content that an unsynced write has replaced.
+type overwrite struct {
+	at  int64
+	old []byte
+}
+
+// unsynced reports whether a file has anything to lose. e.mu is held.
+func (e *entry) unsynced() bool { return e.size > e.syncedSize || len(e.undo) > 0 }
+
+// commitData makes the content of a file final. e.mu is held.
+func (e *entry) commitData() {
+	clear(e.undo)
+	e.syncedSize, e.undo, e.undoBytes = e.size, e.undo[:0], 0
+}
+
+// Descriptor is an open file of the operating system. It must be readable if it is written.
+type Descriptor interface{ Fd() uintptr }
+
+// Tracker follows one open file or directory. Each method takes the real operation as a function. A nil Tracker only calls it.
+type Tracker struct {
+	disk    *Disk
+	entry   *entry
+	fd      int
+	appends bool
+	dir     bool
+	closed  bool // guarded by the Disk's mutex
+}
+
+// Track calls open, which opens path with the flags of os.OpenFile, and returns the file's Tracker: nil if no Disk tracks the path.
+// It is for libraries that have a file type of their own; others use OpenFile.
+func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tracker, error) {
+	d, abs := diskOf(path)
+	if d == nil {
+		f, err := open()
+		return f, nil, err
+	}
+	d.power.RLock()
+	defer d.power.RUnlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	created := false
+	if flag&os.O_CREATE != 0 {
+		_, err := os.Lstat(abs)
+		created = errors.Is(err, fs.ErrNotExist)
+	}
+	f, err := open()
+	if err != nil {
+		return f, nil, err
+	}
+	info, err := os.Stat(abs)
+	if err != nil { // it was removed just now, so nothing of it can be lost
+		return f, nil, nil
+	}
+	if created {
+		d.record(abs, nameChange{})
+	}
+	e := d.entries[abs]
+	if e == nil || created || e.info != nil && !os.SameFile(e.info, info) {
+		e = &entry{path: abs, size: info.Size(), syncedSize: info.Size()}
+		d.entries[abs] = e
+	}
+	e.info = info
+	e.handles++
+	if flag&os.O_TRUNC != 0 {
+		e.truncated(0)
+	}
+	return f, &Tracker{disk: d, entry: e, fd: int(f.Fd()), appends: flag&os.O_APPEND != 0, dir: info.IsDir()}, nil
+}
+
+// WriteAt tracks a write of n bytes at an offset. For a file with O_DIRECT, both are multiples of 4 KiB.
+func (t *Tracker) WriteAt(at int64, n int, write func() error) error {
+	if t == nil {
+		return write()
+	}
+	t.disk.power.RLock()
+	defer t.disk.power.RUnlock()
+	e := t.entry
+	e.mu.Lock()
+	defer e.mu.Unlock() // after the write, or a sync beside it would discard the old content too early
+	saved := at >= e.syncedSize || t.save(at, n)
+	err := write()
+	e.size = max(e.size, at+int64(n)) // too much after a failure, which only lets Fail undo less
+	if !saved {
+		e.commitData()
+	}
+	return err
+}
+
+// save keeps the synced content that a write is about to replace, and reports whether it could. The entry's mutex is held.
+func (t *Tracker) save(at int64, n int) bool {
+	e := t.entry
+	want := int(min(int64(n), e.syncedSize-at))
+	if e.undoBytes+want > maxUndo {
+		return false
+	}
+	var old []byte
+	if at%blockSize == 0 && n%blockSize == 0 {
+		old = alignedBlocks(want)
+	} else {
+		old = make([]byte, want)
+	}
+	if got, err := unix.Pread(t.fd, old, at); err != nil || got < want {
+		return false
+	}
+	e.undo = append(e.undo, overwrite{at, old[:want]})
+	e.undoBytes += want
+	return true
+}
+
+// alignedBlocks returns a buffer of at least n bytes that O_DIRECT accepts.
+func alignedBlocks(n int) []byte {
+	n = (n + blockSize - 1) / blockSize * blockSize
+	b := make([]byte, n+blockSize)
+	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (blockSize - 1))
+	return b[skip : skip+n]
+}
+
+// Write tracks a write of n bytes at the file's current offset.
+func (t *Tracker) Write(n int, write func() error) error {
+	if t == nil {
+		return write()
+	}
+	whence := io.SeekCurrent
+	if t.appends {
+		whence = io.SeekEnd
+	}
+	at, err := unix.Seek(t.fd, 0, whence)
+	if err != nil {
+		return write() // the file is closed, and write says so
+	}
+	return t.WriteAt(at, n, write)
+}
+
+// WriteSync tracks a write that is durable when it returns, as with O_DSYNC. It counts as a sync of the whole file.
+func (t *Tracker) WriteSync(at int64, n int, write func() error) error {
+	if t == nil {
+		return write()
+	}
+	if t.disk.failing.Load() {
+		_ = t.WriteAt(at, n, write) // it is under way when the power fails, and may be torn
+		hang()
+	}
+	return t.sync(at+int64(n), write)
+}
+
+// Sync tracks an fsync or fdatasync.
+func (t *Tracker) Sync(sync func() error) error {
+	if t == nil {
+		return sync()
+	}
+	if t.disk.failing.Load() {
+		hang()
+	}
+	return t.sync(0, sync)
+}
+
+// sync commits the changes after the call, and so also those that were made during it: they may well be on the disk.
+// It does so after a failure, too, because nobody knows then what the disk has.
+func (t *Tracker) sync(size int64, sync func() error) error {
+	t.disk.power.RLock()
+	defer t.disk.power.RUnlock()
+	err := sync()
+	e := t.entry
+	if t.dir {
+		t.disk.mu.Lock()
+		defer t.disk.mu.Unlock()
+		e.commitNames(len(e.names))
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.size = max(e.size, size)
+	e.commitData()
+	return err
+}
+
+// Truncate tracks a change of the file's size.
+func (t *Tracker) Truncate(size int64, truncate func() error) error {
+	if t == nil {
+		return truncate()
+	}
+	t.disk.power.RLock()
+	defer t.disk.power.RUnlock()
+	err := truncate()
+	if err == nil {
+		t.entry.truncated(size)
+	}
+	return err
+}
+
+// truncated forgets the old content after the new end of a file.
+func (e *entry) truncated(size int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.size, e.syncedSize = size, min(e.syncedSize, size)
+	e.undo = slices.DeleteFunc(e.undo, func(o overwrite) bool { return o.at >= size })
+	for i, o := range e.undo {
+		e.undo[i].old = o.old[:min(int64(len(o.old)), size-o.at)]
+	}
+}
+
+// Close ends the tracking of this handle. What it left unsynced can still be lost.
+func (t *Tracker) Close() {
+	if t == nil {
+		return
+	}
+	t.disk.mu.Lock()
+	defer t.disk.mu.Unlock()
+	if !t.closed {
+		t.closed = true
+		t.entry.handles--
+		t.disk.release(t.entry)
+	}
+}
