@@ -24,6 +24,9 @@ func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
 
 // directly has the directory do a message.
 func (h *Heap) directly(ctx context.Context, m *message.Message) error {
+	if h.commits.is(m) {
+		return h.commits.send(ctx, h, m)
+	}
 	a, err := h.do(ctx, 0, m)
 	if err == nil {
 		err = a.Err()

@@ -113,7 +113,10 @@ type Heap struct {
 	notice func(string)
 
 	seqs    sequence
-	steps   *steps // of the one transaction that it is for; nil: of any
+	steps   *steps       // of the one transaction that it is for; nil: of any
+	key     *requestKey  // of a Heap from Idempotent; nil otherwise
+	commits *commitPoint // of the Heap that decideOnce gives to a change; nil otherwise
+	parent  *Heap        // the long-lived Heap that this one was derived from; nil if this is one
 	regs    *quorums
 	pace    *pace
 	leaders *leaders
@@ -146,24 +149,6 @@ func New(cfg Config) (*Heap, error) {
 	h.seqs.reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
-}
-
-// Idempotent returns a Heap for a single request that changes something. The cluster knows the request by id: repeated with
-// the same id, even by another process, it is done once and has the same answer. Draw the id at random and keep it until
-// the request has succeeded. Malloc then takes one company only, and fails with OutOfMemory if no company has enough room.
-func (h *Heap) Idempotent(id message.ClientID) *Heap {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	k := &Heap{cfg: h.cfg, id: id, leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, regs: h.regs, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, watched: h.watched}
-	k.ForNodes = ForNodes{k}
-	d := h.directory()
-	k.dir.Store(d)
-	k.trace.Store(h.trace.Load())
-	k.seqs.reset()
-	k.seqs.pinned = true
-	k.setRooms(d)
-	return k
 }
 
 // Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.
@@ -241,6 +226,10 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		h.setRooms(d)
 	}
 	h.mu.Unlock()
+	if h.parent != nil { // so that its next request sees what this one has changed
+		h.parent.setDirectory(d)
+		return
+	}
 	h.learnRegisters(d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)

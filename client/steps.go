@@ -80,19 +80,15 @@ func newID() (id message.ClientID) {
 // once has a transaction commit once, however often it is asked for with the same id. build says what it checks and changes; it may
 // run several times. While only other transactions are in the way, it tries again.
 func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx) error) (*Tx, error) {
-	if h.seqs.pinned { // its numbers are those of another process that asked before
-		h = h.Idempotent(newID())
-	}
+	key := h.key
+	h = h.unkeyed() // for the messages that may be applied any number of times
 	for try, most := uint64(0), txFirstPause; ; try, most = try+1, min(2*most, txLastPause) {
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
-		k := h.Idempotent(message.ClientID(sum[:len(id)]))
+		k := h.derive(message.ClientID(sum[:len(id)]), true)
+		k.key = key
 		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}}
 		tx := &Tx{h: k, ctx: ctx}
 		err := build(tx)
-		var names []message.Name
-		if err == nil {
-			names, err = tx.unname(h)
-		}
 		if err == nil {
 			err = tx.commit()
 		}
@@ -103,7 +99,6 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 		if unsure(err) {
 			return tx, err
 		}
-		h.rename(ctx, names)
 		code := message.CodeOf(err)
 		if k.steps.failed != nil || code != message.Conflict && code != message.Aborted {
 			return tx, err
@@ -121,37 +116,6 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 func unsure(err error) bool {
 	code := message.CodeOf(err)
 	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !isDefinite(err)
-}
-
-// unname takes away the names of what is to be freed, and returns them: the address may be given to somebody else at once, and the name
-// would then stand for that.
-func (tx *Tx) unname(h *Heap) (gone []message.Name, err error) {
-	freed := func(a message.Addr) bool {
-		return slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Kind == message.FreeBlock && (a == 0 || x.at == a) })
-	}
-	if !freed(0) {
-		return nil, nil
-	}
-	all, err := h.Names(tx.ctx)
-	for _, n := range all {
-		if err == nil && freed(n.Address) {
-			if err = h.SetName(tx.ctx, n, true); message.CodeOf(err) == message.NotAllocated {
-				err = nil // somebody else was faster
-				continue
-			}
-			gone = append(gone, n)
-		}
-	}
-	return gone, err
-}
-
-// rename gives back the names of what was not freed after all. An allocation can do without.
-func (h *Heap) rename(ctx context.Context, names []message.Name) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveBackTime)
-	defer cancel()
-	for _, n := range names {
-		_ = h.SetName(ctx, n, false)
-	}
 }
 
 // culprit is the item whose check did not hold; -1: it is not known.

@@ -17,3 +17,11 @@ func CanTransact(d *message.Directory) error {
 	}
 	return nil
 }
+
+// CanDeduplicate says whether the directory remembers its answers, which a change of it with a key relies on.
+func CanDeduplicate(d *message.Directory) error {
+	if why := lacks(d, "idempotency keys for this request", withDedup); why.Code != message.Done {
+		return message.Errorf(why.Code, "%s", why.Text)
+	}
+	return nil
+}

@@ -15,6 +15,7 @@ import (
 type State struct {
 	d     *message.Directory // never changed in place: readers and snapshots keep it
 	index uint64
+	dedup dedup
 }
 
 // New starts from the directory that the cluster was created with; all owners compute the same one.
@@ -31,30 +32,42 @@ func (s *State) Current() *message.Directory { return s.d }
 // Apply does one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
+	if s.d.Format() >= withDedup {
+		s.dedup.advance(b.Elapsed)
+	}
 	for i, m := range b.Messages {
-		d := s.d.Clone()
-		result := change(d, m)
-		if result.Code == message.Done && m.Op != message.TERM {
-			d.Epoch++ // DIRECTORY1
-			if d.Settings.Signed {
-				noteMembers(d)
+		out.Results[i] = s.once(index, m, func() company.Result {
+			result := s.execute(m)
+			result.Index = index
+			switch {
+			case m.Op == message.TERM:
+				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: "lead"})
+			case result.Code == message.Done:
+				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: operation(m.Op)})
 			}
-			if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
-				result = why
-			}
-		}
-		result.Index = index
-		if result.Code == message.Done && m.Op != message.TERM {
-			s.d = d
-			out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: operation(m.Op)})
-		}
-		if m.Op == message.TERM {
-			out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: "lead"})
-		}
-		out.Results[i] = result
+			return result
+		})
 	}
 	s.index = index
 	return out
+}
+
+// execute applies one message. A refusal leaves the directory unchanged.
+func (s *State) execute(m *message.Message) company.Result {
+	d := s.d.Clone()
+	result := change(d, m)
+	if result.Code != message.Done || m.Op == message.TERM {
+		return result
+	}
+	d.Epoch++ // DIRECTORY1
+	if d.Settings.Signed {
+		noteMembers(d)
+	}
+	if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
+		return why
+	}
+	s.d = d
+	return result
 }
 
 func operation(op message.Op) string {
@@ -113,7 +126,7 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
 }
 
-// change edits d, a copy, as m asks. Every change may be repeated without harm.
+// change edits d, a copy, as m asks.
 func change(d *message.Directory, m *message.Message) company.Result {
 	switch m.Op {
 	case message.TERM:
@@ -147,7 +160,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.RECOVER:
 		return recoverFrom(d, m.Data)
 	case message.NAME:
-		return name(d, m.Data, m.Value == 1)
+		return changeName(d, m)
 	case message.UPGRADE:
 		return upgrade(d, m.Value)
 	case message.KEEP:
@@ -234,22 +247,37 @@ func (s *State) Read(m *message.Message) *message.Message {
 
 // Snapshot is the state at one moment.
 type Snapshot struct {
-	d     *message.Directory
-	index uint64
+	stored stored
+	index  uint64
 }
 
-func (s *State) Snapshot() *Snapshot { return &Snapshot{s.d, s.index} }
+// stored is the JSON of a snapshot: the members of the directory and, from format 6 on, one more.
+type stored struct {
+	*message.Directory
+	Dedup *window `json:"dedup,omitempty"`
+}
+
+func (s *State) Snapshot() *Snapshot {
+	x := &Snapshot{stored{Directory: s.d}, s.index}
+	if s.d.Format() >= withDedup {
+		x.stored.Dedup = &window{s.dedup.Clock, s.dedup.Answers}
+		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
+			x.stored.Dedup.Answers = nil
+		}
+	}
+	return x
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const (
 	magic   = "DMD1"
-	maxSize = 64 << 20 // bytes: far above MaxNodes nodes and MaxCompany companies
+	maxSize = 64 << 20 // bytes: above the largest directory with a full deduplication window
 )
 
 // WriteTo writes magic, index, length, JSON and the CRC-32C of all that.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
-	body := message.JSON(s.d)
+	body := message.JSON(s.stored)
 	b := append([]byte(magic), make([]byte, 12)...)
 	binary.LittleEndian.PutUint64(b[4:], s.index)
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(body)))
@@ -280,11 +308,16 @@ func Load(r io.Reader) (*State, error) {
 	if sum != binary.LittleEndian.Uint32(rest[size:]) {
 		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is damaged: its checksum is wrong")
 	}
-	d := new(message.Directory)
-	if err := json.Unmarshal(rest[:size], d); err != nil {
+	body := stored{Directory: new(message.Directory)}
+	if err := json.Unmarshal(rest[:size], &body); err != nil {
 		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is not JSON: %v", err)
 	}
-	s := &State{d: d, index: binary.LittleEndian.Uint64(head[4:])}
+	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:])}
+	if body.Dedup != nil {
+		if err := s.dedup.load(body.Dedup); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.Check(); err != nil {
 		return nil, err
 	}

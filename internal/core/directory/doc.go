@@ -17,6 +17,7 @@
 //	MASTER  who leads all companies that it owns
 //	TABLEADD, TABLEDROP  the list of tables
 //	REGKEY  the writers of signed registers
+//	RECORD  stores or looks up the outcome of a keyed request; the directory itself does not change
 //
 //	DIRECTORY1  The epoch grows with every change and with nothing else.
 //	DIRECTORY2  A company gives a replica id only once.
@@ -45,6 +46,7 @@
 //	    grow only within a company, and copies of a document ignore lesser ones.
 //	DIRECTORY17 A member of signed registers has one key for ever, and the directory knows in which epochs it was a member.
 //	DIRECTORY18 Shutting a writer out begins an epoch of the registers.
+//	DIRECTORY19 From format 6 on, a request is applied once. A duplicate within the window (dedup.go) gets the first answer.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

@@ -1,0 +1,154 @@
+package directory
+
+import (
+	"bytes"
+	"unicode/utf8"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+const (
+	withDedup = 6
+
+	// The deduplication window. When one of the bounds is exceeded, the oldest answer is evicted.
+	maxAnswers     = company.MaxClients
+	maxAnswerBytes = 32 << 20 // of their texts and data
+	answerLifetime = uint64(message.ClientExpiry / 1e6)
+
+	// maxElapsed is how many milliseconds one entry can advance the clock, so that one leader's wrong clock cannot end the window.
+	maxElapsed = 60_000
+)
+
+// requestID names a request.
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+// answer is what the directory answered to a request. It is immutable, because snapshots share it.
+type answer struct {
+	Client message.ClientID `json:"client"`
+	Seq    uint64           `json:"seq"`
+	Clock  uint64           `json:"clock"` // when it was given
+	Index  uint64           `json:"index"`
+	Code   uint8            `json:"code,omitempty"`
+	Value  uint64           `json:"value,omitempty"`
+	Token  uint64           `json:"token,omitempty"`
+	Text   []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
+	Data   []byte           `json:"data,omitempty"`
+}
+
+func (a *answer) id() requestID { return requestID{a.Client, a.Seq} }
+func (a *answer) size() int     { return len(a.Text) + len(a.Data) }
+
+func (a *answer) result() company.Result {
+	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
+}
+
+// window is the part of the deduplication state that a snapshot stores.
+type window struct {
+	Clock   uint64    `json:"clock"`   // milliseconds, advanced by the log alone
+	Answers []*answer `json:"answers"` // oldest first; only appended to and cut at the front, so snapshots can share the array
+}
+
+// dedup remembers the answers to recent requests (DIRECTORY19). Unlike a company it ignores the client's Low: changes of the
+// directory are rare, and most come from clients that send a single one.
+type dedup struct {
+	window
+	byID map[requestID]*answer
+	size int // of all answers
+	dead int // size of evicted answers that the array behind Answers still holds
+}
+
+// advance moves the clock, and evicts the answers that have expired.
+func (x *dedup) advance(elapsed uint64) {
+	x.Clock += min(elapsed, maxElapsed)
+	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > answerLifetime {
+		x.evict()
+	}
+}
+
+func (x *dedup) add(a *answer) {
+	if x.byID == nil {
+		x.byID = map[requestID]*answer{}
+	}
+	x.byID[a.id()] = a
+	x.Answers = append(x.Answers, a)
+	x.size += a.size()
+	for len(x.Answers) > maxAnswers || x.size > maxAnswerBytes {
+		x.evict()
+	}
+}
+
+func (x *dedup) evict() {
+	a := x.Answers[0]
+	delete(x.byID, a.id())
+	x.Answers = x.Answers[1:]
+	x.size -= a.size()
+	if x.dead += a.size(); x.dead > x.size { // a snapshot may share the array, so it is replaced instead of cleared
+		x.Answers, x.dead = append([]*answer(nil), x.Answers...), 0
+	}
+}
+
+// load rebuilds the state from a snapshot.
+func (x *dedup) load(w *window) error {
+	x.Clock = w.Clock
+	var last uint64
+	for _, a := range w.Answers {
+		if a == nil || a.Clock < last || a.Clock > w.Clock || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
+			return message.Errorf(message.Corrupt, "the directory's snapshot is damaged: a stored answer is invalid, duplicated or out of order")
+		}
+		x.add(a)
+		last = a.Clock
+	}
+	return nil
+}
+
+// once applies m, unless it is a duplicate: then it returns the first result.
+func (s *State) once(index uint64, m *message.Message, apply func() company.Result) company.Result {
+	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 {
+		return apply()
+	}
+	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
+		return a.result()
+	}
+	var r company.Result
+	switch {
+	case m.Op == message.RECORD && m.Value == message.RecordQuery:
+		return company.Result{Index: index, Length: 1}
+	case m.Op == message.RECORD:
+		r = record(s.d, m)
+	default:
+		r = apply()
+		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
+			return r // nothing was done, and the same request may succeed later
+		}
+		if m.Token != 0 && r.Code == message.Done { // another attempt at this request needs to know which one was applied
+			r.Token, r.Data = m.Token, m.Data
+		}
+	}
+	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index,
+		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
+	s.dedup.add(a)
+	return a.result()
+}
+
+// record returns the answer that a RECORD asks to store.
+func record(d *message.Directory, m *message.Message) company.Result {
+	switch code := message.Code(m.Size); m.Value {
+	case message.RecordResult:
+		return company.Result{Data: m.Data}
+	case message.RecordRefusal:
+		if uint64(code) != m.Size || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
+			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText)
+		}
+		return company.Result{Code: code, Text: string(m.Data)}
+	case message.RecordTable:
+		if t := d.Table(string(m.Data)); t != nil {
+			return company.Result{Data: message.JSON(t)}
+		}
+		return company.Result{}
+	}
+	return refuse(message.InvalidArgument, "RECORD has no step %d", m.Value)
+}
