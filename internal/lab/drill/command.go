@@ -86,11 +86,13 @@ type Command struct {
 	Who    []Who         // the nodes it names, in order
 	Groups [][]Who       // of a partition; of reg spread one, the nodes that keep registers from then on
 	Rest   bool          // the last group is everybody else; only in plans
+	Inward bool          // with Rest and OneWay: everybody else is the first group, not the last
 	OneWay bool          // the first group does not reach the second, the other way is open
 	Amount time.Duration // of slow, disk slow and clock; negative only for clock
-	Lose   int           // percent that drop loses
+	Lose   int           // percent that drop and drop replies lose
 	Lie    string        // how a node lies
 	Wipe   bool          // revive without the node's files
+	Power  bool          // kill by a power failure
 	For    time.Duration // the fault ends by itself after this long; 0 means that it stays
 }
 
@@ -116,12 +118,14 @@ type form struct {
 func forms() []form {
 	return []form{
 		{"kill", []operand{aNode}, true},
+		{"kill all", nil, true},
 		{"revive", []operand{aNode}, false},
 		{"pause", []operand{aNode}, true},
 		{"resume", []operand{aNode}, false},
 		{"partition", []operand{theGroups}, true},
 		{"slow", []operand{aNode, aNode, aTime}, true},
 		{"drop", []operand{aNode, aNode, aPercent}, true},
+		{"drop replies", []operand{aNode, aPercent}, true},
 		{"disk full", []operand{aNode}, true},
 		{"disk slow", []operand{aNode, aTime}, true},
 		{"corrupt", []operand{aNode}, false},
@@ -169,6 +173,9 @@ func (c Command) String() string {
 	if c.Wipe {
 		words = append(words, "--wipe")
 	}
+	if c.Power {
+		words = append(words, "--power")
+	}
 	if c.For > 0 {
 		words = append(words, "--for", c.For.String())
 	}
@@ -191,7 +198,9 @@ func (c Command) groups() string {
 		}
 		groups[i] = strings.Join(names, ",")
 	}
-	if c.Rest {
+	if c.Inward {
+		groups = slices.Insert(groups, 0, "@rest")
+	} else if c.Rest {
 		groups = append(groups, "@rest")
 	}
 	if c.OneWay {
@@ -207,8 +216,10 @@ func ParseCommand(line string) (Command, error) {
 		return Command{}, message.Errorf(message.InvalidArgument, "an empty line is no fault; use kill, pause, partition, … or heal")
 	}
 	verb, rest := words[0], words[1:]
-	if (verb == "disk" || verb == "reg" || verb == "node") && len(rest) > 0 {
-		verb, rest = verb+" "+rest[0], rest[1:]
+	if len(rest) > 0 {
+		if _, known := formOf(verb + " " + rest[0]); known || verb == "disk" || verb == "reg" || verb == "node" {
+			verb, rest = verb+" "+rest[0], rest[1:]
+		}
 	}
 	f, ok := formOf(verb)
 	if !ok {
@@ -218,6 +229,9 @@ func ParseCommand(line string) (Command, error) {
 	rest, err := c.options(f, rest)
 	if err != nil {
 		return Command{}, err
+	}
+	if verb == "kill all" && !c.Power {
+		return Command{}, message.Errorf(message.InvalidArgument, "only a power failure takes all nodes; use kill all --power")
 	}
 	if len(rest) != len(f.operands) {
 		return Command{}, message.Errorf(message.InvalidArgument, "%s takes %d words, %s has %d", verb, len(f.operands), message.Quote(line), len(rest))
@@ -233,13 +247,15 @@ func ParseCommand(line string) (Command, error) {
 	return c, nil
 }
 
-// options takes --wipe and --for out of the words.
+// options takes --wipe, --power and --for out of the words.
 func (c *Command) options(f form, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
 		switch {
 		case words[i] == "--wipe" && f.verb == "revive" && !c.Wipe:
 			c.Wipe = true
+		case words[i] == "--power" && strings.HasPrefix(f.verb, "kill") && !c.Power:
+			c.Power = true
 		case words[i] == "--for" && f.timed && c.For == 0 && i+1 < len(words):
 			i++
 			d, err := parseTime(words[i])
@@ -248,7 +264,7 @@ func (c *Command) options(f form, words []string) ([]string, error) {
 			}
 			c.For = d
 		case strings.HasPrefix(words[i], "--"):
-			return nil, message.Errorf(message.InvalidArgument, "%s does not belong there in %s; --for TIME is for faults that can end by themselves, --wipe is for revive", message.Quote(words[i]), f.verb)
+			return nil, message.Errorf(message.InvalidArgument, "%s does not belong there in %s; --for TIME is for faults that can end by themselves, --wipe is for revive, --power for kill", message.Quote(words[i]), f.verb)
 		default:
 			rest = append(rest, words[i])
 		}
@@ -314,7 +330,11 @@ func (c *Command) parseGroups(s string) error {
 	}
 	seen := map[Who]bool{}
 	for i, p := range parts {
-		if p == "@rest" && i == len(parts)-1 {
+		if p == "@rest" && i == 0 && c.OneWay {
+			c.Rest, c.Inward = true, true
+			continue
+		}
+		if p == "@rest" && i == len(parts)-1 && !c.Inward {
 			c.Rest = true
 			break
 		}

@@ -205,7 +205,7 @@ func (g Grant) covers(k Key, a message.Addr) bool {
 
 // stops says whether the command ends a node's process, or may.
 func (c Command) stops(n message.NodeID) bool {
-	return (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
+	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
 }
 
 // Absorbed is what became of the writes that holders absorbed.
