@@ -74,9 +74,7 @@ func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 func divide(size uint64, spaces []space) []message.Block {
 	for _, fraction := range []uint64{wantedHeadroom, leastHeadroom} {
 		if n := fewestKeeping(size, spaces, fraction); n > 0 {
-			if blocks := level(size, spaces[:max(n, min(2, len(spaces)))]); len(blocks) > 1 {
-				return blocks
-			}
+			return level(size, spaces[:n])
 		}
 	}
 	return level(size, spaces)
