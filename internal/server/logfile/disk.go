@@ -8,6 +8,8 @@ import (
 
 	"github.com/lni/vfs"
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/server/powerfs"
 )
 
 // logDisk is what a log asks of its file beyond what files do.
@@ -25,8 +27,16 @@ type logDisk interface {
 	Datasync() error
 }
 
-// diskFile is a file of the system.
-type diskFile struct{ *os.File }
+// systemFile is a file of the operating system: an *os.File or a *powerfs.File.
+type systemFile interface {
+	vfs.File
+	Truncate(size int64) error
+	Fd() uintptr
+	Name() string
+}
+
+// diskFile is a logDisk on a file of the operating system.
+type diskFile struct{ systemFile }
 
 func (d diskFile) SetDirect(on bool) error {
 	flags, err := unix.FcntlInt(d.Fd(), unix.F_GETFL, 0)
@@ -40,10 +50,14 @@ func (d diskFile) SetDirect(on bool) error {
 }
 
 func (d diskFile) WriteDirect(p, more []byte, at int64, sync bool) error {
-	flags := 0
+	t, n := powerfs.TrackerOf(d.systemFile), len(p)+len(more)
 	if sync {
-		flags = unix.RWF_DSYNC
+		return t.WriteSync(at, n, func() error { return d.pwritev(p, more, at, unix.RWF_DSYNC) })
 	}
+	return t.WriteAt(at, n, func() error { return d.pwritev(p, more, at, 0) })
+}
+
+func (d diskFile) pwritev(p, more []byte, at int64, flags int) error {
 	for len(p)+len(more) > 0 {
 		parts := [][]byte{p, more}
 		if len(more) == 0 {
@@ -78,7 +92,9 @@ func (d diskFile) Reserve(at, n int64) {
 	_ = unix.Fallocate(int(d.Fd()), unix.FALLOC_FL_KEEP_SIZE, at, n) // the write finds out whether the disk is full
 }
 
-func (d diskFile) Datasync() error {
+func (d diskFile) Datasync() error { return powerfs.TrackerOf(d.systemFile).Sync(d.fdatasync) }
+
+func (d diskFile) fdatasync() error {
 	for {
 		err := unix.Fdatasync(int(d.Fd()))
 		switch {

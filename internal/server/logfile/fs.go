@@ -43,7 +43,7 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	real, ok := inner.(*os.File)
+	real, ok := inner.(systemFile)
 	if !ok || !f.o.Log(path) {
 		return f.beside(path, inner, nil)
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"dmalloc/internal/server/powerfs"
 )
 
 // Journal makes what was appended to several logs durable with one write. The Sync of such a log only notes the wish, and Commit
@@ -24,7 +26,7 @@ type Journal struct {
 	path  string
 	frame Framer
 	room  []byte
-	open  func(*os.File) logDisk
+	open  func(systemFile) logDisk
 	most  int64
 
 	writes, shared, own atomic.Uint64 // as in Commits
@@ -59,22 +61,22 @@ const (
 // NewJournal makes an empty journal in place of the one at path, which must have been replayed. Its logs lie below the same
 // directory. room is as in Options.
 func NewJournal(path string, frame Framer, room []byte) (*Journal, error) {
-	j := &Journal{path: path, frame: frame, room: roomOf(room), open: func(f *os.File) logDisk { return diskFile{f} }, most: mostJournal,
+	j := &Journal{path: path, frame: frame, room: roomOf(room), open: func(f systemFile) logDisk { return diskFile{f} }, most: mostJournal,
 		logs: map[string][]*logFile{}, owing: map[*logFile]bool{}}
 	return j, j.begin()
 }
 
 // begin puts an empty file in the journal's place. There is one at each moment, so one that is missing was lost.
 func (j *Journal) begin() error {
-	f, err := os.OpenFile(j.path+".new", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := powerfs.OpenFile(j.path+".new", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	if err = f.Sync(); err == nil {
-		err = os.Rename(f.Name(), j.path)
+		err = powerfs.Rename(f.Name(), j.path)
 	}
 	if err == nil {
-		err = syncFile(filepath.Dir(j.path))
+		err = powerfs.Sync(filepath.Dir(j.path))
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -86,14 +88,6 @@ func (j *Journal) begin() error {
 		return old.Close()
 	}
 	return nil
-}
-
-func syncFile(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // add has the journal look after a log, until the function that it returns is called.

@@ -115,7 +115,7 @@ func TestPowerFailureWithAJournal(t *testing.T) {
 		defer os.RemoveAll(dir)
 		var journal *powerDisk
 		j := &Journal{path: filepath.Join(dir, "journal"), frame: counted, room: roomOf([]byte(mark)), most: 100 << 10, logs: map[string][]*logFile{}, owing: map[*logFile]bool{},
-			open: func(f *os.File) logDisk {
+			open: func(f systemFile) logDisk {
 				check(t, f.Close())
 				journal = &powerDisk{}
 				emptied++

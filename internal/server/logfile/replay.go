@@ -8,6 +8,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+
+	"dmalloc/internal/server/powerfs"
 )
 
 // ErrUnfit says that a journal and its logs do not belong together.
@@ -23,7 +25,7 @@ type Replay struct {
 }
 
 type replayed struct {
-	*os.File
+	*powerfs.File
 	size int64
 }
 
@@ -63,7 +65,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	if r.files == nil {
 		r.files = map[string]*replayed{}
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f, err := powerfs.OpenFile(path, os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		r.files[name] = nil
 		return nil, nil

@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/logfile"
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/server/powerfs"
 	"dmalloc/message"
 )
 
@@ -44,7 +45,7 @@ type sentinel struct {
 func newSentinel(cfg Config) *sentinel {
 	s := &sentinel{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
 	if s.inner == nil {
-		s.inner = vfs.Default
+		s.inner = powerfs.FS
 	}
 	s.wrap()
 	return s
@@ -224,7 +225,7 @@ func (s *sentinel) settle(dir string) error {
 // and a node that is killed again and again would fill the disk. What cannot be given
 // back stays reserved, which hurts nobody else.
 func (s *sentinel) trim(path string, size int64) {
-	if isLog(path) && s.inner == vfs.Default {
+	if isLog(path) && s.inner == powerfs.FS {
 		_ = os.Truncate(path, size)
 	}
 }
