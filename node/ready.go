@@ -1,0 +1,113 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/message"
+)
+
+// leaderless is how long a company may have no leader before a starting node stops waiting for it: its
+// majority may be dead, and this node may be the first of several to come back.
+const leaderless = 3 * time.Second
+
+// Ready waits until this node has caught up in each of its companies, as far as they have a majority.
+func (n *Node) Ready(ctx context.Context) error {
+	for n.late() && !n.admitted() || n.cfg.Join && (!n.late() || n.cfg.Incarnation > 0) && n.joining() { // its seats are to be given, and then to vote
+		select {
+		case <-time.After(watchBusy):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for _, r := range n.host.Replicas() {
+		for {
+			short, cancel := context.WithTimeout(ctx, leaderless)
+			err := r.CatchUp(short)
+			cancel()
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if err == nil || n.host.Replica(r.ID) != r { // or it was replaced while it was away
+				break
+			}
+			if _, _, known := r.Leader(); !known {
+				break
+			}
+		}
+	}
+	short, cancel := context.WithTimeout(ctx, leaderless)
+	defer cancel()
+	n.awaitSight(short) // the directory may have no majority
+	if n.identity.Boot == 1 && !n.cfg.Join && !n.late() {
+		n.balance(ctx)
+	}
+	return nil
+}
+
+// joining says whether a node that lost its disk is not yet what it was: a voting owner, and a replica of
+// its registers.
+func (n *Node) joining() bool {
+	d := n.directory.Load()
+	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation {
+		return true
+	}
+	for _, c := range d.Companies {
+		for _, o := range c.Owners {
+			if o.Node == n.cfg.ID && o.Joining {
+				return true
+			}
+		}
+	}
+	for _, m := range d.Registers.Members {
+		if m.Node == n.cfg.ID && m.Incarnation != n.cfg.Incarnation {
+			return true
+		}
+	}
+	return false
+}
+
+const (
+	balanceTime = 500 * time.Millisecond // that a start spends on spreading leadership
+	balanceStep = 25 * time.Millisecond
+)
+
+// balance hands the companies that fell to this node to their preferred owners, the first in the
+// directory: elections fall as they may, and leading costs work. It is done once, when the cluster is
+// new; later `lead`, deaths, and owners that come and go move leadership.
+func (n *Node) balance(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, balanceTime)
+	defer cancel()
+	for {
+		mine := 0
+		for _, r := range n.host.Replicas() {
+			c := n.directory.Load().Company(r.ID)
+			if first := c.Owners[0]; r.Leads() && !mastered(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
+				mine++
+				_ = r.Transfer(first.Replica) // a refusal is asked again
+			}
+		}
+		select {
+		case <-time.After(balanceStep):
+		case <-ctx.Done():
+			return
+		}
+		if mine == 0 {
+			return
+		}
+	}
+}
+
+// missing names the companies here that have no leader, nil if none.
+func (n *Node) missing() error {
+	var ids []string
+	for _, r := range n.host.Replicas() {
+		if _, _, known := r.Leader(); !known {
+			ids = append(ids, r.ID.String())
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return message.Errorf(message.Unavailable, "companies without a leader: %v", ids)
+}
