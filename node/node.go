@@ -110,6 +110,9 @@ type Node struct {
 
 	unheard unheard
 
+	nameTasks  [2]atomic.Int32 // running tasks about names: for the directory, and for all other companies
+	nameSweeps sync.Map        // the set of companies whose names are being swept
+
 	seatMu  sync.Mutex           // one change of what this node owns at a time
 	free    map[seatID]bool      // replicas here that their companies do not count
 	failed  map[seatID]time.Time // when a replica could not be started
