@@ -41,6 +41,10 @@ type feeds struct {
 
 // feed is what is kept of a company. A cursor is the index of an entry: all up to that one was told.
 type feed struct {
+	// generation is the only one whose entries the feed takes. A restore or recovery replaces the company's state without a log
+	// entry, so a feed that continued into the next generation would hide those changes.
+	generation uint64
+
 	mu    sync.Mutex // guards what follows
 	begin uint64     // changes behind this entry are all here
 	last  uint64     // entry that was applied last
@@ -93,11 +97,11 @@ func (s *feeds) set(id message.CompanyID, f *feed) {
 // ask finds the feed of a company, or begins one.
 func (s *feeds) ask(r *owner.Replica) *feed {
 	f := s.of(r.ID)
-	if f == nil {
+	if f == nil || f.generation != r.Generation {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if f = s.of(r.ID); f == nil {
-			f = &feed{}
+		if f = s.of(r.ID); f == nil || f.generation != r.Generation {
+			f = &feed{generation: r.Generation}
 			f.mu.Lock() // until it is known where it begins
 			defer f.mu.Unlock()
 			s.set(r.ID, f)
@@ -141,7 +145,7 @@ func (s *feeds) rest() {
 
 // applied notes what an entry has changed.
 func (s *feeds) applied(id message.CompanyID, a *company.Applied) {
-	if f := s.of(id); f != nil {
+	if f := s.of(id); f != nil && f.generation == message.GenerationOf(a.Index) {
 		f.note(a)
 	}
 }
