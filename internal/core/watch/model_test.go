@@ -287,7 +287,7 @@ func (w *world) quiet() {
 	for n, v := range w.watchers {
 		for name, x := range v.has {
 			now := w.moments[w.index][name]
-			if now.version == 0 && !x.gone || now.version != 0 && (x.gone || x.doc == nil || document.Hash(x.doc) != w.was[name][now.version]) {
+			if now.version == 0 && !x.gone || now.version != 0 && (x.gone || x.doc == nil || x.rev != now.version || document.Hash(x.doc) != w.was[name][now.version]) {
 				w.t.Fatalf("watcher %d has %s as %+v, and it is at %d", n, name, x, now.version)
 			}
 		}

@@ -102,7 +102,7 @@ func TestShared(t *testing.T) {
 	expect(t, "and sure", told(b, one), "a current 7")
 }
 
-// V16, V18: what shows the same as before is no event. V13: a watcher that leaves takes all its documents along.
+// V16, V18: content that a watcher has is not sent again. V13: a watcher that leaves takes all its documents along.
 func TestSilence(t *testing.T) {
 	b := play()
 	w := &Watcher{}
@@ -121,7 +121,7 @@ func TestSilence(t *testing.T) {
 		b.Got(b.Reads(1, 9)[0], index, must(t)(Read(index, stored(t, "k", sig))))
 	}
 	set(20, "x")
-	expect(t, "the same again", told(b, w), "")
+	expect(t, "the same again", told(b, w), "a current 20")
 	set(21, "y")
 	expect(t, "something else", told(b, w), "a changes 21")
 	b.Silent(1, true, 1000)

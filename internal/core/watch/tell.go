@@ -143,9 +143,10 @@ func (b *Board) tell(it *item) (Event, bool) {
 	return e, true
 }
 
-// current tells a watcher once that what it has is what there is.
+// current confirms the content that a watcher has: once at first, and again whenever the document has that content under a newer
+// rev. The watcher needs the last rev for conditional writes (WATCH1).
 func (b *Board) current(it *item, e Event) (Event, bool) {
-	if it.fresh || !e.Fresh {
+	if newer := !e.State.Gone && e.State.Rev > it.rev; it.fresh && !newer || !e.Fresh {
 		return Event{}, false
 	}
 	it.fresh, it.sync = true, false

@@ -1,0 +1,20 @@
+package watch
+
+import "testing"
+
+// WATCH1: a document changes and changes back while its watcher lags behind. The watcher has the right content, but still has to
+// learn the last rev, without which its conditional writes fail.
+func TestWatcherLearnsTheRevOfRestoredContent(t *testing.T) {
+	b, w := play(), &Watcher{}
+	b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a"}})
+	told(b, w)
+	b.Got(b.Reads(1, 9)[0], 10, must(t)(Read(7, stored(t, "a", "before"))))
+	expect(t, "at first", told(b, w), "a whole 7")
+
+	b.Begin(1, 30) // the feed has lost the changes, as that of a live namespace does after a transaction
+	b.Checked(b.Checks(1, 9)[0], 30, false)
+	told(b, w)
+	b.Got(b.Reads(1, 9)[0], 30, must(t)(Read(20, stored(t, "a", "before"))))
+	expect(t, "after the change and its reversal", told(b, w), "a current 20")
+	expect(t, "later", told(b, w), "")
+}
