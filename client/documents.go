@@ -75,7 +75,7 @@ func (h *Heap) DropNamespace(ctx context.Context, name string) error {
 
 // Namespaces lists the namespaces in alphabetical order.
 func (h *Heap) Namespaces(ctx context.Context) ([]message.Table, error) {
-	d, err := h.decided(ctx)
+	d, err := h.catalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -395,7 +395,7 @@ func (h *Heap) DropDocument(ctx context.Context, name string, when uint64) error
 }
 
 // Documents lists documents of a namespace in the order of their ids, from one on or from where it would be. next is the id after the last
-// one, empty at the end.
+// one, empty at the end. The page shows the namespace as it was at one instant.
 func (h *Heap) Documents(ctx context.Context, ns, from string, most int) (rows []DocumentRow, next string, err error) {
 	if most < 1 || most > MaxTableList {
 		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", MaxTableList, most)
@@ -408,7 +408,7 @@ func (h *Heap) Documents(ctx context.Context, ns, from string, most int) (rows [
 		if begin, err = s.full(spaceKeys, begin); err != nil {
 			return err
 		}
-		all, err := h.scan(ctx, s, begin, append([]byte(s.id), spaceKeys+1), most+1)
+		all, after, err := h.listPage(ctx, s, begin, most)
 		if err != nil {
 			return err
 		}
@@ -420,10 +420,10 @@ func (h *Heap) Documents(ctx context.Context, ns, from string, most int) (rows [
 			}
 			rows[i] = DocumentRow{ID: id, Rev: r.Version, Size: r.Size}
 		}
-		if len(rows) > most {
-			rows, next = rows[:most], rows[most].ID
+		if after != nil {
+			next, err = s.key.Text(after[len(s.id)+1:])
 		}
-		return nil
+		return err
 	})
 	return rows, next, err
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"slices"
 
@@ -118,7 +117,7 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 			first, pages := pagesOf(c.off(x.Address), x.Length())
 			index = max(index, c.pages.Changed(first, pages, c.index))
 		case x.Kind == message.CheckKeys || x.Value == 0: // one may have come and gone; else its version tells
-			index = max(index, c.tables.newest)
+			index = max(index, c.tables.dropped.last(x, c.index))
 		}
 	}
 	return index
@@ -338,9 +337,10 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "company %s has pledges of %d transactions, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
 	}
 	items, _ := message.ParseItems(m.Data)
-	refused := c.admit(e, m, items)
-	if refused != nil {
-		return *refused
+	if !isRangeLock(e, items) {
+		if refused := c.admit(e, m, items); refused != nil {
+			return *refused
+		}
 	}
 	places, refused := c.place(items)
 	if refused != nil {
@@ -418,62 +418,6 @@ func transacts(op message.Op) bool {
 	return op == message.CHANGE || op == message.PLEDGE || op == message.LOOK
 }
 
-// pledged refuses to touch bytes that another transaction has pledged: to change them, or to rely on what it will change.
-func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refused *Result) {
-	if c.locks.Len() == 0 {
-		return nil
-	}
-	first, pages := pagesOf(off, n)
-	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		seen := l.page > first && c.locks.Has(lock{l.page - 1, l.by}) // compare with a pledge once, not for each of its pages
-		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
-			code := message.Retry
-			if transacts(m.Op) {
-				code = message.Conflict // two that wait for each other would wait for ever
-			}
-			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.by.txn, l.by.home)
-			r.Txn, r.Value = l.by.txn, uint64(l.by.home)
-			refused = &r
-		}
-		return refused == nil
-	})
-	return refused
-}
-
-// doubt makes the answer to a read one that is true only as long as some transactions have not committed: those that will change
-// what was read.
-func (c *Company) doubt(a *message.Message, off uint64) {
-	var last *pledge
-	first, pages := pagesOf(off, a.Size)
-	doubts := map[*pledge]bool{}
-	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
-		if l.by != last && !doubts[l.by] && l.by.touches(off, a.Size, false) {
-			doubts[l.by] = true
-			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
-		}
-		last = l.by
-		return true
-	})
-	if len(doubts) == 0 {
-		return
-	}
-	a.Status, a.Text = message.Retry, fmt.Sprintf("%s at %s wait for %d transactions; try again", message.SizeText(a.Size), a.Address, len(doubts))
-	if len(a.Data) > message.MaxData {
-		a.Data = nil
-	}
-}
-
-// byteRange is a range of the window that a pledge checks or changes.
-type byteRange struct {
-	off, n  uint64
-	changes bool
-}
-
-// touches says whether a pledge is about some of n bytes: at all if they are to change, else as what it will change.
-func (p *pledge) touches(off, n uint64, change bool) bool {
-	return slices.ContainsFunc(p.spans, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
-}
-
 // renounce gives the pledge of a transaction up, if there is one.
 func (c *Company) renounce(txn message.Txn) {
 	if p, is := c.pledges.Get(&pledge{txn: txn}); is {
@@ -526,6 +470,7 @@ func (f Config) changeable(m *message.Message) *Result {
 
 func (c *Company) loadChanges(r *reader) {
 	c.loadCells(r)
+	c.tables.dropped.loaded = c.index
 	for n := r.num(maxPledges, "number of pledges"); n > 0 && r.err == nil; n-- {
 		p := &pledge{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home of a pledge"))}
 		p.data = make([]byte, r.num(message.MaxData, "length of a pledge"))

@@ -52,14 +52,15 @@ func keyLockLess(a, b keyLock) bool {
 
 // tables are a company's keys and where their values lie.
 type tables struct {
-	cells  *btree.BTreeG[*cell]
-	newest uint64                 // version of all that were ever set. The next has the index of its entry, or one more if that is taken
-	space  *block.Space           // what is free in the stretches
-	locks  *btree.BTreeG[keyLock] // of single keys
-	ranges *btree.BTreeG[keyLock] // of several; there are few
-	read   []byte                 // memory of valueOf
-	merged []byte                 // and of what an edit makes of it
-	usage  usage                  // of the entry that is being applied
+	cells   *btree.BTreeG[*cell]
+	newest  uint64                 // version of all that were ever set. The next has the index of its entry, or one more if that is taken
+	space   *block.Space           // what is free in the stretches
+	locks   *btree.BTreeG[keyLock] // of single keys
+	ranges  *btree.BTreeG[keyLock] // of several; there are few
+	dropped dropLog
+	read    []byte // memory of valueOf
+	merged  []byte // and of what an edit makes of it
+	usage   usage  // of the entry that is being applied
 }
 
 func newTables(cfg Config) tables {
@@ -244,6 +245,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	old, found := c.tables.cells.Get(k)
 	if x.Kind == message.DropKey {
 		c.tables.cells.Delete(k)
+		c.tables.dropped.note(x.Key, e.index)
 	} else {
 		if len(x.Data) > 0 {
 			if err := c.pages.WriteAt(c.off(at), x.Data); err != nil {

@@ -1,0 +1,66 @@
+package company
+
+import (
+	"fmt"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// This file decides what a request may do with bytes that a prepared transaction has locked: CHANGE2.
+
+// pledged refuses to touch bytes that another transaction has pledged: to change them, or to rely on what it will change.
+func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refused *Result) {
+	if c.locks.Len() == 0 {
+		return nil
+	}
+	first, pages := pagesOf(off, n)
+	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
+		seen := l.page > first && c.locks.Has(lock{l.page - 1, l.by}) // compare with a pledge once, not for each of its pages
+		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
+			code := message.Retry
+			if transacts(m.Op) {
+				code = message.Conflict // two that wait for each other would wait for ever
+			}
+			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.by.txn, l.by.home)
+			r.Txn, r.Value = l.by.txn, uint64(l.by.home)
+			refused = &r
+		}
+		return refused == nil
+	})
+	return refused
+}
+
+// doubt makes the answer to a read one that is true only as long as some transactions have not committed: those that will change
+// what was read.
+func (c *Company) doubt(a *message.Message, off uint64) {
+	var last *pledge
+	first, pages := pagesOf(off, a.Size)
+	doubts := map[*pledge]bool{}
+	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
+		if l.by != last && !doubts[l.by] && l.by.touches(off, a.Size, false) {
+			doubts[l.by] = true
+			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
+		}
+		last = l.by
+		return true
+	})
+	if len(doubts) == 0 {
+		return
+	}
+	a.Status, a.Text = message.Retry, fmt.Sprintf("%s at %s wait for %d transactions; try again", message.SizeText(a.Size), a.Address, len(doubts))
+	if len(a.Data) > message.MaxData {
+		a.Data = nil
+	}
+}
+
+// byteRange is a range of the window that a pledge checks or changes.
+type byteRange struct {
+	off, n  uint64
+	changes bool
+}
+
+// touches says whether a pledge is about some of n bytes: at all if they are to change, else as what it will change.
+func (p *pledge) touches(off, n uint64, change bool) bool {
+	return slices.ContainsFunc(p.spans, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
+}
