@@ -12,6 +12,7 @@ type deal struct {
 	s     *session
 	acts  []act
 	alone bool // it reads one account, and commits nothing
+	skews bool // it only checks one key while it changes another
 	until int64
 	call  int64 // moment
 	asked bool  // its home may have committed
@@ -32,7 +33,7 @@ type act struct {
 	saw, version uint64
 }
 
-// useBank moves money, or reads one account or all of them.
+// useBank moves money, reads one account or all of them, or changes one key depending on another.
 func (c *client) useBank() {
 	b := c.w.bank
 	b.begun++
@@ -45,18 +46,32 @@ func (c *client) useBank() {
 	if c.w.odds(4) { // the last transfer is taken back, so that words have again what they had
 		from, to, n = b.last.to, b.last.from, b.last.n
 	}
-	switch c.w.dice.IntN(5) {
+	switch c.w.dice.IntN(7) {
 	case 0:
 		d.alone = true
 		d.acts = []act{{x: b.accounts[from], reads: true}}
 	case 1:
 		d.readAll()
+	case 2, 3:
+		d.checkOneChangeOther(n)
 	default:
 		b.last.from, b.last.to, b.last.n = from, to, n
 		d.acts = []act{{x: b.accounts[from], reads: true, add: -n}, {x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}}
 		d.chooseLot()
 	}
 	d.start(c.patience())
+}
+
+// checkOneChangeOther checks one key and adds to another. All clients use the same two keys, in both directions, so that
+// transactions overlap in the way that causes write skew unless checks lock their keys.
+func (d *deal) checkOneChangeOther(n uint64) {
+	accounts := d.c.w.bank.accounts
+	checked, changed := accounts[1], accounts[3] // the keys of two companies
+	if d.c.w.odds(2) {
+		checked, changed = changed, checked
+	}
+	d.skews = true
+	d.acts = []act{{x: checked, reads: true}, {x: changed, reads: true, add: n}}
 }
 
 func (d *deal) readAll() {
@@ -370,6 +385,9 @@ func (d *deal) committed() {
 	d.keep(d.c.w.moment())
 	d.asked = false
 	d.c.w.did(dealtWide)
+	if d.skews {
+		d.c.w.did(checkedOnly)
+	}
 	s, seq := d.s, d.txn.Seq
 	s.conclude(d.order[0], d.txn, d.order[1:], attemptLong, func(bool) { s.finished(seq) })
 	d.end()

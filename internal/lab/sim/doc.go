@@ -38,7 +38,7 @@
 //	SIM14 A snapshot is all companies at one instant: somebody who counts up in one after the other is found nowhere else than he
 //	    was. All owners draw the same image of a company, and the same bytes again while it is held.
 //	SIM15 All transactions over words and keys of all companies have one order that explains what they have read and agrees with
-//	    time. So money that moves between accounts is neither made nor lost.
+//	    time. So money that moves between accounts is neither made nor lost, and there is no write skew.
 //	SIM16 An edit of a document is done once, however often and by whomever it is sent. One that was acknowledged is in the document.
 //	SIM17 So it is with those that devices have made offline, too. What was replaced or removed does not come back by them.
 //	SIM18 An acknowledged edit is in the document, except for the changes that its report names. Its writer is told of entries that it
@@ -68,6 +68,8 @@
 // The seed chooses who plays and which classes of faults there are; each seed has another set, so that no
 // class hides another. One generator makes all dice, one heap orders all that happens by time and number, and
 // no order is a map's. The trace is hashed: equal configs have equal hashes.
+//
+// The seed also chooses the format of log entries: the latest, format 5, or an upgrade during the history (format.go).
 //
 // Shrink leaves out faults, clients and operations while a history still breaks the same invariant, with
 // other dice each time; the story that is left has the lines about the allocation, word or register in

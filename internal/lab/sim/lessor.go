@@ -142,7 +142,7 @@ func (o *owner) strays(term uint64) {
 	if o.heap == nil || !w.has(Deposed) || !w.has(Leases) {
 		return
 	}
-	b := &message.Batch{Origin: o.origin, Term: term, Node: o.n.id}
+	b := &message.Batch{Format: o.format(), Origin: o.origin, Term: term, Node: o.n.id}
 	for _, l := range o.heap.AllLeases() {
 		b.Messages = append(b.Messages, expiry(g.id, term, l.Token))
 	}

@@ -265,7 +265,7 @@ func (o *owner) propose() {
 			return
 		}
 		o.number++
-		b := &message.Batch{Origin: o.origin, Number: o.number, Term: o.term, Node: o.n.id,
+		b := &message.Batch{Format: o.format(), Origin: o.origin, Number: o.number, Term: o.term, Node: o.n.id,
 			Elapsed: uint64(o.g.w.now - o.last), Messages: make([]*message.Message, len(o.queue))}
 		for i, q := range o.queue {
 			b.Messages[i] = q.m

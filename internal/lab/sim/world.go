@@ -42,6 +42,8 @@ type world struct {
 	names   uint64  // last client id given
 	origins uint64  // last origin of batches given
 
+	upgradeAt int64 // when the first node begins to propose in the latest format
+
 	ops, unknown int
 	deeds        Deeds
 	late         lateness
@@ -87,6 +89,7 @@ func newWorld(c Config) *world {
 	w := &world{cfg: c, dice: rand.New(rand.NewPCG(c.Seed, c.Salt)), calm: true, hash: 0xcbf29ce484222325,
 		places: map[place][][]message.Member{}}
 	w.sheet = &sheet{w: w, done: map[string]*deedOf{}, sigs: map[string]bool{}}
+	w.chooseFormat()
 	w.cast()
 	return w
 }
