@@ -26,6 +26,7 @@ type judge struct {
 	torn   bool               // other links may be cut, too
 	near   [][]message.NodeID // by node, its direct links; nil until somebody asks
 	relays []bool             // by node
+	full   string             // which companies are nearly full, for the verdict
 	report Report
 }
 
@@ -46,6 +47,7 @@ func Judge(v View) Report {
 		j.report.Companies = append(j.report.Companies, c)
 		needs = append(needs, wants...)
 	}
+	j.capacities()
 	j.guard()
 	j.distances()
 	wants := j.registers()
@@ -215,6 +217,9 @@ func (j *judge) verdict(needs []need) {
 		r.Verdict = fmt.Sprintf("healthy: %s, %s, all there", count(len(j.d.Present()), "node"), count(len(r.Companies)-1, "company"))
 		if n, all := r.Cluster.Answering, len(j.d.Present()); n < all { // others have taken the places of the rest
 			r.Verdict = fmt.Sprintf("healthy: %s, none lacks an owner; %d of %s answer", count(len(r.Companies)-1, "company"), n, count(all, "node"))
+		}
+		if j.full != "" {
+			r.Verdict += "; " + j.full
 		}
 		if len(r.Warnings) > 0 {
 			r.Verdict += fmt.Sprintf("; %s", count(len(r.Warnings), "warning"))
