@@ -45,9 +45,9 @@ func TestFullSaysWhereThereIsRoom(t *testing.T) {
 }
 
 func TestFullNamesWhoWasNotAsked(t *testing.T) {
-	all := []space{{1, 1 << 20, []message.NodeID{0, 1, 2}, false}, {2, 1 << 20, []message.NodeID{1, 2, 3}, true}}
+	all := []space{{1, 1 << 20, 1 << 20, []message.NodeID{0, 1, 2}, false}, {2, 1 << 20, 1 << 20, []message.NodeID{1, 2, 3}, true}}
 	for i := range 6 {
-		all = append(all, space{message.CompanyID(3 + i), 4096, []message.NodeID{4}, false})
+		all = append(all, space{message.CompanyID(3 + i), 4096, 1 << 20, []message.NodeID{4}, false})
 	}
 	err := full(2<<20, all)
 	s := err.Error()
