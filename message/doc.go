@@ -438,7 +438,9 @@
 // with value 1 is the launcher's own. Any other answer comes from a node that could not pass the order on; the client
 // then asks the next node. Token is the number of the cluster that is meant, or 0:
 //
-//	18  DIE, 19 REVIVE, 20 PAUSE, 21 RESUME        REVIVE: size 1 asks for an empty disk; data may say to wait first
+//	18  DIE, 19 REVIVE, 20 PAUSE, 21 RESUME        REVIVE: size 1 asks for an empty disk; data may say to wait first.
+//	                                               DIE: size 1 also ends the node's mapd, 2 is a power failure, 3 both;
+//	                                               size 2 with value 1024 takes all nodes, and starts them again
 //	54  FAULT, 55 HEAL, 56 FAULTS, 57 CORRUPT      faults that last, and bits flipped in the files of a dead node.
 //	                                               FAULTS with size 1 tells what became of all processes
 //	71  NODEADD, 72 NODEREMOVE                     another node; a node that is drained and let go

@@ -28,7 +28,7 @@ const (
 	LEADEROK    // the election of Company is over: Final leads in Term
 	LEADERAGAIN // the leader you named is dead: ask again
 
-	DIE    // end Final's process with SIGKILL; Size 1: its mapd, too
+	DIE    // end Final's process with SIGKILL; Size: DieMachine, DiePower
 	REVIVE // start Final's process again
 	PAUSE  // stop Final's process with SIGSTOP; Size 1: its mapd, too
 	RESUME // continue Final's process with SIGCONT

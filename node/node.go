@@ -108,7 +108,8 @@ type Node struct {
 	electMu  sync.Mutex
 	election *election.History
 
-	unheard unheard
+	unheard  unheard
+	inflight inflight // repeatable requests that are not answered yet
 
 	nameTasks  [2]atomic.Int32 // running tasks about names: for the directory, and for all other companies
 	nameSweeps sync.Map        // the set of companies whose names are being swept
@@ -120,6 +121,8 @@ type Node struct {
 
 	disk  faultfs.Switch // under the log and the registers
 	clock atomic.Int64   // nanoseconds that this node's clock is wrong by
+
+	replyLoss atomic.Uint64 // the share of replies that the fault `drop replies` takes, as the bits of a float64
 
 	open      atomic.Bool   // the owners are there: requests can be answered
 	moving    atomic.Bool   // a task moves registers

@@ -249,10 +249,14 @@ func registerVerbs() []verb {
 
 func clusterVerbs() []verb {
 	return []verb{
-		{name: "kill", forms: []string{"ID [--for DURATION] [--machine] [--yes]"}, run: (*Shell).kill, long: true,
-			does:     "kills a node's process with SIGKILL",
-			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time.",
-			examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s"}},
+		{name: "kill", forms: []string{"ID [--power] [--for DURATION] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, long: true,
+			does: "kills a node's process with SIGKILL",
+			each: []string{
+				"kills a node's process, with SIGKILL or by a power failure",
+				"cuts the power of all nodes at once, and restarts them",
+			},
+			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up.",
+			examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
 		{name: "revive", forms: []string{"ID [--wipe] [--yes]"}, run: (*Shell).revive, long: true,
 			does:     "starts a dead node; returns when it has caught up",
 			more:     "--wipe first deletes what the node keeps on its disk; an interactive shell asks before that.",
