@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -108,7 +107,8 @@ func upCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up [DOTFILE]",
 		Short: "start a cluster and open a shell on it",
-		Long: `up starts nodes as processes, waits until every company has a leader, and opens a shell. Leaving the shell
+		Long: `up starts nodes as processes, waits until every company has a leader, and opens a shell. If a company in
+--data has lost its majority, the shell opens anyway, so that you can repair it. Leaving the shell
 stops every node. DOTFILE gives the links between nodes as an undirected graph of node ids, such as
 graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }. Nodes without a link send along the shortest path.`,
 		Args: cobra.MaximumNArgs(1),
@@ -326,7 +326,7 @@ type running struct {
 // renewal is how long before certificates expire the user is told.
 const renewal = 30 * 24 * time.Hour
 
-// startCluster starts the nodes, shows how it goes, and returns when every company has a leader.
+// startCluster starts the nodes, shows how it goes, and returns when every company has a leader or cannot get one.
 func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *running, err error) {
 	begin := time.Now()
 	_, old, _ := cluster.Kept(cfg.Data) // what is wrong with it, the launcher says
@@ -384,10 +384,17 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	c.heap = c.conn.Heap
 	c.registry.Store(c.heap)
 	c.launcher.OnPeers(c.conn.SetPeers)
-	if err := waitForLeaders(ctx, c.heap, show); err != nil {
+	leaderless, err := waitForLeaders(ctx, c.heap, c.launcher, show)
+	if err != nil {
 		return nil, err
 	}
 	show.done()
+	if leaderless != "" {
+		if !old { // a new cluster has nothing to repair
+			return nil, fmt.Errorf("gave up after a minute: %s", leaderless)
+		}
+		cfg.Notice(leaderless + "; `status` shows what is missing. Use `revive` for nodes that still have their files, and `recover` if a majority is lost for good")
+	}
 	listening, stop := context.WithCancel(context.Background())
 	c.listen = stop
 	c.listens.Go(func() { succession(listening, c.launcher.Chronicle, c.heap, cfg.Notice) }) // ends in Close
@@ -437,37 +444,6 @@ func kept(cfg cluster.Config, old bool) string {
 		return "the data is kept in " + cfg.Data
 	}
 	return "the data is kept in " + cfg.Data + ", which is new"
-}
-
-// waitForLeaders returns when every company has one.
-func waitForLeaders(ctx context.Context, heap *client.Heap, show *progress) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		companies, err := heap.Companies(ctx)
-		var without []string
-		for _, c := range companies {
-			if c.Leader == nil {
-				without = append(without, c.ID.String())
-			}
-		}
-		if err == nil && len(without) == 0 {
-			return nil
-		}
-		show.say(fmt.Sprintf("%d of %d companies have a leader", len(companies)-len(without), len(companies)))
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.Canceled) {
-				return errors.New("canceled")
-			}
-			text := "companies " + strings.Join(without, ", ") + " have no leader"
-			if r, err := heap.Status(context.WithoutCancel(ctx)); err == nil {
-				text = "the cluster is " + r.Verdict
-			}
-			return fmt.Errorf("gave up after a minute: %s", text)
-		}
-	}
 }
 
 // Close stops the cluster. Nothing of it is left behind.

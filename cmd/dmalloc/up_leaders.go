@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/cluster"
+	"dmalloc/message"
+)
+
+// leadersWait is how long a start waits for companies that may still elect a leader.
+const leadersWait = time.Minute
+
+// waitForLeaders waits until every company has a leader, except those that cannot elect one because too many of their
+// owners are dead. It returns a description of the companies without a leader, or "" if there are none.
+func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *cluster.Launcher, show *progress) (string, error) {
+	wait, cancel := context.WithTimeout(ctx, leadersWait)
+	defer cancel()
+	leaderless := "no node has reported a leader"
+	for {
+		if companies, err := heap.Companies(wait); err == nil {
+			nodes, _ := launcher.Nodes(wait) // without them, no node counts as dead
+			without := slices.DeleteFunc(slices.Clone(companies), func(c client.Company) bool { return c.Leader != nil })
+			leaderless = describeLeaderless(without)
+			if !slices.ContainsFunc(without, func(c client.Company) bool { return mayElect(c.Owners, nodes) }) {
+				return leaderless, nil
+			}
+			show.say(fmt.Sprintf("%d of %d companies have a leader", len(companies)-len(without), len(companies)))
+		}
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-wait.Done():
+			if ctx.Err() != nil {
+				return "", errors.New("canceled")
+			}
+			return leaderless, nil
+		}
+	}
+}
+
+// mayElect reports whether a majority of the owners is not known to be dead.
+func mayElect(owners []message.NodeID, nodes []client.Node) bool {
+	dead := 0
+	for _, n := range nodes {
+		if n.State == cluster.Dead && slices.Contains(owners, n.ID) {
+			dead++
+		}
+	}
+	return 2*dead < len(owners)
+}
+
+func describeLeaderless(companies []client.Company) string {
+	var ids []string
+	for _, c := range companies {
+		ids = append(ids, c.ID.String())
+	}
+	switch len(ids) {
+	case 0:
+		return ""
+	case 1:
+		return "company " + ids[0] + " has no leader"
+	}
+	return "companies " + strings.Join(ids, ", ") + " have no leader"
+}
