@@ -34,6 +34,7 @@ type album struct {
 
 	drawn map[message.CompanyID]*company.Drawn // only run uses it
 	loads loads
+	timer snapTimer // only watch uses it
 }
 
 type cutID struct {

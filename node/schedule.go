@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dmalloc/message"
@@ -12,16 +13,17 @@ const (
 	snapAgain = 10 * time.Second // after one that failed
 )
 
-// snapOnTime has the directory's leader take the snapshots that the cluster takes by itself.
+// snapOnTime has the directory's leader take the scheduled snapshots. Every node follows them, because it may lead next.
 func (n *Node) snapOnTime() {
-	r := n.host.Replica(0)
-	if r == nil || !r.Leads() {
+	if n.snapping.Load() || !n.admitted() { // the directory may not show the last snapshot yet
 		return
 	}
-	d := n.directory.Load()
-	if d.Schedule == nil || !isDue(d, n.now()) || !n.snapping.CompareAndSwap(false, true) {
+	d, uptime := n.directory.Load(), time.Since(n.started)
+	n.album.timer.observe(d.Snapshots, uptime, n.now())
+	if r := n.host.Replica(0); r == nil || !r.Leads() || d.Schedule == nil || !n.album.timer.start(*d.Schedule, uptime) {
 		return
 	}
+	n.snapping.Store(true)
 	started := n.spawn(func() {
 		defer n.snapping.Store(false)
 		ctx, cancel := context.WithTimeout(n.ctx, snapTime)
@@ -40,14 +42,44 @@ func (n *Node) snapOnTime() {
 	}
 }
 
-// isDue says whether the schedule wants a snapshot now. One that says it was taken later than now is of a wrong clock.
-func isDue(d *message.Directory, now time.Time) bool {
-	last := time.Time{}
-	for _, s := range d.Snapshots {
+// snapTimer decides when a scheduled snapshot is due. Each such snapshot evicts the oldest one, so a wrong wall clock must
+// not make them more frequent: the timer measures the interval in uptime, which cannot be set.
+//
+// The wall clock is read once, for the age of a snapshot from before this process started. If it is wrong then, one
+// snapshot is early, or late by at most one interval.
+type snapTimer struct {
+	observed bool
+	known    []string      // IDs of the scheduled snapshots at the last observation
+	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
+	began    time.Duration // uptime at which this node began to take one; 0 if it has not since the last observation
+}
+
+// observe takes in the directory's list of snapshots.
+func (t *snapTimer) observe(all []message.Snapshot, uptime time.Duration, wall time.Time) {
+	var ids []string
+	var newest message.Snapshot
+	for _, s := range all {
 		if s.Scheduled {
-			last = time.UnixMilli(s.TakenMS)
+			ids, newest = append(ids, s.ID), s
 		}
 	}
-	every := time.Duration(d.Schedule.EveryMS) * time.Millisecond
-	return now.Sub(last) >= every || last.Sub(now) > every
+	switch {
+	case len(ids) == 0 || slices.Contains(t.known, newest.ID):
+	case !t.observed:
+		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
+	case t.began != 0: // so that the time it took does not add to the interval
+		t.last = t.began
+	default:
+		t.last = uptime
+	}
+	t.observed, t.known, t.began = true, ids, 0
+}
+
+// start reports whether a snapshot is due, and if so records that this node takes it.
+func (t *snapTimer) start(s message.Schedule, uptime time.Duration) bool {
+	if len(t.known) > 0 && t.last > uptime-time.Duration(s.EveryMS)*time.Millisecond {
+		return false
+	}
+	t.began = uptime
+	return true
 }
