@@ -9,32 +9,37 @@ import (
 // logsMore is the format from which on the logs of companies have more than older programs know.
 const logsMore = 5
 
-// beyond says what clusters of older formats lack that a message asks for; "" if they have it.
-func beyond(m *message.Message) string {
+// formatFor returns the oldest format whose programs can all apply m to a company of the heap, and what older formats
+// lack. It returns 0 if every format has it. The directory checks its own operations when it applies them.
+func formatFor(m *message.Message) (format int, lacks string) {
 	switch m.Op {
+	case message.TAG:
+		return 6, "names are not tied to allocations"
 	case message.MALLOC, message.RESERVE, message.COMMIT:
 		if m.Length != 0 {
-			return "allocations have no acks of their own"
+			return logsMore, "allocations have no acks of their own"
 		}
-	case message.CHANGE, message.PLEDGE, message.FULFIL:
-		return "there are no transactions and no tables"
+	case message.CHANGE, message.PLEDGE, message.FULFIL, message.PAGEOUT:
+		return logsMore, "there are no transactions and no tables"
 	case message.MAP:
-		return "nothing can be mapped"
+		return logsMore, "nothing can be mapped"
+	case message.SNAP:
+		return logsMore, "there are no snapshots"
 	}
 	if m.Flags&message.Receipt != 0 {
-		return "there are no receipts"
+		return logsMore, "there are no receipts"
 	}
-	return ""
+	return 0, ""
 }
 
-// may refuses what a cluster cannot log because older programs can open it: they would not understand it.
+// may refuses a request that older programs could not apply, as long as the cluster's format admits those programs.
 func (n *Node) may(m *message.Message, reply func(*message.Message)) bool {
-	lacks := beyond(m)
-	if lacks == "" {
+	needed, lacks := formatFor(m)
+	if needed == 0 {
 		return true
 	}
 	f := n.directory.Load().Format()
-	if f >= logsMore {
+	if f >= needed {
 		return true
 	}
 	reply(m.Answer(message.Unsupported, fmt.Sprintf("this cluster keeps format %d, in which %s; nothing was done; the command upgrade raises it", f, lacks)))
