@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
@@ -9,6 +11,9 @@ import (
 
 // fetchNames is how many pieces are asked for at once: pages of them fill a message.
 const fetchNames = 128
+
+// fetchRounds is how often a silent node is asked for a piece that no other node has.
+const fetchRounds = 3
 
 // Pieces reads pieces of snapshots from the nodes, whichever has them: it asks the first, and the others for what that lacks or
 // has damaged. It is a Source of package image.
@@ -54,12 +59,19 @@ func (p *Pieces) Ask(names []PieceName) (answer func() ([]Piece, error)) {
 // some gives the first of these pieces, at least one.
 func (p *Pieces) some(names []image.Name) ([]image.Piece, error) {
 	last := message.Errorf(message.Missing, "piece %s of a snapshot is on no node that answers", names[0])
-	for _, n := range p.nodes {
+	queue, silent := slices.Clone(p.nodes), map[message.NodeID]int{}
+	for i := 0; i < len(queue); i++ {
+		n := queue[i]
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
 		a, err := p.h.call(p.ctx, n, m, statusMost)
 		if p.ctx.Err() != nil {
 			return nil, p.ctx.Err()
+		}
+		if errors.Is(err, errSilent) {
+			if silent[n]++; silent[n] < fetchRounds { // it may have the only copy, behind a short cut
+				queue = append(queue, n)
+			}
 		}
 		if err != nil || a.Status != message.Done {
 			continue

@@ -144,13 +144,19 @@ func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message,
 	h, own := r.heap, *m
 	own.Flags |= message.NeedCallback
 	alive, done := make(chan struct{}, 1), make(chan outcome, 1)
-	id := h.cfg.Carrier.Ask(to, &own, transport.Funcs(func() {
+	sink := transport.Funcs(func() {
 		select {
 		case alive <- struct{}{}:
 		default:
 		}
-	}, func(a *message.Message, err error) { done <- outcome{a, err} }), 0)
-	defer h.cfg.Carrier.Forget(id)
+	}, func(a *message.Message, err error) {
+		select {
+		case done <- outcome{a, err}:
+		default: // another copy was answered first
+		}
+	})
+	defer h.cfg.Carrier.Forget(h.cfg.Carrier.Ask(to, &own, sink, 0))
+	begin, resendAfter := time.Now(), resendLongest
 	timer := time.NewTimer(h.patience(to) << round)
 	defer timer.Stop()
 	for works := false; ; {
@@ -166,6 +172,10 @@ func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message,
 			}
 			if _, err := h.call(ctx, to, message.New(message.TEST), relayLives); err != nil {
 				return nil, errSilent
+			}
+			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher does each order only once
+				resendAfter *= 2
+				defer h.cfg.Carrier.Forget(h.cfg.Carrier.Ask(to, &own, sink, 0))
 			}
 			timer.Reset(relayLives)
 		case <-ctx.Done():

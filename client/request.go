@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/transport"
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -70,6 +70,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	if !m.Op.Logged() {
 		return h.again(ctx, company, m)
 	}
+	announceFormat(m)
 	if h.steps != nil {
 		return h.steps.do(ctx, h, company, m)
 	}
@@ -136,6 +137,9 @@ func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 }
 
 func (r *request) run(ctx context.Context) result {
+	if err := scope.Refuse(ctx); err != nil { // SCOPE1: methods that take part in a scope remove it first
+		return result{err: err}
+	}
 	for round := 0; ; round++ {
 		first, known := r.leader()
 		if known { // as it nearly always is, and does it: the list of all is not made then
@@ -464,43 +468,4 @@ func (h *Heap) startNode() message.NodeID {
 		return 0
 	}
 	return h.cfg.Home
-}
-
-type outcome struct {
-	m   *message.Message
-	err error
-}
-
-// start asks a node for who waits by a function.
-func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
-	id := h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, done), 0)
-	return func() { h.cfg.Carrier.Forget(id) }
-}
-
-// call asks one node directly, whoever leads: for what a node says of itself.
-func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, most time.Duration) (*message.Message, error) {
-	begin, trace := time.Now(), h.tracer()
-	m.Target, m.Final = to, to
-	if trace != nil {
-		m.Flags |= message.Traced
-		c := *m
-		trace(Event{After: 0, Message: &c})
-	}
-	done := make(chan outcome, 1)
-	cancel := h.start(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })
-	defer cancel()
-	timer := time.NewTimer(max(most, h.patience(to)))
-	defer timer.Stop()
-	select {
-	case o := <-done:
-		if trace != nil && o.m != nil {
-			c := *o.m
-			trace(Event{After: time.Since(begin), Message: &c})
-		}
-		return o.m, o.err
-	case <-timer.C:
-		return nil, errSilent
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 }

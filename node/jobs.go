@@ -175,7 +175,10 @@ func (n *Node) sendJob(ctx context.Context, to message.NodeID, q message.JobRequ
 	if deadline, ok := ctx.Deadline(); ok {
 		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
 	}
-	a, err := asker{carrier{n}}.Ask(ctx, to, m)
+	a, err := n.heap.Ask(ctx, to, m) // resends, which is safe until the job may write
+	if a != nil {
+		err = nil // refusals are handled below
+	}
 	wrote := "it has written nothing"
 	if err == nil && a.Flags&message.AskFirst != 0 {
 		e.writes = true

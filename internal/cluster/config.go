@@ -113,6 +113,7 @@ type Registry interface {
 	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // repeated with the same key it is the same node
 	Dismiss(ctx context.Context, id message.NodeID) error
 	Gone(ctx context.Context, id message.NodeID) error
+	CheckUpgrade(ctx context.Context) error
 	Raise(ctx context.Context) (format int, err error)
 }
 

@@ -67,6 +67,8 @@ func (r *roll) Gone(_ context.Context, id message.NodeID) error {
 	return nil
 }
 
+func (r *roll) CheckUpgrade(context.Context) error { return nil }
+
 func (r *roll) Raise(context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

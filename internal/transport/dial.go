@@ -69,7 +69,7 @@ func (o *outlet) connected() bool {
 func (o *outlet) run(ctx context.Context, q *queue, address string) {
 	t := o.link.t
 	t.count(dials)
-	nc, h, err := t.dial(ctx, address, hello{from: t.cfg.Self, to: o.link.node, version: Version, class: o.class,
+	nc, h, err := t.dial(ctx, address, hello{from: t.cfg.Self, to: o.link.node, version: t.offer(o.class), class: o.class,
 		cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation})
 	if err != nil {
 		t.count(dialsFailed)

@@ -50,6 +50,8 @@
 //	TRANSPORT9  A process that stood still has late requests in its sockets, and nobody knows which are late. So until a
 //	    connection has been empty a moment after the gap, Handle is told that its requests may be older, and none is passed on.
 //	    If the machine slept, the connection ends.
+//	TRANSPORT10 From cluster format 6 on, the hello of a Raft or bulk connection carries the format in place of the version.
+//	    A program that does not know that format refuses the connection, so it receives no log entries and no votes.
 //
 // Relaying: with a topology, frames go along a shortest path (route.go, pure); of equal ones, along the one with the lower
 // node. A node passes on a frame for another node, with its own id added. Relays keep nothing of what nodes send. They

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -104,11 +105,24 @@ func clean(b []byte) string {
 	return string(runes)
 }
 
+// offer returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but
+// 1, and nothing else in a hello, so the format takes the place of the version.
+func (t *Transport) offer(c class) uint8 {
+	if c != classMessage && t.cfg.Format != nil {
+		if f := t.cfg.Format(); f > directory.Unannounced {
+			return uint8(f)
+		}
+	}
+	return Version
+}
+
 // judge says why a hello is refused, nil if it is welcome.
 func (t *Transport) judge(h hello) *message.Error {
 	self := t.cfg.Self
 	switch {
-	case h.version != Version:
+	case h.version > directory.Latest && h.class != classMessage:
+		return message.Errorf(message.Unsupported, "the cluster has format %d, and the program of node %s supports formats up to %d; install the newer program", h.version, self, directory.Latest)
+	case h.version != Version && (h.version <= directory.Unannounced || h.class == classMessage):
 		return message.Errorf(message.Unsupported, "version %d of the protocol was offered, node %s speaks %d; use the same dmalloc on both sides", h.version, self, Version)
 	case h.class >= classes || (h.from == message.NoNode && h.class != classMessage):
 		return message.Errorf(message.InvalidArgument, "%s connections are not for a client", h.class)

@@ -41,6 +41,8 @@ type Config struct {
 	TLS    *TLS       // for all connections, in both directions; nil: none
 	Gap    *gap.Watch // knows when this process stood still (TRANSPORT9); nil: never
 	Limits Limits
+	// Format returns the cluster's format. It must not block. nil: any program may receive Raft's traffic (TRANSPORT10).
+	Format func() int
 }
 
 // Limits bound what a Transport holds and waits for. Zeros mean what stands here.

@@ -1,0 +1,86 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// A request without a reply is sent again after resendFirst, and then at doubling intervals up to resendLongest.
+const (
+	resendFirst   = 500 * time.Millisecond
+	resendLongest = 2 * time.Second
+)
+
+type outcome struct {
+	m   *message.Message
+	err error
+}
+
+// start sends the request to a node and calls done with the reply.
+func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
+	id := h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, done), 0)
+	return func() { h.cfg.Carrier.Forget(id) }
+}
+
+// call sends a request to one node, whoever leads, and returns errSilent if there is no reply within most. A link can
+// lose the request or the reply without any error, so call resends requests that are repeatable.
+func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, most time.Duration) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	begin, trace := time.Now(), h.tracer()
+	patience := h.patience(to)
+	interval := max(resendFirst, 2*patience)
+	var resend <-chan time.Time
+	if local := h.cfg.Runs != nil && to == h.cfg.Home; most > interval && !local && m.Repeatable() {
+		m.Client, m.Seq = h.id, rand.Uint64()|1
+		resend = time.After(interval)
+	}
+	m.Target, m.Final = to, to
+	if trace != nil {
+		m.Flags |= message.Traced
+		c := *m
+		trace(Event{After: 0, Message: &c})
+	}
+	done := make(chan outcome, 1)
+	deliver := func(a *message.Message, err error) {
+		select {
+		case done <- outcome{a, err}:
+		default: // another copy was answered first
+		}
+	}
+	defer h.start(to, m, deliver)()
+	forgetCopy := func() {} // only the original and the newest copy stay open
+	defer func() { forgetCopy() }()
+	timer := time.NewTimer(max(most, patience))
+	defer timer.Stop()
+	for {
+		select {
+		case o := <-done:
+			if trace != nil && o.m != nil {
+				c := *o.m
+				trace(Event{After: time.Since(begin), Message: &c})
+			}
+			return o.m, o.err
+		case <-resend:
+			forgetCopy()
+			forgetCopy = h.start(to, m, func(a *message.Message, err error) {
+				// An older node executes every copy, so it may be busy with the original.
+				if err == nil && a.Status != message.Busy || err != nil && message.CodeOf(err) != message.Busy {
+					deliver(a, err)
+				}
+			})
+			interval = max(interval, min(2*interval, resendLongest))
+			resend = time.After(interval)
+		case <-timer.C:
+			return nil, errSilent
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/server/owner"
+	"dmalloc/message"
+)
+
+// Every member must run a program that supports the cluster's format. These checks run before the log, not when an entry
+// is applied, because released programs apply the same log and must reach the same state.
+
+// surveyTime is how long members get to say which formats they support.
+const surveyTime = 2 * time.Second
+
+// admitProgram handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
+func admitProgram(n *Node, m *message.Message, reply func(*message.Message)) {
+	d := n.directory.Load()
+	supported := directory.Announced(m)
+	if supported >= d.Format() {
+		directoryLogged(n, m, reply)
+		return
+	}
+	code := message.InvalidArgument
+	if m.Op == message.BOOT {
+		code = message.Corrupt // the only refusal at which released programs exit
+		n.dismissNewcomer(d, m)
+	}
+	reply(m.Answer(code, fmt.Sprintf("the cluster has format %d, and this node's program supports formats up to %d; install the program that the other nodes run, and start the node again", d.Format(), supported)))
+}
+
+// dismissNewcomer removes the sender of a refused BOOT if it has never started. It was admitted because its ADMIT did not
+// show how old its program is, and would otherwise stay a dead member.
+func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
+	var said message.Node
+	if json.Unmarshal(boot.Data, &said) != nil || !neverStarted(d.Node(said.ID)) {
+		return
+	}
+	n.spawn(func() {
+		ctx, cancel := context.WithTimeout(n.ctx, planTime)
+		defer cancel()
+		current, err := n.heap.Decided(ctx) // d may be older than the node's first start
+		if err == nil && neverStarted(current.Node(said.ID)) {
+			err = n.heap.Dismiss(ctx, said.ID)
+		}
+		if err != nil && n.ctx.Err() == nil {
+			n.cfg.Log.Warn("remove a node whose program is too old", "node", said.ID, "error", err)
+		}
+	})
+}
+
+// neverStarted reports whether a node was admitted, but the directory has accepted no BOOT from it.
+func neverStarted(x *message.Node) bool {
+	return x != nil && x.Key != 0 && x.Boot == 0 && x.Incarnation == 0
+}
+
+// answerFormat handles FORMAT.
+func answerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
+	if m.Value != 0 {
+		n.checkUpgrade(m, reply, func() { reply(m.Answer(message.Done, "")) })
+		return
+	}
+	a := m.Answer(message.Done, "")
+	a.Value = directory.Latest
+	reply(a)
+}
+
+// upgradeFormat handles UPGRADE.
+func upgradeFormat(n *Node, m *message.Message, reply func(*message.Message)) {
+	n.checkUpgrade(m, reply, func() { directoryLogged(n, m, reply) })
+}
+
+// checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
+func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), allowed func()) {
+	r := n.host.Replica(0)
+	if m.Company = 0; r == nil {
+		n.elsewhere(m, reply)
+		return
+	}
+	decide := func(a *message.Message) {
+		if a.Status == message.Done {
+			allowed()
+		} else {
+			reply(a)
+		}
+	}
+	read := *m
+	read.Op = message.DIRECTORY
+	r.Read(&read, func(a *message.Message) { // only the leader knows all members
+		if a.Status != message.Done {
+			reply(a)
+			return
+		}
+		n.slot(m, decide, surveyTime, func(ctx context.Context) (*message.Message, error) { return n.survey(ctx, r, m), nil })
+	})
+}
+
+// survey asks all members for their formats, and returns the verdict on an upgrade to m.Value.
+func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
+	var (
+		d        *message.Directory
+		programs directory.Programs
+		index    uint64
+	)
+	r.View(func(state owner.Machine) {
+		if s, ok := state.(*owner.Directory); ok {
+			d, programs, index = s.Current(), s.Programs(), s.Index()
+		}
+	})
+	if d == nil {
+		return m.Answer(message.Unavailable, fmt.Sprintf("node %s no longer owns the directory; try again", n.cfg.ID))
+	}
+	if m.Value <= uint64(d.Format()) || m.Value > directory.Latest { // the directory itself answers these
+		return m.Answer(message.Done, "")
+	}
+	members := d.Present()
+	objections := make([]string, len(members))
+	var wg sync.WaitGroup
+	for i, x := range members {
+		if !neverStarted(&x) { // BOOT checks those
+			wg.Go(func() { objections[i] = n.objection(ctx, x.ID, programs[x.ID], int(m.Value)) })
+		}
+	}
+	wg.Wait()
+	objections = slices.DeleteFunc(objections, func(s string) bool { return s == "" })
+	if len(objections) == 0 {
+		return m.Answer(message.Done, "")
+	}
+	const mostNamed = 3
+	text := strings.Join(objections[:min(len(objections), mostNamed)], "; ")
+	if more := len(objections) - mostNamed; more > 0 {
+		text += fmt.Sprintf(" (and %d more nodes)", more)
+	}
+	a := m.Answer(message.Unsupported, fmt.Sprintf("cannot upgrade to format %d: %s; nothing was changed; start each such node with the new program, or use `node remove`", m.Value, text))
+	a.Index = index // without it, clients take Unsupported to mean "ask another node"
+	return a
+}
+
+// objection says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
+// last BOOT, or 0 if that is not known.
+func (n *Node) objection(ctx context.Context, id message.NodeID, announced, format int) string {
+	supported, runs := announced, "is unreachable and last ran"
+	switch a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT)); {
+	case a != nil && a.Status == message.Done:
+		supported, runs = int(a.Value), "runs"
+	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT
+		supported, runs = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced), "runs"
+	case announced == 0:
+		return fmt.Sprintf("node %s is unreachable, and its program is not known", id)
+	}
+	if supported >= format {
+		return ""
+	}
+	return fmt.Sprintf("node %s %s a program that supports formats up to %d", id, runs, supported)
+}

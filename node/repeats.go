@@ -1,0 +1,62 @@
+package node
+
+import (
+	"sync"
+
+	"dmalloc/message"
+)
+
+// mostRunning bounds the table of running requests. Beyond it, each copy of a request is executed.
+const mostRunning = 4096
+
+// inflight holds the repeatable requests that this node has not answered yet. A client resends such a request until it
+// gets a reply, and copies of a slow one must not each take a query slot or read the disk again.
+type inflight struct {
+	mu     sync.Mutex
+	copies map[requestID]func(*message.Message) // replies to the newest copy; nil while there is none
+}
+
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+// handle passes m to do, unless m is a copy of a running request: then it shares that request's reply.
+func (r *inflight) handle(m *message.Message, reply func(*message.Message), do func(*message.Message, func(*message.Message))) {
+	if m.Seq == 0 || !m.Repeatable() {
+		do(m, reply)
+		return
+	}
+	id := requestID{m.Client, m.Seq}
+	r.mu.Lock()
+	_, isCopy := r.copies[id]
+	full := len(r.copies) >= mostRunning
+	switch {
+	case isCopy:
+		r.copies[id] = reply
+	case r.copies == nil:
+		r.copies = map[requestID]func(*message.Message){id: nil}
+	case !full:
+		r.copies[id] = nil
+	}
+	r.mu.Unlock()
+	if isCopy {
+		return
+	}
+	do(m, func(a *message.Message) {
+		if a.Op != message.ALIVE {
+			if replyToCopy := r.finish(id); replyToCopy != nil {
+				replyToCopy(a)
+			}
+		}
+		reply(a)
+	})
+}
+
+func (r *inflight) finish(id requestID) (replyToCopy func(*message.Message)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	replyToCopy = r.copies[id]
+	delete(r.copies, id)
+	return replyToCopy
+}
