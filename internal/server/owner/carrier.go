@@ -60,6 +60,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 	t.votes.note(batch.Requests)
+	t.pacer.h.noticeLeaders(batch.Requests)
 	if batch.Requests = t.pacer.arriving(place{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
