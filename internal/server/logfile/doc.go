@@ -11,6 +11,7 @@
 //	LOGFILE3  A log that failed once takes and syncs nothing more: a later sync would vouch for what is missing.
 //	LOGFILE4  With a Journal, a log's sync is complete with the next Commit of that log. Short appends to several logs then
 //	    share one write, and a Replay brings them back into their logs after a crash.
+//	LOGFILE5  CheckLength finds a journal that was truncated to any length.
 //
 // No goroutine outlives a call. log.go says how a log is written, and why that is fast. Next: package owner, which gives the
 // file system to Dragonboat.

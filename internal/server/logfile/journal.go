@@ -40,6 +40,8 @@ type Journal struct {
 	record []byte
 	framed []byte
 	failed error
+
+	recorded int64 // the length of file, as recordLength wrote it last
 }
 
 // Commits counts how logs were made durable.
@@ -68,7 +70,7 @@ func NewJournal(path string, frame Framer, room []byte) (*Journal, error) {
 
 // begin puts an empty file in the journal's place. There is one at each moment, so one that is missing was lost.
 func (j *Journal) begin() error {
-	f, err := powerfs.OpenFile(j.path+".new", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -83,7 +85,7 @@ func (j *Journal) begin() error {
 	}
 	old := j.file
 	j.file = newLogFile(j.open(f), j.room)
-	j.file.unsynced = false
+	j.file.unsynced, j.file.alwaysRoom, j.recorded = false, true, 0
 	if old != nil {
 		return old.Close()
 	}
@@ -181,6 +183,9 @@ func (j *Journal) write(shared []share) error {
 	if err := j.file.durable(); err != nil {
 		return err
 	}
+	if err := j.recordLength(); err != nil {
+		return err
+	}
 	for _, s := range shared {
 		j.owing[s.logFile] = true
 		s.mu.Lock()
@@ -254,7 +259,10 @@ func (j *Journal) Close() error {
 		err = j.empty()
 	}
 	j.failed = os.ErrClosed
-	return errors.Join(err, j.file.Close())
+	if err != nil {
+		return errors.Join(err, j.file.disk.Close()) // with its room, which the recorded length includes
+	}
+	return j.file.Close()
 }
 
 // Piece is what a record of the journal has of one log. A record is any number of them:

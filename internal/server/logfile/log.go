@@ -55,13 +55,16 @@ type logFile struct {
 	journal *Journal // nil: none
 	name    string   // in the journal
 
+	// alwaysRoom makes every write that extends the file add room, so that the file's length seldom changes.
+	alwaysRoom bool
+
 	mu        sync.Mutex
 	base      int64  // where buffer belongs: the sector that written is in
 	buffer    []byte // what was appended from base on; its capacity is whole sectors, and it begins like one
 	own       []byte
 	lent      *[]byte // buffer, when it is not own
 	written   int64   // what was appended up to here is in the file; base+len(buffer) is the end of what was appended
-	filled    int64   // written around the page cache up to here, and so how long the file is; 0: nothing yet
+	filled    int64   // how long the file is with its room; 0: it has none
 	wished    bool    // a Sync waits for a Commit
 	wanted    int64   // of all up to here
 	journaled int64   // the journal has what is not written, up to here
@@ -146,6 +149,9 @@ func (f *logFile) put(sync bool) error {
 		if f.cached && f.failed == nil { // direct may have found that it must be
 			_, f.failed = f.disk.WriteAt(f.buffer[f.written-f.base:], f.written)
 			f.unsynced = true
+			if f.failed == nil && f.alwaysRoom && f.end() > f.filled {
+				f.addCachedRoom()
+			}
 		}
 		if f.failed != nil {
 			return f.failed
@@ -171,7 +177,7 @@ func (f *logFile) direct(sync bool) error {
 		f.disk.Reserve(f.base, f.reserved-f.base)
 	}
 	var more []byte
-	if to > f.filled && len(whole) <= roomUpTo {
+	if to > f.filled && (len(whole) <= roomUpTo || f.alwaysRoom) {
 		more = f.room[:min(max(to, leastRoom), mostRoom)]
 	}
 	err := f.disk.WriteDirect(whole, more, f.base, sync)
@@ -188,6 +194,20 @@ func (f *logFile) direct(sync bool) error {
 	f.filled = max(f.filled, to+int64(len(more)))
 	f.unsynced = f.unsynced || !sync
 	return nil
+}
+
+// addCachedRoom writes room after the log's end, through the page cache. A full disk is no failure: the append has fitted.
+func (f *logFile) addCachedRoom() {
+	end := f.end()
+	n, _ := f.disk.WriteAt(f.room[end%sector:min(max(end/sector*sector, leastRoom), mostRoom)], end)
+	f.filled = end + int64(n)
+}
+
+// length returns how long the file is, including its room.
+func (f *logFile) length() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return max(f.filled, f.written)
 }
 
 // throughCache leaves the rest of the log to the page cache, and takes the room out of the file.

@@ -29,12 +29,18 @@ func (s *sentinel) replay(want Journal) error {
 	path := filepath.Join(s.dir, journalFile)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == KeptJournal {
 		into := logfile.Replay{Dir: s.dir, Log: isLog}
-		err := tanlog.ReadRecords(path, into.Record)
+		err := logfile.CheckLength(path)
+		if err == nil {
+			err = tanlog.ReadRecords(path, into.Record)
+		}
 		if closed := into.Close(); err == nil {
 			err = closed
 		}
 		var ours *message.Error
+		var short *logfile.LengthError
 		switch {
+		case errors.As(err, &short):
+			return &tanlog.DamageError{File: short.File, Offset: short.Offset, Why: short.Why}
 		case errors.Is(err, logfile.ErrUnfit):
 			return &tanlog.DamageError{File: path, Why: err.Error()}
 		case errors.As(err, &ours):
