@@ -74,6 +74,9 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	if !utf8.ValidString(m.Text) {
 		return b, 0, malformed("text is not UTF-8")
 	}
+	if !m.idsInRange() {
+		return b, 0, malformed("the message names a company over %d or a node over %d", MaxCompany, MaxNodes-1)
+	}
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
 	head := len(b) - 4
 	var have field
@@ -141,6 +144,19 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fLength, m.Length)
 	binary.LittleEndian.PutUint32(b[head:], uint32(have))
 	return b, at, nil
+}
+
+// idsInRange reports whether Decode accepts the message's nodes and companies. An owner stops at a log entry that does
+// not decode, so none may be written.
+func (m *Message) idsInRange() bool {
+	ok := m.Company <= MaxCompany && max(wireNode(m.Source), wireNode(m.Target), wireNode(m.Final)) <= MaxNodes
+	for i := range m.Blocks {
+		ok = ok && m.Blocks[i].Company <= MaxCompany
+	}
+	for _, hop := range m.Path {
+		ok = ok && hop < MaxNodes
+	}
+	return ok
 }
 
 // Decode reads one message that fills b. The message's Data points into b.

@@ -58,11 +58,14 @@ func (s *sentinel) wrap() {
 }
 
 // heard is told of each failure, in the goroutine that met it.
-func (s *sentinel) heard(op, path string, cause error) {
+func (s *sentinel) heard(op, path string, cause error) { s.halt(s.explain(op, path, cause)) }
+
+// halt records the reason for which the node must end. Once Dragonboat runs, it reports the first reason and never returns.
+func (s *sentinel) halt(reason error) {
 	held := s.report != nil && s.armed.Load()
 	s.mu.Lock()
 	if s.err == nil {
-		s.err = s.explain(op, path, cause)
+		s.err = reason
 		if held { // before anyone else can see the failure: who gets it as an error finds it reported
 			s.report(s.err)
 		}
@@ -268,7 +271,7 @@ func (s *sentinel) name() {
 }
 
 // open opens Dragonboat's files. Our own goroutine does it, so that failures may return, and panics too.
-func (s *sentinel) open(cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
+func (s *sentinel) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = message.Errorf(message.Internal, "Dragonboat gave up: %v", r)
@@ -279,11 +282,13 @@ func (s *sentinel) open(cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err
 		if failure := s.failure(); failure != nil {
 			nh, err = nil, failure // whatever it started has nothing to do, and ends with the process
 		} else if err != nil {
-			err = fmt.Errorf("open the log in %s: %w", cfg.NodeHostDir, err)
+			err = fmt.Errorf("open the log in %s: %w", filepath.Join(s.dir, raftDir), err)
 		}
 		s.armed.Store(err == nil)
 	}()
-	cfg.Expert.FS = s.fs
+	if cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID); err != nil {
+		return nil, err
+	}
 	return dragonboat.NewNodeHost(cfg)
 }
 
@@ -305,7 +310,7 @@ func (s *sentinel) run(f func() error) error {
 	}
 }
 
-// resign ends the leadership of all replicas when the disk failed: requests that wait are answered, and
+// resign ends the leadership of all replicas after halt: requests that wait are answered, and
 // no new ones are taken.
 func (h *Host) resign() {
 	select {

@@ -15,15 +15,19 @@
 //	    Whatever did not reach the disk is not acknowledged.
 //	OWNER6  Whatever a start reads is synced before anything is built upon it. After a kill it may have been in the
 //	    system's memory only.
+//	OWNER7  An owner never skips an entry or a snapshot that it cannot apply. The node ends with one line that says why.
 //
 // OWNER11 to OWNER16 are in ballot.go, and ACKS1 to ACKS3, of changes that every owner must have, in acks.go.
 //
 //	OWNER17 What waited for a lane while this process stood still is refused, and nothing was done: it may be late.
+//	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
 //
 // Dragonboat gets its files through disk.go, which mends three habits of it; its comments say how:
 //   - When a write fails, it panics in a goroutine of its own, where no caller can recover, and so ends the process.
 //   - It recovers from a few other panics, and returns neither a host nor an error.
 //   - It does not start from half of a flag file, which a first start that was cut short can leave.
+//
+// paths.go translates the paths that Dragonboat uses, so that a node's directory can move and its host can be renamed.
 //
 // Refusals that depend on the company's state are made by Apply alone. A deposed owner that does not know it
 // would otherwise refuse what its successor has made possible.

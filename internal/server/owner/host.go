@@ -67,7 +67,8 @@ type Config struct {
 	// Keep is called before a snapshot lets a company's log be cut: what others know of entries must be on the disk then. With an
 	// error the log stays. nil: nobody keeps anything.
 	Keep func(message.CompanyID) error
-	// Failed hears once, and must not wait, that the disk failed: the process has to end. Without it Dragonboat panics.
+	// Failed is called once when the disk fails or an entry cannot be applied: the process has to end. It must not block.
+	// Without it Dragonboat panics.
 	Failed func(error)
 	// Leaving are the replicas whose Drop has begun: it may have been cut short anywhere.
 	Leaving []Seat
@@ -120,7 +121,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Together == nil {
 		cfg.Together = func(answer func()) { answer() }
 	}
-	dir := filepath.Join(cfg.Dir, "raft")
+	dir := filepath.Join(cfg.Dir, raftDir)
 	disk := newSentinel(cfg)
 	defer func() {
 		if err != nil {
@@ -161,9 +162,8 @@ func Open(cfg Config) (_ *Host, err error) {
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.Shards = uint64(cfg.Settings.LogShards)
 	shards := uint64(cfg.Settings.Executors)
-	h.nh, err = h.disk.open(config.NodeHostConfig{
+	h.nh, err = h.disk.open(cfg.Format(), config.NodeHostConfig{
 		DeploymentID:        cluster,
-		NodeHostDir:         dir,
 		RTTMillisecond:      uint64(ownTick.Milliseconds()),
 		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
@@ -171,7 +171,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   listener{h},
 		SystemEventListener: events{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.OnGrid},
+			LogDBFactory:     logFactory{disk.commit, cfg.OnGrid, election},
 			TransportFactory: &factory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -245,7 +245,8 @@ func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
 			return nil, err
 		}
 	}
-	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, keepFirst: h.cfg.Keep, state: state, waiting: map[uint64]chan []company.Result{}}
+	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, keepFirst: h.cfg.Keep, halt: h.disk.halt,
+		state: state, waiting: map[uint64]chan []company.Result{}}
 	h.outgrow(m, seat.Company)
 	r := newReplica(h, seat, m)
 	h.mu.Lock()

@@ -17,8 +17,9 @@ import (
 // logFactory makes tan's logs, without the syncs that Raft does not need, and read in pieces. Its name is that of the
 // log itself, for that is what the files say.
 type logFactory struct {
-	commit func(dirs ...string) error // completes the syncs that tan has asked for
-	onGrid bool                       // as in Config
+	commit   func(dirs ...string) error // completes the syncs that tan has asked for
+	onGrid   bool                       // as in Config
+	election time.Duration              // the election timeout
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -31,7 +32,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback,
 	if f.onGrid { // Dragonboat makes its tickers next
 		time.Sleep(grid.Until(grid.Beat))
 	}
-	return pieces{&stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, nil
+	return newReadCache(pieces{&stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }

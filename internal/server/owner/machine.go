@@ -66,6 +66,9 @@ func (d *Directory) Snapshot() io.WriterTo { return d.State.Snapshot() }
 
 func (d *Directory) Load(r io.Reader) (install func(), err error) {
 	s, err := directory.Load(r)
+	if err == nil {
+		err = knownFormat(s.Current().Format())
+	}
 	return func() { d.State = s }, err
 }
 
@@ -91,6 +94,7 @@ type machine struct {
 	observer   Observer
 	keepFirst  func(message.CompanyID) error // before the log is cut; may be nil
 	outgrown   func()                        // the log has outgrown the state: ask for a snapshot; must not wait
+	halt       func(error)                   // ends the node; may be nil
 
 	mu    sync.RWMutex // guards state: Apply and Load exclusively
 	state Machine
@@ -166,7 +170,7 @@ func answered(results []company.Result) {
 
 const mostResults = 1024 // whose memory is used again
 
-// Update applies committed entries. An entry that does not decode changes nothing, on every owner alike.
+// Update applies committed entries. It stops the node at one that this program cannot apply (OWNER7).
 func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	for i := range entries {
 		e := &entries[i]
@@ -174,10 +178,9 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		if e.Index != c.applied.Load()+1 {
 			c.shifts.Add(1)
 		}
-		b, err := c.batches.Read(e.Cmd)
+		b, err := readEntry(&c.batches, e.Cmd)
 		if err != nil {
-			c.applied.Store(e.Index)
-			continue
+			return nil, c.stop(entryName(e.Index), err)
 		}
 		c.mu.Lock()
 		if c.over {
@@ -290,7 +293,7 @@ func (w stopWriter) Write(p []byte) (int, error) {
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
 	install, err := c.state.Load(r) // nothing is applied meanwhile, and who asks how far this replica is gets an answer
 	if err != nil {
-		return err
+		return c.stop("a snapshot", err)
 	}
 	c.mu.Lock()
 	install()

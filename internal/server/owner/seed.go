@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -153,13 +154,16 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	if first > applied+1 {
 		return nil, message.Errorf(message.Busy, "company %s holds its state up to entry %d and its log from %d on; a snapshot is being loaded; try again", c.id, applied, first)
 	}
-	for _, e := range entries {
-		if c.over || e.Index <= c.applied.Load() {
-			continue
+	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.over || e.Index <= applied || len(command(e)) == 0 })
+	batches := make([]*message.Batch, len(entries))
+	for i, e := range entries { // decode all first, so that a refusal leaves the state unchanged
+		var err error
+		if batches[i], err = readEntry(new(message.BatchReader), command(e)); err != nil {
+			return nil, c.cannotApply(entryName(e.Index), err)
 		}
-		if b, err := message.DecodeBatch(command(e)); err == nil {
-			c.state.ApplyTo(new(company.Applied), indexIn(c.generation, e.Index), b)
-		}
+	}
+	for i, b := range batches {
+		c.state.ApplyTo(new(company.Applied), indexIn(c.generation, entries[i].Index), b)
 	}
 	c.over = true
 	return s.Seed(), nil

@@ -1,0 +1,43 @@
+package owner
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// knownFormat returns an error if a cluster format has rules that this program does not have.
+func knownFormat(format int) error {
+	if format > directory.Latest {
+		return fmt.Errorf("it has cluster format %d, and this program supports formats up to %d", format, directory.Latest)
+	}
+	return nil
+}
+
+// readEntry decodes an entry's command, if this program can apply it. Decoding rejects unknown operations and fields.
+func readEntry(r *message.BatchReader, cmd []byte) (*message.Batch, error) {
+	b, err := r.Read(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return b, knownFormat(b.Format)
+}
+
+func entryName(index uint64) string { return fmt.Sprintf("log entry %d", index) }
+
+// cannotApply explains why this owner cannot follow its company past an entry or a snapshot.
+func (c *machine) cannotApply(what string, cause error) error {
+	return message.Errorf(message.Unsupported, "this node cannot apply %s of company %s: %v; going on without it would serve wrong data. "+
+		"Start the node with the same dmalloc version as the others; if it has that version already, run `revive ID --wipe`", what, c.id, cause)
+}
+
+// stop ends the node (OWNER7). It does not return if the Host has a Failed callback, because Dragonboat would either
+// count the entry as applied or panic.
+func (c *machine) stop(what string, cause error) error {
+	err := c.cannotApply(what, cause)
+	if c.halt != nil {
+		c.halt(err)
+	}
+	return err
+}
