@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
 )
@@ -15,11 +16,11 @@ const avoidFor = 3 * time.Second
 
 // Malloc allocates size bytes, all of them zero. The address in its result is what the other methods take.
 //
-// It asks the company with the most room first. If no company has enough room for all of it, the allocation spans several;
-// it still has one range of addresses. InvalidArgument means that size is 0, and OutOfMemory that even all companies together have no
+// It asks the company with the most room first. If it does not fit in one company, or would nearly fill it, the allocation spans
+// several; it still has one range of addresses. InvalidArgument means that size is 0, and OutOfMemory that even all companies together have no
 // room; its text says how much is free, and where.
 func (h *Heap) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	return h.allocate(ctx, size, message.AcksAsSet)
+	return h.MallocWith(ctx, size, MallocOptions{})
 }
 
 // MallocOptions are what can be chosen for an allocation. The zero value chooses nothing.
@@ -32,6 +33,9 @@ type MallocOptions struct {
 
 // MallocWith is Malloc, or MallocNamed, with choices that hold for as long as the allocation lives.
 func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
+	if scope.Active(ctx) {
+		return h.mallocScoped(ctx, size, o)
+	}
 	if o.Name != "" {
 		return h.allocateNamed(ctx, size, o)
 	}
@@ -39,12 +43,21 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 }
 
 func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (message.Allocation, error) {
+	return h.allocateWith(ctx, size, MallocOptions{Acks: acks})
+}
+
+func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if size == 0 {
 		return message.Allocation{}, message.Errorf(message.InvalidArgument, "0 bytes cannot be allocated; ask for at least 1")
 	}
-	if acks == message.AcksAsSet && !asksReceipts(ctx) {
+	if o == (MallocOptions{}) && !asksReceipts(ctx) {
 		if a, ok := h.takeAside(ctx, size); ok {
 			return a, nil
+		}
+	}
+	if h.spreadsForHeadroom(ctx, size) {
+		if a, again, err := h.mallocSpanning(ctx, size, o); !again && message.CodeOf(err) != message.Busy {
+			return a, err
 		}
 	}
 	// Only a definite refusal moves the request to another company. One that may have been done is repeated where it was.
@@ -56,7 +69,10 @@ func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (me
 				break
 			}
 			tried[c] = true
-			a, err := h.mallocAt(ctx, c, size, acks)
+			a, err := h.mallocAt(ctx, c, size, o)
+			if _, final := err.(nameRefusal); final {
+				return a, err
+			}
 			switch message.CodeOf(err) {
 			case message.OutOfMemory:
 				continue
@@ -79,7 +95,7 @@ func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (me
 		if _, ok := h.roomiest(size, nil); ok && try < 2 {
 			continue
 		}
-		a, again, err := h.mallocSpanning(ctx, size, acks)
+		a, again, err := h.mallocSpanning(ctx, size, o)
 		if !again || try >= 4 {
 			return a, err
 		}
@@ -137,7 +153,7 @@ func (h *Heap) roomiest(size uint64, except map[message.CompanyID]bool) (message
 
 // mallocAt allocates in one company. While others could serve, a company without a leader gets only a
 // part of the caller's time.
-func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, acks message.Acks) (message.Allocation, error) {
+func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o MallocOptions) (message.Allocation, error) {
 	short, cancel := ctx, context.CancelFunc(func() {})
 	if len(h.directory().Companies) > 2 {
 		if deadline, ok := ctx.Deadline(); ok {
@@ -146,7 +162,8 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, a
 	}
 	defer cancel()
 	m := message.New(message.MALLOC)
-	m.Size, m.Length = size, uint64(acks)
+	m.Size, m.Length = size, uint64(o.Acks)
+	o.setName(m, h.directory())
 	h.number(m)
 	got := h.run(short, c, m)
 	if message.CodeOf(got.err) == message.Unavailable && !got.sent {
@@ -167,6 +184,9 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, a
 	if err != nil {
 		return message.Allocation{}, err
 	}
+	if answer.Status != message.Done && answer.Token != 0 {
+		return message.Allocation{}, nameRefusal{answer.Err()}
+	}
 	if answer.Status == message.OutOfMemory {
 		h.setRoom(c, answer.Value)
 		return message.Allocation{}, answer.Err()
@@ -175,7 +195,8 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, a
 		return message.Allocation{}, err
 	}
 	h.took(c, size)
-	return message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: acks}, nil
+	x := message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: o.Acks}
+	return h.finishNaming(ctx, x, o.Name, answer)
 }
 
 func (h *Heap) setRoom(c message.CompanyID, bytes uint64) {
@@ -211,8 +232,8 @@ func (h *Heap) survey(ctx context.Context) error {
 
 // mallocSpanning runs RESERVE, COMMIT and CONFIRM (package message, section 5). again says that the
 // picture of the room was wrong and a new try makes sense.
-func (h *Heap) mallocSpanning(ctx context.Context, size uint64, acks message.Acks) (a message.Allocation, again bool, err error) {
-	blocks, err := h.spread(size)
+func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions) (a message.Allocation, again bool, err error) {
+	blocks, err := h.planBlocks(size)
 	if err != nil {
 		return a, false, err
 	}
@@ -224,7 +245,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, acks message.Ack
 	// The transaction outlives the caller's patience: what was begun is ended either way.
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
-		m.Txn, m.Size, m.Value, m.Length = txn, blocks[i].Size, uint64(home), uint64(acks)
+		m.Txn, m.Size, m.Value, m.Length = txn, blocks[i].Size, uint64(home), uint64(o.Acks)
 		answer, err := h.do(ctx, blocks[i].Company, m)
 		if err == nil {
 			err = answer.Err()
@@ -241,9 +262,10 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, acks message.Ack
 	}
 	m := message.New(message.COMMIT)
 	m.Txn, m.Size, m.Value = txn, size, blocks[0].Size
-	m.Blocks, m.Length, m.Index = blocks[1:], uint64(acks), era
+	m.Blocks, m.Length, m.Index = blocks[1:], uint64(o.Acks), era
+	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
-	if err == nil && answer.Status == message.OutOfMemory {
+	if err == nil && answer.Status == message.OutOfMemory && answer.Token == 0 { // with a tag, it is the name that was refused
 		h.setRoom(home, answer.Value)
 		again = true
 	}
@@ -258,7 +280,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, acks message.Ack
 		// It was committed after all, only the answer was lost.
 		h.resolved(m.Seq)
 	}
-	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: acks}
+	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
 	h.inSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
 	// It exists now. A part whose CONFIRM is lost asks the home itself.
 	each(a.Blocks[1:], func(b message.Block) error {
@@ -271,38 +293,8 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, acks message.Ack
 		h.took(b.Company, b.Size)
 	}
 	a.Blocks = h.withNodes(a.Blocks)
-	return a, false, nil
-}
-
-// spread divides size over the companies: whole pages, the roomiest first, as few as possible.
-func (h *Heap) spread(size uint64) ([]message.Block, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	all := h.spaces()
-	var sum uint64
-	for i := range all {
-		if !all[i].away {
-			sum += all[i].bytes / message.PageSize * message.PageSize
-		}
-	}
-	if size > sum {
-		return nil, full(size, all)
-	}
-	var blocks []message.Block
-	for _, c := range all {
-		if size == 0 {
-			break
-		}
-		n := min(size, c.bytes/message.PageSize*message.PageSize)
-		if n > 0 && !c.away {
-			blocks = append(blocks, message.Block{Size: n, Company: c.id})
-			size -= n
-		}
-	}
-	if len(blocks) < 2 {
-		return nil, message.Errorf(message.Busy, "the room of company %s has just changed; try again", blocks[0].Company)
-	}
-	return blocks, nil
+	a, err = h.finishNaming(ctx, a, o.Name, answer)
+	return a, false, err
 }
 
 // abort gives a transaction up: first at its home, so that a COMMIT still under way is refused, then at
@@ -352,6 +344,9 @@ func each[T any](all []T, f func(T) error) error {
 // AlreadyFree means that a was freed before, NotAllocated that no allocation has ever started there, and InvalidArgument that
 // a lies inside an allocation; the text names its start.
 func (h *Heap) Free(ctx context.Context, a message.Addr) error {
+	if scope.Active(ctx) {
+		return h.freeScoped(ctx, a)
+	}
 	c, err := h.window(ctx, a)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
@@ -64,6 +65,9 @@ func (h *Heap) restore(ctx context.Context, id string) (r Restored, err error) {
 	}
 	heap, err := h.Past(ctx, id)
 	if err != nil {
+		return r, err
+	}
+	if err := directory.CanRestore(d, heap.Record); err != nil {
 		return r, err
 	}
 	plan, err := h.planRestore(ctx, d, heap)

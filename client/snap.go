@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/message"
@@ -70,6 +71,7 @@ func (h *Heap) snap(ctx context.Context, row message.Snapshot, without ...messag
 type stillness struct {
 	d      *message.Directory
 	of     []message.Company
+	names  []message.Name // of the allocations in them
 	token  uint64
 	at     time.Time
 	waited time.Duration
@@ -121,6 +123,9 @@ func (h *Heap) cutOnce(ctx context.Context, how uint64, without []message.Compan
 	if err = h.step(hold, &s, message.SnapHold, most); err == nil {
 		err = h.calm(hold, s)
 	}
+	if err == nil {
+		err = h.readHeld(hold, &s)
+	}
 	s.at = time.Now()
 	if err == nil {
 		err = h.step(hold, &s, how, 0)
@@ -130,6 +135,20 @@ func (h *Heap) cutOnce(ctx context.Context, how uint64, without []message.Compan
 		h.letGo(ctx, s)
 	}
 	return s, err
+}
+
+// readHeld reads the directory again while the companies are held, so that names and tables are of the same instant as the bytes.
+func (h *Heap) readHeld(ctx context.Context, s *stillness) error {
+	d, err := h.decided(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(d.Companies, s.d.Companies, func(a, b message.Company) bool { return a.Generation == b.Generation }) {
+		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot began; try again")
+	}
+	s.d = d
+	s.names, err = h.heldNames(ctx, *s)
+	return err
 }
 
 // letGo ends a hold, also after ctx has ended.
@@ -275,7 +294,10 @@ func (h *Heap) drawn(ctx context.Context, s stillness, c message.Company) (best 
 // record makes a snapshot of what was cut, on the nodes, and the row that it is to have on the list.
 func (h *Heap) record(ctx context.Context, s stillness, row message.Snapshot) (message.Snapshot, error) {
 	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.of)
-	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.d.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.d.Names, Tables: s.d.Tables}
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.d.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.d.Tables}
+	if directory.HasTags(s.d) {
+		record.Format = s.d.Format()
+	}
 	all := make([]drawing, len(s.of))
 	var wg sync.WaitGroup
 	for i, c := range s.of {

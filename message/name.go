@@ -6,6 +6,46 @@ import "strings"
 type Name struct {
 	Name    string `json:"name"`
 	Address Addr   `json:"address"`
+	// Tag identifies the allocation that was given the name: an entry of the directory counts only while its company has this tag.
+	// It is 0 in entries from format 5, and in the lists that the client and HTTP return.
+	Tag uint64 `json:"tag,omitempty"`
+}
+
+// The steps of NAME, in its Value. Section 23 describes them.
+const (
+	NameSet    = 0 // give the name to an address
+	NameRemove = 1 // remove the name at a user's request
+	NamePurge  = 2 // remove the entry, because its tag has ended
+	NameAdopt  = 3 // add the tag to an entry from format 5
+)
+
+// The steps of TAG, in its Value.
+const (
+	TagIssue  = 0 // return the tag of an allocation, and issue one if it has none
+	TagDecide = 1 // confirm or reject an allocation that waits for its name
+)
+
+// TagState is what a company reports about the tag of a name.
+type TagState byte
+
+const (
+	TagEnded     TagState = iota // the allocation was freed or rejected; this is final
+	TagLive                      // the allocation exists
+	TagUndecided                 // it waits for its name, or a prepared transaction may have freed it
+)
+
+// FreedBy lists the allocations that the encoded items of a transaction free. Invalid items free nothing.
+func FreedBy(items []byte) (freed []Addr) {
+	all, err := ParseItems(items)
+	if err != nil {
+		return nil
+	}
+	for i := range all {
+		if all[i].Kind == FreeBlock {
+			freed = append(freed, all[i].Address)
+		}
+	}
+	return freed
 }
 
 const (

@@ -115,6 +115,7 @@ type SnapshotRecord struct {
 	Companies []CompanyID `json:"companies"`
 	Names     []Name      `json:"names,omitempty"`
 	Tables    []Table     `json:"tables,omitempty"`
+	Format    int         `json:"format,omitempty"` // of the cluster; 0 for format 5
 }
 
 // SnapshotVersion is that of records that this program writes, and reads.

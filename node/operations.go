@@ -22,8 +22,8 @@ var operations [math.MaxUint8 + 1]operation
 func init() {
 	operations = [len(operations)]operation{
 		// Bytes and allocations of the heap.
-		message.MALLOC: {anybody, logged},
-		message.FREE:   {anybody, free},
+		message.MALLOC: {anybody, allocate},
+		message.FREE:   {anybody, endingNames(logged)},
 		message.WRITE:  {anybody, write},
 		message.CAS:    {anybody, write},
 		message.ADD:    {anybody, write},
@@ -33,17 +33,22 @@ func init() {
 
 		// Allocations over several companies.
 		message.RESERVE: {anybody, logged},
-		message.COMMIT:  {anybody, logged},
+		message.COMMIT:  {anybody, allocate},
 		message.CONFIRM: {anybody, logged},
 		message.ABORT:   {anybody, logged},
 		message.OUTCOME: {anybody, logged},
 		message.DROP:    {anybody, logged},
 		message.FINISH:  {anybody, logged},
 
+		// Names of allocations.
+		message.NAME: {anybody, changeName},
+		message.TAG:  {nodesOnly, logged},
+		message.TAGS: {anybody, read},
+
 		// Transactions and keys.
-		message.CHANGE:  {anybody, changeKeys},
-		message.PLEDGE:  {anybody, changeKeys},
-		message.FULFIL:  {anybody, changeKeys},
+		message.CHANGE:  {anybody, endingNames(changeKeys)},
+		message.PLEDGE:  {anybody, endingNames(changeKeys)},
+		message.FULFIL:  {anybody, endingNames(changeKeys)},
 		message.LOOK:    {anybody, readKeys},
 		message.GET:     {anybody, readKeys},
 		message.SCAN:    {anybody, readKeys},
@@ -112,6 +117,7 @@ func init() {
 		message.NONE:        {anybody, test},
 		message.TEST:        {anybody, test},
 		message.DIRECTORY:   {anybody, answerDirectory},
+		message.FORMAT:      {anybody, answerFormat},
 		message.STATUS:      {anybody, answerStatus},
 		message.PULSE:       {anybody, answerPulse},
 		message.STATS:       {anybody, answerStats},
@@ -134,14 +140,13 @@ func init() {
 		message.LEADER:    {anybody, moveLeader},
 		message.REGCHANGE: {anybody, directoryLogged},
 		message.RECOVER:   {anybody, directoryLogged},
-		message.NAME:      {anybody, directoryLogged},
-		message.UPGRADE:   {anybody, directoryLogged},
+		message.UPGRADE:   {anybody, upgradeFormat},
 		message.RECORD:    {anybody, directoryLogged},
-		message.ADMIT:     {joinerOrNode, directoryLogged},
+		message.ADMIT:     {joinerOrNode, admitProgram},
 		message.RETIRE:    {launcherOrNode, directoryLogged},
 		message.DISMISS:   {launcherOrNode, directoryLogged},
 		message.GONE:      {launcherOrNode, directoryLogged},
-		message.BOOT:      {nodesOnly, directoryLogged},
+		message.BOOT:      {nodesOnly, admitProgram},
 		message.MOVE:      {nodesOnly, directoryLogged},
 		message.REPLACE:   {nodesOnly, directoryLogged},
 		message.FOUND:     {nodesOnly, directoryLogged},

@@ -125,6 +125,7 @@ func (n *Node) watch() {
 			if r.ID != 0 {
 				pending[r.ID] = n.settle(r, pending[r.ID])
 				stranded[r.ID] = n.settleStranded(r, stranded[r.ID])
+				n.sweepNames(r)
 			}
 		}
 	}

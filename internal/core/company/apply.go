@@ -116,6 +116,7 @@ func init() {
 		message.FULFIL:   {"change", (*Company).fulfil},
 		message.PAGEOUT:  {"write back", (*Company).pageOut},
 		message.MAP:      {"map", (*Company).mapStep},
+		message.TAG:      {"tag", (*Company).tagStep},
 	} {
 		operations[op] = row
 	}

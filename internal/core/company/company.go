@@ -73,6 +73,7 @@ type Company struct {
 	ended   ended
 	lead    lead
 	hold    hold
+	tags    tags
 	tables  tables
 	pledges *btree.BTreeG[*pledge]   // by transaction
 	locks   *btree.BTreeG[lock]      // what they are about, by page
@@ -110,6 +111,7 @@ func New(cfg Config) *Company {
 		clients: newClients(),
 		ended:   newEnded(),
 		lead:    lead{node: message.NoNode},
+		tags:    newTags(),
 		tables:  newTables(cfg),
 		pledges: btree.NewG(treeDegree, pledgeLess),
 		locks:   btree.NewG(treeDegree, lockLess),

@@ -78,11 +78,12 @@ func (s *Snapshot) plain() *Snapshot {
 	p := *s
 	p.index, p.lead, p.leases, p.hold = 0, lead{node: message.NoNode}, lease.New(), hold{}
 	p.maps = newMaps()
+	p.omitPendingNames()
 	p.runs, p.settled, p.lastRun = btree.NewG(treeDegree, runLess), btree.NewG(treeDegree, settledLess), 0
 	if s.runs.Len() == 0 {
 		return &p
 	}
-	p.records = s.records.Clone()
+	p.records = p.records.Clone()
 	s.runs.Ascend(func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {
 			r, _ := s.records.Get(record{at: at})

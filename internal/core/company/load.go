@@ -47,6 +47,15 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	}
 	if version > beforeMaps {
 		c.loadMaps(r)
+		if r.err == nil && version == beforeFormat6 && c.maps.Len() == 0 {
+			r.fail("it has version %d but no mappings", version)
+		}
+	}
+	if version > beforeFormat6 {
+		c.loadTags(r)
+		if r.err == nil && c.tags.last == 0 {
+			r.fail("it has version %d but none of the state that needs this version", version)
+		}
 	}
 	c.loadPages(r)
 	if err := r.end(); err != nil {

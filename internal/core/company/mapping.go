@@ -253,9 +253,6 @@ func (c *Company) loadMaps(r *reader) {
 		c.maps.ReplaceOrInsert(x)
 		last = x.Address
 	}
-	if r.err == nil && c.maps.Len() == 0 {
-		r.fail("it has no mappings, and is of version %d", snapshotVersion)
-	}
 }
 
 func (c *Company) verifyMaps() error {

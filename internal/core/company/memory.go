@@ -17,6 +17,11 @@ func (c *Company) noRoom(size uint64) Result {
 }
 
 func (c *Company) malloc(e *entry, m *message.Message) Result {
+	if named(e, m) {
+		if answer := c.admitNamed(m); answer != nil {
+			return *answer
+		}
+	}
 	if !c.fits(m.Size) {
 		return c.noRoom(m.Size)
 	}
@@ -25,6 +30,9 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 		return c.noRoom(m.Size)
 	}
 	r := record{at: c.at(a), state: message.Allocated, acks: c.choose(m), size: m.Size}
+	if named(e, m) {
+		return c.prepareNamed(e, m, r, nil)
+	}
 	c.keep(r, nil)
 	c.did(e, m, a, m.Size)
 	return Result{Address: a, Size: m.Size, Blocks: c.blocks(r), Acks: r.acks}
@@ -66,6 +74,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	t := c.tieAt(r.at)
 	if r.state == message.Allocated {
 		r.state = message.Freeing
+		c.tags.end(r.at)
 		c.records.ReplaceOrInsert(r)
 		c.pages.Zero(c.off(start), t.blocks[0].Size)
 		c.did(e, m, start, r.size)

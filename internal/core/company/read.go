@@ -25,6 +25,8 @@ func (c *Company) Read(m *message.Message) *message.Message {
 		return c.leaseList(m)
 	case message.MAPS:
 		return c.readMaps(m)
+	case message.TAGS:
+		return c.readTags(m)
 	case message.LOOK:
 		return c.look(m)
 	case message.GET:

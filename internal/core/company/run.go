@@ -19,6 +19,8 @@ const (
 	open          // its node may have handed it out: an allocation to everybody but FREE
 	dropped       // it was open and freed; its address waits for the run to pass it
 	lastMark = dropped
+	// unconfirmed is an allocation that waits for its name (TAG2). It belongs to no run, and snapshots store it with the tags.
+	unconfirmed = lastMark + 1
 )
 
 // silence is after how many milliseconds of the company's clock an open block can be freed without its node's word.
@@ -97,6 +99,7 @@ func (c *Company) remark(e *entry, r record, to mark) {
 		c.count++
 	} else if was && !is {
 		c.count--
+		c.tags.end(r.at)
 	}
 	e.Changed = append(e.Changed, c.addr(r.at))
 }
@@ -374,7 +377,7 @@ func (c *Company) Runs() (all []Run) {
 func (c *Company) verifyRuns() (err error) {
 	marked, listed := 0, 0
 	c.records.Ascend(func(r record) bool {
-		if r.mark != noMark {
+		if r.mark != noMark && r.mark != unconfirmed {
 			marked++
 		}
 		return true

@@ -12,7 +12,8 @@ import (
 
 const (
 	magic           = "dmalloc company\n"
-	snapshotVersion = 6
+	snapshotVersion = 7
+	beforeFormat6   = 6 // the version of a company that has none of the state that format 6 added
 	beforeMaps      = 5 // the version of a company in which nothing is mapped
 	beforeChanges   = 4 // the version of a company without tables and receipts, in which no transaction over several companies is under way
 	beforeHolds     = 3 // the version of a company that is not held, and for no allocation of which acks were chosen
@@ -37,6 +38,7 @@ type Snapshot struct {
 	settled *btree.BTreeG[settled]
 	lastRun uint64
 	hold    hold
+	tags    tags
 	chosen  bool
 	cells   *btree.BTreeG[*cell]
 	newest  uint64 // version of a key
@@ -58,7 +60,7 @@ func (c *Company) Snapshot() *Snapshot {
 func (c *Company) moment() *Snapshot {
 	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
 		records: c.records.Clone(), ties: c.ties.Clone(), clients: c.clients.snapshot(), ended: c.ended.byAge.Clone(), leases: c.leases.Clone(),
-		maps: c.maps.Clone(), runs: c.runs.Clone(), settled: c.settled.Clone(), lastRun: c.lastRun, hold: c.hold, chosen: c.chosen,
+		maps: c.maps.Clone(), runs: c.runs.Clone(), settled: c.settled.Clone(), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
 		cells: c.tables.cells.Clone(), newest: c.tables.newest, pledges: c.pledges.Clone(), decided: c.decided.Clone(), ledger: c.ledger, pages: c.pages.Snapshot()}
 }
 
@@ -85,6 +87,7 @@ func (s *Snapshot) Anew() *Snapshot {
 //	from version 5 on: version of the newest key; keys; pledges, and transactions that were decided here, by transaction: a count, then each;
 //	    the tree's cluster, generation and edge. Answers have their leaf
 //	from version 6 on: mappings by address: a count, then each as JSON
+//	from version 7 on: the last tag; tags by address, and pending names by request: a count, then each
 //	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	w := newWriter(out)
@@ -124,6 +127,9 @@ func (s *Snapshot) writeState(w *writer) {
 	if s.version() > beforeMaps {
 		s.writeMaps(w)
 	}
+	if s.version() > beforeFormat6 {
+		s.tags.write(w)
+	}
 }
 
 func truth(b bool) uint64 {
@@ -136,8 +142,10 @@ func truth(b bool) uint64 {
 // version is the least that can tell the state: what never had a run is read by programs that know none.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.maps.Len() > 0:
+	case s.tags.last > 0:
 		return snapshotVersion
+	case s.maps.Len() > 0:
+		return beforeFormat6
 	case s.pledges.Len()+s.decided.Len() > 0 || s.newest > 0 || s.ledger.edge.Size() > 0:
 		return beforeMaps
 	case s.hold.token != 0 || s.chosen:
@@ -236,6 +244,9 @@ func (s *Snapshot) writeRecords(w *writer) {
 	w.num(uint64(s.records.Len()))
 	var last uint32
 	s.records.Ascend(func(r record) bool {
+		if r.mark == unconfirmed {
+			r.mark = noMark // loadTags restores it
+		}
 		kind := byte(r.state) | byte(r.mark)<<markShift
 		if r.home {
 			kind |= homeBit

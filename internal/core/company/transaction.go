@@ -48,10 +48,17 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		return gone(m)
 	}
 	if t, ok := c.tieOf(m.Txn); ok {
-		if r, _ := c.recordAt(t.at); r.home {
+		if r, _ := c.recordAt(t.at); r.mark == unconfirmed {
+			return c.awaitName(c.tags.pendingAt(r.at))
+		} else if r.home {
 			return c.committed(r)
 		}
 		return *wrong("company %s holds a part of transaction %s and cannot be its home", c.cfg.ID, m.Txn)
+	}
+	if named(e, m) {
+		if answer := c.admitNamed(m); answer != nil {
+			return *answer
+		}
 	}
 	if !c.fits(m.Value) {
 		return c.noRoom(m.Value)
@@ -68,7 +75,11 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		next += message.Addr(b.Size)
 	}
 	r := record{at: c.at(a), state: message.Allocated, home: true, acks: c.choose(m), size: m.Size}
-	c.keep(r, &tie{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks})
+	t := &tie{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks}
+	if named(e, m) {
+		return c.prepareNamed(e, m, r, t)
+	}
+	c.keep(r, t)
 	c.did(e, m, a, m.Size)
 	return c.committed(r)
 }
@@ -158,8 +169,11 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	if !r.home {
 		return *wrong("company %s holds a part of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, t.company)
 	}
+	if r.mark == unconfirmed { // the outcome depends on the directory
+		return c.awaitName(c.tags.pendingAt(r.at))
+	}
 	x := c.committed(r)
-	x.Value = 1
+	x.Value, x.Token = 1, c.Tag(x.Address)
 	return x
 }
 

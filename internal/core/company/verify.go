@@ -21,7 +21,7 @@ func (c *Company) Verify() error {
 	if err := c.pages.Check(); err != nil {
 		return err
 	}
-	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyMaps} {
+	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyMaps, c.verifyTags} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ func (c *Company) String() string {
 	c.records.Ascend(func(r record) bool {
 		fmt.Fprintf(&b, "  %s %s %d", c.addr(r.at), r.state, r.size)
 		if r.mark != noMark {
-			b.WriteString([...]string{aside: " aside", open: " open", dropped: " dropped"}[r.mark])
+			b.WriteString([...]string{aside: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
 		}
 		if r.acks != message.AcksAsSet {
 			b.WriteString(" acks " + r.acks.String())
@@ -240,6 +240,7 @@ func (c *Company) String() string {
 		fmt.Fprintf(&b, "node %s is settled to session %d\n", s.node, s.session)
 		return true
 	})
+	b.WriteString(c.describeTags())
 	if c.hold.token != 0 {
 		fmt.Fprintf(&b, "held by %d until %d\n", c.hold.token, c.hold.until)
 	}

@@ -13,6 +13,7 @@ import (
 const (
 	Latest    = 6 // that this program can keep
 	withNames = 5
+	withTags  = 6
 )
 
 // lacks refuses what the cluster's format does not have (DIRECTORY13).
@@ -23,10 +24,24 @@ func lacks(d *message.Directory, what string, needs int) company.Result {
 	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), what, Latest)
 }
 
-// name gives an address a name, or takes a name away, if it stands for the address that was said (DIRECTORY12).
-func name(d *message.Directory, data []byte, away bool) company.Result {
+// HasTags reports whether the cluster ties names to allocations with tags.
+func HasTags(d *message.Directory) bool { return d.Format() >= withTags }
+
+// CanRestore refuses a snapshot from a newer format, whose state the older programs that may open this cluster cannot read.
+func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
+	if r.Format <= d.Format() {
+		return nil
+	}
+	if r.Format > Latest {
+		return message.Errorf(message.Unsupported, "the snapshot has format %d, and this program supports formats up to %d; use a newer program", r.Format, Latest)
+	}
+	return message.Errorf(message.Unsupported, "the snapshot has format %d, and this cluster has format %d; run `upgrade` first", r.Format, d.Format())
+}
+
+// changeName applies NAME.
+func changeName(d *message.Directory, m *message.Message) company.Result {
 	var said message.Name
-	if err := json.Unmarshal(data, &said); err != nil {
+	if err := json.Unmarshal(m.Data, &said); err != nil {
 		return refuse(message.InvalidArgument, "the description of a name is not JSON")
 	}
 	if why := lacks(d, "names", withNames); why.Code != message.Done {
@@ -35,6 +50,45 @@ func name(d *message.Directory, data []byte, away bool) company.Result {
 	if err := message.CheckName(said.Name); err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
+	switch {
+	case !HasTags(d):
+		said.Tag = 0
+		return name(d, said, m.Value == message.NameRemove)
+	case m.Value == message.NameRemove:
+		return name(d, said, true)
+	case m.Value > message.NameAdopt:
+		return refuse(message.InvalidArgument, "NAME has step %d, which is not defined", m.Value)
+	case m.Status != message.Done: // the company refused to issue a tag
+		return refuse(m.Status, "%s", m.Text)
+	case m.Value == message.NameSet && said.Tag == 0: // the leader had not seen the upgrade yet
+		return refuse(message.Busy, "the name %s has no tag from its company; nothing was done, try again", said.Name)
+	}
+	home, _ := said.Address.Company()
+	if c := d.Company(home); c != nil && c.Generation != m.Length {
+		return refuse(message.Stale, "company %s was restored or recovered while the name %s was being changed; nothing was done, try again", home, said.Name)
+	}
+	return changeTagged(d, said, m.Value)
+}
+
+// changeTagged applies a step of NAME that depends on what a company has reported about a tag (DIRECTORY12).
+func changeTagged(d *message.Directory, said message.Name, step uint64) company.Result {
+	i := slices.IndexFunc(d.Names, func(n message.Name) bool { return n.Address == said.Address })
+	switch {
+	case step == message.NameSet && i >= 0 && d.Names[i].Tag != 0 && d.Names[i].Tag != said.Tag:
+		// One of the two tags has ended. The leader finds out which before the next attempt.
+		return refuse(message.Busy, "%s still has the name of another allocation; nothing was done, try again", said.Address)
+	case step == message.NameSet:
+		return name(d, said, false)
+	case step == message.NamePurge && i >= 0 && d.Names[i] == said:
+		d.Names = slices.Delete(d.Names, i, i+1)
+	case step == message.NameAdopt && i >= 0 && d.Names[i].Name == said.Name && d.Names[i].Tag == 0:
+		d.Names[i] = said
+	}
+	return company.Result{}
+}
+
+// name adds an entry, or removes one if it has the given address (DIRECTORY12).
+func name(d *message.Directory, said message.Name, away bool) company.Result {
 	at, found := slices.BinarySearchFunc(d.Names, said.Name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
 	switch {
 	case away && (!found || said.Address != 0 && said.Address != d.Names[at].Address):
@@ -68,9 +122,4 @@ func upgrade(d *message.Directory, to uint64) company.Result {
 		d.Raised = int(to)
 	}
 	return company.Result{Value: uint64(d.Format())}
-}
-
-// changeName applies NAME.
-func changeName(d *message.Directory, m *message.Message) company.Result {
-	return name(d, m.Data, m.Value == 1)
 }

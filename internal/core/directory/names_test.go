@@ -12,7 +12,7 @@ import (
 )
 
 func naming(name string, a message.Addr) *message.Message {
-	return describing(message.NAME, message.Name{Name: name, Address: a})
+	return describing(message.NAME, message.Name{Name: name, Address: a, Tag: 1})
 }
 
 func unnaming(name string, a message.Addr) *message.Message {
@@ -51,8 +51,14 @@ func TestUpgrade(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
+	for _, format := range []int{withNames, Latest} {
+		t.Run(fmt.Sprint("format", format), func(t *testing.T) { testNames(t, format) })
+	}
+}
+
+func testNames(t *testing.T, format int) {
 	s := planned(3)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = format
 	for _, step := range []struct {
 		m    *message.Message
 		want message.Code
@@ -80,6 +86,34 @@ func TestNames(t *testing.T) {
 		want(t, apply(t, s, naming(fmt.Sprint("n", i), somewhere+message.Addr(i)*16)), message.Done)
 	}
 	want(t, apply(t, s, naming("more", somewhere+1<<20)), message.OutOfMemory)
+}
+
+func TestTaggedNames(t *testing.T) {
+	s := planned(3)
+	s.d.Settings.Version = withNames
+	step := func(step, tag, generation uint64, code message.Code, tags ...uint64) {
+		t.Helper()
+		m := describing(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
+		m.Value, m.Length = step, generation
+		want(t, apply(t, s, m), code)
+		if got := s.Current().Names; !slices.EqualFunc(got, tags, func(n message.Name, tag uint64) bool { return n.Tag == tag }) {
+			t.Fatalf("the entries are %v, want the tags %v", got, tags)
+		}
+	}
+	step(message.NamePurge, 7, 3, message.Done, 0) // format 5 treats every step but removal as NameSet, and stores no tag
+	want(t, apply(t, s, about(message.UPGRADE, Latest)), message.Done)
+	step(message.NameAdopt, 7, 1, message.Stale, 0)
+	step(message.NameAdopt, 7, 0, message.Done, 7)
+	step(message.NameAdopt, 8, 0, message.Done, 7)
+	step(message.NameSet, 8, 0, message.Busy, 7)
+	step(message.NamePurge, 0, 0, message.Done, 7)
+	step(message.NamePurge, 7, 1, message.Stale, 7)
+	step(message.NamePurge, 7, 0, message.Done)
+	step(message.NameAdopt, 7, 0, message.Done)
+	step(message.NameSet, 0, 0, message.Busy)
+	step(message.NameSet, 8, 1, message.Stale)
+	step(message.NameAdopt+1, 8, 0, message.InvalidArgument)
+	step(message.NameSet, 8, 0, message.Done, 8)
 }
 
 // DIRECTORY12, against two maps.

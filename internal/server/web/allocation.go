@@ -74,14 +74,9 @@ func (c *call) malloc() error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	x, err := heap.MallocWith(ctx, size, client.MallocOptions{Acks: o.Acks})
+	x, err := heap.MallocWith(ctx, size, o)
 	if err != nil {
 		return err
-	}
-	if o.Name != "" {
-		if err := c.christen(ctx, o.Name, x); err != nil {
-			return err
-		}
 	}
 	c.answer.Header().Set("Location", "/v1/allocations/"+x.Address.String())
 	return c.json(http.StatusCreated, allocated{x.Address, x.Size, filled(x.Blocks), o.Name, o.Acks})

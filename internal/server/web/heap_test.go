@@ -84,6 +84,11 @@ func (h *fakeHeap) MallocWith(ctx context.Context, size uint64, o client.MallocO
 	if size > 1<<30 {
 		return message.Allocation{}, message.Errorf(message.OutOfMemory, "%d bytes are not there", size)
 	}
+	if o.Name != "" {
+		if err := h.addName(o.Name, h.next); err != nil {
+			return message.Allocation{}, err
+		}
+	}
 	x := message.Allocation{Address: h.next, Size: size, State: message.Allocated, Acks: o.Acks,
 		Blocks: []message.Block{{Address: h.next, Size: size, Company: message.CompanyID(len(h.all)%3 + 1), Nodes: []message.NodeID{0, message.NodeID(len(h.all)%2 + 1)}}}}
 	h.bytes[x.Address] = make([]byte, size)

@@ -1,10 +1,7 @@
 package web
 
 import (
-	"context"
-	"fmt"
 	"net/http"
-	"time"
 
 	"dmalloc/message"
 )
@@ -29,20 +26,6 @@ func (c *call) named(word string) (message.Addr, error) {
 		return 0, message.Errorf(message.CodeOf(err), "%v. No allocation has this name either; GET /v1/names lists the names", err)
 	}
 	return named, nerr
-}
-
-// christen gives a new allocation the name that was asked for. One that cannot have it does not stay.
-func (c *call) christen(ctx context.Context, name string, x message.Allocation) error {
-	err := c.s.cfg.Heap.Name(ctx, name, x.Address)
-	if err == nil {
-		return nil
-	}
-	again, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-	defer cancel()
-	if lost := c.s.cfg.Heap.Free(again, x.Address); lost != nil {
-		return fmt.Errorf("%w; %s stays allocated", err, x.Address)
-	}
-	return err
 }
 
 func (c *call) names() error {

@@ -49,6 +49,11 @@ func TestBadNames(t *testing.T) {
 func (h *fakeHeap) Name(_ context.Context, name string, a message.Addr) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	return h.addName(name, a)
+}
+
+// addName requires h.mu.
+func (h *fakeHeap) addName(name string, a message.Addr) error {
 	if err := message.CheckName(name); err != nil {
 		return err
 	}

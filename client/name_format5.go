@@ -1,0 +1,81 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// A cluster of format 5 ignores the name in a MALLOC, so the client names the allocation in a second step.
+
+// undoTime limits the time for freeing an allocation that could not get its name.
+const undoTime = 2 * time.Second
+
+// nameAfterwards gives a new allocation its name, or frees it if the directory refuses.
+func (h *Heap) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
+	setName := func() error { return h.unkeyed().SetName(ctx, message.Name{Name: name, Address: x.Address}, false) }
+	var refusal error
+	if !h.seqs.pinned {
+		refusal = setName()
+	} else if code, err := h.firstOutcome(ctx, x.Blocks[0].Company, setName); err != nil {
+		return message.Allocation{}, err // the allocation stays for the next attempt with this key
+	} else if code != message.Done {
+		refusal = message.Errorf(code, "the allocation could not be named %s (%s), and was freed; `name ls` lists the names in use", name, code)
+	}
+	if refusal == nil {
+		return x, nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	defer cancel()
+	if err := h.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
+		return x, fmt.Errorf("%w; %s may still be allocated", refusal, x.Address)
+	}
+	return message.Allocation{}, refusal
+}
+
+// firstOutcome runs f unless an earlier attempt at this keyed request has recorded an outcome, and returns the first outcome.
+//
+// The directory of format 5 does not deduplicate, so the record is kept among a company's stored answers. FINISH of an unknown
+// transaction changes nothing and echoes the transaction's ID, which makes each sequence number a write-once slot. An attempt takes
+// the first free slot to announce itself and the next one for the outcome. All attempts stop at the first slot with an outcome, so
+// their later messages have equal numbers.
+func (h *Heap) firstOutcome(ctx context.Context, c message.CompanyID, f func() error) (message.Code, error) {
+	const announcement = 1 // in the ID's number; an outcome has 2 plus its code
+	mine := message.Txn{Client: newID(), Seq: announcement}
+	for {
+		m := message.New(message.FINISH)
+		m.Txn = mine
+		a, err := h.do(ctx, c, m)
+		if err == nil {
+			err = a.Err()
+		}
+		switch {
+		case err != nil:
+			return 0, err
+		case a.Txn.Seq > announcement:
+			return message.Code(a.Txn.Seq - announcement - 1), nil
+		case a.Txn == mine:
+			if err = f(); !isOutcome(err) {
+				return 0, err
+			}
+			mine.Seq = announcement + 1 + uint64(message.CodeOf(err))
+		}
+	}
+}
+
+// endsNamesLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
+// only when it learns of the commit, so the client must wait for all participants before it returns.
+func (h *Heap) endsNamesLate(parts map[message.CompanyID][]byte) bool {
+	if directory.HasTags(h.directory()) {
+		return false
+	}
+	for _, items := range parts {
+		if len(message.FreedBy(items)) > 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+// An entry of the directory counts only while its company has the entry's tag: see section 23 of package message.
+
+// undecidedPause is the longest interval at which an undecided tag is polled.
+const undecidedPause = 50 * time.Millisecond
+
+// EndedNames returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
+// error, the result covers only the companies that answered. Stale means that a company was restored or recovered after d was read.
+func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, names []message.Name) (ended []message.Name, err error) {
+	for wait := time.Millisecond; ; wait = min(2*wait, undecidedPause) {
+		more, undecided, err := f.h.tagStates(ctx, d, names)
+		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {
+			return ended, err
+		}
+		if !pause(ctx, wait) {
+			return ended, message.Errorf(message.Timeout, "the allocation named %s is being created or freed, and the outcome is not known yet; try again", names[0].Name)
+		}
+	}
+}
+
+// tagStates asks each company once about the tags of names. Entries from format 5 have no tag, and count as they are.
+func (h *Heap) tagStates(ctx context.Context, d *message.Directory, names []message.Name) (ended, undecided []message.Name, err error) {
+	byCompany := map[message.CompanyID][]message.Name{}
+	for _, n := range names {
+		if c, ok := n.Address.Company(); n.Tag != 0 && ok && d.Company(c) != nil {
+			byCompany[c] = append(byCompany[c], n)
+		}
+	}
+	var mu sync.Mutex // guards the results
+	err = each(slices.Collect(maps.Keys(byCompany)), func(c message.CompanyID) error {
+		m := message.New(message.TAGS)
+		m.Data = message.JSON(byCompany[c])
+		a, err := h.do(ctx, c, m)
+		switch {
+		case err != nil:
+			return err
+		case a.Status != message.Done:
+			return a.Err()
+		case message.GenerationOf(a.Index) != d.Company(c).Generation:
+			return message.Errorf(message.Stale, "company %s was restored or recovered during the lookup of a name; try again", c)
+		case len(a.Data) != len(byCompany[c]):
+			return message.Errorf(message.Internal, "company %s was asked about %d names and answered for %d", c, len(byCompany[c]), len(a.Data))
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for i, n := range byCompany[c] {
+			switch message.TagState(a.Data[i]) {
+			case message.TagEnded:
+				ended = append(ended, n)
+			case message.TagUndecided:
+				undecided = append(undecided, n)
+			}
+		}
+		return nil
+	})
+	return ended, undecided, err
+}
+
+// namesExcept returns a copy of names without the omitted ones.
+func namesExcept(names, omitted []message.Name) []message.Name {
+	return slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return slices.Contains(omitted, n) })
+}
+
+// heldNames returns the names of the allocations in the companies of a snapshot, while these are held. Nothing that is undecided
+// can be decided during the hold, and the snapshot omits such allocations.
+func (h *Heap) heldNames(ctx context.Context, s stillness) ([]message.Name, error) {
+	held := slices.DeleteFunc(slices.Clone(s.d.Names), func(n message.Name) bool {
+		id, _ := n.Address.Company()
+		return !slices.ContainsFunc(s.of, func(c message.Company) bool { return c.ID == id })
+	})
+	ended, undecided, err := h.tagStates(ctx, s.d, held)
+	return namesExcept(s.d.Names, append(ended, undecided...)), err
+}

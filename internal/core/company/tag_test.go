@@ -1,0 +1,156 @@
+package company
+
+import (
+	"bytes"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// tagged drives a company in format 6. After each entry it continues with a copy that went through a snapshot.
+type tagged struct {
+	driver
+	t *testing.T
+}
+
+func newTagged(t *testing.T) *tagged { return &tagged{driver{Company: newTest(1)}, t} }
+
+func (d *tagged) must(want message.Code, m *message.Message) Result {
+	d.t.Helper()
+	d.next++
+	r := d.Apply(d.next, &message.Batch{Node: 1, Elapsed: 1, Format: withTags, Messages: []*message.Message{m}}).Results[0]
+	if r.Code != want {
+		d.t.Fatalf("%v: got %s (%s), want %s", m, r.Code, r.Text, want)
+	}
+	loaded, err := Load(bytes.NewReader(save(d.t, d.Company)), d.cfg)
+	if err != nil || d.Verify() != nil || loaded.String() != d.String() {
+		d.t.Fatalf("after %v: %v, %v\n%s", m, err, d.Verify(), d.Company)
+	}
+	d.Company = loaded
+	return r
+}
+
+func (d *tagged) state(r Result, want message.TagState) {
+	d.t.Helper()
+	a := d.Read(msg(message.TAGS, func(m *message.Message) { m.Data = message.JSON([]message.Name{{Address: r.Address, Tag: r.Token}}) }))
+	if !bytes.Equal(a.Data, []byte{byte(want)}) {
+		d.t.Fatalf("tag %d at %s has state %v (%s), want %d", r.Token, r.Address, a.Data, a.Text, want)
+	}
+}
+
+func withName(m *message.Message, client byte) *message.Message {
+	m.Client, m.Seq, m.Low, m.Data = message.ClientID{client}, 1, 1, []byte("lock")
+	return m
+}
+
+func tagOf(a message.Addr) *message.Message {
+	return msg(message.TAG, func(m *message.Message) { m.Address = a })
+}
+
+func decideName(pending Result, code message.Code) *message.Message {
+	m := tagOf(pending.Address)
+	m.Value, m.Token, m.Status = message.TagDecide, pending.Token, code
+	return m
+}
+
+func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
+	d := newTagged(t)
+	request := withName(malloc(64), 1)
+	request.Flags = message.Receipt
+	p := d.must(message.Retry, request)
+	if again := d.must(message.Retry, request); again.Token != p.Token || len(d.PendingNames()) != 1 {
+		t.Fatalf("the repetition allocated again: %v", d.PendingNames())
+	}
+	d.state(p, message.TagUndecided)
+	d.must(message.NotAllocated, write(p.Address, []byte("x")))
+	d.must(message.NotAllocated, tagOf(p.Address))
+	d.must(message.AlreadyFree, free(p.Address))
+	if plain := d.Snapshot().plain(); plain.records.Len()+plain.tags.byAddress.Len()+plain.tags.pending.Len() != 0 || d.Status().Count != 0 {
+		t.Error("the pending allocation is counted, or is part of a snapshot of the heap")
+	}
+
+	d.must(message.Done, decideName(p, message.Done))
+	d.must(message.Done, decideName(p, message.Taken)) // too late
+	d.state(p, message.TagLive)
+	d.must(message.Done, free(p.Address))
+	if later := d.must(message.Done, malloc(64)); later.Address != p.Address || d.must(message.Done, tagOf(later.Address)).Token == p.Token {
+		t.Error("the address was not reused, or the tag was")
+	}
+	d.state(p, message.TagEnded)
+	if r := d.must(message.Done, request); r.Address != p.Address || r.Token != p.Token || r.Leaf != 1 || d.Status().Count != 1 {
+		t.Errorf("the repetition got %+v", r)
+	}
+}
+
+func TestRejectedNameAllocatesNothing(t *testing.T) {
+	txn := message.Txn{Client: message.ClientID{9}, Seq: 1}
+	outcome := msg(message.OUTCOME, func(m *message.Message) { m.Txn = txn })
+	spanning := msg(message.COMMIT, func(m *message.Message) {
+		m.Txn, m.Size, m.Value = txn, 2*message.PageSize, message.PageSize
+		m.Blocks = []message.Block{{Company: 2, Size: message.PageSize, Behind: message.CompanyID(2).Base() + message.PageSize}}
+	})
+	for _, request := range []*message.Message{withName(malloc(64), 1), withName(spanning, 1)} {
+		d := newTagged(t)
+		p := d.must(message.Retry, request)
+		if request.Op == message.COMMIT {
+			d.must(message.Retry, outcome)
+		}
+		d.must(message.InvalidArgument, decideName(p, message.Busy))
+		d.must(message.Done, decideName(p, message.Taken))
+		d.must(message.Done, decideName(p, message.Done)) // too late
+		d.must(message.Taken, request)
+		d.state(p, message.TagEnded)
+		if d.must(message.Done, outcome).Value != 0 || d.Status().Used != 0 {
+			t.Errorf("%s: something is left:\n%s", request.Op, d.Company)
+		}
+	}
+}
+
+func TestTagEndsOnlyWhenATransactionCommits(t *testing.T) {
+	d := newTagged(t)
+	x := d.must(message.Done, tagOf(d.must(message.Done, malloc(64)).Address))
+	for i, row := range []struct {
+		end  message.Op
+		want message.TagState
+	}{{message.ABORT, message.TagLive}, {message.FULFIL, message.TagEnded}} {
+		txn := message.Txn{Client: message.ClientID{9}, Seq: uint64(i + 1)}
+		d.must(message.Done, msg(message.PLEDGE, func(m *message.Message) {
+			m.Txn, m.Value, m.Data = txn, 2, message.AppendItem(nil, &message.Item{Kind: message.FreeBlock, Address: x.Address, Size: 64})
+		}))
+		d.state(x, message.TagUndecided)
+		d.must(message.Done, msg(row.end, func(m *message.Message) { m.Txn = txn }))
+		d.state(x, row.want)
+	}
+}
+
+// A node may never hand out an open block of its run. The block then returns to the company without a FREE.
+func TestTagEndsWhenARunReturnsItsBlock(t *testing.T) {
+	d := newTagged(t)
+	run := d.must(message.Done, msg(message.RUN, func(m *message.Message) { m.Final, m.Value, m.Size, m.Length = 1, 1, 64, 4 }))
+	x := d.must(message.Done, tagOf(run.Address))
+	d.must(message.Done, msg(message.CLAIM, func(m *message.Message) { m.Final, m.Value, m.Token, m.Index = 1, 1, run.Token, 1 }))
+	d.state(x, message.TagEnded)
+}
+
+func TestOlderFormatsIgnoreTheName(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	if r := d.do(withName(malloc(64), 1)); r.Code != message.Done || r.Token != 0 || d.Snapshot().version() != beforeRuns {
+		t.Errorf("got %+v and snapshot version %d", r, d.Snapshot().version())
+	}
+}
+
+func TestInvalidNamedRequests(t *testing.T) {
+	d := newTagged(t)
+	d.must(message.InvalidArgument, withName(malloc(64), 0))
+	m := withName(malloc(64), 1)
+	m.Data = []byte("no spaces")
+	d.must(message.InvalidArgument, m)
+	d.must(message.OutOfMemory, withName(malloc(2*testCapacity), 2))
+	d.must(message.NotAllocated, tagOf(5))
+	for range message.MaxNames {
+		m := withName(malloc(16), 3)
+		m.Seq, d.next = d.next, d.next+1
+		d.Apply(d.next, &message.Batch{Format: withTags, Messages: []*message.Message{m}})
+	}
+	d.must(message.Busy, withName(malloc(64), 4))
+}

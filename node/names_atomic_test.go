@@ -1,0 +1,228 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// nameTest is a cluster of three nodes with helpers for tests of names.
+type nameTest struct {
+	*herd
+	t    *testing.T
+	ctx  context.Context //nolint:containedctx // it lives for one test
+	heap *client.Heap
+}
+
+func newNameTest(t *testing.T, format int, change ...func(*message.Settings)) *nameTest {
+	h := newHerd(t, 3, -1, append(change, func(s *message.Settings) { s.Version = format })...)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	return &nameTest{h, t, ctx, h.nodes[0].heap}
+}
+
+// inBothFormats runs a test in a cluster of format 5 and in one of the latest format.
+func inBothFormats(t *testing.T, test func(*nameTest)) {
+	t.Parallel()
+	for _, format := range []int{5, directory.Latest} {
+		t.Run(fmt.Sprint("format", format), func(t *testing.T) { test(newNameTest(t, format)) })
+	}
+}
+
+func (c *nameTest) expect(want message.Code, err error) {
+	c.t.Helper()
+	if message.CodeOf(err) != want {
+		c.t.Fatalf("got %v, want %s", err, want)
+	}
+}
+
+// malloc allocates in company 1, so that a freed address is reused at once. The name may be empty.
+func (c *nameTest) malloc(key byte, name string) message.Addr {
+	c.t.Helper()
+	return must[message.Allocation](c.t)(c.heap.Idempotent(message.ClientID{key}).MallocWith(c.ctx, 64, client.MallocOptions{Name: name})).Address
+}
+
+// resolves checks at every node that a name has an address, or none if want is 0.
+func (c *nameTest) resolves(name string, want message.Addr) {
+	c.t.Helper()
+	for id, n := range c.nodes {
+		got, err := n.heap.Named(c.ctx, name)
+		if got != want || want == 0 && message.CodeOf(err) != message.NotAllocated {
+			c.t.Fatalf("at node %s, %s resolves to %s (%v), want %s", id, name, got, err, want)
+		}
+		if listed := slices.Contains(must[[]message.Name](c.t)(n.heap.Names(c.ctx)), message.Name{Name: name, Address: want}); listed != (want != 0) {
+			c.t.Fatalf("at node %s, the list of names disagrees about %s", id, name)
+		}
+	}
+}
+
+func (c *nameTest) allocated(want ...message.Addr) {
+	c.t.Helper()
+	slices.Sort(want)
+	if got := c.listed(c.ctx, c.any()); !slices.Equal(got, want) {
+		c.t.Fatalf("the allocations are %v, want %v", got, want)
+	}
+}
+
+// request sends an HTTP request with an Idempotency-Key to a node, and returns the status and the address in the response.
+func (c *nameTest) request(node message.NodeID, key, method, path, body string) (int, message.Addr) {
+	c.t.Helper()
+	s := must[*web.Server](c.t)(web.New(web.Config{Heap: webHeap{c.nodes[node].heap}}))
+	defer s.Close(c.ctx)
+	r, w := httptest.NewRequest(method, "http://127.0.0.1"+path+"?timeout=30s", strings.NewReader(body)), httptest.NewRecorder()
+	r.Header.Set("Idempotency-Key", key)
+	s.ServeHTTP(w, r)
+	var response struct{ Address message.Addr }
+	if w.Code == http.StatusCreated {
+		c.expect(message.Done, json.Unmarshal(w.Body.Bytes(), &response))
+	} else if w.Code >= 400 {
+		c.t.Log(w.Body)
+	}
+	return w.Code, response.Address
+}
+
+func TestRepeatedNamedMallocOverHTTP(t *testing.T) {
+	inBothFormats(t, func(c *nameTest) {
+		malloc := func(node message.NodeID, key string, want int) message.Addr {
+			c.t.Helper()
+			status, a := c.request(node, key, "POST", "/v1/malloc", `{"size":64,"name":"lock"}`)
+			if status != want {
+				c.t.Fatalf("the request with key %s got %d, want %d", key, status, want)
+			}
+			return a
+		}
+		lock := malloc(0, "winner", http.StatusCreated)
+		malloc(0, "loser", http.StatusConflict)
+		other := c.malloc(1, "") // at the address that the loser had for a moment
+		malloc(1, "loser", http.StatusConflict)
+		c.allocated(lock, other)
+
+		c.expect(message.Done, c.heap.Free(c.ctx, lock))
+		malloc(2, "loser", http.StatusConflict)
+		if reused := c.malloc(2, ""); reused != lock {
+			c.t.Fatalf("%s was not reused; the next allocation is at %s", lock, reused)
+		}
+		if again := malloc(1, "winner", http.StatusCreated); again != lock {
+			c.t.Errorf("the repetition returned %s, want %s", again, lock)
+		}
+		c.resolves("lock", 0)
+		c.allocated(lock, other)
+	})
+}
+
+func TestRepeatedNamedMallocInGo(t *testing.T) {
+	inBothFormats(t, func(c *nameTest) {
+		first := c.malloc(1, "config")
+		if again := c.malloc(1, "config"); again != first {
+			c.t.Errorf("the repetition returned %s, want %s", again, first)
+		}
+		for range 2 { // the name is free the second time
+			_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "config")
+			c.expect(message.Taken, err)
+			_ = c.heap.Unname(c.ctx, "config")
+			c.resolves("config", 0)
+		}
+		c.allocated(first)
+	})
+}
+
+func TestRepeatedFreeKeepsALaterName(t *testing.T) {
+	inBothFormats(t, func(c *nameTest) {
+		for i, free := range []func(*client.Heap, message.Addr) error{
+			func(h *client.Heap, a message.Addr) error { return h.Free(c.ctx, a) },
+			func(h *client.Heap, a message.Addr) error {
+				_, _, err := h.Transact(c.ctx, client.Transaction{Do: []client.TxChange{{Kind: client.TxFree, Address: a}}})
+				return err
+			},
+		} {
+			key, later := byte(10*i), fmt.Sprint("later", i)
+			a := c.malloc(key+1, "first")
+			c.expect(message.Done, free(c.heap.Idempotent(message.ClientID{key + 2}), a))
+			c.resolves("first", 0)
+			if reused := c.malloc(key+3, later); reused != a {
+				c.t.Fatalf("%s was not reused; the next allocation is at %s", a, reused)
+			}
+			c.expect(message.Done, free(c.nodes[1].heap.Idempotent(message.ClientID{key + 2}), a))
+			c.resolves(later, a)
+		}
+	})
+}
+
+func TestNamesInTransactions(t *testing.T) {
+	inBothFormats(t, func(c *nameTest) {
+		words := newCounters(c.ctx, c.t, c.herd)
+		slices.Sort(words)
+		// The named block is in the transaction's only company, in its home company, and in another participant.
+		for i, row := range []struct{ block, word message.Addr }{{c.malloc(1, ""), words[0]}, {c.malloc(2, ""), words[1]}, {words[2], words[0]}} {
+			name := fmt.Sprint("block", i)
+			c.expect(message.Done, c.heap.Name(c.ctx, name, row.block))
+			epoch := must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch
+			_, _, err := c.nodes[1].heap.Transact(c.ctx, client.Transaction{
+				If: []client.TxCheck{{Address: row.word, Data: []byte("other")}},
+				Do: []client.TxChange{{Kind: client.TxFree, Address: row.block}}})
+			if !errors.As(err, new(*client.FailedCheck)) {
+				c.t.Fatalf("%s: got %v, want a failed check", name, err)
+			}
+			c.resolves(name, row.block)
+			if now := must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch; now != epoch {
+				c.t.Errorf("%s: the aborted transaction changed the directory %d times", name, now-epoch)
+			}
+			c.expect(message.Done, c.nodes[2].heap.Atomically(c.ctx, func(tx *client.Tx) error {
+				return errors.Join(tx.Add(row.word, 1), tx.Free(row.block))
+			}))
+			c.resolves(name, 0)
+		}
+	})
+}
+
+// Each allocation in this test is created with a name, so in every snapshot the names and the allocations must match.
+func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
+	t.Parallel()
+	c := newNameTest(t, directory.Latest)
+	busy, stop := context.WithCancel(c.ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	for id, n := range c.nodes {
+		wg.Go(func() {
+			for busy.Err() == nil {
+				x, err := n.heap.MallocNamed(c.ctx, 64, fmt.Sprint("lock", id%2))
+				if err == nil {
+					err = n.heap.Free(c.ctx, x.Address)
+				}
+				if err != nil && message.CodeOf(err) != message.Taken {
+					t.Errorf("node %s: %v", id, err)
+					return
+				}
+			}
+		})
+	}
+	for taken, withNames := 0, 0; taken < 12 || withNames == 0; taken++ {
+		p := must[*client.Past](t)(c.heap.Past(c.ctx, must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
+		var named, allocated []message.Addr
+		for _, n := range p.Record.Names {
+			named = append(named, n.Address)
+		}
+		for x, err := range p.Table(0) {
+			c.expect(message.Done, err)
+			allocated = append(allocated, x.Address)
+		}
+		if slices.Sort(named); !slices.Equal(named, allocated) {
+			t.Fatalf("snapshot %d has the names %v and the allocations %v", taken, p.Record.Names, allocated)
+		}
+		withNames += len(named)
+	}
+}
