@@ -1,6 +1,8 @@
 package node
 
 import (
+	"math"
+	"math/rand/v2"
 	"time"
 
 	"dmalloc/internal/core/fault"
@@ -9,7 +11,7 @@ import (
 )
 
 // SetFaults makes this node behave as the faults are now: those of its links, its disk and its clock that the view
-// does not have are over. Links are those to neighbours; what a client from outside says is never cut.
+// does not have are over. Links are those to neighbours; of a client, only replies can be lost.
 func (n *Node) SetFaults(v fault.View) {
 	ids := n.cfg.Settings.Nodes
 	if d := n.directory.Load(); d != nil {
@@ -25,6 +27,7 @@ func (n *Node) SetFaults(v fault.View) {
 		}
 	}
 	n.disk.Set(v.DiskFull, v.DiskSlow)
+	n.replyLoss.Store(math.Float64bits(v.DropReplies))
 	n.clock.Store(int64(v.Clock))
 	if n.keeper != nil {
 		n.keeper.Lie(v.Lie)
@@ -35,3 +38,21 @@ func (n *Node) SetFaults(v fault.View) {
 // moves its companies' clocks, when an election was, how old an unfinished transaction is. Waiting does not: like
 // Raft's ticks it counts the time that passes, and that has no hands to move.
 func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.clock.Load())) }
+
+// dropsReply draws whether the fault `drop replies` takes the reply to a change.
+func (n *Node) dropsReply() bool {
+	share := n.replyLoss.Load()
+	return share != 0 && rand.Float64() < math.Float64frombits(share)
+}
+
+// lossy returns reply, or a function that drops the final reply if the fault hits this request. The request is done all the same.
+func (n *Node) lossy(m *message.Message, reply func(*message.Message)) func(*message.Message) {
+	if !n.dropsReply() || m.Source != message.NoNode || !m.Op.Logged() && m.Op != message.REGPUT && m.Op != message.REGSTORE {
+		return reply
+	}
+	return func(a *message.Message) {
+		if a.Op == message.ALIVE {
+			reply(a)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 // answered Unavailable: nothing was done.
 func (n *Node) openTransport() (err error) {
 	n.gap = gap.New(new(boottime.Clock).Now)
+	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
 		Self: n.cfg.ID, Cluster: clusterNumber(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,
 		Handle: func(_ context.Context, from transport.Peer, m *message.Message, reply func(*message.Message)) {
@@ -21,12 +22,13 @@ func (n *Node) openTransport() (err error) {
 				reply(a)
 				return
 			}
-			n.take(from.Role, m, reply)
+			n.take(from.Role, m, n.lossy(m, reply))
 		},
 		Raft:   n.inbox.Batch,
 		HungUp: n.inbox.HungUp,
 		Chunk:  n.inbox.Chunk,
 		Gap:    n.gap,
+		Format: func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
 	})
 	if err != nil {

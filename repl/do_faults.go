@@ -22,10 +22,14 @@ func faultVerbs() []verb {
 			does:     "delays messages between two nodes, both ways",
 			more:     outside,
 			examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"}},
-		{name: "drop", forms: []string{"A B PERCENT [--for DURATION] [--yes]"}, run: (*Shell).fault,
-			does:     "loses a share of the messages between two nodes",
-			more:     "Both directions lose messages. " + asksFirst + outside,
-			examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s"}},
+		{name: "drop", forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID PERCENT [--for DURATION]"}, run: (*Shell).fault,
+			does: "loses messages between two nodes, or replies to clients",
+			each: []string{
+				"loses a share of the messages between two nodes",
+				"loses a share of a node's replies to clients",
+			},
+			more:     "Between two nodes, both directions lose messages. " + asksFirst + outside + " `drop replies` is the exception: the node makes each change that a client asks for, but does not reply, and over HTTP it closes the connection. Reads, and commands that break or heal the cluster, are still answered.",
+			examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"}},
 		{name: "disk", forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, run: (*Shell).fault,
 			does: "makes a node's disk full or slow",
 			each: []string{

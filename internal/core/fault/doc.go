@@ -9,6 +9,7 @@
 //	partition 0>1       nothing that 0 sends reaches 1; what 1 sends arrives
 //	slow 0 1 50ms       each frame between the two is 50 ms longer under way, in each direction
 //	drop 0 1 10%        one frame in ten between the two is lost, in each direction
+//	drop replies 2 30%  node 2 makes the changes that clients ask for, but does not send three in ten of its replies
 //	disk full 2         nothing more can be written to the disk of node 2
 //	disk slow 2 100ms   each sync of the disk of node 2 takes 100 ms longer
 //	clock 2 +2s         the clock of node 2 is two seconds fast

@@ -23,12 +23,13 @@ const (
 	DiskSlow
 	Clock
 	Lying
+	DropReplies
 
 	kindEnd
 )
 
 var kinds = [...]string{Partition: "partition", OneWay: "one-way", Slow: "slow", Drop: "drop",
-	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie"}
+	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie", DropReplies: "drop replies"}
 
 func (k Kind) String() string {
 	if k > 0 && k < kindEnd {
@@ -64,10 +65,10 @@ type Fault struct {
 	ID     uint64 // within its Set; 0 outside
 	Kind   Kind
 	Groups [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
-	Node   message.NodeID     // whose disk or clock it is, or who lies; one end of Slow and Drop
+	Node   message.NodeID     // whose disk or clock it is, or who lies or drops replies; one end of Slow and Drop
 	Other  message.NodeID     // the other end of Slow and Drop
 	By     time.Duration      // Slow, DiskSlow, Clock
-	Loss   float64            // Drop: percent, above 0
+	Loss   float64            // Drop, DropReplies: percent, above 0
 	Lie    Lie                // Lying
 	Until  time.Time          // when it heals by itself; zero: never
 }
@@ -83,6 +84,8 @@ func (f Fault) String() string {
 		return fmt.Sprintf("slow %s %s %s", f.Node, f.Other, f.By)
 	case Drop:
 		return fmt.Sprintf("drop %s %s %s%%", f.Node, f.Other, strconv.FormatFloat(f.Loss, 'f', -1, 64))
+	case DropReplies:
+		return fmt.Sprintf("drop replies %s %s%%", f.Node, strconv.FormatFloat(f.Loss, 'f', -1, 64))
 	case DiskFull:
 		return fmt.Sprintf("disk full %s", f.Node)
 	case DiskSlow:

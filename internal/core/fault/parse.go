@@ -24,6 +24,7 @@ func forms() []form {
 	return []form{
 		{"partition", "partition A,B|C,D", "partition 0,1|2,3,4 or partition 0>1", 1, (*parser).partition},
 		{"slow", "slow A B DURATION", "slow 0 1 50ms", 3, (*parser).slow},
+		{"drop replies", "drop replies NODE PERCENT", "drop replies 2 30%", 2, (*parser).dropReplies}, // before drop, which begins alike
 		{"drop", "drop A B PERCENT", "drop 0 1 10%", 3, (*parser).drop},
 		{"disk full", "disk full NODE", "disk full 2", 1, (*parser).diskFull},
 		{"disk slow", "disk slow NODE DURATION", "disk slow 2 100ms", 2, (*parser).diskSlow},
@@ -123,17 +124,24 @@ func (p *parser) slow(w []string) Fault {
 
 func (p *parser) drop(w []string) Fault {
 	a, b := p.pair(w[0], w[1])
-	f := Fault{Kind: Drop, Node: a, Other: b}
-	number, ok := strings.CutSuffix(w[2], "%")
+	return Fault{Kind: Drop, Node: a, Other: b, Loss: p.loss(w[2], "frames")}
+}
+
+func (p *parser) dropReplies(w []string) Fault {
+	return Fault{Kind: DropReplies, Node: p.node(w[0]), Loss: p.loss(w[1], "replies")}
+}
+
+// loss reads the percentage of something that is lost.
+func (p *parser) loss(word, of string) float64 {
+	number, ok := strings.CutSuffix(word, "%")
 	loss, err := strconv.ParseFloat(number, 64)
 	switch {
 	case !ok || err != nil || math.IsNaN(loss):
-		p.fail(message.InvalidArgument, "%s is not a share of frames: use a percentage such as 10%%", message.Quote(w[2]))
+		p.fail(message.InvalidArgument, "%s is not a share of %s: use a percentage such as 10%%", message.Quote(word), of)
 	case loss <= 0 || loss > 100:
-		p.fail(message.InvalidArgument, "%s of the frames cannot be lost: use more than 0%% and at most 100%%", message.Quote(w[2]))
+		p.fail(message.InvalidArgument, "%s of the %s cannot be lost: use more than 0%% and at most 100%%", message.Quote(word), of)
 	}
-	f.Loss = loss
-	return f
+	return loss
 }
 
 func (p *parser) diskFull(w []string) Fault { return Fault{Kind: DiskFull, Node: p.node(w[0])} }

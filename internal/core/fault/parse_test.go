@@ -141,7 +141,7 @@ func anyFault(t *rapid.T, nodes int) Fault {
 		}
 	case Lying:
 		f.Lie = Lie(rapid.IntRange(1, len(Lies())).Draw(t, "lie"))
-	case Drop:
+	case Drop, DropReplies:
 		f.Loss = rapid.Float64Range(1e-6, 100).Draw(t, "loss")
 	}
 	return f
@@ -196,7 +196,7 @@ func TestEveryKindIsWritten(t *testing.T) {
 			t.Errorf("no form makes %s", k)
 		}
 	}
-	if s := (Fault{Kind: kindEnd}).String(); s != "kind_9" {
+	if s := (Fault{Kind: kindEnd}).String(); s != "kind_10" {
 		t.Errorf("an unknown kind prints as %q", s)
 	}
 }

@@ -90,7 +90,7 @@ var chosen = []struct {
 }{
 	{"partition", []Kind{Partition, OneWay}},
 	{"slow", []Kind{Slow}},
-	{"drop", []Kind{Drop}},
+	{"drop", []Kind{Drop, DropReplies}},
 	{"disk", []Kind{DiskFull, DiskSlow}},
 	{"disk full", []Kind{DiskFull}},
 	{"disk slow", []Kind{DiskSlow}},

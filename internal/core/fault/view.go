@@ -22,11 +22,13 @@ type View struct {
 	DiskSlow time.Duration           `json:"disk_slow,omitempty"` // added to each sync
 	Clock    time.Duration           `json:"clock,omitempty"`     // added to what the clock says
 	Lie      Lie                     `json:"lie,omitempty"`
+	// DropReplies is the share, 0 to 1, of the replies to clients' changes that the node does not send.
+	DropReplies float64 `json:"drop_replies,omitempty"`
 }
 
 // Healthy says that nothing is wrong.
 func (v View) Healthy() bool {
-	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0
+	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0 && v.DropReplies == 0
 }
 
 // For adds up the faults for a node in a cluster with that many nodes (FAULT2, FAULT3).
@@ -41,6 +43,10 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			v.part(f, node, nodes)
 		case Slow, Drop:
 			v.trouble(f, node, nodes)
+		case DropReplies:
+			if f.Node == node {
+				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100)
+			}
 		case DiskFull:
 			v.DiskFull = v.DiskFull || f.Node == node
 		case DiskSlow:

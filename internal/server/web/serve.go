@@ -25,6 +25,10 @@ func (f *failure) Error() string { return f.text }
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
+	dropped := s.dropsReply(r)
+	if dropped {
+		w = discarded{w}
+	}
 	a := newAnswer(w, s.cfg.Limits.Stall)
 	a.Header().Set("X-Content-Type-Options", "nosniff")
 	a.Header().Set("Cache-Control", "no-store")
@@ -36,6 +40,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(a, err)
 	}
 	s.stats.observe(rt, a.status, time.Since(begin), cut)
+	if dropped {
+		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
+	}
 }
 
 // serve judges a request and runs its route, which is nil where there is none. Nobody without a token learns which.

@@ -64,6 +64,9 @@ type Config struct {
 	Debug    bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report   func(err error, stack []byte) // told of each error that is dmalloc's own fault, with a stack if it was a panic; may be nil
 	Node     message.NodeID
+	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
+	// closed without a response. It may be nil.
+	DropReply func() bool
 }
 
 // Server answers HTTP requests. It is an http.Handler.
