@@ -17,6 +17,16 @@ package message
 // pass STATUS on, for they have an answer of their own.
 const AllProcesses = 1
 
+// The bits of the Size of a DIE.
+const (
+	DieMachine = 1 // the node's mapd ends, too
+	DiePower   = 2 // a power failure: the node loses what it has not synced
+)
+
+// AllNodes is the Value of a DIE with DiePower that takes all running nodes at once. Its Data may be a ReturnRequest, which says
+// when they start again. The answer comes when they have caught up.
+const AllNodes = MaxNodes
+
 // FromLauncher is the Value of the launcher's own answers.
 const FromLauncher = 1
 

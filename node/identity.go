@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/powerfs"
 	"dmalloc/message"
 )
 
@@ -163,20 +164,17 @@ func (id *identity) save(dir string) error {
 
 // writeWhole replaces a file at once and durably.
 func writeWhole(path string, b []byte) error {
-	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := powerfs.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot write to %s: %v", filepath.Dir(path), err)
 	}
 	_, err = f.Write(b)
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
-		err = os.Rename(path+".tmp", path)
+		err = powerfs.Rename(path+".tmp", path)
 	}
 	if err == nil {
-		var d *os.File
-		if d, err = os.Open(filepath.Dir(path)); err == nil {
-			err = errors.Join(d.Sync(), d.Close())
-		}
+		err = powerfs.Sync(filepath.Dir(path))
 	}
 	return err
 }

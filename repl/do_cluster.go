@@ -20,6 +20,9 @@ func noControl(what string) error {
 }
 
 func (s *Shell) kill(c *call) (result, error) {
+	if c.args[0].text == "all" {
+		return s.failAllPower(c)
+	}
 	id, lasts, err := s.ofNode(c, "kill")
 	if err != nil {
 		return result{}, err
@@ -33,6 +36,9 @@ func (s *Shell) kill(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
+	if c.flags["--power"] {
+		return s.failPower(ctx, id, lasts, c.flags["--machine"])
+	}
 	return s.takeDown(ctx, id, "killed", lasts, s.downer(c, s.opt.Control.Kill, machines.KillMachine))
 }
 

@@ -161,7 +161,20 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 		return fail(err)
 	}
 	tell(cluster.Event{Event: "listening", Address: messages.Addr().String(), HTTP: pages.Addr().String()})
-	first, err := readTold(in)
+	failPower := node.WatchPower(cfg.Dir)
+	// next reads the next line that is not a power failure.
+	next := func() (cluster.Told, error) {
+		line, err := readTold(in)
+		if err == nil && line.PowerFails {
+			if err := failPower(); err != nil {
+				_ = fail(err)
+			}
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+			select {}
+		}
+		return line, err
+	}
+	first, err := next()
 	if err != nil {
 		return fail(fmt.Errorf("wait for the peers' addresses: %w", err))
 	}
@@ -196,7 +209,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	ended := make(chan error, 1)
 	go func() { // ends with standard input, which ends with the process or its launcher
 		for {
-			line, err := readTold(in)
+			line, err := next()
 			if err != nil {
 				ended <- err
 				return

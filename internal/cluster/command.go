@@ -17,8 +17,8 @@ func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
 	return l.kill(ctx, id)
 }
 
-func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
-	l.mu.Lock()
+// killable finds a node that a command may kill (CLUSTER6). l.mu is held.
+func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	m, err := l.member(id)
 	switch {
 	case err != nil:
@@ -29,6 +29,12 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	case l.living() == 1:
 		err = message.Errorf(message.InvalidArgument, "node %s is the last one alive; `exit` stops the cluster", id)
 	}
+	return m, err
+}
+
+func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
+	l.mu.Lock()
+	m, err := l.killable(id)
 	if err != nil {
 		l.mu.Unlock()
 		return err

@@ -207,12 +207,7 @@ var orders map[message.Op]doer
 
 func init() {
 	orders = map[message.Op]doer{
-		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			if m.Size == 1 {
-				return nil, l.KillMachine(ctx, message.NodeID(m.Value))
-			}
-			return nil, l.Kill(ctx, message.NodeID(m.Value))
-		},
+		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return nil, l.die(ctx, m) },
 		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
 			q, err := asked[message.ReturnRequest](m)
 			if err != nil {
@@ -292,6 +287,28 @@ func init() {
 			return l.Corrupt(ctx, message.NodeID(m.Value), q.Seed)
 		},
 	}
+}
+
+// die does a DIE.
+func (l *Launcher) die(ctx context.Context, m *message.Message) error {
+	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
+	switch {
+	case m.Size == message.DiePower && m.Value == message.AllNodes:
+		q, err := asked[message.ReturnRequest](m)
+		if err != nil {
+			return err
+		}
+		off, err := milliseconds(q.AfterMS)
+		if err != nil {
+			return err
+		}
+		return l.FailPowerAll(ctx, off)
+	case m.Size&message.DiePower != 0:
+		return l.FailPower(ctx, id, machine)
+	case machine:
+		return l.KillMachine(ctx, id)
+	}
+	return l.Kill(ctx, id)
 }
 
 func milliseconds(n int64) (time.Duration, error) {

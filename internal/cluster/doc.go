@@ -30,7 +30,7 @@
 //	CLUSTER4  A node never starts without the files that its incarnation had. That an incarnation has ended is
 //	    kept before its files are moved aside, and the directory is told before the next one starts.
 //	CLUSTER5  Signals reach only processes that this warden started and has not yet reaped.
-//	CLUSTER6  The last living node is not killed by a command.
+//	CLUSTER6  The last living node is not killed by a command, except by a power failure of all nodes, which starts them again.
 //	CLUSTER7  No node listens where other machines can connect, unless there are certificates or Insecure accepts it.
 //	CLUSTER8  A fault is begun or healed (a paused process has stopped, every thread) when the command returns: the nodes that run have said so, or had two seconds
 //	    for it. A node that starts, or wakes, later is told before it does anything else.
@@ -61,6 +61,7 @@
 //	errand          Launcher  a queue of orders         the warden; Close waits
 //	do              Launcher  an order of a client      the order, two minutes, or Close, which waits
 //	part            Launcher  a node's last 200 ms      its end, or Close, which waits
+//	blackout        Launcher  nodes that lost power     their return, or Close, which waits
 //	expire          Launcher  the end of a fault        Close, which waits
 //	drain           Launcher  a node that leaves        its going, or Close, which waits
 //	run             monkey    the next fault            its time, stop, or Close, which waits

@@ -13,7 +13,7 @@ const (
 	doHome    = "home"    // use Dir, which must hold no files of another cluster than Cluster, or a new temporary directory; answers Dir
 	doStart   = "start"   // start a node in Dir, give it Line; answers Pid
 	doSend    = "send"    // give a node a further Line, in the place of one that it has not read yet
-	doAnswer  = "answer"  // give a node a Line that answers an order of its own; every one counts
+	doAnswer  = "answer"  // give a node a Line that no later one replaces: the answer to an order of its own, or a power failure
 	doSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
 	doCorrupt = "corrupt" // flip bits in the files in Dir by Seed; answers Flips
 	doAside   = "aside"   // move a node's Dir out of the way; answers the new name, empty if there was none

@@ -69,10 +69,11 @@ func (e *Event) Err() error {
 	return &message.Error{Code: code, Text: e.Message}
 }
 
-// Told is each further line on a node's standard input: either the peers or the answer to an order.
+// Told is each further line on a node's standard input: the peers, the answer to an order, or a power failure.
 type Told struct {
 	Peers
-	Answer *Errand `json:"answer,omitempty"`
+	Answer     *Errand `json:"answer,omitempty"`
+	PowerFails bool    `json:"power_fails,omitempty"` // the node drops what it has not synced, and kills itself
 }
 
 // Peers is where all nodes are now, and what is wrong with this one on purpose. A later line replaces all earlier

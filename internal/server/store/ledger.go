@@ -53,7 +53,7 @@ type Gap struct {
 // OpenLedger opens the ledger in a directory, or begins one. No files mean the machine's.
 func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
-		files = vfs.Default
+		files = machineFiles
 	}
 	l := &Ledger{trouble: make(chan error, 1)}
 	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: tableBytes, MemTableSize: tableBytes / 2, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation}

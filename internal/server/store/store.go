@@ -87,7 +87,7 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 // Open opens a store and deletes what no label needs.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Files == nil {
-		cfg.Files = vfs.Default
+		cfg.Files = machineFiles
 	}
 	cfg.pack, cfg.room = cmp.Or(cfg.pack, packBytes), cmp.Or(cfg.room, leastRoom)
 	s := &Store{cfg: cfg, entries: map[image.Name]entry{}, loose: map[image.Name]uint64{}, marked: map[image.Name]bool{}, noted: map[image.Name]bool{}, trouble: make(chan error, 1)}

@@ -67,8 +67,22 @@ func (c *call) order(what func(client.Launcher, context.Context, message.NodeID)
 // backAfter is the member of kill and pause that says when the node is brought back.
 var backAfter = field{"for", text, may, "bring the node back after this time, such as 5s; by default, it stays as it is"}
 
+// byPower is the member of kill that makes it a power failure.
+var byPower = field{"power", flag, may, "simulate a power failure: whatever the node has not synced is dropped or torn"}
+
 func (c *call) kill() error  { return c.orderFor(client.Launcher.Kill) }
 func (c *call) pause() error { return c.orderFor(client.Launcher.Pause) }
+
+// failPower is Kill by a power failure.
+func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
+	p, ok := control.(interface {
+		FailPower(ctx context.Context, id message.NodeID, machine bool) error
+	})
+	if !ok {
+		return message.Errorf(message.Unsupported, "this launcher cannot simulate a power failure; leave out power")
+	}
+	return p.FailPower(ctx, id, false)
+}
 
 // orderFor takes a node out, and has it brought back after the time in the body, which may be empty.
 func (c *call) orderFor(what func(client.Launcher, context.Context, message.NodeID) error) error {
@@ -76,7 +90,10 @@ func (c *call) orderFor(what func(client.Launcher, context.Context, message.Node
 	if err != nil {
 		return err
 	}
-	lasts, err := c.backAsked()
+	lasts, power, err := c.backAsked()
+	if power {
+		what = failPower
+	}
 	if err == nil {
 		err = c.launched()
 	}
@@ -102,16 +119,22 @@ func (c *call) orderFor(what func(client.Launcher, context.Context, message.Node
 }
 
 // backAsked reads the body of kill and pause, which may be empty.
-func (c *call) backAsked() (time.Duration, error) {
+func (c *call) backAsked() (lasts time.Duration, power bool, err error) {
 	if c.r.ContentLength == 0 {
-		return 0, nil
+		return 0, false, nil
 	}
 	got, release, err := c.members()
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer release()
-	return c.lasts(c.route.body[0], got)
+	if v := got[byPower.name]; v != nil {
+		if power = string(v) == "true"; !power && string(v) != "false" {
+			return 0, false, byPower.wrong(v)
+		}
+	}
+	lasts, err = c.lasts(backAfter, got)
+	return lasts, power, err
 }
 
 func (c *call) resume() error { return c.order(client.Launcher.Resume) }

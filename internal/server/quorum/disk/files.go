@@ -8,6 +8,8 @@ import (
 
 	"github.com/gofrs/flock"
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/server/powerfs"
 )
 
 // file is what the store needs of an open file.
@@ -36,10 +38,10 @@ type system struct{}
 
 // MakeDir syncs the parent of the directory also if it is there: who made it may have been killed before that.
 func (l system) MakeDir(dir string) error {
-	err := os.Mkdir(dir, 0o700)
+	err := powerfs.Mkdir(dir, 0o700)
 	if errors.Is(err, os.ErrNotExist) {
 		if err = l.MakeDir(filepath.Dir(dir)); err == nil {
-			err = os.Mkdir(dir, 0o700)
+			err = powerfs.Mkdir(dir, 0o700)
 		}
 	}
 	if err != nil && !errors.Is(err, os.ErrExist) {
@@ -63,28 +65,22 @@ func (system) List(dir string) ([]string, error) {
 }
 
 func (system) Create(path string) (file, error) {
-	return opened(os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600))
+	return opened(powerfs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600))
 }
 
-func (system) Open(path string) (file, error) { return opened(os.OpenFile(path, os.O_RDWR, 0)) }
+func (system) Open(path string) (file, error) { return opened(powerfs.OpenFile(path, os.O_RDWR, 0)) }
 
-func opened(f *os.File, err error) (file, error) {
+func opened(f *powerfs.File, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
 	return systemFile{f}, nil
 }
 
-func (system) Rename(from, to string) error { return os.Rename(from, to) }
-func (system) Remove(path string) error     { return os.Remove(path) }
+func (system) Rename(from, to string) error { return powerfs.Rename(from, to) }
+func (system) Remove(path string) error     { return powerfs.Remove(path) }
 
-func (system) SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+func (system) SyncDir(dir string) error { return powerfs.Sync(dir) }
 
 func (system) Lock(path string) (func() error, error) {
 	lock := flock.New(path)
@@ -97,7 +93,7 @@ func (system) Lock(path string) (func() error, error) {
 
 var errLocked = errors.New("another process has it open")
 
-type systemFile struct{ *os.File }
+type systemFile struct{ *powerfs.File }
 
 func (f systemFile) Size() (int64, error) {
 	st, err := f.Stat()
@@ -108,7 +104,9 @@ func (f systemFile) Size() (int64, error) {
 }
 
 // Sync is fdatasync: the size comes along, the times do not.
-func (f systemFile) Sync() error {
+func (f systemFile) Sync() error { return powerfs.TrackerOf(f.File).Sync(f.fdatasync) }
+
+func (f systemFile) fdatasync() error {
 	c, err := f.SyscallConn()
 	if err != nil {
 		return err

@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	powerPatience = 30 * time.Second // for a node to drop what it has not synced, and end
+	powerOff      = time.Second      // until all nodes start again, unless the caller gives a time
+)
+
+// doomed is one run of a node that is marked as being killed.
+type doomed struct {
+	*member
+	process uint64 // the run
+}
+
+// FailPower ends a node as a power failure would: it loses what it had not synced. With machine its mapd ends, too. A paused
+// node is woken for this, because only its process knows what is unsynced. The last node stays.
+func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
+	fail := func(ctx context.Context, id message.NodeID) error {
+		defer l.giveWay(ctx)()
+		l.mu.Lock()
+		m, err := l.killable(id)
+		if err != nil {
+			l.mu.Unlock()
+			return err
+		}
+		m.killing = true
+		victim := doomed{m, m.run}
+		l.mu.Unlock()
+		return l.cutPower(victim)
+	}
+	if machine {
+		return l.withMachine(ctx, id, "KILL", fail)
+	}
+	return fail(ctx, id)
+}
+
+// FailPowerAll is FailPower for all running nodes at once. They start again after off, or after a second if that is 0, because
+// clients on other hosts could not reach the launcher without a node. It returns when they have caught up. If ctx ends first,
+// they start all the same.
+func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
+	if off == 0 {
+		off = powerOff
+	}
+	defer l.giveWay(ctx)()
+	l.mu.Lock()
+	if err := l.open(l.closing); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	var victims []doomed
+	for _, m := range l.nodes {
+		if m.state != Dead && !m.killing {
+			m.killing = true
+			victims = append(victims, doomed{m, m.run})
+		}
+	}
+	done := make(chan error, 1)
+	l.tasks.Go(func() { done <- l.blackout(victims, off) }) // ends when the nodes are back or cannot start, or with the launcher
+	l.mu.Unlock()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return &message.Error{Code: message.Timeout, Text: "the nodes lost power and are not back yet; they start by themselves, and `nodes` shows when", Err: ctx.Err()}
+	}
+}
+
+// blackout cuts the power of all victims, and revives them side by side: each needs a majority to catch up.
+func (l *Launcher) blackout(victims []doomed, off time.Duration) error {
+	if len(victims) == 0 {
+		return message.Errorf(message.AlreadyDead, "no node is running; start one with `revive`")
+	}
+	errs := make([]error, len(victims))
+	each := func(do func(doomed) error) {
+		var all sync.WaitGroup
+		for i, v := range victims {
+			all.Go(func() { errs[i] = errors.Join(errs[i], do(v)) })
+		}
+		all.Wait()
+	}
+	each(l.cutPower)
+	select {
+	case <-time.After(off):
+	case <-l.stopping.Done():
+	}
+	each(func(v doomed) error {
+		if err := l.Revive(l.stopping, v.id, false, nil); message.CodeOf(err) != message.AlreadyAlive {
+			return err
+		}
+		return nil // somebody else has revived it
+	})
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutPower tells a node to fail, and waits until its process is gone. It takes no context of the caller: the order cannot be
+// taken back, and a node whose disk hangs must not stay.
+func (l *Launcher) cutPower(v doomed) error {
+	ctx, cancel := context.WithTimeout(l.stopping, powerPatience)
+	defer cancel()
+	l.mu.Lock()
+	a := l.agents[v.host]
+	if a != nil && !v.heard { // it has opened no file yet, and may not even have a process
+		l.killLater(a, v.member)
+	}
+	l.mu.Unlock()
+	if a != nil { // else the warden has just ended, and the node with it
+		a.tell(order{Do: doAnswer, Node: v.id, Run: v.process, Line: string(message.JSON(Told{PowerFails: true}))})
+		a.tell(order{Do: doSignal, Node: v.id, Run: v.process, Signal: "CONT"})
+	}
+	gone := func() (bool, error) { return v.run != v.process || v.state == Dead, nil }
+	late := l.await(ctx, gone)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case v.run != v.process:
+		return nil
+	case late != nil && a != nil && !l.closing:
+		l.killLater(a, v.member)
+		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, and is killed with SIGKILL instead", v.id, powerPatience)
+	case late != nil:
+		return late
+	case v.failure != nil:
+		return fmt.Errorf("node %s ended with an error during the power failure: %w", v.id, v.failure)
+	}
+	return nil
+}

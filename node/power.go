@@ -1,0 +1,33 @@
+package node
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"math/rand/v2"
+	"os"
+	"time"
+
+	"dmalloc/internal/server/powerfs"
+)
+
+// powerGrace is how long a node goes on writing while no sync returns, so that a power failure finds writes under way.
+const powerGrace = 20 * time.Millisecond
+
+// WatchPower prepares the directory of a node for a simulated power failure; call it before Start. The function that it returns
+// drops or tears what the node has not synced. The node hangs from then on, and the caller must end the process.
+func WatchPower(dir string) (fail func() error) {
+	disk := powerfs.Watch(dir)
+	return func() error {
+		if err := disk.Fail(powerGrace, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
+			return err
+		}
+		// Run files are never synced. After a real power failure the new boot id makes them unreadable; emptying them does the same.
+		for _, session := range runFiles(dir, math.MaxUint64) {
+			if err := os.Truncate(runFilePath(dir, session), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+		return nil
+	}
+}

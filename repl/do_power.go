@@ -1,0 +1,50 @@
+package repl
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dmalloc/message"
+)
+
+// powerSwitch is a launcher that can simulate power failures.
+type powerSwitch interface {
+	FailPower(ctx context.Context, id message.NodeID, machine bool) error
+	FailPowerAll(ctx context.Context, off time.Duration) error
+}
+
+// failPower is `kill ID --power`.
+func (s *Shell) failPower(ctx context.Context, id message.NodeID, lasts time.Duration, machine bool) (result, error) {
+	p, ok := s.opt.Control.(powerSwitch)
+	if !ok {
+		return result{}, noControl("cut the power of")
+	}
+	return s.takeDown(ctx, id, "lost power", lasts, func(ctx context.Context, id message.NodeID) error { return p.FailPower(ctx, id, machine) })
+}
+
+// failAllPower is `kill all --power`.
+func (s *Shell) failAllPower(c *call) (result, error) {
+	if !c.flags["--power"] || c.flags["--machine"] {
+		return result{}, c.usage("`kill all` needs --power and does not take --machine; `exit` stops the cluster")
+	}
+	_, off, err := c.lasting()
+	if err != nil {
+		return result{}, err
+	}
+	p, ok := s.opt.Control.(powerSwitch)
+	if !ok {
+		return result{}, noControl("cut the power of")
+	}
+	if err := s.confirm(c, "This stops all nodes, and then starts them again."); err != nil {
+		return result{}, err
+	}
+	begin := s.opt.now()
+	c.meter.set("waiting for the nodes to restart")
+	if err := p.FailPowerAll(c.ctx, off); err != nil {
+		return result{}, err
+	}
+	took := s.opt.now().Sub(begin).Round(time.Millisecond)
+	s.back(c)
+	return result{text: fmt.Sprintf("all nodes lost power; they are back and have caught up, after %v\n", took)}, nil
+}
