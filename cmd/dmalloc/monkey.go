@@ -19,13 +19,18 @@ const (
 	monkeyLongest = 10 * time.Second
 )
 
+// monkeyDefaults are the faults of a monkey unless the user names some.
+func monkeyDefaults() []drill.Kind {
+	return []drill.Kind{drill.Kill, drill.Pause, drill.Partition, drill.OneWay, drill.Slow, drill.Drop}
+}
+
 // monkeyKinds are the faults that people can work beside.
-func monkeyKinds() []drill.Kind { return append(drill.DefaultKinds(), drill.DiskSlow) }
+func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow) }
 
 // pranks plans a monkey's faults as a drill would, with the same seed the same ones. They last half as long as in a drill,
 // because people work meanwhile.
 func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Prank, error) {
-	kinds := drill.DefaultKinds()
+	kinds := monkeyDefaults()
 	if q.Faults != "" {
 		if err := unknownPrank(q.Faults); err != nil {
 			return nil, err

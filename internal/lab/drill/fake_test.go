@@ -152,6 +152,10 @@ func (w *world) Do(ctx context.Context, line string) error {
 		}
 		w.dead[c.Who[0].Node] = true
 		w.forget(c.Who[0].Node)
+	case "kill all":
+		for n := range message.NodeID(w.nodes) {
+			w.forget(n)
+		}
 	case "revive":
 		if !w.dead[c.Who[0].Node] {
 			return message.Errorf(message.AlreadyAlive, "alive")

@@ -96,7 +96,7 @@ func (p *player) refuse(c Command, err error) {
 // kind is what the command was in the end: a node that was dead for long was replaced.
 func (d Done) kind(replaceAfter time.Duration) Kind {
 	k := d.Command.Kind()
-	if k == Kill && replaceAfter > 0 && d.Until-d.At > replaceAfter {
+	if (k == Kill || k == Power && !d.Command.blocks()) && replaceAfter > 0 && d.Until-d.At > replaceAfter {
 		return Replace
 	}
 	return k

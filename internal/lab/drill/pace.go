@@ -105,10 +105,10 @@ func (t *timetable) done(c Command, now time.Duration) {
 		t.note(moment{t.at, now})
 		return
 	}
-	if c.moves() {
+	if c.blocks() {
 		t.note(moment{t.at, now})
 	}
-	if c.For > 0 {
+	if c.For > 0 && !c.blocks() {
 		t.note(moment{t.at + c.For, now + c.For})
 	}
 	if v := c.victim(); v != 0 { // of a full disk too: its node is revived when it has room again

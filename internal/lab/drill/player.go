@@ -9,6 +9,9 @@ import (
 	"dmalloc/message"
 )
 
+// Unrecovered is the check that fails when a node refuses its own files after a power failure.
+const Unrecovered = "restart"
+
 // Done is a command that was done, or that failed.
 type Done struct {
 	At      time.Duration // since the run began
@@ -33,7 +36,8 @@ type player struct {
 	victims map[int]message.NodeID
 	failed  map[message.NodeID]bool // whose fault could not be injected: there is nothing to end
 	done    []Done
-	steps   []Step // what was really done
+	steps   []Step    // what was really done
+	refused []Finding // nodes that did not start after a power failure
 	last    time.Duration
 	times   *timetable // of a plan; nil where a script is played
 	moves   bool       // owners may change: what takes nodes out waits for those that are needed
@@ -105,6 +109,9 @@ func (p *player) do(ctx context.Context, c Command) {
 	case c.Verb == "revive" && message.CodeOf(err) == message.AlreadyAlive:
 		err = nil // it ended by itself: a node with a full disk that did not stop, a replay of what is below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
+		if p.state.onlyLostPower(c.Who[0].Node) {
+			p.refused = append(p.refused, Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
+		}
 		p.say(fmt.Sprintf("%s: %v; its files are deleted", c, err))
 		c.Wipe = true
 		err = p.run(ctx, c)
@@ -112,14 +119,31 @@ func (p *player) do(ctx context.Context, c Command) {
 		p.failed[c.Who[0].Node] = true
 	}
 	until := at
-	if c.moves() {
+	if c.blocks() {
 		until = p.now()
 	}
 	p.done = append(p.done, Done{At: at, Until: until, Command: c, Err: err})
-	if err == nil {
+	switch {
+	case c.Verb == "kill all":
+		p.afterBlackout(ctx, err)
+	case err == nil:
 		p.state.Do(p.now(), c)
 		if c.moves() && p.moved != nil {
 			p.moved(slices.Clone(p.state.nodes))
+		}
+	}
+}
+
+// blocks reports whether the command returns only when its effect is over.
+func (c Command) blocks() bool { return c.moves() || c.Verb == "kill all" }
+
+// afterBlackout brings the state up to date after a power failure of all nodes, and revives those that did not come back.
+func (p *player) afterBlackout(ctx context.Context, err error) {
+	for _, n := range p.state.nodes {
+		p.state.end(n, "pause") // it has a new process
+		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
+			p.state.Do(p.now(), Command{Verb: "kill", Who: []Who{nodeWho(n)}, Power: true})
+			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Who: []Who{nodeWho(n)}})
 		}
 	}
 }
@@ -176,7 +200,12 @@ func (p *player) concrete(ctx context.Context, c Command) Command {
 				rest = append(rest, nodeWho(n))
 			}
 		}
-		c.Groups, c.Rest = append(c.Groups, rest), false
+		if c.Inward {
+			c.Groups = slices.Insert(c.Groups, 0, rest)
+		} else {
+			c.Groups = append(c.Groups, rest)
+		}
+		c.Rest, c.Inward = false, false
 	}
 	return c
 }
@@ -236,7 +265,7 @@ func (p *player) close(ctx context.Context) {
 func (p *player) spans() []Done {
 	for i := range p.done {
 		d := &p.done[i]
-		if d.Command.Verb == "reg spread" || d.Command.moves() {
+		if d.Command.Verb == "reg spread" || d.Command.blocks() {
 			continue
 		}
 		if d.Command.For > 0 {
@@ -261,6 +290,10 @@ func (c Command) Kind() Kind {
 		return Wipe
 	case c.Verb == "revive", c.Verb == "resume", c.Verb == "heal", c.Verb == "":
 		return ""
+	case c.Power:
+		return Power
+	case c.Verb == "drop replies":
+		return DropReplies
 	case c.Verb == "partition" && c.OneWay:
 		return OneWay
 	case c.Verb == "node add":
@@ -277,7 +310,7 @@ func (c Command) Kind() Kind {
 
 // findings are the commands that could not be done.
 func (p *player) findings() []Finding {
-	var out []Finding
+	out := slices.Clone(p.refused)
 	for _, d := range p.done {
 		if d.Err != nil {
 			out = append(out, Finding{Check: NotInject, Text: fmt.Sprintf("%s could not be done: %v", d.Command, d.Err)})

@@ -32,6 +32,10 @@ const (
 	Join      Kind = "join"     // a node is added
 	Leave     Kind = "leave"    // a node is removed
 	Replace   Kind = "replace"  // killed for so long that others take its place
+
+	Power       Kind = "power"        // a node, or all at once, loses what it has not synced
+	DropReplies Kind = "drop-replies" // a node makes changes, but does not reply to the clients
+	OneWayLong  Kind = "oneway-long"  // a one-way cut between a node and all others, at times long enough to show a stall
 )
 
 // kindRow says what a kind costs.
@@ -62,6 +66,10 @@ func kindRows() []kindRow {
 		{kind: Leave, alone: true, plan: (*planner).leave},
 		{kind: Replace, out: 1, alone: true, back: true, plan: (*planner).replace},
 		{kind: Lie, out: 1, plan: (*planner).lie},
+		// New kinds go to the end, so that a seed keeps its plan.
+		{kind: Power, out: 1, back: true, plan: (*planner).power},
+		{kind: DropReplies, plan: (*planner).dropReplies},
+		{kind: OneWayLong, out: 1, links: true, plan: (*planner).oneWayLong},
 	}
 }
 
@@ -75,7 +83,9 @@ func Kinds() []Kind {
 }
 
 // DefaultKinds are those that any cluster whose companies have three owners must bear without a wish of its user.
-func DefaultKinds() []Kind { return []Kind{Kill, Pause, Partition, OneWay, Slow, Drop} }
+func DefaultKinds() []Kind {
+	return []Kind{Kill, Pause, Partition, OneWay, Slow, Drop, Power, DropReplies, OneWayLong}
+}
 
 const mostWeight = 100 // of a kind in a list
 
@@ -177,7 +187,8 @@ type planner struct {
 	events  []event
 	going   []going
 	victims int
-	nodes   int // that there will be
+	nodes   int           // that there will be
+	longCut time.Duration // from when on the next one-way cut may be a long one
 }
 
 type event struct {
@@ -214,6 +225,8 @@ func (p Plan) Steps() ([]Step, error) {
 		row := rows[g.dice.IntN(len(rows))]
 		if again != nil {
 			row = *again
+		} else if row.kind == Power && (g.Minority() == 0 || g.dice.IntN(blackoutOneIn) == 0) {
+			row = blackoutRow()
 		}
 		if row = g.instead(row); !g.possible(row) {
 			g.at += g.pace.pause(g.between(10*time.Millisecond, 200*time.Millisecond))
@@ -266,7 +279,7 @@ func (p Plan) rows() ([]kindRow, error) {
 		if r.links && p.Nodes < 2 {
 			return nil, message.Errorf(message.InvalidArgument, "%s needs a link, and the only node has none; leave it out", r.kind)
 		}
-		if r.out > p.Minority() && (r.kind != Lie || p.Liars == 0) {
+		if r.out > p.Minority() && r.kind != Power && (r.kind != Lie || p.Liars == 0) {
 			return nil, message.Errorf(message.InvalidArgument, "%s would stop a majority: with %d nodes and %d replicas no node can be spared; use more replicas, or the kind majority if that is what you want",
 				r.kind, p.Nodes, p.Replicas)
 		}

@@ -107,3 +107,46 @@ func (g *planner) majority(hold time.Duration) {
 	}
 	g.begins(hold, len(all), true)
 }
+
+func (g *planner) power(hold time.Duration) {
+	v := g.victim()
+	g.event(g.at, Command{Verb: "kill", Who: []Who{v}, Power: true})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{again(v)}})
+	g.begins(hold, 1, false)
+}
+
+// blackoutOneIn is how many power failures there are for each one of all nodes. Only those show a missing sync: after any
+// other, the remaining owners still have the data.
+const blackoutOneIn = 4
+
+// blackoutRow is the variant of Power that takes all nodes.
+func blackoutRow() kindRow {
+	return kindRow{kind: Power, alone: true, back: true, plan: (*planner).blackout}
+}
+
+// blackout leaves most of its time for the restart: nothing happens while all nodes are off.
+func (g *planner) blackout(hold time.Duration) {
+	g.event(g.at, Command{Verb: "kill all", Power: true, For: stretched(hold, 0.25)})
+	g.begins(hold, g.nodes, true)
+}
+
+// dropReplies leaves some replies, so that a client that repeats its request gets one in the end.
+func (g *planner) dropReplies(hold time.Duration) {
+	g.event(g.at, Command{Verb: "drop replies", Who: []Who{g.victim()}, Lose: 10 + g.dice.IntN(61), For: hold})
+	g.begins(hold, 0, false)
+}
+
+const (
+	longestCut   = 20 * time.Second // longer than a connected majority may go without progress
+	longCutShare = 6                // long cuts take at most one part in so many of a plan
+)
+
+// oneWayLong mostly cuts what a node receives. That node goes on sending, so it looks alive to all others.
+func (g *planner) oneWayLong(hold time.Duration) {
+	if g.at >= g.longCut {
+		long := min(longestCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.spare).Truncate(time.Millisecond)
+		hold, g.longCut = max(hold, long), g.at+longCutShare*longestCut
+	}
+	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, Inward: g.dice.IntN(4) > 0, OneWay: true, For: hold})
+	g.begins(hold, 1, false)
+}

@@ -127,6 +127,12 @@ func TestPlanKeepsItsBounds(t *testing.T) {
 			if before := state.Out(at); c.Verb == "kill" && slices.Contains(before, c.Who[0].Node) {
 				t.Fatalf("%s, and it is out already", c)
 			}
+			if c.Verb == "kill all" { // it is over when the command returns
+				if out := state.Out(at); len(out) > 0 {
+					t.Fatalf("DRILL3: %s while %v are out", c, out)
+				}
+				continue
+			}
 			state.Do(at, c)
 			out := state.Out(at)
 			most := p.Minority()

@@ -95,6 +95,7 @@ func drawCommand(t *rapid.T) Command {
 		case theGroups:
 			c.OneWay = rapid.Bool().Draw(t, "one way")
 			c.Rest = rapid.Bool().Draw(t, "rest")
+			c.Inward = c.OneWay && c.Rest && rapid.Bool().Draw(t, "inward")
 			n := 2
 			if !c.OneWay {
 				n = rapid.IntRange(2, 4).Draw(t, "groups")
@@ -115,6 +116,7 @@ func drawCommand(t *rapid.T) Command {
 		c.For = span()
 	}
 	c.Wipe = f.verb == "revive" && rapid.Bool().Draw(t, "wipe")
+	c.Power = f.verb == "kill all" || f.verb == "kill" && rapid.Bool().Draw(t, "power")
 	return c
 }
 

@@ -59,6 +59,8 @@ func (s *State) Do(at time.Duration, c Command) {
 		a := active{command: c, out: s.outOf(c)}
 		if c.For > 0 {
 			a.ends = at + c.For
+		} else if c.Verb == "kill all" {
+			a.ends = at + time.Second // as the launcher does it
 		}
 		s.active = append(s.active, a)
 	}
@@ -87,6 +89,8 @@ func (s *State) outOf(c Command) []message.NodeID {
 	switch c.Verb {
 	case "kill", "pause", "disk full", "corrupt", "lie":
 		return []message.NodeID{c.Who[0].Node}
+	case "kill all":
+		return slices.Clone(s.nodes)
 	case "partition":
 		if len(c.Groups) == 0 {
 			return nil
@@ -108,6 +112,19 @@ func (s *State) outOf(c Command) []message.NodeID {
 		return out
 	}
 	return nil
+}
+
+// onlyLostPower reports whether a node is down by a power failure, and nothing else has harmed its files.
+func (s *State) onlyLostPower(n message.NodeID) (only bool) {
+	for _, a := range s.active {
+		if c := a.command; c.of(nodeWho(n)) {
+			if c.Verb == "corrupt" {
+				return false
+			}
+			only = only || c.Power
+		}
+	}
+	return only
 }
 
 // Out lists who is down, frozen or cut off, by number.
