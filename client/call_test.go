@@ -74,3 +74,28 @@ func TestPiecesAreFetchedAfterShortCut(t *testing.T) {
 		}
 	})
 }
+
+// A node that is cut off does not delay a snapshot that majorities have stored.
+func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stored := func(m *message.Message) *message.Message {
+			a := m.Answer(message.Done, "")
+			a.Data = message.JSON(message.Copy{Companies: []message.CompanyID{1}})
+			return a
+		}
+		silent := func(*message.Message) *message.Message { return nil }
+		s := &script{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(*message.Message) *message.Message{0: silent, 1: stored, 2: stored}}
+		h, err := New(Config{Carrier: s, Directory: three()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cut, begin := stillness{d: three(), of: three().Companies[1:2]}, time.Now()
+		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) > 0 || time.Since(begin) != storeGrace {
+			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), thin)
+		}
+		s.nodes[1] = silent
+		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) != 1 {
+			t.Errorf("one copy of three: companies %v lack a majority", thin)
+		}
+	})
+}

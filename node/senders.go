@@ -83,5 +83,5 @@ func (n *Node) take(from transport.Role, m *message.Message, reply func(*message
 			return
 		}
 	}
-	n.Handle(m, reply)
+	n.inflight.handle(m, reply, n.Handle)
 }
