@@ -12,6 +12,9 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if err := directory.CheckUpgrade(ctx); err != nil { // first, so that a refused upgrade changes nothing
+		return 0, err
+	}
 	l.mu.Lock()
 	if s := &l.kept.Settings; s.Version < DataVersion {
 		before := l.kept

@@ -1,0 +1,38 @@
+package transport
+
+import (
+	"testing"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// TRANSPORT10. Released programs accept only Version, so they take part up to format 5 and no further.
+func TestRaftNeedsAProgramThatKnowsTheFormat(t *testing.T) {
+	for _, format := range []int{directory.Unannounced, directory.Latest, directory.Latest + 1} {
+		w := newNetwork(t, 2, nil, func(c *Config) {
+			c.Format = func() int { return format }
+			c.Chunk = func(message.NodeID, uint64, []byte) bool { return true }
+		})
+		from := w.nodes[0]
+		if releasedAccepts := from.offer(classRaft) == Version; releasedAccepts != (format <= 5) {
+			t.Errorf("format %d: the hello offers version %d", format, from.offer(classRaft))
+		}
+		if err := from.SendChunk(within(t), 1, 1, []byte("state")); (err == nil) != (format <= directory.Latest) {
+			t.Errorf("format %d: a snapshot chunk: %v", format, err)
+		}
+		if _, err := from.Call(within(t), 1, message.New(message.TEST), nil); err != nil { // so that a refusal can be delivered
+			t.Errorf("format %d: a message: %v", format, err)
+		}
+	}
+}
+
+func TestOnlyRepliesCountAsReplied(t *testing.T) {
+	w := newNetwork(t, 2, nil, nil)
+	if _, err := w.nodes[0].Call(within(t), 1, message.New(message.TEST), nil); err != nil {
+		t.Fatal(err)
+	}
+	if w.nodes[0].Replied(1).IsZero() || !w.nodes[1].Replied(0).IsZero() {
+		t.Errorf("the caller has a reply from %v, and the callee from %v", w.nodes[0].Replied(1), w.nodes[1].Replied(0))
+	}
+}
