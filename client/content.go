@@ -70,6 +70,10 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 	if err != nil {
 		return row, err
 	}
+	if h.key != nil && txOf(ctx) == nil { // the caller has not seen the value, so its id cannot tell two values apart
+		sum := sha256.Sum256(first)
+		h = h.subkey(string(sum[:]))
+	}
 	begun := false // then the rest of the value is read, and nothing is done twice
 	err = h.inTable(ctx, name, func(s *shelf) error {
 		if err := s.plain(); err != nil {
@@ -116,7 +120,7 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		return row, err
 	}
 	defer func() {
-		if err != nil || row.Key == "" {
+		if err != nil && (row.Key == "" || isOutcome(err)) { // a manifest whose outcome is unknown may refer to the pieces
 			again, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
 			defer cancel()
 			_ = h.dropUpload(again, s, &m) // what stays is removed by TableTidy
@@ -137,7 +141,7 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		whole.Write(piece[:n])
 		m.size += uint64(n)
 		m.sums = append(m.sums, sha256.Sum256(piece[:n]))
-		if _, err := h.put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion); err != nil {
+		if _, err := h.unkeyed().put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion); err != nil {
 			return row, err
 		}
 	}
@@ -150,9 +154,8 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		return row, err
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
-	row.Version, err = h.put(ctx, s, full, m.encode(), kind|inPieces, NoVersion)
-	if message.CodeOf(err) == message.Conflict && row.Version != 0 { // it is there
-		return row, h.dropUpload(ctx, s, &m)
+	if row.Version, err = h.subkey(row.Key).putContent(ctx, s, full, m.encode(), kind|inPieces); err == nil {
+		_ = h.dropUnusedUpload(ctx, s, full, &m) // the value is stored, and TableTidy removes what stays
 	}
 	return row, err
 }
@@ -163,7 +166,7 @@ func wrongDigest(is, key string) error {
 
 func (h *Heap) dropUpload(ctx context.Context, s *shelf, m *manifest) error {
 	for i := range m.sums {
-		if _, err := h.put(ctx, s, s.piece(m, i), nil, 0, AnyVersion); err != nil {
+		if _, err := h.unkeyed().put(ctx, s, s.piece(m, i), nil, 0, AnyVersion); err != nil {
 			return err
 		}
 	}

@@ -284,6 +284,13 @@ func (s *sequence) begin() (seq, low uint64) {
 	return seq, s.low
 }
 
+// issued counts the numbers given out so far.
+func (s *sequence) issued() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.next - 1
+}
+
 func (s *sequence) end(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

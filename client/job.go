@@ -37,6 +37,15 @@ func (h *Heap) AddJob(ctx context.Context, name string, module []byte) (message.
 	if len(module) == 0 || len(module) > message.MaxJobModule {
 		return message.Job{}, message.Errorf(message.InvalidArgument, "a module of %s cannot be added; it may have 1 byte to %s", message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
 	}
+	return decideOnce(ctx, h, message.JOBADD,
+		func(h *Heap) (message.Job, error) { return h.addJob(ctx, name, module) },
+		func(_ *Heap, data []byte) (job message.Job, err error) {
+			err = json.Unmarshal(data, &job)
+			return job, err
+		})
+}
+
+func (h *Heap) addJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	sum := sha256.Sum256(module)
 	job := message.Job{Name: name, Size: uint64(len(module)), SHA256: hex.EncodeToString(sum[:]), Generation: rand.Uint64()}
 	for i := range jobPieces(job.Size) {
@@ -48,6 +57,9 @@ func (h *Heap) AddJob(ctx context.Context, name string, module []byte) (message.
 	h.refresh(ctx)
 	old := h.findJob(name)
 	if err := h.Change(ctx, message.JOBADD, job); err != nil {
+		if message.CodeOf(err) == message.Aborted { // another attempt with the same key has stored its own copy
+			h.dropPieces(ctx, job)
+		}
 		return message.Job{}, err
 	}
 	h.refresh(ctx)
@@ -59,15 +71,15 @@ func (h *Heap) AddJob(ctx context.Context, name string, module []byte) (message.
 
 // DropJob removes the module of a name. NoSuchJob means that there is none.
 func (h *Heap) DropJob(ctx context.Context, name string) error {
+	return changeOnce(ctx, h, message.JOBDROP, func(h *Heap) error { return h.dropJob(ctx, name) })
+}
+
+func (h *Heap) dropJob(ctx context.Context, name string) error {
 	h.refresh(ctx)
 	old := h.findJob(name)
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)
-	a, err := h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
-	if err != nil {
+	if err := h.directly(ctx, m); err != nil {
 		return err
 	}
 	h.refresh(ctx)

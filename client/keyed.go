@@ -127,7 +127,11 @@ func pinned[T any](ctx context.Context, h *Heap, label string, f func() (T, erro
 	if !h.pins() || !isOutcome(err) {
 		return v, err
 	}
-	a, err := h.sendRecord(ctx, label, message.RecordResult, message.JSON(v), err)
+	data := message.JSON(v)
+	if len(data) > message.MaxData {
+		return v, message.Errorf(message.InvalidArgument, "a result of %s is too large to be remembered under a key", message.SizeText(uint64(len(data))))
+	}
+	a, err := h.sendRecord(ctx, label, message.RecordResult, data, err)
 	if err != nil {
 		return v, err
 	}

@@ -23,12 +23,19 @@ const takeoverTime = 3 * time.Second
 // LeadAll makes a node the master: it leads all companies that it owns, the directory too, and does so again whenever it is back.
 // It returns when the node leads them, or after a few seconds. The choice lasts until another one, or LeadFreely.
 func (h *Heap) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
+	return decideOnce(ctx, h, message.MASTER, func(h *Heap) (Mastery, error) {
+		choice := message.New(message.MASTER)
+		choice.Value = uint64(node)
+		if err := h.directly(ctx, choice); err != nil {
+			return Mastery{Node: node}, err
+		}
+		return h.takeOver(ctx, node)
+	}, func(h *Heap, _ []byte) (Mastery, error) { return h.takeOver(ctx, node) })
+}
+
+// takeOver transfers to a node the leadership of its companies, if it is still the master.
+func (h *Heap) takeOver(ctx context.Context, node message.NodeID) (Mastery, error) {
 	m := Mastery{Node: node, Leads: []message.CompanyID{}, Later: []message.CompanyID{}, Other: []message.CompanyID{}}
-	choice := message.New(message.MASTER)
-	choice.Value = uint64(node)
-	if err := h.directly(ctx, choice); err != nil {
-		return m, err
-	}
 	d, err := h.decided(ctx)
 	if err != nil {
 		return m, err
@@ -36,7 +43,7 @@ func (h *Heap) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error
 	short, cancel := context.WithTimeout(ctx, takeoverTime)
 	defer cancel()
 	a, err := h.call(short, node, message.New(message.TEST), statusWait)
-	there := err == nil && a.Status == message.Done
+	there := err == nil && a.Status == message.Done && d.Master != nil && *d.Master == node
 	var (
 		mu sync.Mutex // guards m
 		wg sync.WaitGroup
@@ -72,7 +79,7 @@ func (h *Heap) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error
 func (h *Heap) LeadFreely(ctx context.Context) error {
 	nobody := message.New(message.MASTER)
 	nobody.Size = 1
-	if err := h.directly(ctx, nobody); err != nil {
+	if err := changeOnce(ctx, h, message.MASTER, func(h *Heap) error { return h.directly(ctx, nobody) }); err != nil {
 		return err
 	}
 	_, err := h.decided(ctx)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/gap"
@@ -80,6 +81,9 @@ func (r *quorumRun) groups() register.Groups { return r.place.Groups(ring.Shard(
 
 // do runs the operation to its end or the context's.
 func (r *quorumRun) do(ctx context.Context, op *register.Operation) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	r.op = op
 	pause := max(resendAfter, r.order.usual)
 	r.round, r.resend = r.begin, r.begin.Add(pause)

@@ -221,6 +221,30 @@ func (h *Heap) RegisterMembers(ctx context.Context) (message.Registers, error) {
 //
 // Unavailable means that too few of the nodes answer, and Fenced that another change came first; then nothing was changed.
 func (h *Heap) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	_, err := decideOnce(ctx, h, message.REGCHANGE,
+		func(h *Heap) (struct{}, error) { return struct{}{}, h.spreadRegisters(ctx, nodes, progress) },
+		func(h *Heap, _ []byte) (struct{}, error) { return struct{}{}, h.awaitRegisterMove(ctx) })
+	return err
+}
+
+// registerPoll is how often a client checks whether the registers have moved.
+const registerPoll = 50 * time.Millisecond
+
+var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
+
+// awaitRegisterMove waits until no change of the registers' members is in progress.
+func (h *Heap) awaitRegisterMove(ctx context.Context) error {
+	for {
+		if d, err := h.decided(ctx); err == nil && len(d.Registers.Next) == 0 {
+			return nil
+		}
+		if !pause(ctx, registerPoll) {
+			return errRegistersMoving
+		}
+	}
+}
+
+func (h *Heap) spreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
 	d, err := h.decided(ctx)
 	if err != nil {
 		return err
@@ -245,7 +269,7 @@ func (h *Heap) SpreadRegisters(ctx context.Context, nodes []message.NodeID, prog
 	for {
 		d, err := h.Directory(ctx)
 		if err != nil {
-			return message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
+			return errRegistersMoving
 		}
 		r := d.Registers
 		if len(r.Next) == 0 && are(r.Members) {
@@ -256,7 +280,7 @@ func (h *Heap) SpreadRegisters(ctx context.Context, nodes []message.NodeID, prog
 			told = text
 		}
 		select {
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(registerPoll):
 		case <-ctx.Done():
 		}
 	}

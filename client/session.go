@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -44,21 +46,29 @@ const mostHeld = 64 << 20
 // with Conflict. If the program dies, nothing is done. Atomically is shorter, faster, and begins anew by itself.
 //
 // Unsupported means that the cluster keeps an older format, which has no transactions.
-func (h *Heap) Begin(_ context.Context) (*Session, error) {
-	if err := directory.CanTransact(h.directory()); err != nil {
+func (h *Heap) Begin(ctx context.Context) (*Session, error) {
+	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	return &Session{h: h, id: newID(), tx: &Tx{h: h}, sent: map[message.CompanyID]uint64{}}, nil
+	if err := h.supports(ctx, directory.CanTransact); err != nil {
+		return nil, err
+	}
+	s := &Session{h: h, id: newID(), sent: map[message.CompanyID]uint64{}}
+	s.tx = &Tx{h: h, session: s}
+	return s, nil
 }
 
 // Tx is the transaction as functions take it that work in one, such as those of tables, until ctx ends. Its Malloc reserves for two
 // seconds only: use that of the session.
 func (s *Session) Tx(ctx context.Context) (*Tx, error) {
-	switch {
-	case s.over:
-		return nil, message.Errorf(message.InvalidArgument, "the transaction is over; begin a new one")
-	case s.asked:
-		return nil, message.Errorf(message.InvalidArgument, "the transaction may have been committed already, so nothing can be added; commit again, which does it once")
+	if err := s.tx.usable(); err != nil {
+		return nil, err
+	}
+	if txOf(ctx) == s.tx { // the transaction cannot be its own parent
+		return s.tx, nil
+	}
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
 	}
 	s.tx.ctx = ctx
 	return s.tx, nil
@@ -127,7 +137,7 @@ func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 	if _, err := s.Tx(ctx); err != nil {
 		return message.Allocation{}, err
 	}
-	x, err := s.h.MallocWith(ctx, size, o)
+	x, err := s.h.MallocWith(scope.Without(ctx), size, o)
 	if err == nil {
 		s.made = append(s.made, x.Address)
 	}
@@ -190,6 +200,10 @@ func (tx *Tx) unfreed(a message.Addr, n uint64) error {
 // done, and it is over. After Timeout and Unavailable it may be that it is not known whether it happened: Commit can be called again,
 // and it is done once.
 func (s *Session) Commit(ctx context.Context) (Committed, error) {
+	ctx, err := s.unscoped(ctx)
+	if err != nil {
+		return Committed{}, err
+	}
 	if s.over {
 		return Committed{}, message.Errorf(message.InvalidArgument, "the transaction is over; begin a new one")
 	}
@@ -203,6 +217,9 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		tx.items = slices.Clone(s.tx.items)
 		return nil
 	})
+	if s.asked && errors.As(err, new(blocked)) { // the earlier Commit may have got further
+		err = stillBlocked(err)
+	}
 	if s.asked = unsure(err); s.asked {
 		return Committed{}, err
 	}
@@ -226,8 +243,9 @@ func (s *Session) Over() bool { return s.over }
 
 // Abort ends the transaction, and nothing of it is done. If the outcome of its Commit is unknown, it stays so.
 func (s *Session) Abort(ctx context.Context) error {
-	if s.over {
-		return nil
+	ctx, err := s.unscoped(ctx)
+	if err != nil || s.over {
+		return err
 	}
 	s.over = true
 	if s.asked {

@@ -143,7 +143,7 @@ func (h *Heap) LoadSnapshot(ctx context.Context, r io.Reader, progress func(stri
 	if err := directory.CanSnap(d); err != nil {
 		return f, err
 	}
-	if len(d.Snapshots) >= message.MaxSnapshots {
+	if len(d.Snapshots) >= message.MaxSnapshots && h.key == nil { // a repetition may find its own snapshot on the full list
 		return f, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
 	}
 	l, err := h.newLoader(ctx)
@@ -167,6 +167,22 @@ func (h *Heap) LoadSnapshot(ctx context.Context, r io.Reader, progress func(stri
 	if file.Base != nil {
 		f.Since = file.Base.String()
 	}
+	// The caller has not seen the file, so its id cannot tell two files apart.
+	return decideOnce(ctx, h.subkey(f.ID), message.KEEP,
+		func(h *Heap) (SnapFile, error) { return h.keepFile(ctx, d, l, file, f, progress) },
+		func(h *Heap, data []byte) (SnapFile, error) {
+			if err := json.Unmarshal(data, &f.Snapshot); err != nil {
+				return f, err
+			}
+			if _, err := h.FindSnapshot(ctx, f.ID); message.CodeOf(err) == message.Missing { // removed since
+				return f, nil
+			}
+			return f, h.copied(ctx, f.ID, file.Record.Companies, progress)
+		})
+}
+
+// keepFile puts a snapshot on the list whose pieces l has stored.
+func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, file past.File, f SnapFile, progress func(string)) (SnapFile, error) {
 	if i := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == f.ID }); i >= 0 {
 		f.Snapshot, f.Known = d.Snapshots[i], true
 		return f, nil

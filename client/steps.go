@@ -19,21 +19,18 @@ import (
 type steps struct {
 	of *Heap
 
-	mu     sync.Mutex // guards what follows: other companies are asked at once
-	sent   map[step]uint64
-	failed *failedCheck
-	newest map[message.CompanyID]uint64 // version of the key that was set last there
+	mu        sync.Mutex // guards what follows: other companies are asked at once
+	sent      map[step]uint64
+	newest    map[message.CompanyID]uint64      // version of the key that was set last there
+	blockers  map[message.CompanyID]message.Txn // prepared transactions that were in the way
+	refusal   *message.Message                  // the final refusal of the lowest company that gave one
+	refusedBy message.CompanyID
+	spanned   bool // an address turned out to be stored in another company
 }
 
 type step struct {
 	company message.CompanyID
 	op      message.Op
-}
-
-// failedCheck is what a company said of a check that does not hold.
-type failedCheck struct {
-	company message.CompanyID
-	item    uint64 // its number there, from 1
 }
 
 // stepOps are the messages that decide. Their order counts: numbers come from it.
@@ -64,10 +61,18 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case a.Status == message.Done && a.Length > 0 && op != message.PLEDGE:
-		s.newest[c] = a.Length
-	case a.Status == message.Conflict && a.Txn.IsZero() && a.Value > 0 && (s.failed == nil || c < s.failed.company):
-		s.failed = &failedCheck{c, a.Value}
+	case a.Status == message.Done:
+		if a.Length > 0 && op != message.PLEDGE {
+			s.newest[c] = a.Length
+		}
+	case op != message.PLEDGE && op != message.CHANGE:
+	case a.Status == message.Elsewhere:
+		s.spanned = true
+	case a.Status == message.Conflict && !a.Txn.IsZero():
+		s.blockers[c] = a.Txn
+	case a.Status == message.Aborted || a.Status == message.Conflict && a.Value == 0 || !isOutcome(a.Err()):
+	case s.refusal == nil || c < s.refusedBy:
+		s.refusal, s.refusedBy = a, c
 	}
 }
 
@@ -77,8 +82,11 @@ func newID() (id message.ClientID) {
 	return id
 }
 
-// once has a transaction commit once, however often it is asked for with the same id. build says what it checks and changes; it may
+// once commits a transaction once, however often it is requested with the same id. build says what it checks and changes; it may
 // run several times. While only other transactions are in the way, it tries again.
+//
+// Each attempt has its own client id, and companies remember their refusals, so a repetition replays all attempts in order. To keep
+// them few, once waits for a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, the error is a blocked.
 func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx) error) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed() // for the messages that may be applied any number of times
@@ -86,7 +94,7 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
 		k.key = key
-		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}}
+		k.steps = &steps{of: h, sent: map[step]uint64{}, newest: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{}}
 		tx := &Tx{h: k, ctx: ctx}
 		err := build(tx)
 		if err == nil {
@@ -99,15 +107,48 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 		if unsure(err) {
 			return tx, err
 		}
+		if k.steps.refusal != nil { // of several refusals, commit returns the one that arrived first
+			return tx, k.steps.refusal.Err()
+		}
 		code := message.CodeOf(err)
-		if k.steps.failed != nil || code != message.Conflict && code != message.Aborted {
+		if code != message.Conflict && code != message.Aborted {
 			return tx, err
 		}
 		if code == message.Aborted {
 			h.refresh(ctx)
 		}
-		if !pause(ctx, dice.N(most)) {
-			return tx, err
+		for c, txn := range k.steps.blockers {
+			h.awaitTransaction(ctx, c, txn)
+		}
+		if ctx.Err() != nil || !pause(ctx, dice.N(most)) { // two transactions that blocked each other must not meet again
+			return tx, blocked{err}
+		}
+	}
+}
+
+// blocked says that time ran out while other transactions were in the way. It is not an outcome: another attempt with the same
+// id may commit, or may have committed.
+type blocked struct{ error }
+
+func (b blocked) Unwrap() error { return b.error }
+
+// stillBlocked is the error of a keyed request that ran out of time while it waited.
+func stillBlocked(err error) error {
+	return message.Errorf(message.Timeout, "the request timed out while it waited for other transactions, and its outcome is still open (last refusal: %v)", err)
+}
+
+// awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
+func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
+	for wait := txFirstPause; ; wait = min(2*wait, txLastPause/4) {
+		a, err := h.do(ctx, c, message.New(message.LOOK))
+		if err == nil && a.Status == message.Done {
+			prepared, _ := message.ParseDoubts(a.Data) // after a damaged list, the next attempt finds out
+			if !slices.ContainsFunc(prepared, func(d message.Doubt) bool { return d.Txn == txn }) {
+				return true
+			}
+		}
+		if !pause(ctx, wait) {
+			return false
 		}
 	}
 }
@@ -120,22 +161,22 @@ func unsure(err error) bool {
 
 // culprit is the item whose check did not hold; -1: it is not known.
 func (tx *Tx) culprit() int {
-	f := tx.h.steps.failed
-	if f == nil {
+	refusal, c := tx.h.steps.refusal, tx.h.steps.refusedBy
+	if refusal == nil || refusal.Status != message.Conflict {
 		return -1
 	}
 	all, err := tx.parts()
 	if err != nil {
 		return -1
 	}
-	items, err := message.ParseItems(all[f.company])
-	if err != nil || f.item > uint64(len(items)) {
+	items, err := message.ParseItems(all[c])
+	if err != nil || refusal.Value > uint64(len(items)) {
 		return -1
 	}
-	want := message.AppendItem(nil, &items[f.item-1])
+	want := message.AppendItem(nil, &items[refusal.Value-1])
 	for i := range tx.items {
 		one := Tx{h: tx.h, ctx: tx.ctx, items: tx.items[i : i+1]}
-		if part, err := one.parts(); err == nil && bytes.Contains(part[f.company], want) {
+		if part, err := one.parts(); err == nil && bytes.Contains(part[c], want) {
 			return i
 		}
 	}

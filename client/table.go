@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
@@ -28,6 +29,7 @@ type shelf struct {
 	id    string
 	key   table.Key
 	types []*table.Type
+	mark  uint64 // the version that a change expects of the mark: 0, except in formerNamespace
 }
 
 // A company has a table's keys behind its id and one of these bytes.
@@ -46,6 +48,9 @@ const (
 
 // removed is that a table was removed, and perhaps made again under another id.
 func (s *shelf) removed() error {
+	if s.mark != 0 {
+		return message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(s.Name))
+	}
 	if s.Pager != nil {
 		return message.Errorf(message.Missing, "the namespace %s is being removed; ns rm %s ends that, and then another can have its name", s.Name, s.Name)
 	}
@@ -85,16 +90,33 @@ func (h *Heap) shelved(d *message.Directory, name string) (*shelf, error) {
 
 // inTable has f work with a table as this client knows it. If that does not work out, and the table has changed since, f does it again.
 func (h *Heap) inTable(ctx context.Context, name string, f func(s *shelf) error) error {
-	return h.onShelf(ctx, name, h.shelved, f)
+	if !h.pins() || pastOf(ctx) != nil {
+		return h.onShelf(ctx, name, h.shelved, f)
+	}
+	if txOf(ctx) != nil {
+		if _, err := h.join(ctx); err != nil {
+			return err
+		}
+	}
+	s, err := h.pinnedTable(ctx, name)
+	if err != nil {
+		return err
+	}
+	return f(s)
 }
 
 // onShelf is inTable for tables that find finds in a directory.
 func (h *Heap) onShelf(ctx context.Context, name string, find func(*message.Directory, string) (*shelf, error), f func(s *shelf) error) error {
-	if tx := txOf(ctx); tx != nil && tx.h != h {
-		return message.Errorf(message.InvalidArgument, "the transaction is one of another heap")
+	if txOf(ctx) != nil {
+		if _, err := h.join(ctx); err != nil {
+			return err
+		}
 	}
 	if p := pastOf(ctx); p != nil {
 		return inPast(p, name, find, f)
+	}
+	if h.mayRepeat(ctx) {
+		return h.onKeyedShelf(ctx, name, find, f)
 	}
 	s, err := find(h.directory(), name)
 	if err == nil {
@@ -103,7 +125,7 @@ func (h *Heap) onShelf(ctx context.Context, name string, find func(*message.Dire
 	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing && c != message.Forbidden {
 		return err
 	}
-	d, lost := h.decided(ctx)
+	d, lost := h.decided(scope.Without(ctx))
 	if lost != nil {
 		return cmp.Or(lost, err)
 	}
@@ -187,22 +209,21 @@ func (h *Heap) put(ctx context.Context, s *shelf, full, value []byte, kind, when
 
 // changeKey makes a change of one key if that has the version when, and returns the new one with what the company said of it.
 func (h *Heap) changeKey(ctx context.Context, c message.CompanyID, s *shelf, when uint64, change message.Item) (version uint64, said []byte, err error) {
-	items := []message.Item{{Kind: message.CheckKey, Key: s.gone()}}
+	items := []message.Item{{Kind: message.CheckKey, Key: s.gone(), Value: s.mark}}
 	if when != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
 	}
 	items = append(items, change)
+	if h.mayRepeat(ctx) {
+		return h.changeKeyOnce(ctx, c, s, when, items)
+	}
 	for {
 		a, err := h.changeKeys(ctx, c, items...)
 		if err == nil {
 			return a.Length, a.Data, nil
 		}
-		if message.CodeOf(err) == message.OutOfMemory && a != nil { // a key cannot go elsewhere
-			return 0, nil, message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; remove documents, keys or allocations that lie there, as companies and who tell",
-				s.called(change.Key), c, message.SizeText(a.Value))
-		}
 		if message.CodeOf(err) != message.Conflict {
-			return 0, nil, err
+			return 0, nil, s.explainFull(err, a, c, change.Key)
 		}
 		for _, x := range items[:len(items)-1] {
 			k, lost := h.getKey(ctx, c, x.Key)
@@ -223,6 +244,15 @@ func (h *Heap) changeKey(ctx context.Context, c message.CompanyID, s *shelf, whe
 	}
 }
 
+// explainFull rewords a refusal for lack of space, because a key cannot move to another company. Other errors pass unchanged.
+func (s *shelf) explainFull(err error, a *message.Message, c message.CompanyID, key []byte) error {
+	if message.CodeOf(err) != message.OutOfMemory || a == nil {
+		return err
+	}
+	return message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; remove documents, keys or allocations that lie there, as companies and who tell",
+		s.called(key), c, message.SizeText(a.Value))
+}
+
 func conflict(is, when uint64) error {
 	switch {
 	case is == NoVersion:
@@ -233,23 +263,20 @@ func conflict(is, when uint64) error {
 	return message.Errorf(message.Conflict, "the key is at version %d, not %d; nothing was done", is, when)
 }
 
-// txKey finds the transaction that a context is.
-type txKey struct{}
-
-// A Tx is a context, that of its Atomically: what takes a context and works with tables does so in the transaction, if it gets that.
+// A Tx is a context: that of its Atomically, with the transaction as its scope.
 
 func (tx *Tx) Deadline() (time.Time, bool) { return tx.ctx.Deadline() }
 func (tx *Tx) Done() <-chan struct{}       { return tx.ctx.Done() }
 func (tx *Tx) Err() error                  { return tx.ctx.Err() }
 func (tx *Tx) Value(key any) any {
-	if key == (txKey{}) {
+	if key == (scope.Key{}) {
 		return tx
 	}
 	return tx.ctx.Value(key)
 }
 
 func txOf(ctx context.Context) *Tx {
-	tx, _ := ctx.Value(txKey{}).(*Tx)
+	tx, _ := ctx.Value(scope.Key{}).(*Tx)
 	return tx
 }
 
@@ -292,6 +319,9 @@ func (h *Heap) MakeTable(ctx context.Context, t message.Table) (message.Table, e
 	if txOf(ctx) != nil {
 		return t, message.Errorf(message.InvalidArgument, "a table cannot be made in a transaction; make it before")
 	}
+	if h.key != nil {
+		return h.defineOnce(ctx, func(h *Heap) (message.Table, error) { return h.MakeTable(ctx, t) })
+	}
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return t, err
@@ -313,7 +343,7 @@ func (h *Heap) MakeTable(ctx context.Context, t message.Table) (message.Table, e
 
 // Tables lists the tables in alphabetical order.
 func (h *Heap) Tables(ctx context.Context) ([]message.Table, error) {
-	d, err := h.decided(ctx)
+	d, err := h.catalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -345,17 +375,20 @@ func (h *Heap) drop(ctx context.Context, name string, find func(*message.Directo
 	if err != nil {
 		return err
 	}
-	s, err := find(d, name)
-	if err != nil {
-		return err
-	}
-	if err := s.writable(); err != nil {
-		return err
-	}
-	if err := each(s.all(), func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
-		return err
-	}
-	return h.Change(ctx, message.TABLEDROP, s.Table)
+	// d was read before changeOnce found the request undecided, so it cannot have a table that was created after the removal.
+	return changeOnce(ctx, h, message.TABLEDROP, func(h *Heap) error {
+		s, err := find(d, name)
+		if err != nil {
+			return err
+		}
+		if err := s.writable(); err != nil {
+			return err
+		}
+		if err := each(s.all(), func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
+			return err
+		}
+		return h.Change(ctx, message.TABLEDROP, s.Table)
+	})
 }
 
 // emptyTable removes the keys of a table from a company, once nobody can set any more.

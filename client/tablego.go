@@ -96,7 +96,7 @@ func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	})
 }
 
-// Keys lists the keys in their order, from one on. What is put meanwhile may be in it or not, except in a transaction.
+// Keys lists the keys in their order, from one on. Each page of MaxTableList keys is from one instant; in a transaction, the whole list is.
 func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		listed := false
@@ -107,7 +107,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 				return err
 			}
 			for {
-				rows, err := t.h.scan(ctx, s, begin, append([]byte(s.id), spaceKeys+1), MaxTableList)
+				rows, next, err := t.h.listPage(ctx, s, begin, MaxTableList)
 				if err != nil && listed {
 					broken = err
 					return nil
@@ -124,7 +124,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 						return nil
 					}
 				}
-				if len(rows) < MaxTableList {
+				if next == nil {
 					return nil
 				}
 				begin = append(bytes.Clone(rows[len(rows)-1].Key), 0)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -132,13 +131,28 @@ func (h *Heap) putValue(ctx context.Context, s *shelf, key string, v []byte, kin
 	row = TableRow{Key: key, Type: kind, Size: uint64(len(v))}
 	v = value(v)
 	if s.key.Content && when == AnyVersion { // equal values are stored once
-		if row.Version, err = h.put(ctx, s, full, v, kind, NoVersion); message.CodeOf(err) == message.Conflict && (row.Version != 0 || txOf(ctx) != nil) {
-			err = nil
-		}
+		row.Version, err = h.putContent(ctx, s, full, v, kind)
 		return row, err
 	}
 	row.Version, err = h.put(ctx, s, full, v, kind, when)
 	return row, err
+}
+
+// putContent sets a key that is derived from its value, unless it exists, and returns its version.
+func (h *Heap) putContent(ctx context.Context, s *shelf, full, value []byte, kind uint64) (uint64, error) {
+	version, err := h.put(ctx, s, full, value, kind, NoVersion)
+	switch {
+	case message.CodeOf(err) != message.Conflict:
+		return version, err
+	case txOf(ctx) != nil:
+		return version, nil
+	}
+	return pinned(ctx, h, "existing version", func() (uint64, error) {
+		if version == 0 { // removed since
+			return 0, err
+		}
+		return version, nil
+	})
 }
 
 // TableRemove removes a key, if it has the version when. Missing means that it is not there.
@@ -146,6 +160,9 @@ func (h *Heap) TableRemove(ctx context.Context, name, key string, when uint64) e
 	return h.inTable(ctx, name, func(s *shelf) error {
 		if err := s.plain(); err != nil {
 			return err
+		}
+		if h.mayRepeat(ctx) {
+			return h.removeRowOnce(ctx, s, key, when)
 		}
 		for {
 			k, row, err := h.lookUp(ctx, s, key)
@@ -178,7 +195,7 @@ func (h *Heap) TableRemove(ctx context.Context, name, key string, when uint64) e
 const MaxTableList = 4096
 
 // TableList lists keys in their order, from one on or from where it would be; "" is the first. The keys have no values. next is the
-// key after the last one, empty at the end.
+// key after the last one, empty at the end. The page shows the table as it was at one instant.
 func (h *Heap) TableList(ctx context.Context, name, from string, most int) (rows []TableRow, next string, err error) {
 	if most < 1 || most > MaxTableList {
 		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, most)
@@ -192,29 +209,22 @@ func (h *Heap) TableList(ctx context.Context, name, from string, most int) (rows
 		if err != nil {
 			return err
 		}
-		all, err := h.scan(ctx, s, begin, append([]byte(s.id), spaceKeys+1), most+1)
+		all, after, err := h.listSized(ctx, s, begin, most)
 		if err != nil {
 			return err
 		}
-		rows, next = make([]TableRow, 0, len(all)), ""
+		rows, next = make([]TableRow, len(all)), ""
 		for i, r := range all {
 			key, err := s.key.Text(r.Key[len(s.id)+1:])
 			if err != nil {
 				return err
 			}
-			if i == most {
-				next = key
-				break
-			}
-			row := TableRow{Key: key, Version: r.Version, Type: r.Kind, Size: r.Size}
-			if r.Kind&inPieces != 0 {
-				if _, row, err = h.lookUp(ctx, s, key); err != nil {
-					return err
-				}
-			}
-			rows = append(rows, row)
+			rows[i] = TableRow{Key: key, Version: r.Version, Type: r.Kind, Size: r.Size}
 		}
-		return nil
+		if after != nil {
+			next, err = s.key.Text(after[len(s.id)+1:])
+		}
+		return err
 	})
 	return rows, next, err
 }
@@ -243,9 +253,7 @@ func (h *Heap) scan(ctx context.Context, s *shelf, from, before []byte, most int
 	if err != nil {
 		return nil, err
 	}
-	all := slices.Concat(parts...)
-	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
-	return all[:min(len(all), most)], nil
+	return firstRows(parts, most), nil
 }
 
 // scanOne lists the keys of one company.

@@ -3,18 +3,18 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
-type pastKey struct{}
-
-// WithPast has the methods that read tables read a snapshot, if they get the returned context. One goroutine may use it at a time.
+// WithPast returns a context in which reads of memory, names, tables and documents see a snapshot. All other methods refuse that
+// context with InvalidArgument. One goroutine may use it at a time.
 func WithPast(ctx context.Context, p *Past) context.Context {
-	return context.WithValue(ctx, pastKey{}, p)
+	return context.WithValue(ctx, scope.Key{}, p)
 }
 
 func pastOf(ctx context.Context) *Past {
-	p, _ := ctx.Value(pastKey{}).(*Past)
+	p, _ := ctx.Value(scope.Key{}).(*Past)
 	return p
 }
 

@@ -5,10 +5,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
+	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -75,29 +79,84 @@ func (f *FailedCheck) Unwrap() error { return f.Err }
 // Transact makes all changes of a transaction at one instant if all checks hold then, and none otherwise: the error is a *FailedCheck
 // with the first one that did not. A heap from Idempotent does it once, however often it is asked.
 func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResult, error) {
-	if err := directory.CanTransact(h.directory()); err != nil {
+	if err := scope.Refuse(ctx); err != nil {
+		return Committed{}, nil, err
+	}
+	if err := h.supports(ctx, directory.CanTransact); err != nil {
 		return Committed{}, nil, err
 	}
 	if len(t.If)+len(t.Do) == 0 {
 		return Committed{}, nil, message.Errorf(message.InvalidArgument, "the transaction checks nothing and changes nothing")
 	}
-	id := h.id
-	if !h.seqs.pinned {
-		id = newID()
+	out, err := h.transact(ctx, t)
+	return out.Committed, out.Results, err
+}
+
+// transacted is the result of Transact.
+type transacted struct {
+	Committed
+	Results []TxResult
+}
+
+const (
+	// mostReplayed is how many attempts a repetition replays before it asks the directory for the result.
+	mostReplayed = 4
+	// resultWait bounds the time spent on storing or fetching a result. A transaction does not depend on the directory.
+	resultWait = time.Second
+)
+
+// errRecalled ends the attempts of a transaction whose result the directory has.
+var errRecalled = errors.New("the transaction has committed before")
+
+// transact runs a transaction. Usually the companies' remembered answers reproduce the result for a repetition. The directory
+// stores it where they do not: after many attempts, and where it depends on reads of key versions or of a spanning allocation.
+func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err error) {
+	id := newID()
+	if h.key != nil {
+		id = h.key.id
 	}
-	var results []TxResult
+	recalled := func() bool {
+		if !h.pins() {
+			return false
+		}
+		soon, cancel := context.WithTimeout(ctx, resultWait)
+		defer cancel()
+		first, found, err := recall[transacted](soon, h, resultLabel)
+		out = first
+		return found && err == nil
+	}
+	attempts, spanned := 0, false
+	var last *steps
 	tx, err := h.once(ctx, id, func(tx *Tx) (err error) {
-		results, err = tx.fill(t)
+		spanned, last = spanned || last != nil && last.spanned, tx.h.steps
+		if attempts++; attempts == mostReplayed+1 && recalled() {
+			return errRecalled
+		}
+		out.Results, err = tx.fill(t)
 		return err
 	})
-	if err != nil {
-		if i := tx.culprit(); i >= 0 && i < len(t.If) {
-			err = &FailedCheck{i, tx.unlike(ctx, t.If[i])}
-		}
-		return Committed{}, nil, err
+	spanned = spanned || last.spanned
+	switch i := tx.culprit(); {
+	case err == nil:
+	case errors.Is(err, errRecalled) || spanned && recalled():
+		return out, nil
+	case h.key != nil && errors.As(err, new(blocked)):
+		return transacted{}, stillBlocked(err)
+	case i >= 0 && i < len(t.If):
+		return transacted{}, &FailedCheck{i, tx.unlike(ctx, t.If[i])}
+	default:
+		return transacted{}, err
 	}
-	tx.versions(results)
-	return Committed{Changes: len(t.Do), Companies: tx.changed()}, results, nil
+	tx.versions(out.Results)
+	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changed()}
+	if h.pins() && (attempts > mostReplayed || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
+		soon, cancel := context.WithTimeout(ctx, resultWait)
+		defer cancel()
+		if first, err := pinned(soon, h, resultLabel, func() (transacted, error) { return out, nil }); err == nil {
+			return first, nil
+		}
+	}
+	return out, nil
 }
 
 // versions fills in those of the keys that were set. The home says what the last one has, and those before have the ones just below. A
@@ -191,7 +250,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		a, err = tx.Malloc(x.Size)
 	case TxFree:
 		err = tx.Free(a)
-		if code := message.CodeOf(err); code == message.NotAllocated || code == message.AlreadyFree {
+		if code := message.CodeOf(err); code == message.NotAllocated || code == message.AlreadyFree || code == message.InvalidArgument && tx.h.key != nil {
 			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // by this very transaction, perhaps: its company knows
 			err = nil
 		}

@@ -3,8 +3,6 @@ package web
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -20,7 +18,6 @@ import (
 const (
 	defaultTimeout = 5 * time.Second  // what a request gives the heap
 	maxTimeout     = 30 * time.Second // what ?timeout= may ask for, unless the request has more by itself
-	maxKey         = 255              // bytes of an Idempotency-Key
 )
 
 // call is one request on its way through a handler.
@@ -34,6 +31,7 @@ type call struct {
 	query   url.Values
 	timeout time.Duration
 	sums    []checksum // that the body must have
+	keyed   Heap       // for lookups; nil without an Idempotency-Key
 }
 
 // parseQuery takes the parameters that the route knows, each at most once.
@@ -93,33 +91,6 @@ func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
 		return 0, message.Errorf(message.InvalidArgument, "the parameter %s=%s must be a whole number from %d to %d", name, message.Quote(v), least, most)
 	}
 	return n, nil
-}
-
-// key is the Idempotency-Key, "" if there is none.
-func (c *call) key() (string, error) {
-	keys := c.r.Header.Values("Idempotency-Key")
-	if len(keys) == 0 {
-		return "", nil
-	}
-	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxKey {
-		return "", message.Errorf(message.InvalidArgument, "the Idempotency-Key must be one header of 1 to %d bytes; use a random one for each request, and repeat the request with the same one", maxKey)
-	}
-	return keys[0], nil
-}
-
-// heap is the heap that changes go to: by the Idempotency-Key, if there is one, known to the cluster as the
-// request that they are. What tells the request from others, its arguments too, belongs to its name, so that a
-// key that is used for something else does not get the answer of this.
-func (c *call) heap(arguments ...any) (Heap, error) {
-	key, err := c.key()
-	if err != nil || key == "" {
-		return c.s.cfg.Heap, err
-	}
-	h := sha256.New()
-	for _, part := range append([]any{key, c.r.Method, c.r.URL.Path}, arguments...) {
-		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
-	}
-	return c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})])), nil
 }
 
 // upload is the request's body, up to most bytes.

@@ -20,17 +20,15 @@
 //	    tokens that may do everything.
 //	WEB8  What a request asks for in its headers, its query or its body is done or refused, and never passed over if
 //	    the result would differ.
+//	WEB9  A route that changes something takes an Idempotency-Key, or its row says why it cannot.
 //
 // Bytes of the heap travel in pieces of 1 MiB. Each piece is linearizable; the whole is not. Before its first piece, a
 // write is compared with its allocation, so a write that does not fit changes nothing (WEB1). A write that fails half-way
 // says how much was written.
 //
-// With an Idempotency-Key, a POST, PUT or DELETE of the heap can be repeated safely, at any node. Key, method, path and
-// arguments together make the client id under which the companies remember the answer. So a key that is used again for a
-// different request never gets the answer of the first.
-//
-// Registers, jobs, leases, nodes and faults remember no keys: a repeated write is a second write. Their routes refuse a
-// request with a key, because its sender relies on it.
+// With an Idempotency-Key, a change can be repeated safely, at any node (idempotency.go). Key, method, path and arguments
+// together make the client id under which the cluster remembers the answer, so a key that is reused for a different request
+// does not get the answer of the first. A route that cannot remember a key refuses it, because the sender relies on it.
 //
 // The JSON of a request is parsed in place (json.go). A body may be megabytes of one string, and a request holds only one
 // copy of it. The parser refuses what encoding/json would silently replace or merge: bytes that are not UTF-8, half of a

@@ -47,7 +47,7 @@ func (c *call) heed() error {
 		return message.Errorf(message.InvalidArgument, "%s takes whole bodies only, and the request says %s; nothing was done", where, header("Content-Range", v))
 	}
 	if !c.route.keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
-		return message.Errorf(message.InvalidArgument, "%s takes no Idempotency-Key: registers, jobs, leases, nodes and faults do not remember keys, so a repeated request is done again; send the request without the key", where)
+		return message.Errorf(message.InvalidArgument, "%s takes no Idempotency-Key: %s; send the request without the key", where, c.route.unkeyed)
 	}
 	return c.heedBody()
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net/http"
 	"slices"
@@ -113,9 +114,13 @@ func (c *call) addJob() error {
 	if len(b) == 0 {
 		return message.Errorf(message.InvalidArgument, "the module %s is empty; send a WebAssembly module as the body", name)
 	}
+	heap, err := c.heap(sha256.Sum256(b))
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	added, err := c.s.cfg.Heap.AddJob(ctx, name, b)
+	added, err := heap.AddJob(ctx, name, b)
 	if err != nil {
 		return err
 	}
@@ -130,9 +135,13 @@ func (c *call) dropJob() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.DropJob(ctx, name); err != nil {
+	if err := heap.DropJob(ctx, name); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)

@@ -56,9 +56,13 @@ func (c *call) setMaster() error {
 	if err != nil {
 		return err
 	}
+	heap, err := c.heap(node)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	m, err := c.s.cfg.Heap.LeadAll(ctx, node)
+	m, err := heap.LeadAll(ctx, node)
 	if err != nil {
 		return err
 	}
@@ -66,9 +70,13 @@ func (c *call) setMaster() error {
 }
 
 func (c *call) dropMaster() error {
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.LeadFreely(ctx); err != nil {
+	if err := heap.LeadFreely(ctx); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)

@@ -152,21 +152,14 @@ func (c *call) readPiece(p []byte, a message.Addr) error {
 // write takes a body of known length, or one that fits into a piece: otherwise what is too long would be found
 // out only after its first pieces were written (WEB1).
 func (c *call) write() error {
-	a, err := c.address()
-	if err != nil {
-		return err
-	}
-	if _, err := c.key(); err != nil {
-		return err
-	}
 	length, most := c.r.ContentLength, c.s.cfg.Limits.Body
 	switch {
 	case length == 0:
-		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", a)
+		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", message.Quote(c.vars[0]))
 	case length > most:
 		return tooLarge(most)
 	}
-	x, err := c.allocation(a)
+	a, x, err := c.writeTarget()
 	if err != nil {
 		return err
 	}
@@ -184,14 +177,43 @@ func (c *call) write() error {
 	}
 	defer release()
 	if length < 0 {
-		return c.writeUnknown(x, at, want, make([]byte, n))
+		return c.writeUnknown(x, a, at, want, make([]byte, n))
 	}
-	return c.writeKnown(at, uint64(length), make([]byte, n))
+	return c.writeKnown(a, at, uint64(length), make([]byte, n))
+}
+
+// writeTarget returns the address in the path and the allocation that the write must fit into. A repetition must reach the
+// companies that remember the first attempt, even if the allocation has been freed since.
+func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
+	key, err := c.key()
+	if err != nil {
+		return 0, x, err
+	}
+	if key != "" {
+		ranges := c.r.Header.Values("Content-Range")
+		if a, err = message.ParseAddr(c.vars[0]); err == nil && len(ranges) == 0 && c.r.ContentLength <= message.MaxData {
+			return a, message.Allocation{Address: a, Size: message.MaxData}, nil // one piece: its company checks that it fits
+		}
+		prefix, err := c.bodyPrefix()
+		if err == nil {
+			_, err = c.heap("lookups", ranges, prefix)
+		}
+		if err != nil {
+			return 0, x, err
+		}
+	}
+	if a, err = c.address(); err != nil {
+		return 0, x, err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	x, err = pin(ctx, c, "allocation", func() (message.Allocation, error) { return c.s.cfg.Heap.Lookup(ctx, a) })
+	return a, x, err
 }
 
 // writeUnknown writes a body that did not tell its length, if it fits into the buffer and, where a Content-Range named
 // one, has the length that it must have.
-func (c *call) writeUnknown(x message.Allocation, a message.Addr, want int64, buffer []byte) error {
+func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want int64, buffer []byte) error {
 	body := c.upload(c.s.cfg.Limits.Body)
 	n, err := io.ReadFull(body, buffer)
 	switch err {
@@ -219,7 +241,7 @@ func (c *call) writeUnknown(x message.Allocation, a message.Addr, want int64, bu
 	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
 		return err
 	}
-	w, err := c.writePiece(buffer[:n], a)
+	w, err := c.writePiece(buffer[:n], begin, a)
 	if err != nil {
 		return err
 	}
@@ -227,7 +249,7 @@ func (c *call) writeUnknown(x message.Allocation, a message.Addr, want int64, bu
 }
 
 // writeKnown writes a body of the given length piece by piece.
-func (c *call) writeKnown(a message.Addr, length uint64, buffer []byte) error {
+func (c *call) writeKnown(begin, a message.Addr, length uint64, buffer []byte) error {
 	body := c.upload(int64(length))
 	var done uint64
 	all := written{Address: a, Size: length}
@@ -242,7 +264,7 @@ func (c *call) writeKnown(a message.Addr, length uint64, buffer []byte) error {
 		}
 		if err == nil {
 			var w client.Written
-			w, err = c.writePiece(p, a+message.Addr(done))
+			w, err = c.writePiece(p, begin, a+message.Addr(done))
 			all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
 		}
 		if err != nil {
@@ -264,11 +286,7 @@ func (c *call) partly(err error, done, length uint64) error {
 
 // writePiece writes one piece. Under an Idempotency-Key each is a request of its own, named by how far it lies behind
 // the address in the path, and by its bytes.
-func (c *call) writePiece(p []byte, a message.Addr) (client.Written, error) {
-	begin, err := c.address()
-	if err != nil {
-		return client.Written{}, err
-	}
+func (c *call) writePiece(p []byte, begin, a message.Addr) (client.Written, error) {
 	var sum [sha256.Size]byte
 	if key, _ := c.key(); key != "" {
 		sum = sha256.Sum256(p)
@@ -284,13 +302,6 @@ func (c *call) writePiece(p []byte, a message.Addr) (client.Written, error) {
 
 // word reads what an operation on 8 bytes needs, and runs it.
 func (c *call) word(run func(ctx context.Context, heap Heap, a message.Addr, v map[string]uint64) (any, error)) error {
-	a, err := c.address()
-	if err != nil {
-		return err
-	}
-	if a%8 != 0 {
-		return message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; cas and add need such an address", a)
-	}
 	v, err := c.object()
 	if err != nil {
 		return err
@@ -302,6 +313,13 @@ func (c *call) word(run func(ctx context.Context, heap Heap, a message.Addr, v m
 	heap, err := c.heap(arguments...)
 	if err != nil {
 		return err
+	}
+	a, err := c.address()
+	if err != nil {
+		return err
+	}
+	if a%8 != 0 {
+		return message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; cas and add need such an address", a)
 	}
 	ctx, cancel := c.context()
 	defer cancel()

@@ -45,7 +45,7 @@ func (c *call) prove() error {
 }
 
 // proves says whether what the route does can have a receipt.
-func (rt *route) proves() bool { return rt.method != http.MethodGet && (rt.keyed || rt.versioned) }
+func (rt *route) proves() bool { return rt.method != http.MethodGet && (rt.provable || rt.versioned) }
 
 // receipt is GET /v1/receipts/{receipt}.
 func (c *call) receipt() error {

@@ -262,12 +262,20 @@ func (c *call) spreadRegisters() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	begin := time.Now()
-	err = c.s.cfg.Heap.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
+	heap, err := c.heap(nodes)
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, spread{nodes, time.Since(begin).Milliseconds()})
+	ctx, cancel := c.context()
+	defer cancel()
+	begin := time.Now()
+	err = heap.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
+	if err != nil {
+		return err
+	}
+	took, err := pin(ctx, c, "duration", func() (int64, error) { return time.Since(begin).Milliseconds(), nil })
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, spread{nodes, took})
 }

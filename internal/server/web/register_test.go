@@ -185,10 +185,10 @@ var registerRequests = []struct{ method, path, body string }{
 func TestKeysOfRegistersAreRefused(t *testing.T) {
 	s, h := newServer(t, nil)
 	for _, row := range registerRequests {
-		w := ask(s, row.method, row.path, row.body, "Idempotency-Key: k")
-		if row.method == "GET" {
+		if row.method != "POST" { // the others read, or change the directory, which remembers keys
 			continue
 		}
+		w := ask(s, row.method, row.path, row.body, "Idempotency-Key: k")
 		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "takes no Idempotency-Key") {
 			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
 		}

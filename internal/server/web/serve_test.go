@@ -320,7 +320,7 @@ func TestIdempotencyKey(t *testing.T) {
 	for _, id := range h.ids {
 		seen[id]++
 	}
-	if len(h.ids) != 2*len(seen) || len(seen) != 2 {
+	if len(h.ids) != 2*len(seen) || len(seen) != 3 { // the third is for the lookup of the allocation
 		t.Errorf("two writes of two pieces had the ids %v", h.ids)
 	}
 	for _, row := range []struct{ method, path, body string }{

@@ -112,10 +112,14 @@ func (c *call) loadSnapshot() error {
 		return err
 	}
 	defer release()
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	body := &fileReader{upload: c.upload(mostFile)}
-	x, err := c.s.cfg.Heap.LoadSnapshot(ctx, body, nil)
+	x, err := heap.LoadSnapshot(ctx, body, nil)
 	switch {
 	case body.err != nil:
 		return body.err

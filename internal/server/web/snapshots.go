@@ -82,9 +82,13 @@ func (c *call) snap() error {
 			return err
 		}
 	}
+	heap, err := c.heap(note)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	x, err := c.s.cfg.Heap.Snap(ctx, note)
+	x, err := heap.Snap(ctx, note)
 	if err != nil {
 		return err
 	}
@@ -93,8 +97,10 @@ func (c *call) snap() error {
 
 // snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
 func (c *call) snapshotID(ctx context.Context) (string, error) {
-	x, err := c.s.cfg.Heap.FindSnapshot(ctx, c.vars[0])
-	return x.ID, err
+	return pin(ctx, c, "snapshot", func() (string, error) {
+		x, err := c.s.cfg.Heap.FindSnapshot(ctx, c.vars[0])
+		return x.ID, err
+	})
 }
 
 func (c *call) snapshot() error {
@@ -120,11 +126,15 @@ func (c *call) dropSnapshot() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	id, err := c.snapshotID(ctx)
 	if err == nil {
-		err = c.s.cfg.Heap.DropSnapshot(ctx, id)
+		err = heap.DropSnapshot(ctx, id)
 	}
 	if err != nil {
 		return err
@@ -137,13 +147,17 @@ func (c *call) restore() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	id, err := c.snapshotID(ctx)
 	if err != nil {
 		return err
 	}
-	r, err := c.s.cfg.Heap.Restore(ctx, id)
+	r, err := heap.Restore(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -157,9 +171,13 @@ func (c *call) schedule() error {
 		return err
 	}
 	s := message.Schedule{EveryMS: int64(min(got["every_ms"], 1<<53)), Keep: int(min(got["keep"], 1<<20))}
+	heap, err := c.heap(s.EveryMS, s.Keep)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.Schedule(ctx, s); err != nil {
+	if err := heap.Schedule(ctx, s); err != nil {
 		return err
 	}
 	return c.json(http.StatusOK, s)

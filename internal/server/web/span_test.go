@@ -72,7 +72,7 @@ func TestContentRangeIsPartOfTheRequest(t *testing.T) {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 	}
-	if len(h.ids) != 3 || h.ids[0] == h.ids[1] || h.ids[0] != h.ids[2] {
+	if len(h.ids) != 6 || h.ids[0] == h.ids[2] || h.ids[1] == h.ids[3] || h.ids[0] != h.ids[4] || h.ids[1] != h.ids[5] {
 		t.Errorf("known as %v", h.ids)
 	}
 }

@@ -57,9 +57,13 @@ func (c *call) makeTable() error {
 		return err
 	}
 	t.Key = string(keys)
+	heap, err := c.heap(t.Key, string(t.Types[0]))
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if t, err = c.s.cfg.Heap.MakeTable(ctx, t); err != nil {
+	if t, err = heap.MakeTable(ctx, t); err != nil {
 		return err
 	}
 	return c.json(http.StatusOK, t)
@@ -69,9 +73,13 @@ func (c *call) dropTable() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.DropTable(ctx, c.vars[0]); err != nil {
+	if err := heap.DropTable(ctx, c.vars[0]); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)
@@ -197,6 +205,9 @@ func (c *call) expected(ctx context.Context) (uint64, error) {
 		return 0, message.Errorf(message.InvalidArgument, "a change takes If-Match with an ETag, or If-None-Match: *; nothing was done")
 	case strings.TrimSpace(match) == "*":
 		row, err := c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(client.TableRow) {}, io.Discard)
+		if message.CodeOf(err) == message.Missing && c.keyed != nil { // the first attempt may have found it: the company knows
+			return never, nil
+		}
 		if message.CodeOf(err) == message.Missing {
 			return 0, message.Errorf(message.Conflict, "the key is not there, and the request says If-Match: *; nothing was done")
 		}
@@ -224,6 +235,10 @@ func (c *call) putValue() error {
 		return err
 	}
 	defer release()
+	heap, err := c.heap(c.conditions())
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	when := uint64(client.AnyVersion)
@@ -233,7 +248,7 @@ func (c *call) putValue() error {
 		}
 	}
 	body := &fileReader{upload: c.upload(mostFile)}
-	row, err := c.s.cfg.Heap.TableLoad(ctx, c.vars[0], key, body, when)
+	row, err := heap.TableLoad(ctx, c.vars[0], key, body, when)
 	if body.err != nil {
 		return body.err
 	}
@@ -248,13 +263,17 @@ func (c *call) removeKey() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap(c.conditions())
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	when, err := c.expected(ctx)
 	if err != nil {
 		return err
 	}
-	if err := c.s.cfg.Heap.TableRemove(ctx, c.vars[0], c.vars[1], when); err != nil {
+	if err := heap.TableRemove(ctx, c.vars[0], c.vars[1], when); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)

@@ -1,0 +1,134 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"dmalloc/message"
+)
+
+const maxKey = 255 // bytes of an Idempotency-Key
+
+// Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB9).
+const (
+	changesNothing = "it changes nothing, so it can be repeated as it is"
+	launcherState  = "nodes and faults are managed by the launcher, which has no replicated log, so they do not remember keys"
+	nodeLeases     = "leases and cached writes belong to the node that gets the request, so they do not remember keys"
+	leadership     = "leadership is not stored data and can change at any time"
+	recovery       = "a company without a majority cannot remember a key; a repetition after the recovery is refused and changes nothing"
+	registerWrite  = "registers work without a leader and without a log, so they do not remember keys, and a repeated write is a second write"
+	jobRun         = "a job writes registers one by one, and they do not remember keys, so a repeated job runs again"
+)
+
+// Operation describes a route to those who must cover all of them, such as a drill.
+type Operation struct {
+	ID, Method, Path string
+	Changes          bool // it can change data or the cluster
+	Keyed            bool // it takes an Idempotency-Key
+}
+
+// Operations lists all routes.
+func Operations() []Operation {
+	var all []Operation
+	for _, rt := range routes() {
+		all = append(all, Operation{rt.name, rt.method, rt.path, rt.method != http.MethodGet && rt.unkeyed != changesNothing, rt.keyed})
+	}
+	return all
+}
+
+// key is the Idempotency-Key, "" if there is none.
+func (c *call) key() (string, error) {
+	keys := c.r.Header.Values("Idempotency-Key")
+	if len(keys) == 0 {
+		return "", nil
+	}
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxKey {
+		return "", message.Errorf(message.InvalidArgument, "the Idempotency-Key must be one header of 1 to %d bytes; use a random one for each request, and repeat the request with the same one", maxKey)
+	}
+	return keys[0], nil
+}
+
+// heap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
+// method, the path and the arguments, so a key that is reused for another request does not get this one's answer.
+//
+// A handler calls it before it looks anything up: see lookups.
+func (c *call) heap(arguments ...any) (Heap, error) {
+	key, err := c.key()
+	if err != nil || key == "" {
+		return c.s.cfg.Heap, err
+	}
+	h := sha256.New()
+	for _, part := range append([]any{key, c.r.Method, c.r.URL.Path}, arguments...) {
+		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
+	}
+	heap := c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})]))
+	if c.keyed == nil {
+		c.keyed = heap
+	}
+	return heap, nil
+}
+
+// lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a
+// repetition the results that the first attempt had.
+func (c *call) lookups() Heap {
+	if c.keyed != nil {
+		return c.keyed
+	}
+	return c.s.cfg.Heap
+}
+
+// conditions returns the conditional headers as an argument of heap.
+func (c *call) conditions() string {
+	return fmt.Sprintf("%q %q", c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match"))
+}
+
+// pin calls f. In a keyed request it returns the first result that f had in any attempt.
+func pin[T any](ctx context.Context, c *call, label string, f func() (T, error)) (v T, err error) {
+	if c.keyed == nil {
+		return f()
+	}
+	b, err := c.keyed.Pin(ctx, label, func() ([]byte, error) {
+		v, err := f()
+		return message.JSON(v), err
+	})
+	if err == nil {
+		err = json.Unmarshal(b, &v)
+	}
+	return v, err
+}
+
+// bodyPrefix returns a hash of the body's first bytes, and leaves the body to be read from its start.
+func (c *call) bodyPrefix() ([sha256.Size]byte, error) {
+	body := c.upload(c.s.cfg.Limits.Body)
+	body.sums = nil // the second reader checks them
+	prefix, err := io.ReadAll(io.LimitReader(body, progress))
+	if err != nil {
+		return [sha256.Size]byte{}, bodyError(err)
+	}
+	c.r.Body = &rewound{bytes.NewReader(prefix), c.r.Body, body.ended}
+	return sha256.Sum256(prefix), nil
+}
+
+// rewound is a body whose first bytes were read before.
+type rewound struct {
+	prefix *bytes.Reader
+	io.ReadCloser
+	whole bool // the prefix is all of it
+}
+
+func (r *rewound) Read(p []byte) (int, error) {
+	n, err := r.prefix.Read(p)
+	switch {
+	case r.whole && r.prefix.Len() == 0: // like net/http, report the end with the last bytes: upload clears its deadline then
+		return n, io.EOF
+	case errors.Is(err, io.EOF):
+		return r.ReadCloser.Read(p)
+	}
+	return n, err
+}
