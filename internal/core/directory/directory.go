@@ -16,6 +16,8 @@ type State struct {
 	d     *message.Directory // never changed in place: readers and snapshots keep it
 	index uint64
 	dedup dedup
+
+	programs Programs // not replicated
 }
 
 // New starts from the directory that the cluster was created with; all owners compute the same one.
@@ -67,6 +69,7 @@ func (s *State) execute(m *message.Message) company.Result {
 		return why
 	}
 	s.d = d
+	s.programs = s.programs.after(m)
 	return result
 }
 
