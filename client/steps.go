@@ -62,10 +62,10 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 	defer s.mu.Unlock()
 	switch {
 	case a.Status == message.Done:
-		if a.Length > 0 && op != message.PLEDGE {
+		if a.Length > 0 && op != message.PLEDGE && op != message.LOOK {
 			s.newest[c] = a.Length
 		}
-	case op != message.PLEDGE && op != message.CHANGE:
+	case op != message.PLEDGE && op != message.CHANGE && op != message.LOOK:
 	case a.Status == message.Elsewhere:
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():
@@ -73,6 +73,13 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 	case a.Status == message.Aborted || a.Status == message.Conflict && a.Value == 0 || !isOutcome(a.Err()):
 	case s.refusal == nil || c < s.refusedBy:
 		s.refusal, s.refusedBy = a, c
+	}
+}
+
+// look takes in the answer to checks that were not logged. s may be nil.
+func (s *steps) look(c message.CompanyID, a *message.Message) {
+	if s != nil {
+		s.hear(c, message.LOOK, a)
 	}
 }
 
