@@ -36,6 +36,8 @@
 //	DIRECTORY10 The directory fits in one message, with room for the real addresses of its nodes.
 //	DIRECTORY11 A company's generation grows with each RECOVER and RESTORE and with nothing else; its owners begin anew then.
 //	DIRECTORY12 A name stands for one address, and an address has at most one name. A name that is taken stays where it is.
+//	    From format 6 on, an entry counts only while its company has the entry's tag, and a step that relies on a tag is
+//	    refused once the company's generation has changed.
 //	DIRECTORY13 The format never goes back. An operation of a newer format is refused until UPGRADE has raised it. So an
 //	    older program that opens the cluster knows everything in its log.
 //

@@ -217,7 +217,7 @@ func routes() []route {
 		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, unkeyed: launcherState, about: "move the data of a node to the others, end the node, and wait for that. If the request ends early, the node still leaves",
 			status: http.StatusOK, answer: client.Removal{}, codes: memberCodes, patience: memberTime, handle: (*call).removeNode},
 		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and say which nodes lead now what it led",
-			body:   []field{backAfter},
+			body:   []field{backAfter, byPower},
 			status: http.StatusOK, answer: downed{}, codes: nodeCodes, handle: (*call).kill},
 		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, unkeyed: launcherState, about: "start a dead node, and wait until it has caught up",
 			status: http.StatusOK, answer: ordered{}, codes: nodeCodes, patience: maxTimeout, handle: (*call).revive},
