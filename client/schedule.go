@@ -13,7 +13,7 @@ import (
 // Schedule has the cluster take snapshots by itself, the first one now, and remove the oldest of those beyond Keep. With EveryMS 0
 // it takes no more, and what it took stays.
 func (h *Heap) Schedule(ctx context.Context, s message.Schedule) error {
-	return h.Change(ctx, message.SCHEDULE, s)
+	return changeOnce(ctx, h, message.SCHEDULE, func(h *Heap) error { return h.Change(ctx, message.SCHEDULE, s) })
 }
 
 // SnapOnTime takes the snapshot that a schedule wants now, and removes the oldest that it took and does not keep.

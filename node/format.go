@@ -1,13 +1,18 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"time"
 
 	"dmalloc/message"
 )
 
 // logsMore is the format from which on the logs of companies have more than older programs know.
 const logsMore = 5
+
+// formatTime is how long a node waits for the directory before it refuses a request because of the format.
+const formatTime = time.Second
 
 // formatFor returns the oldest format whose programs can all apply m to a company of the heap, and what older formats
 // lack. It returns 0 if every format has it. The directory checks its own operations when it applies them.
@@ -35,13 +40,18 @@ func formatFor(m *message.Message) (format int, lacks string) {
 // may refuses a request that older programs could not apply, as long as the cluster's format admits those programs.
 func (n *Node) may(m *message.Message, reply func(*message.Message)) bool {
 	needed, lacks := formatFor(m)
-	if needed == 0 {
+	if needed == 0 || n.directory.Load().Format() >= needed {
 		return true
 	}
-	f := n.directory.Load().Format()
-	if f >= needed {
-		return true
-	}
-	reply(m.Answer(message.Unsupported, fmt.Sprintf("this cluster keeps format %d, in which %s; nothing was done; the command upgrade raises it", f, lacks)))
+	n.slot(m, reply, formatTime, func(ctx context.Context) (*message.Message, error) {
+		if d, err := n.heap.Decided(ctx); err == nil { // the cached directory may be from before an upgrade
+			n.learn(d)
+		}
+		f := n.directory.Load().Format()
+		if f >= needed {
+			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was done; send the request again"), nil
+		}
+		return m.Answer(message.Unsupported, fmt.Sprintf("this cluster keeps format %d, in which %s; nothing was done; the command upgrade raises it", f, lacks)), nil
+	})
 	return false
 }

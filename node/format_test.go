@@ -46,3 +46,21 @@ func TestOldFormatLogsNoSnapshot(t *testing.T) {
 		t.Errorf("SNAP in format 4: %v, %v", a, err)
 	}
 }
+
+// A node that does not own the directory hears of an upgrade late. It must not refuse what the new format allows.
+func TestNoRefusalFromStaleFormat(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version, s.Replicas, s.RegisterReplicas = 4, 1, 1 })
+	n := h.any()
+	before := n.directory.Load()
+	if _, err := n.heap.Raise(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.directory.Store(before)
+	refusal := make(chan *message.Message, 1)
+	if !n.may(message.New(message.SNAP), func(a *message.Message) { refusal <- a }) {
+		if a := <-refusal; a.Status == message.Unsupported {
+			t.Error(a.Text)
+		}
+	}
+}

@@ -45,4 +45,4 @@ func (p Programs) after(m *message.Message) Programs {
 }
 
 // Programs returns what the BOOT entries that this replica has applied since it was loaded announced.
-func (s *State) Programs() Programs { return nil }
+func (s *State) Programs() Programs { return s.programs }
