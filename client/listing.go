@@ -121,9 +121,7 @@ func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit i
 // scanLocked locks the range in every company, scans it, and releases the locks. ok is false if a lock was lost meanwhile:
 // it expires like any prepared transaction, and a snapshot or a restore ends it.
 func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
-	if h.seqs.pinned { // the numbers of a keyed client belong to its one change
-		h = h.Idempotent(newID())
-	}
+	h = h.unkeyed()
 	ctx = context.WithValue(ctx, receiptsKey{}, nil) // the caller did not ask for receipts of locks
 	companies := s.all()
 	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))

@@ -223,7 +223,8 @@ func (tx *Tx) commit() error {
 		if err != nil || len(all) == 0 {
 			return err
 		}
-		changes := slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
+		// A keyed transaction is logged even if it only checks, so that its outcome is remembered.
+		changes := tx.h.steps != nil && tx.h.key != nil || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		err = tx.h.commit(tx.ctx, all, changes)
 		if message.CodeOf(err) != message.Elsewhere || try == 2 {
 			return err
@@ -306,6 +307,9 @@ func (h *Heap) part(ctx context.Context, c message.CompanyID, m *message.Message
 		if err != nil {
 			return nil, err
 		}
+		if m.Op == message.LOOK {
+			h.steps.look(c, a)
+		}
 		err = a.Err()
 		if message.CodeOf(err) != message.Conflict || a.Txn.IsZero() || a.Txn == m.Txn || h.steps != nil {
 			return a, err
@@ -343,6 +347,7 @@ func (h *Heap) still(ctx context.Context, companies []message.CompanyID, all map
 				m.Data = all[c]
 				a, err := h.do(ctx, c, m)
 				if err == nil {
+					h.steps.look(c, a)
 					now[i], err = a.Index, a.Err()
 				}
 				errs[i] = err
