@@ -57,6 +57,9 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return r, a.Err()
 	case m.Op == message.MALLOC || m.Op == message.COMMIT:
 		r = Repeated{Op: message.MALLOC, Allocation: message.Allocation{Address: a.Address, Size: m.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}}
+		var err error
+		r.Allocation, err = h.finishNaming(ctx, r.Allocation, string(m.Data), a)
+		return r, err
 	}
 	return r, nil
 }
