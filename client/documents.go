@@ -32,6 +32,10 @@ type DocumentRow struct {
 // MakeNamespace makes a namespace, if there is none of its name, and else gives that one another pager. Taken means that a table with
 // other values has the name. The documents of a namespace with the pager readonly cannot be changed until it gets another one.
 func (h *Heap) MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error) {
+	return h.defineOnce(ctx, func(h *Heap) (message.Table, error) { return h.makeNamespace(ctx, name, p) })
+}
+
+func (h *Heap) makeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error) {
 	if !message.IsName(name) {
 		return message.Table{}, message.Errorf(message.InvalidArgument, "%s cannot be the name of a namespace: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
 	}
@@ -216,7 +220,11 @@ func (h *Heap) replace(ctx context.Context, x *aDocument, d *Document, when uint
 	}
 	next := d.Copy()
 	next.ID = x.id
-	next = document.Sign(next, old, NewDocumentID)
+	draw := NewDocumentID
+	if again {
+		draw = h.idsOfKey()
+	}
+	next = document.Sign(next, old, draw)
 	if err := next.Check(); err != nil {
 		return Edited{}, err
 	}
@@ -239,7 +247,9 @@ func (h *Heap) replace(ctx context.Context, x *aDocument, d *Document, when uint
 		err = x.conflict(e.Rev, when)
 	}
 	if err == nil && was != nil && again && e.Rev <= k.version { // it was done before it was read
-		e = Edited{Rev: k.version, Hash: document.Hash(old), Repeated: true}
+		if e.Repeated = true; e.Rev == k.version {
+			e.Hash = document.Hash(old)
+		}
 	}
 	return e, err
 }
@@ -248,12 +258,15 @@ func (h *Heap) replace(ctx context.Context, x *aDocument, d *Document, when uint
 func (h *Heap) mayRepeat(ctx context.Context) bool { return h.seqs.pinned && txOf(ctx) == nil }
 
 // EditDocument merges changes into a document, if it has the version when. It makes the document if it is not there and the edit has no
-// Rev. Give an edit an ID of its own, and it is done once, however often and through whichever node it is asked for; without one it
-// gets one.
+// Rev. An edit with an ID is recognized while it is among the last 64 of its document. On a Heap from Idempotent it is
+// recognized however many edits came between.
 func (h *Heap) EditDocument(ctx context.Context, name string, e *DocumentEdit, when uint64) (done Edited, err error) {
 	if e.ID == "" {
 		named := *e
 		named.ID, named.Fresh = NewDocumentID(), true
+		if h.mayRepeat(ctx) { // a repetition finds the first report under this id
+			named.ID = h.idsOfKey()()
+		}
 		e = &named
 	}
 	err = h.onDocument(ctx, name, func(x *aDocument) error {
@@ -282,7 +295,7 @@ func (h *Heap) edit(ctx context.Context, x *aDocument, asked *DocumentEdit, when
 			old = &was.Document
 		}
 	}
-	e.Changes = document.SignChanges(e.Changes, old, NewDocumentID)
+	e.Changes = document.SignChanges(e.Changes, old, idsOfEdit(&e))
 	if err := e.Check(); err != nil {
 		return Edited{}, err
 	}
@@ -299,6 +312,9 @@ func (h *Heap) edit(ctx context.Context, x *aDocument, asked *DocumentEdit, when
 	}
 	if len(said) == 0 { // it was asked for before, and the document has forgotten what became of it
 		d, rev, err := h.Document(ctx, x.name)
+		if message.CodeOf(err) == message.Missing { // it was removed since, which does not undo the edit's success
+			return Edited{Rev: version, Repeated: true}, nil
+		}
 		if err != nil {
 			return Edited{}, err
 		}
@@ -363,19 +379,18 @@ func (h *Heap) DropDocument(ctx context.Context, name string, when uint64) error
 		if err := x.writable(); err != nil {
 			return err
 		}
-		again := h.mayRepeat(ctx)
+		if h.mayRepeat(ctx) && pastOf(ctx) == nil {
+			_, err := h.removeKeyOnce(ctx, x.shelf, x.key, when, x.missing())
+			return err
+		}
 		for {
 			k, err := h.fetch(ctx, x.shelf, x.key)
 			gone, is := k.version == 0 && !k.pending, k.version
 			switch {
 			case err != nil:
 				return err
-			case again && gone: // perhaps by this very request. No key has this version
-				is = AnyVersion - 1
 			case gone:
 				return x.missing()
-			case again && when != AnyVersion:
-				is = when
 			case when != AnyVersion && (k.version != when || k.pending):
 				return x.conflict(k.version, when)
 			case k.pending:
@@ -385,8 +400,6 @@ func (h *Heap) DropDocument(ctx context.Context, name string, when uint64) error
 			switch {
 			case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
 				return err
-			case gone:
-				return x.missing()
 			case when != AnyVersion:
 				return x.conflict(k.version, when)
 			}
@@ -429,11 +442,4 @@ func (h *Heap) Documents(ctx context.Context, ns, from string, most int) (rows [
 }
 
 // NewDocumentID draws an id for a document, an entry or an edit, and also what an entry has as its sig: 60 random bits. It is no secret.
-func NewDocumentID() string {
-	const letters = "abcdefghijklmnopqrstuvwxyz234567"
-	var b [12]byte
-	for i, n := 0, dice.Uint64(); i < len(b); i, n = i+1, n>>5 {
-		b[i] = letters[n&31]
-	}
-	return string(b[:])
-}
+func NewDocumentID() string { return documentID(dice.Uint64()) }

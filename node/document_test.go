@@ -205,9 +205,9 @@ func TestDocumentsIdempotent(t *testing.T) {
 	if again := put(b, client.NoVersion); again.Rev != first.Rev || again.Hash != first.Hash || !again.Repeated {
 		t.Errorf("%+v, and again %+v", first, again)
 	}
-	bread := must[client.Edited](t)(a.EditDocument(ctx, name, &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Index: 9, Entry: anEntry("y", "bread")}}}, client.AnyVersion))
-	if again := put(b, client.NoVersion); again.Rev != bread.Rev || again.Hash != bread.Hash {
-		t.Errorf("%+v, and after an edit %+v", bread, again)
+	must[client.Edited](t)(a.EditDocument(ctx, name, &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Index: 9, Entry: anEntry("y", "bread")}}}, client.AnyVersion))
+	if again := put(b, client.NoVersion); again.Rev != first.Rev || again.Hash != first.Hash {
+		t.Errorf("%+v, and after an edit %+v", first, again)
 	}
 	if d, _, err := a.Document(ctx, name); err != nil || texts(d) != "milk bread" {
 		t.Errorf("%+v, %v", d, err)

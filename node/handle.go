@@ -50,7 +50,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 // logged is for what changes a heap company.
 func logged(n *Node, m *message.Message, reply func(*message.Message)) {
 	if r := n.mine(m, reply); r != nil && n.sensible(m, reply) && n.may(m, reply) {
-		n.lessor.do(r, m, reply)
+		n.lives.propose(r, m, reply)
 	}
 }
 

@@ -35,6 +35,7 @@ const (
 //
 // LIVENODE1  Nothing is answered from memory while something is under way in the log that is about such keys.
 // LIVENODE2  An answer is given only under the leader's lease, which is looked at after the work. So two leaders never answer at once.
+// LIVENODE3  The company has room for every document that was acknowledged from memory: see liveroom.go.
 type lives struct {
 	n     *Node
 	known atomic.Pointer[liveTables]
@@ -42,10 +43,12 @@ type lives struct {
 	limit int64
 	bytes atomic.Int64 // of all documents in memory
 	ends  atomic.Bool  // the node does
+	used  atomic.Bool  // some company has had documents in memory
 
 	mu      sync.Mutex // guards what follows
 	of      map[message.CompanyID]*liveCompany
-	passing map[passage]int // changes on their way to the log that are about no live namespace
+	passing map[passage]int              // changes on their way to the log that are about no live namespace
+	demand  map[message.CompanyID]uint64 // room that requests on their way to the log may take
 }
 
 // passage is a company, and the namespaces that were live when a change came for it.
@@ -61,7 +64,8 @@ type liveTables struct {
 }
 
 func newLives(n *Node) *lives {
-	return &lives{n: n, limit: liveLimit, wake: make(chan struct{}, 1), of: map[message.CompanyID]*liveCompany{}, passing: map[passage]int{}}
+	return &lives{n: n, limit: liveLimit, wake: make(chan struct{}, 1), of: map[message.CompanyID]*liveCompany{}, passing: map[passage]int{},
+		demand: map[message.CompanyID]uint64{}}
 }
 
 // tables are the ids of the live namespaces, nil if there are none.
@@ -148,14 +152,7 @@ func (s *lives) unwritten(id message.CompanyID) map[string]message.Row {
 }
 
 // idle says that no namespace is live, and none was since this node began: everything goes as usual.
-func (s *lives) idle() bool {
-	if s.tables() != nil {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.of) == 0
-}
+func (s *lives) idle() bool { return s.tables() == nil && !s.used.Load() }
 
 // touches says whether a request is about keys of live namespaces.
 func (s *lives) touches(m *message.Message, items []message.Item) bool {

@@ -70,6 +70,7 @@ func (s *lives) company(r *owner.Replica) *liveCompany {
 	}
 	c := &liveCompany{s: s, r: r, feed: &feed{}}
 	s.of[r.ID] = c
+	s.used.Store(true)
 	s.mu.Unlock()
 	if old != nil { // of a replica that was here before
 		old.end()
@@ -492,8 +493,24 @@ func (c *liveCompany) change(q *liveRequest) bool {
 	if !c.load(q.items[q.at].Key) {
 		return false
 	}
-	step := c.set.Judge(q.m, q.items, q.at, c.version)
+	x := &q.items[q.at]
+	first, repeated := c.set.Answered(q.m, x.Key)
+	if !repeated {
+		source{c.r}.view(func(log *company.Company) { repeated = log.Answered(q.m) })
+		if repeated { // the log repeats its own answers
+			return false
+		}
+	}
+	c.set.LogAnswers = c.s.n.directory.Load().Format() >= 6
+	var step live.Step
+	if repeated {
+		step = c.set.Repeat(q.m, x, first)
+	} else {
+		step = c.set.Judge(q.m, q.items, q.at, c.version)
+	}
 	switch {
+	case !c.hasRoom(step.Space): // LIVENODE3
+		return false
 	case step.Lacks:
 		c.wait(q)
 		c.write()
@@ -504,13 +521,13 @@ func (c *liveCompany) change(q *liveRequest) bool {
 	}
 	if row := c.set.Accept(&step); row != nil {
 		c.feed.add(row)
-		if c.due.IsZero() {
-			c.due = time.Now().Add(liveEvery)
-			c.s.kick()
-		}
 		if c.set.Left() < liveAhead/4 {
 			c.write()
 		}
+	}
+	if c.due.IsZero() && c.set.Dirty() {
+		c.due = time.Now().Add(liveEvery)
+		c.s.kick()
 	}
 	c.answer(q, step.Answer)
 	return true

@@ -45,9 +45,19 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		return *refused
 	}
 	version, stored := c.valueOf(x.Key)
-	next, report, err := document.MergeTo(c.tables.merged, stored, version, x.Data, e.Unasked)
+	// A keyed client never confirms a reply, and may ask for it again much later, so its answer keeps the hash. For other clients,
+	// followers save the time of computing it.
+	keepHash := e.format >= 6 && m.Low == 1
+	next, report, err := document.MergeTo(c.tables.merged, stored, version, x.Data, e.Unasked && !keepHash)
+	done := func(version uint64) Result {
+		r := Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
+		if keepHash {
+			r.Size = KeptHash(report)
+		}
+		return r
+	}
 	if err == nil && next == nil { // EDIT1. What is checked was so before the edit was done
-		return Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
+		return done(version)
 	}
 	c.tables.merged = next
 	for i := range items {
@@ -71,7 +81,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		c.tables.read, c.tables.merged = nil, nil
 	}
 	e.Keys[len(e.Keys)-1].Edit = edit
-	return Result{Value: 1, Length: c.tables.newest, Data: c.limitReport(e, report)}
+	return done(c.tables.newest)
 }
 
 // valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
@@ -97,7 +107,5 @@ func (c *Company) recall(m *message.Message, r *Result) {
 	}
 	version, stored := c.valueOf(items[at].Key)
 	c.usage().reports += len(stored)
-	if next, report, err := document.Merge(stored, version, items[at].Data); err == nil && next == nil {
-		r.Data = report
-	}
+	r.Data = RepeatedReport(r.Size, stored, version, items[at].Data)
 }

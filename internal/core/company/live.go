@@ -31,8 +31,10 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	for i := range rows {
 		if x := &rows[i]; len(x.Key) == message.TableID {
 			renewed = c.renewTable(e, string(x.Key), renewed)
-		} else {
-			said[i] = c.writeBack(e, m, x)
+		} else if answers, ok := cutAnswers(x); !ok {
+			said[i] = PageChanged
+		} else if said[i] = c.writeBack(e, m, x); said[i] == PagedOut {
+			c.keepAnswers(e, answers)
 		}
 	}
 	r := Result{Value: c.tables.newest, Length: c.tables.newest, Data: append(said, renewed...)}

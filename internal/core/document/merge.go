@@ -43,6 +43,18 @@ func ReportHash(report []byte) uint32 { return binary.LittleEndian.Uint32(report
 // ShortReport returns a copy of a report without what the edit met or dropped.
 func ShortReport(report []byte) []byte { return appendReport(ReportHash(report), report[4], nil) }
 
+// RepeatedReport returns the report for a repetition of an edit that first reported hash. It has the rows that the stored
+// document, which may be nil, still remembers.
+func RepeatedReport(stored, edit []byte, hash uint32) []byte {
+	var rows []byte
+	if e, err := ParseEdit(edit); err == nil && stored != nil {
+		if f, err := parseFrame(stored); err == nil {
+			rows, _, _ = recall(f.memory, e.ID)
+		}
+	}
+	return appendReport(hash, 1, rows)
+}
+
 // ParseReport reads the report of an edit.
 func ParseReport(b []byte, e *Edit) (*Report, error) {
 	p := parser{b: b}

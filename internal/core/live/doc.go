@@ -7,7 +7,7 @@
 //	LIVE1  Versions grow over all documents of a Set, and each is handed out once. They come from the log, so those of a later leader are greater.
 //	LIVE2  A document is in the queue until the log has the very version that it has here (V19).
 //	LIVE3  What the log has instead is never replaced by what was made of something older (V20): such a document is forgotten.
-//	LIVE4  A request that comes twice under one number is answered alike, as long as the leader leads.
+//	LIVE4  A repeated request gets its first outcome. Answers reach the log's client table together with their document.
 //
 // Next: livecompany.go of package node, which drives it.
 package live

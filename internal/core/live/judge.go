@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
@@ -29,34 +30,45 @@ func Change(items []message.Item) (at int, ok bool) {
 // Step is what a request will do.
 type Step struct {
 	Answer *message.Message
-	Lacks  bool // versions: there is no answer before there are more
+	Lacks  bool   // there is no answer before the next write-back, which brings versions and takes answers
+	Space  uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
 
-	doc     *doc
+	doc     *doc // nil: there is nothing to accept
 	m       *message.Message
+	changes bool
 	kind    message.ItemKind
 	value   []byte
 	edit    []byte
 	version uint64 // 0: it removes the document
 }
 
-// Judge says what a CHANGE will do, whose changing item is at at. The Set has the document. version is asked for what it does not have.
+// Judge says what a CHANGE will do, whose changing item is at at. The Set has the document, and the request is no repetition.
+// version is asked for what the Set does not have.
 func (s *Set) Judge(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
-	x, done := &items[at], func(length uint64, data []byte) *message.Message {
-		a := m.Answer(message.Done, "")
-		a.Value, a.Length, a.Data, a.Index = 1, length, data, s.clock
-		return a
-	}
+	x := &items[at]
 	d := s.docs[string(x.Key)]
-	if said, ok := s.answers[name{m.Client, m.Seq}]; ok && x.Kind != message.EditKey { // LIVE4
-		return Step{Answer: done(said, nil)}
+	if d.answers.bytes >= maxUnlogged && !d.full {
+		return Step{Lacks: true}
 	}
-	next := x.Data
+	step, next := Step{doc: d, m: m}, x.Data
 	var report []byte
 	var wrong error
+	done := func(version uint64) Step {
+		a := m.Answer(message.Done, "")
+		if a.Value, a.Length, a.Data, a.Index = 1, version, report, s.clock; report != nil {
+			a.Size = company.KeptHash(report)
+		}
+		step.Answer = a
+		return step
+	}
+	refuse := func(a *message.Message) Step {
+		step.Answer = a
+		return step
+	}
 	if x.Kind == message.EditKey {
 		next, report, wrong = document.Merge(d.value, d.version, x.Data)
 		if wrong == nil && next == nil { // what is checked was so before the edit was done
-			return Step{Answer: done(d.version, report)}
+			return done(d.version)
 		}
 	}
 	for i := range items {
@@ -71,29 +83,27 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 		if is != y.Value {
 			a := m.Answer(message.Conflict, "a key that the transaction has read has another version; nothing was done, read it again")
 			a.Value, a.Index = uint64(i+1), s.clock
-			return Step{Answer: a}
+			return refuse(a)
 		}
 	}
 	switch {
 	case wrong != nil:
-		return Step{Answer: m.Fail(wrong)}
+		return refuse(m.Fail(wrong))
 	case x.Kind == message.DropKey && d.version == 0:
-		return Step{Answer: done(0, nil)}
-	case d.full && len(next) > len(d.value):
-		return Step{Answer: m.Answer(message.OutOfMemory, "the company of the document has no room for it; nothing was done; remove other documents or allocations, or add nodes")}
+		return done(0)
+	case d.full && x.Kind != message.DropKey:
+		return refuse(m.Answer(message.OutOfMemory, "the company of the document has no room for it; nothing was done; remove other documents or allocations, or add nodes"))
 	case s.Left() == 0:
 		return Step{Lacks: true}
 	}
-	step := Step{doc: d, m: m, kind: x.Kind, value: next}
-	if x.Kind == message.DropKey {
-		step.Answer = done(0, nil)
-	} else {
-		step.version = s.clock + 1
-		step.Answer = done(step.version, report)
+	step.changes, step.kind, step.value = true, x.Kind, next
+	if x.Kind != message.DropKey {
+		step.version, step.Space = s.clock+1, company.SpaceForValues(s.waiting+s.sending+footprint(next))
 	}
 	if x.Kind == message.EditKey {
 		step.edit = x.Data
 	}
+	done(step.version)
 	step.Answer.Index = s.clock + 1
 	return step
 }
@@ -103,10 +113,12 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.doc == nil {
 		return nil
 	}
+	if s.remember(step.doc, step.m, step.Answer); !step.changes {
+		return nil
+	}
 	s.clock++
 	r := &message.FeedRow{Key: []byte(step.doc.key), Index: s.clock, Version: step.version, Before: step.doc.version, Edit: step.edit}
 	if step.kind != message.EditKey {
-		s.remember(step.m, step.version)
 		step.value = bytes.Clone(step.value) // it is the message's
 	}
 	s.become(step.doc, step.version, step.value)

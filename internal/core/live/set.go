@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"dmalloc/block"
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -23,8 +24,12 @@ type Set struct {
 	settled uint64 // how many of those have left it
 	out     int    // of the queue, that are under way
 
-	answers map[name]uint64 // the lengths of answers to requests that would do harm if they were done twice
-	order   []name          // of answers, the oldest first
+	waiting uint64 // footprints of the values in the queue
+	sending uint64 // footprints of the values that are under way, which may be older than those
+
+	recent recent
+	// LogAnswers says that the cluster's format lets rows carry answers. Without it, answers end with the Set.
+	LogAnswers bool
 }
 
 // doc is a document, or that there is none.
@@ -37,12 +42,18 @@ type doc struct {
 	tried   []uint64 // versions that the log may have instead of logged: it is not known what has become of their rows
 	full    bool     // the log had no room for it
 	in      bool     // the queue
+	answers unlogged
 	place   *list.Element
 }
 
 const overhead = 256 // bytes that a document takes beside its key and value
 
 func (d *doc) size() int { return overhead + len(d.key) + len(d.value) }
+
+func footprint(value []byte) uint64 { return block.Footprint(uint64(len(value))) }
+
+// Space is an upper bound of the room that the company needs to store what the log lacks.
+func (s *Set) Space() uint64 { return company.SpaceForValues(s.waiting + s.sending) }
 
 // Open gives the Set versions to hand out: those behind first, up to last.
 func (s *Set) Open(first, last uint64) { s.clock, s.top = max(s.clock, first), last }
@@ -69,7 +80,9 @@ func (s *Set) Dirty() bool { return len(s.queue) > 0 }
 func (s *Set) Unwritten() map[string]message.Row {
 	rows := make(map[string]message.Row, len(s.queue))
 	for _, d := range s.queue {
-		rows[d.key] = message.Row{Key: []byte(d.key), Version: d.version, Size: uint64(len(d.value))}
+		if d.version != d.logged {
+			rows[d.key] = message.Row{Key: []byte(d.key), Version: d.version, Size: uint64(len(d.value))}
+		}
 	}
 	return rows
 }
@@ -121,14 +134,19 @@ func (s *Set) forget(d *doc) {
 // Out returns documents that are not in the log yet, the oldest changes first: up to most bytes, and at least one document. The caller
 // reports the outcome to Kept or Failed before it calls Out again.
 func (s *Set) Out(most int) (rows []byte, n int) {
+	s.sending = 0
 	for _, d := range s.queue {
-		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged, Edit: d.value}
-		row := message.AppendFeedRow(nil, &r)
+		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged}
+		if d.version != d.logged { // otherwise the log lacks only answers
+			r.Edit = d.value
+		}
+		row := company.AppendWriteBack(nil, r, d.answers.all)
 		if n > 0 && len(rows)+len(row) > most {
 			break
 		}
 		rows = append(rows, row...)
-		d.sent = d.version
+		d.sent, d.answers.sent = d.version, len(d.answers.all)
+		s.sending += footprint(r.Edit)
 		n++
 	}
 	s.out = n
@@ -141,12 +159,14 @@ func (s *Set) Kept(said []byte) (lost []string, again bool) {
 	sent := s.queue[:s.out]
 	s.queue = append([]*doc(nil), s.queue[s.out:]...)
 	s.settled += uint64(s.out)
-	s.out = 0
+	s.out, s.sending = 0, 0
 	for i, d := range sent {
 		d.in = false
+		s.waiting -= footprint(d.value)
 		switch said[i] {
 		case company.PagedOut:
 			d.logged, d.full, d.tried = d.sent, false, nil
+			d.answers.logged()
 		case company.PageNoRoom:
 			d.full = true
 		default:
@@ -179,8 +199,9 @@ func (s *Set) Failed() {
 
 // enqueue has a document written back, if the log lacks what it is.
 func (s *Set) enqueue(d *doc) {
-	if !d.in && d.version != d.logged {
+	if !d.in && (d.version != d.logged || len(d.answers.all) > 0) {
 		d.in = true
+		s.waiting += footprint(d.value)
 		s.queue = append(s.queue, d)
 		s.queued++
 	}
@@ -190,32 +211,12 @@ func (s *Set) enqueue(d *doc) {
 func (s *Set) Mark() uint64            { return s.queued }
 func (s *Set) Passed(mark uint64) bool { return s.settled >= mark }
 
-// name is that of a request.
-type name struct {
-	client message.ClientID
-	seq    uint64
-}
-
-const mostAnswers = 4096
-
-func (s *Set) remember(m *message.Message, length uint64) {
-	if m.Client == (message.ClientID{}) {
-		return
-	}
-	if s.answers == nil {
-		s.answers = map[name]uint64{}
-	}
-	if len(s.order) == mostAnswers {
-		delete(s.answers, s.order[0])
-		s.order = append(s.order[:0], s.order[1:]...)
-	}
-	n := name{m.Client, m.Seq}
-	s.answers[n], s.order = length, append(s.order, n)
-}
-
 // become has a document be another one.
 func (s *Set) become(d *doc, version uint64, value []byte) {
 	s.bytes -= d.size()
+	if d.in {
+		s.waiting += footprint(value) - footprint(d.value)
+	}
 	d.version, d.value = version, value
 	s.bytes += d.size()
 	s.enqueue(d)

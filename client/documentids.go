@@ -1,0 +1,41 @@
+package client
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"dmalloc/internal/core/document"
+)
+
+// documentID encodes the low 60 bits of n.
+func documentID(n uint64) string {
+	const letters = "abcdefghijklmnopqrstuvwxyz234567"
+	var b [12]byte
+	for i := range b {
+		b[i], n = letters[n&31], n>>5
+	}
+	return string(b[:])
+}
+
+// derivedIDs returns a generator of ids that depend only on the seed, so that a repeated request gets the same ones. It calls seed
+// when the first id is needed.
+func derivedIDs(seed func() []byte) func() string {
+	var state []byte
+	return func() string {
+		if state == nil {
+			state = seed()
+		}
+		sum := sha256.Sum256(state)
+		state = sum[:]
+		return documentID(binary.LittleEndian.Uint64(state))
+	}
+}
+
+// idsOfEdit generates the ids and sigs that an edit lacks. An edit that is repeated after the document has forgotten it then
+// finds its entries there, and does not insert them again.
+func idsOfEdit(e *DocumentEdit) func() string {
+	return derivedIDs(func() []byte { return document.AppendEdit(nil, e) })
+}
+
+// idsOfKey generates the ids of a keyed request.
+func (h *Heap) idsOfKey() func() string { return derivedIDs(func() []byte { return h.id[:] }) }

@@ -1,0 +1,40 @@
+package company
+
+import (
+	"dmalloc/block"
+	"dmalloc/message"
+)
+
+// SpaceForValues is an upper bound of the room that storing values takes, whose footprints add up to n. A value that fits into no
+// stretch opens a new one, so stretches may stay half empty, and values of a page or more are aligned.
+func SpaceForValues(n uint64) uint64 {
+	if n == 0 {
+		return 0
+	}
+	return 3*n + 2*stretchSize
+}
+
+// SpaceFor is an upper bound of how much a request lowers its company's room. The request has passed Precheck.
+func SpaceFor(m *message.Message) uint64 {
+	switch m.Op {
+	case message.MALLOC, message.RESERVE:
+		return m.Size + 2*message.PageSize
+	case message.RUN:
+		return min(m.Length, message.WindowSize/message.PageSize) * (block.Footprint(m.Size) + 2*message.PageSize)
+	case message.CAPACITY:
+		return message.WindowSize
+	case message.CHANGE, message.PLEDGE:
+		items, _ := message.ParseItems(m.Data)
+		var values uint64
+		for i := range items {
+			switch x := &items[i]; x.Kind {
+			case message.SetKey:
+				values += block.Footprint(uint64(len(x.Data)))
+			case message.EditKey:
+				values += block.Footprint(message.MaxValue)
+			}
+		}
+		return SpaceForValues(values)
+	}
+	return 0
+}

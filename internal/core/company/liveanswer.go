@@ -1,0 +1,89 @@
+package company
+
+import (
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// A leader answers changes of live documents from its memory. From format 6 on it logs those answers in the same PAGEOUT row as
+// the document, and they join the client table. So either a change and its answer both survive the leader, or neither does.
+
+// LiveAnswer is the outcome of a request that changes a live document.
+type LiveAnswer struct {
+	Client              message.ClientID
+	Seq, Low            uint64 // as in the request
+	Code                message.Code
+	Text                string
+	Value, Length, Size uint64 // as in the reply
+}
+
+// AppendWriteBack encodes a row of PAGEOUT. The answers precede the document in the row's data, as a batch whose length is the
+// row's index.
+func AppendWriteBack(b []byte, row message.FeedRow, answers []LiveAnswer) []byte {
+	if len(answers) > 0 {
+		data := new(message.Batch).AppendHead(nil, len(answers))
+		for _, a := range answers {
+			m := message.New(message.OK)
+			m.Client, m.Seq, m.Low, m.Status, m.Text, m.Value, m.Length, m.Size = a.Client, a.Seq, a.Low, a.Code, a.Text, a.Value, a.Length, a.Size
+			data, _ = message.AppendMessage(data, m) // it cannot fail: the same fields were sent as a reply
+		}
+		row.Index, row.Edit = uint64(len(data)), append(data, row.Edit...)
+	}
+	return message.AppendFeedRow(b, &row)
+}
+
+// cutAnswers removes the answers from a row of PAGEOUT and returns them. It reports false if they are damaged.
+func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
+	if row.Index == 0 {
+		return nil, true
+	}
+	if row.Index > uint64(len(row.Edit)) {
+		return nil, false
+	}
+	b, err := message.DecodeBatch(row.Edit[:row.Index])
+	if err != nil {
+		return nil, false
+	}
+	row.Edit = row.Edit[row.Index:]
+	return b.Messages, true
+}
+
+// keepAnswers adds answers that a leader gave from memory to the client table.
+func (c *Company) keepAnswers(e *entry, answers []*message.Message) {
+	for _, a := range answers {
+		w := c.clients.open(a.Client, c.clock)
+		if c.clients.raise(w, a.Low); a.Seq >= w.low && a.Seq-w.low < MaxWindow {
+			r := Result{Code: a.Status, Text: a.Text, Value: a.Value, Length: a.Length, Size: a.Size, Index: e.index}
+			c.clients.keep(w, answerOf(c.cfg.ID, a.Seq, &r))
+		}
+	}
+}
+
+// Answered reports whether the client table knows a request, so that applying it would change nothing.
+func (c *Company) Answered(m *message.Message) bool {
+	known, ok := c.clients.byID[m.Client]
+	if !ok {
+		return false
+	}
+	w := known.Value.(*client).w
+	_, kept := w.answers.find(m.Seq)
+	return kept || m.Seq < w.low
+}
+
+// hashKept marks a Size that holds the hash of a document in its low 32 bits.
+const hashKept = 1 << 32
+
+// KeptHash returns the Size for the answer to an edit, from which RepeatedReport restores the hash that the edit first reported.
+func KeptHash(report []byte) uint64 { return hashKept | uint64(document.ReportHash(report)) }
+
+// RepeatedReport rebuilds the report of an edit from the Size of its kept answer and the document as it is now. The report lacks
+// what the edit met if the document has forgotten that. It is nil if no hash was kept either.
+func RepeatedReport(size uint64, stored []byte, version uint64, edit []byte) []byte {
+	if size&hashKept != 0 {
+		return document.RepeatedReport(stored, edit, uint32(size))
+	}
+	if next, report, err := document.Merge(stored, version, edit); err == nil && next == nil {
+		return report
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package live
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+const (
+	// maxUnlogged is how many bytes of answers may wait with one document. They share a message with it. Beyond this, changes
+	// wait for the write-back.
+	maxUnlogged = 32 << 10
+	// answerSize is an upper bound of an encoded answer without its text.
+	answerSize = 96
+	// maxRecent is how many answers a Set keeps where the log cannot take them.
+	maxRecent = 4096
+)
+
+// unlogged are the answers to changes of one document that the log does not have yet, the oldest first.
+type unlogged struct {
+	all   []company.LiveAnswer
+	sent  int // how many of them are in the row that is under way
+	bytes int
+}
+
+// add appends an answer, and drops those whose replies its client has confirmed.
+func (u *unlogged) add(a company.LiveAnswer) {
+	kept, sent := u.all[:0], u.sent
+	for i, old := range u.all {
+		if old.Client != a.Client || old.Seq >= a.Low {
+			kept = append(kept, old)
+			continue
+		}
+		if u.bytes -= answerSize + len(old.Text); i < sent {
+			u.sent--
+		}
+	}
+	u.all = append(kept, a)
+	u.bytes += answerSize + len(a.Text)
+}
+
+// logged drops the answers that were sent.
+func (u *unlogged) logged() {
+	for _, a := range u.all[:u.sent] {
+		u.bytes -= answerSize + len(a.Text)
+	}
+	u.all, u.sent = slices.Clone(u.all[u.sent:]), 0
+}
+
+func (u *unlogged) find(m *message.Message) (company.LiveAnswer, bool) {
+	for _, a := range u.all {
+		switch {
+		case a.Client != m.Client:
+		case a.Seq == m.Seq:
+			return a, true
+		case m.Seq < a.Low:
+			return company.LiveAnswer{Code: message.TooOld, Text: "the client has confirmed the reply to this request; nothing was done, use a new number"}, true
+		}
+	}
+	return company.LiveAnswer{}, false
+}
+
+// requestID identifies a request.
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+// recent holds the newest answers of a leader in a cluster whose format cannot log them.
+type recent struct {
+	byID  map[requestID]company.LiveAnswer
+	order []requestID // the oldest first
+}
+
+func (r *recent) add(a company.LiveAnswer) {
+	if r.byID == nil {
+		r.byID = map[requestID]company.LiveAnswer{}
+	}
+	if len(r.order) == maxRecent {
+		delete(r.byID, r.order[0])
+		r.order = r.order[1:]
+	}
+	id := requestID{a.Client, a.Seq}
+	r.byID[id], r.order = a, append(r.order, id)
+}
+
+// remember keeps the reply to a change of d: LIVE4.
+func (s *Set) remember(d *doc, m, reply *message.Message) {
+	a := company.LiveAnswer{Client: m.Client, Seq: m.Seq, Low: m.Low, Code: reply.Status, Text: reply.Text, Value: reply.Value, Length: reply.Length, Size: reply.Size}
+	switch {
+	case m.Client == (message.ClientID{}):
+	case s.LogAnswers && d.answers.bytes < maxUnlogged:
+		d.answers.add(a)
+		s.enqueue(d)
+	default:
+		s.recent.add(a)
+	}
+}
+
+// Answered returns the answer to a change of key that this Set has given and the log may not have.
+func (s *Set) Answered(m *message.Message, key []byte) (company.LiveAnswer, bool) {
+	if d := s.docs[string(key)]; d != nil {
+		if a, found := d.answers.find(m); found {
+			return a, true
+		}
+	}
+	a, found := s.recent.byID[requestID{m.Client, m.Seq}]
+	return a, found
+}
+
+// Repeat answers a repeated request with its first outcome. The Set has the document that x changes.
+func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnswer) Step {
+	a := m.Answer(first.Code, first.Text)
+	a.Value, a.Length, a.Size, a.Index = first.Value, first.Length, first.Size, s.clock
+	if d := s.docs[string(x.Key)]; x.Kind == message.EditKey && first.Code == message.Done {
+		a.Data = company.RepeatedReport(first.Size, d.value, d.version, x.Data)
+	}
+	return Step{Answer: a}
+}

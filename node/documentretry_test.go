@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+func insertion(id, text string) *client.DocumentEdit {
+	e := client.DocumentEntry{Body: json.RawMessage(fmt.Sprintf(`{"text":%q}`, text))}
+	return &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: e}}}
+}
+
+// A keyed change of a document returns its first outcome and changes nothing when it is repeated: after more edits than the
+// document remembers, at another node, and under another leader.
+func TestKeyedDocumentChangesAreDoneOnce(t *testing.T) {
+	t.Parallel()
+	for _, pager := range []string{"cluster", message.PagerLive} {
+		t.Run(pager, func(t *testing.T) {
+			h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			heap := h.nodes[0].heap
+			must[message.Table](t)(heap.MakeNamespace(ctx, "todo", message.Pager{Kind: pager}))
+			setEntry(ctx, t, heap, "todo/dropped", "a", "first")
+			whole := &client.Document{Entries: insertionEntries("put")}
+			changes := []func(*client.Heap) (client.Edited, error){
+				func(k *client.Heap) (client.Edited, error) {
+					return k.EditDocument(ctx, "todo/edited", insertion("", "once"), client.AnyVersion)
+				},
+				func(k *client.Heap) (client.Edited, error) {
+					return k.PutDocument(ctx, "todo/put", whole, client.AnyVersion)
+				},
+				func(k *client.Heap) (client.Edited, error) {
+					return client.Edited{}, k.DropDocument(ctx, "todo/dropped", client.AnyVersion)
+				},
+				func(k *client.Heap) (client.Edited, error) { // refused: it does not exist yet
+					return client.Edited{}, k.DropDocument(ctx, "todo/late", client.AnyVersion)
+				},
+			}
+			outcomes := func(through message.NodeID) (all []string) {
+				for i, change := range changes {
+					e, err := change(h.nodes[through].heap.Idempotent(message.ClientID{1, byte(i)}))
+					all = append(all, fmt.Sprint(e.Rev, " ", e.Hash, " ", message.CodeOf(err)))
+				}
+				return all
+			}
+			names := []string{"todo/edited", "todo/put", "todo/dropped", "todo/late"}
+			contents := func() (all []string) {
+				for _, name := range names {
+					d, _, err := heap.Document(ctx, name)
+					if err != nil {
+						t.Fatal(err)
+					}
+					all = append(all, texts(d))
+				}
+				return all
+			}
+			first := fmt.Sprint(outcomes(0))
+			for _, name := range names {
+				setEntry(ctx, t, heap, name, "later", "x")
+			}
+			for i := range document.Remembered {
+				setEntry(ctx, t, heap, "todo/edited", "later", fmt.Sprint(i))
+			}
+			want := fmt.Sprint(contents())
+			for leader := range message.NodeID(3) {
+				if again := fmt.Sprint(outcomes(leader)); again != first {
+					t.Errorf("the outcomes were %s, and now are %s", first, again)
+				}
+				if got := fmt.Sprint(contents()); got != want {
+					t.Fatalf("the repetitions changed %s to %s", want, got)
+				}
+				if err := heap.Lead(ctx, 1, leader); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+func insertionEntries(text string) []client.DocumentEntry {
+	return []client.DocumentEntry{insertion("", text).Changes[0].Entry}
+}
+
+// Without a key, an edit is recognized by its id. Once the document has forgotten that, the entries that the edit inserts still
+// get the same ids, so they are not inserted twice.
+func TestForgottenInsertionIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	h, ctx := smallLiveHeap(t, 5)
+	heap := h.nodes[0].heap
+	must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", insertion("e", "once"), client.AnyVersion))
+	for i := range document.Remembered {
+		setEntry(ctx, t, heap, "cursors/a", "later", fmt.Sprint(i))
+	}
+	must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", insertion("e", "once"), client.AnyVersion))
+	if d, _, err := heap.Document(ctx, "cursors/a"); err != nil || len(d.Entries) != 2 {
+		t.Errorf("%s, %v", texts(d), err)
+	}
+}
