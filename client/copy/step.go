@@ -82,7 +82,7 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 		c.waiting++
 	}
 	if old != nil {
-		if !own && (old.There() != x.There() || old.Shown() != x.Shown() && document.Hash(old.Shown()) != document.Hash(x.Shown())) {
+		if !own && (old.There() != x.There() || old.Shown() != x.Shown() && !document.Equal(old.Shown(), x.Shown())) {
 			c.changed[name] = true
 		}
 		if !own && old.Unsent() > 0 && x.Unsent() == 0 {

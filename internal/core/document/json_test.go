@@ -133,7 +133,7 @@ func TestSign(t *testing.T) {
 	}
 	n := 0
 	draw := func() string { n++; return "new" + string(rune('0'+n)) }
-	if got := brief(Sign(d, was, draw)); got != "a:1 b:new1 c:new2 new3:new4" {
+	if got := brief(Sign(d, was, draw)); generatedSigs.ReplaceAllString(got, "~") != "a:1 b:~ c:~ new2:~" {
 		t.Error(got)
 	}
 	if d.Entries[1].Sig != "1" {
@@ -141,7 +141,7 @@ func TestSign(t *testing.T) {
 	}
 	n = 0
 	signed := SignChanges(changes(t, `[["M",{"_id":"b","_sig":"1","x":2}],["+",0,{"x":1}],["-","a"]]`), was, draw)
-	if got := string(AppendChanges(nil, signed)); got != `[["M",{"_id":"b","_sig":"new1","x":2}],["+",0,{"_id":"new2","_sig":"new3","x":1}],["-","a"]]` {
+	if got := string(AppendChanges(nil, signed)); generatedSigs.ReplaceAllString(got, "~") != `[["M",{"_id":"b","_sig":"~","x":2}],["+",0,{"_id":"new1","_sig":"~","x":1}],["-","a"]]` {
 		t.Error(got)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// Sign gives each entry what it lacks: an id, and a sig. An entry that has the sig of the one in was, but another body, was changed by
-// somebody who did not draw a new sig, and gets one. was is the document that is there, or nil. draw draws an id.
+// Sign gives each entry the id and sig that it lacks. It also replaces the sig of an entry that was changed without getting a new
+// one: a generated sig that does not fit the content, or the sig that the entry has in was with another body. was is the stored
+// document, or nil. draw returns a new id.
 func Sign(d, was *Document, draw func() string) *Document {
 	x := *d
 	x.Entries = slices.Clone(d.Entries)
@@ -51,9 +52,29 @@ func sign(e *Entry, old map[string]*Entry, draw func() string) {
 	if e.ID == "" {
 		e.ID = draw()
 	}
-	if was := old[e.ID]; e.Sig == "" || was != nil && was.Sig == e.Sig && !sameBody(was.Body, e.Body) {
-		e.Sig = draw()
+	switch {
+	case e.Sig == "":
+		e.Sig = newSig(e, draw())
+	case e.hasGeneratedSig() && !e.verified(), changedUnderSig(e, old[e.ID]):
+		e.Sig = newSig(e, e.Sig)
 	}
+}
+
+// changedUnderSig reports whether e has the sig of was, which may be nil, but another body.
+func changedUnderSig(e, was *Entry) bool {
+	return was != nil && was.Sig == e.Sig && !sameBody(was.Body, e.Body)
+}
+
+// markEdited returns d with new sigs for the entries that differ from those in was only by their bodies, so that Diff finds them.
+func markEdited(d, was *Document) *Document {
+	x, old := *d, byID(was)
+	x.Entries = slices.Clone(d.Entries)
+	for i := range x.Entries {
+		if e := &x.Entries[i]; e.ID != "" && changedUnderSig(e, old[e.ID]) {
+			e.Sig = newSig(e, e.Sig)
+		}
+	}
+	return &x
 }
 
 // sameBody says whether two bodies mean the same: the order of members does not count. Numbers have to be written alike.

@@ -24,7 +24,10 @@ func Tools() []Tool {
 		{"index", []string{"document"}, "index", "prints where each entry of a document stands",
 			func(f *fed) []byte { return f.document("document").appendIndex(nil) }},
 		{"diff", []string{"from", "to"}, "changes", "prints what makes the second document of the first",
-			func(f *fed) []byte { return AppendChanges(nil, Diff(f.two("from", "to"))) }},
+			func(f *fed) []byte {
+				from, to := f.two("from", "to")
+				return AppendChanges(nil, Diff(from, markEdited(to, from)))
+			}},
 		{"annotate", []string{"document", "changes"}, "changes", "notes in changes what they meet in a document",
 			func(f *fed) []byte { return AppendChanges(nil, Annotate(f.changes(), f.document("document"))) }},
 		{"replay", []string{"document", "changes"}, "document", "does changes on a document",
@@ -32,7 +35,7 @@ func Tools() []Tool {
 		{"commit", []string{"older", "newer", "id?"}, "document", "gives the second one the changes from the first",
 			func(f *fed) []byte {
 				older, newer := f.two("older", "newer")
-				return f.done(Commit(older, newer, f.id()))
+				return f.done(Commit(older, markEdited(newer, older), f.id()))
 			}},
 		{"rebase", []string{"newer", "older", "id?"}, "document", "puts the changes of the first one on the second",
 			func(f *fed) []byte {

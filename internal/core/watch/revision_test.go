@@ -18,3 +18,15 @@ func TestWatcherLearnsTheRevOfRestoredContent(t *testing.T) {
 	expect(t, "after the change and its reversal", told(b, w), "a current 20")
 	expect(t, "later", told(b, w), "")
 }
+
+// A watcher that names only a hash is told `current` only if no other content can have that hash.
+func TestHashAloneMustIdentifyTheDocument(t *testing.T) {
+	for want, sigs := range map[string][]string{"a current 7": nil, "a whole 7": {"chosen by a client"}} {
+		b, w := play(), &Watcher{}
+		s := must(t)(Read(7, stored(t, "a", sigs...)))
+		b.Join(w, []Seen{{Company: 1, Key: "k", Name: "a", Hash: s.Hash}})
+		told(b, w)
+		b.Got(b.Reads(1, 9)[0], 10, s)
+		expect(t, "by hash", told(b, w), want)
+	}
+}

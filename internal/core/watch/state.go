@@ -61,6 +61,15 @@ func (s *State) equal(other *State) bool {
 	return err == nil && err2 == nil && document.Equal(&a.Document, &b.Document)
 }
 
+// identifiedBy reports whether a watcher that knows only a hash is sure to have this state.
+func (s *State) identifiedBy(hash string) bool {
+	if hash != s.Hash || s.Stored == nil {
+		return false
+	}
+	d, err := document.ParseStored(s.Stored)
+	return err == nil && document.HashCovers(&d.Document)
+}
+
 // claimed says that nothing is known but a rev which a watcher came with. The document may never have had it.
 func (s *State) claimed() bool { return !s.Gone && s.Hash == "" }
 

@@ -111,7 +111,7 @@ func (b *Board) tell(it *item) (Event, bool) {
 	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Memo: s.Memo}
 	has := it.knows && !it.gone
 	switch {
-	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.same == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && it.hash == s.Hash:
+	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.same == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):
 		return b.current(it, e)
 	case s.Gone:
 		if e.Kind = Gone; it.rev > s.Rev { // it would take a lesser rev for old news

@@ -82,7 +82,7 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 		return d
 	}
 	x = x.Fill(beside(d))
-	if hashOf(d) != was {
+	if hashOf(d) != was || d != nil && !sameLinks(x.Shown(), d) {
 		x = x.Do(edited(x, d, now))
 	}
 	x = x.Do(s)
@@ -91,11 +91,14 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 		next = nil
 	case !x.Whole(): // an entry is back that nobody here has any more: it comes with the whole document
 		x, next = x.Do(&offline.Step{Kind: offline.Strange}), d
-	case d != nil && document.Hash(next) == document.Hash(d):
+	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
 		next = d
 	}
 	return x.Strip(beside(next)), next
 }
+
+// sameLinks compares what the hash cannot tell apart: it is the same whether a link is in _head or in _next.
+func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
 
 // edited is the step that users have done here.
 func edited(x *offline.Copy, d *client.Document, now int64) *offline.Step {

@@ -30,7 +30,7 @@ type DocumentStore interface {
 
 const (
 	mostDocument = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
-	revHeader    = "Rev"   // a document's version, beside its ETag, which is the hash
+	revHeader    = "Rev"   // a document's version, beside its ETag
 )
 
 type namespace struct {
@@ -112,9 +112,13 @@ func (c *call) makeNamespace() error {
 		}
 		p.Kind = string(kind)
 	}
+	h, err := c.heap(p.Kind, string(p.Options))
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	t, err := c.s.cfg.Heap.MakeNamespace(ctx, c.vars[0], p)
+	t, err := h.MakeNamespace(ctx, c.vars[0], p)
 	if err != nil {
 		return err
 	}
@@ -125,9 +129,13 @@ func (c *call) dropNamespace() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	h, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.DropNamespace(ctx, c.vars[0]); err != nil {
+	if err := h.DropNamespace(ctx, c.vars[0]); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)
@@ -151,11 +159,9 @@ func (c *call) listDocuments() error {
 // documentName is the name of the document that the path names.
 func (c *call) documentName() string { return c.vars[0] + "/" + c.vars[1] }
 
-func quotedHash(hash string) string { return `"` + hash + `"` }
-
 // tells puts what is known of a document into the header.
 func (c *call) tells(rev uint64, hash string) {
-	c.answer.Header().Set("ETag", quotedHash(hash))
+	c.answer.Header().Set("ETag", documentETag(rev, hash))
 	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
 }
 
@@ -166,13 +172,12 @@ func (c *call) getDocument() error {
 	if err != nil {
 		return err
 	}
-	hash := client.DocumentHash(d)
 	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
-	if match != "" && !names(match, quotedHash(hash)) {
-		return &failure{http.StatusPreconditionFailed, conflict, "the document has the ETag " + quotedHash(hash) + ", and the request says " + header("If-Match", match)}
+	if match != "" && !matchesDocument(match, d, rev) {
+		return &failure{http.StatusPreconditionFailed, conflict, "the document is not as the request expects it: " + mismatch(match, d, rev) + ", and the request says " + header("If-Match", match)}
 	}
-	c.tells(rev, hash)
-	if none != "" && names(strings.ReplaceAll(none, "W/", ""), quotedHash(hash)) {
+	c.tells(rev, client.DocumentHash(d))
+	if none != "" && matchesDocument(strings.ReplaceAll(none, "W/", ""), d, rev) {
 		c.answer.WriteHeader(http.StatusNotModified)
 		return nil
 	}
@@ -197,11 +202,10 @@ func (c *call) condition(ctx context.Context) (when uint64, stale, err error) {
 	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
 	is := "it is not there"
 	if err == nil {
-		hash := quotedHash(client.DocumentHash(d))
-		if names(match, hash) {
+		if matchesDocument(match, d, rev) {
 			return rev, nil, nil
 		}
-		is = "it has the ETag " + hash
+		is = mismatch(match, d, rev)
 	} else if message.CodeOf(err) != message.Missing {
 		return 0, nil, err
 	}
@@ -325,9 +329,13 @@ func (c *call) patchDocument() error {
 	}
 	if key, err := c.key(); err != nil {
 		return err
-	} else if key != "" && e.ID == "" { // the document remembers the edit by it
+	} else if key != "" && e.ID == "" { // the document remembers the edit's report by it
 		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
 		e.ID = fmt.Sprintf("%x", sum[:16])
+	}
+	h, err := c.heap(string(b))
+	if err != nil {
+		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
@@ -335,7 +343,7 @@ func (c *call) patchDocument() error {
 	if err != nil {
 		return err
 	}
-	done, err := c.s.cfg.Heap.EditDocument(ctx, c.documentName(), e, when)
+	done, err := h.EditDocument(ctx, c.documentName(), e, when)
 	if err != nil {
 		return outdated(err, stale)
 	}

@@ -1,0 +1,62 @@
+package document
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+)
+
+// The hash of a document covers the sigs of its entries, but not their ids and bodies. A sig that dmalloc generates therefore
+// carries a checksum of both:
+//
+//	~  5 characters of nonce  6 characters of SHA-256 over nonce, id and body
+//
+// If such a sig comes back with other content, as from a file that was edited by hand, it is recognized without knowing the
+// document's history, and replaced. Sigs that clients choose have another form and are opaque.
+const (
+	sigMark   = '~'
+	sigPrefix = 6 // the mark and the nonce
+	sigLength = 12
+)
+
+// newSig generates a sig for e. The nonce comes from seed.
+func newSig(e *Entry, seed string) string {
+	sum := sha256.Sum256([]byte(seed))
+	return withChecksum(string(sigMark)+base64.RawURLEncoding.EncodeToString(sum[:6])[:sigPrefix-1], e)
+}
+
+func withChecksum(prefix string, e *Entry) string {
+	h := sha256.New()
+	h.Write(appendText([]byte(prefix), e.ID))
+	h.Write(normalBody(e.Body))
+	return prefix + base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:6])[:sigLength-sigPrefix]
+}
+
+// normalBody returns a body as the JSON reader would store it, so that a sig stays valid when its entry travels as JSON.
+func normalBody(body json.RawMessage) []byte {
+	if !json.Valid(body) {
+		return body
+	}
+	w := walker{b: body}
+	if normal := w.value(nil); w.err == nil {
+		body = normal
+	}
+	if string(body) == "{}" {
+		return nil
+	}
+	return body
+}
+
+func (e *Entry) hasGeneratedSig() bool { return len(e.Sig) == sigLength && e.Sig[0] == sigMark }
+
+// verified reports whether the entry has the id and body for which its sig was generated.
+func (e *Entry) verified() bool {
+	return e.hasGeneratedSig() && withChecksum(e.Sig[:sigPrefix], e) == e.Sig
+}
+
+// HashCovers reports whether the hash of d depends on all of its content, so that it can stand in for a version in a condition. It
+// does not if d has links, which the hash confuses or omits, or an entry whose sig says nothing about its content.
+func HashCovers(d *Document) bool {
+	return d.Head == "" && d.Next == "" && d.Prev == "" && !slices.ContainsFunc(d.Entries, func(e Entry) bool { return !e.verified() })
+}
