@@ -22,6 +22,9 @@ func (n *Node) openSpill() (err error) {
 	if err == nil && spill.InMemory(dir) {
 		err = message.Errorf(message.InvalidArgument, "%s cannot hold pages of the heap: it lies in memory itself; give --spill a directory on a disk", dir)
 	}
+	if err == nil && n.spill.CopyOnWrite() {
+		n.cfg.Log.Warn("the file system of --spill uses copy-on-write, so this node will end if that disk fills; use ext4 or xfs to avoid that", "dir", dir)
+	}
 	return err
 }
 

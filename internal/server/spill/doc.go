@@ -10,7 +10,7 @@
 // durable. Each company takes its pages from a block of its own, so pages that were written one after the other lie so, too.
 //
 //	SPILL1  Room of the disk is reserved before it is touched. Touching what is not would end the process by a signal once the
-//	    disk is full.
+//	    disk is full. On btrfs, copy-on-write is turned off for the file, so that the reservation also covers overwrites.
 //	SPILL2  A page is out once at most.
 //	SPILL3  If there is no room on the disk, pages come from Go's memory, and the node hears of it.
 //	SPILL4  What is free is used again. All but a few blocks that are free as a whole become holes.

@@ -45,6 +45,8 @@ type File struct {
 	memory []byte // the mapping, of which the file's end is far
 	base   uintptr
 
+	copyOnWrite bool // it could not be turned off
+
 	mu     sync.Mutex // guards what follows
 	blocks []block    // of the file
 	listed []int      // blocks that may have free pages; the last are taken first
@@ -78,7 +80,7 @@ func Open(cfg Config) (*File, error) {
 	if err != nil {
 		return refuse("no file can be made", err)
 	}
-	f := &File{cfg: cfg, file: file}
+	f := &File{cfg: cfg, file: file, copyOnWrite: !overwriteInPlace(file)}
 	if err := os.Remove(file.Name()); err != nil {
 		return refuse("a file cannot be deleted", errors.Join(err, file.Close()))
 	}
@@ -277,7 +279,7 @@ func (f *File) reserve(k, n int) error {
 		case err == unix.EINTR:
 			continue
 		case err == unix.EOPNOTSUPP:
-			return errors.New("its file system cannot reserve room; ext4 and xfs can")
+			return errors.New("its file system cannot reserve room; ext4, xfs and btrfs can")
 		}
 		return err
 	}
