@@ -5,7 +5,7 @@
 // This comment is the protocol's specification. A client in another language can be written from it alone: sections
 // 1, 2, 4, 8, 12 and 13 are what it needs for the heap, section 6 adds registers. A program for which HTTP is fast
 // enough finds the same operations there, at /openapi.json of each node. Sections from 14 on, one for each further
-// feature, stand in doc_features.go; go doc shows both files as one text.
+// feature, are in doc_features.go and doc_names.go; go doc shows all three files as one text.
 //
 // # 1. One typed message
 //
@@ -120,6 +120,9 @@
 // and about a million answers, and beyond them forgets the client first that was silent for longest. A request that
 // is repeated after that is done again. A request without a client id is done as often as it comes.
 //
+// A request that is not logged may carry a client and seq too, if Message.Repeatable is true for it. Copies that arrive
+// while the node is still executing it share that execution and its answer.
+//
 // From format 6 on, the directory also deduplicates requests. It stores every answer except Busy and Stale for 15 minutes
 // of its clock, regardless of low, up to the newest 65536 answers and 32 MiB. If a request has a token, the answer repeats
 // the token and the data of the request that was applied.
@@ -134,7 +137,7 @@
 //
 // # 5. Allocation over several companies
 //
-// An allocation that no single company can hold is spread. The client that asked for it sends:
+// An allocation is spread if no single company can hold it, or if it would nearly fill one. The client that asked for it sends:
 //
 //	RESERVE  to each other company: takes an extent in the name of a transaction, naming its home
 //	COMMIT   to the home with the block list: from here on the allocation exists
@@ -353,6 +356,9 @@
 // refuse frame (u8 code, then the reason as text), after which it closes the connection. In a cluster with
 // certificates all of this is inside TLS 1.3, and the client shows a certificate of the cluster's authority.
 //
+// From format 6 on, the hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
+// Older programs refuse such a hello, so they never receive an entry that they cannot apply.
+//
 // Then the client sends requests, whose payload is an encoded message. It need not wait for one answer before it
 // sends the next request, and answers come in any order. A request with the flag NeedCallback gets an alive frame
 // first.
@@ -418,6 +424,9 @@
 //	                                               there; size 1: no node does
 //	81  UPGRADE          value                     to company 0. The cluster keeps format value from now on. If it has
 //	                                               a launcher, ask that with RAISE
+//	125 FORMAT           value                     value 0, to any node: the answer's value is the newest format that its
+//	                                               program supports. Otherwise, to company 0: Unsupported if a member's
+//	                                               program may not support format value. It changes nothing
 //
 // The sections before have the others:
 //
@@ -429,6 +438,8 @@
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
 //	changes      109 FEED, 112 SEEK: section 19
 //	signatures   117 REGSHOW, 118 REGPERMIT, 119 REGSTORE, 120 REGKEY, 121 REGLIARS: section 22
+//	repetitions  122 RECORD: section 4
+//	names        124 TAGS, and names in MALLOC, COMMIT and NAME: section 23
 //	mappings     113 MAP, 114 MAPS, 115 RENEW, 116 MAPD: section 21
 //	transactions 22 RESERVE, 23 COMMIT, 24 CONFIRM, 25 ABORT, 26 OUTCOME, 27 DROP, 28 FINISH: section 5
 //
@@ -455,7 +466,11 @@
 // Nodes say the others to each other, or into their logs:
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
-//	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT
+//	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT,
+//	123 TAG
+//
+// In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
+// sends 0. The request is refused if the program does not support the cluster's format.
 //
 // 0 NONE is answered like TEST.
 package message

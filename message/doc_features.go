@@ -78,6 +78,11 @@
 //	FULFIL  company, txn              to the others: what was pledged is done
 //	FINISH  company, txn              to the home: all have done it
 //
+// A PLEDGE whose only item is a CheckKeys of size 0 locks that range of keys against new changes. From format 6 on, it is
+// granted even while earlier pledges change keys in the range.
+//
+// From format 6 on, each entry has a work budget. A CHANGE or PLEDGE that exceeds what is left of it is answered Busy.
+//
 // ABORT gives a pledge up, and OUTCOME asks the home, as in section 5. A READ that meets changes which are pledged is answered
 // Retry. Its data has the bytes as they are without those, and behind them each transaction (Doubt). The bytes are the answer if
 // a LOOK at the home of each then finds it undecided: value 0. If one has committed, value 1, FULFIL it here, and read again. Value 2:
@@ -107,7 +112,8 @@
 // one change of its CHANGE, which has no txn; checks of keys may stand beside it. The answer's data is the report, and length the version
 // that the document has now. An edit that the document remembers changes nothing, whatever the checks say: the answer has the report of
 // then, or no data if the document has forgotten it. Documents are changed in larger transactions, too: the client merges there, and
-// sets the key.
+// sets the key. From format 6 on, the answer to an edit with low 1, or from a leader's memory, has the document's hash in the
+// low 32 bits of size, and bit 32 set.
 //
 // # 18. Receipts
 //
@@ -157,6 +163,10 @@
 // Each row of data (FeedRow) has a document instead of an edit, and as version before the one that the log has. A row whose key is the id of a table gives all its keys new versions: a new leader begins with this, for nobody knows which ones the last one has told. The leader gets size
 // versions, those behind value, up to length of the answer. The answer's data has a byte for each row: 0 it is in the log; 1 the log has
 // another version, or a transaction needs the key; 2 there is no room. Then comes a row for each key with a new version, up to 512 KiB.
+//
+// From format 6 on, a row's index may be the length of a batch of answers that precedes the document in its data. These are the
+// replies that the leader gave from memory (client, seq, low, status, text, value, length, size). If the row is written, the
+// company stores them for deduplication (section 4).
 //
 // What a leader had not written back when it died is lost. The next one's first answer to FEED has length 1, and these last rows: whoever was
 // told a later version than the one before has seen what is lost. Whoever has that very version has what there is.
