@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -86,6 +87,9 @@ func (c *Control) SetNodes(h *Heap) { c.nodes.Store(&relays{heap: h}) }
 
 // Call has the launcher answer a message, by whatever way reaches it.
 func (c *Control) Call(ctx context.Context, m *message.Message) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	own := *m
 	if own.Client == (message.ClientID{}) {
 		own.Client, own.Seq = c.id, c.seq.Add(1)
@@ -101,6 +105,9 @@ func (c *Control) Call(ctx context.Context, m *message.Message) (*message.Messag
 
 // Pass is Call without the help of other nodes. Nodes pass on what others ask with it, so that no order goes in circles.
 func (c *Control) Pass(ctx context.Context, m *message.Message) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	pipe := c.pipe.Load()
 	if pipe == nil && c.address == "" {
 		return nil, unlaunched(m)
