@@ -2,15 +2,18 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
@@ -108,7 +111,38 @@ func (h *Heap) wasRead(id message.RegisterID, got Register) (Register, error) {
 //
 // InvalidArgument means that the value is too long, and Forbidden that this client is shut out. The text of any other error says whether the value may still appear.
 func (h *Heap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
-	return h.writeRegister(ctx, message.RegisterID{Address: address}, value)
+	id := message.RegisterID{Address: address}
+	if h.key != nil && len(value) <= message.MaxData {
+		return h.writeRegisterOnce(ctx, id, value)
+	}
+	return h.writeRegister(ctx, id, value)
+}
+
+// writeRegisterOnce is WriteRegister for a keyed request. Replicas keep no log, so the directory pins the write's tag. Storing
+// the same tag again has no effect, however late it comes.
+func (h *Heap) writeRegisterOnce(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
+	if h.directory().Settings.Signed {
+		return message.Tag{}, message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because its tag is certified for one writer; nothing was written; send it without the key")
+	}
+	if err := h.supports(ctx, directory.CanDeduplicate); err != nil {
+		return message.Tag{}, err
+	}
+	tag, err := pinned(ctx, h, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
+		old, err := h.readRegister(ctx, id)
+		switch {
+		case err != nil && message.CodeOf(err) != message.NotWritten:
+			return message.Tag{}, err
+		case old.Tag.TS == math.MaxUint64:
+			return message.Tag{}, message.Errorf(message.Unsupported, "%s has the greatest possible timestamp and cannot be written again; use another register", id)
+		}
+		return message.Tag{TS: old.Tag.TS + 1, Writer: h.regs.writer, Op: h.regs.ops.Add(1)}, nil
+	})
+	if err != nil {
+		return message.Tag{}, err
+	}
+	run := h.newRun(id)
+	defer run.end()
+	return tag, run.do(ctx, register.NewWriteWithTag(run.call(), tag, value))
 }
 
 func (h *Heap) writeRegister(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {

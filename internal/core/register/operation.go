@@ -76,6 +76,14 @@ func NewWrite(c Call, writer message.ClientID, op uint64, value []byte) *Operati
 	return o
 }
 
+// NewWriteWithTag makes the second phase of a write whose tag was chosen before: above the tag of a read that began after the
+// write did (REGISTER2), and for this value only (REGISTER3). Any number of processes may run it, at any time.
+func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
+	o := NewWrite(c, tag.Writer, tag.Op, value)
+	o.tag, o.chosen = tag, true
+	return o
+}
+
 func newOperation(c Call, p purpose) *Operation {
 	c.Groups = c.Groups.own()
 	o := &Operation{call: c, purpose: p, planted: planted}
@@ -183,6 +191,9 @@ func (o *Operation) Waiting() []message.Member {
 func (o *Operation) first() []Request {
 	if o.call.Groups.empty() || o.purpose == copying && len(o.call.Groups) != 2 {
 		return o.fail(message.Unavailable, "%s has no replicas in epoch %d: wait for nodes to join", o.call.Register, o.call.Epoch)
+	}
+	if o.chosen {
+		return o.begin(Put)
 	}
 	if o.purpose == writing {
 		return o.begin(GetTag)

@@ -22,8 +22,7 @@ const (
 	nodeLeases     = "leases and cached writes belong to the node that gets the request, so they do not remember keys"
 	leadership     = "leadership is not stored data and can change at any time"
 	recovery       = "a company without a majority cannot remember a key; a repetition after the recovery is refused and changes nothing"
-	registerWrite  = "registers work without a leader and without a log, so they do not remember keys, and a repeated write is a second write"
-	jobRun         = "a job writes registers one by one, and they do not remember keys, so a repeated job runs again"
+	jobRun         = "a job is a program whose writes take effect one by one, so a repeated job runs again"
 )
 
 // Operation describes a route to those who must cover all of them, such as a drill.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"net/http"
@@ -142,9 +143,17 @@ func (c *call) writeRegister() error {
 	if len(value) > message.MaxData {
 		return &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the value has %s, and the limit of a register is %s; write less, or use the heap", message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))}
 	}
+	var sum [sha256.Size]byte
+	if key, _ := c.key(); key != "" { // heap reports an invalid key
+		sum = sha256.Sum256(value)
+	}
+	heap, err := c.heap(address, sum)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	tag, err := c.s.cfg.Heap.WriteRegister(ctx, address, value)
+	tag, err := heap.WriteRegister(ctx, address, value)
 	if err != nil {
 		return err
 	}

@@ -182,10 +182,10 @@ var registerRequests = []struct{ method, path, body string }{
 }
 
 // Who sends an Idempotency-Key where nobody remembers it is told so, and nothing is done.
-func TestKeysOfRegistersAreRefused(t *testing.T) {
+func TestKeyOfAJobRunIsRefused(t *testing.T) {
 	s, h := newServer(t, nil)
 	for _, row := range registerRequests {
-		if row.method != "POST" { // the others read, or change the directory, which remembers keys
+		if row.method != "POST" || row.path != "/v1/jobs" { // the others read, or take a key
 			continue
 		}
 		w := ask(s, row.method, row.path, row.body, "Idempotency-Key: k")
