@@ -119,11 +119,18 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 	if _, err := rand.Read(m.upload[8:]); err != nil {
 		return row, err
 	}
+	var full []byte // the key, once the whole value is read
+	var refused error
 	defer func() {
-		if err != nil && (row.Key == "" || isOutcome(err)) { // a manifest whose outcome is unknown may refer to the pieces
-			again, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
-			defer cancel()
-			_ = h.dropUpload(again, s, &m) // what stays is removed by TableTidy
+		again, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
+		defer cancel()
+		switch { // TableTidy removes what stays
+		case full == nil:
+			_ = h.dropUpload(again, s, &m)
+		case err == nil:
+			_ = h.dropUnusedUpload(ctx, s, full, &m)
+		case isOutcome(err): // otherwise the manifest may still be committed
+			_ = h.dropUnusedUpload(again, s, full, &m)
 		}
 	}()
 	whole, piece := sha256.New(), make([]byte, message.MaxValue)
@@ -140,23 +147,35 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		}
 		whole.Write(piece[:n])
 		m.size += uint64(n)
+		if refused != nil { // only the value's hash tells whether this is a repetition
+			continue
+		}
 		m.sums = append(m.sums, sha256.Sum256(piece[:n]))
-		if _, err := h.unkeyed().put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion); err != nil {
-			return row, err
+		_, refused = h.unkeyed().put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion)
+		if refused != nil && (!h.pins() || !isOutcome(refused)) {
+			return row, refused
 		}
 	}
 	sum := table.Digest(whole.Sum(nil))
 	if key != "" && key != sum.String() {
 		return row, wrongDigest(sum.String(), key)
 	}
-	full, err := s.full(spaceKeys, sum[:])
-	if err != nil {
+	if full, err = s.full(spaceKeys, sum[:]); err != nil {
 		return row, err
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
-	if row.Version, err = h.subkey(row.Key).putContent(ctx, s, full, m.encode(), kind|inPieces); err == nil {
-		_ = h.dropUnusedUpload(ctx, s, full, &m) // the value is stored, and TableTidy removes what stays
+	k, found := h.subkey(row.Key), false
+	if k.pins() {
+		if row.Version, found, err = recall[uint64](ctx, k, resultLabel); found || err != nil {
+			return row, err
+		}
 	}
+	row.Version, err = pinned(ctx, k, resultLabel, func() (uint64, error) {
+		if refused != nil {
+			return 0, refused
+		}
+		return k.putContent(ctx, s, full, m.encode(), kind|inPieces)
+	})
 	return row, err
 }
 

@@ -20,7 +20,7 @@
 //	    tokens that may do everything.
 //	WEB8  What a request asks for in its headers, its query or its body is done or refused, and never passed over if
 //	    the result would differ.
-//	WEB9  A route that changes something takes an Idempotency-Key, or its row says why it cannot.
+//	WEB10 A route that changes something takes an Idempotency-Key, or its row says why it cannot.
 //
 // Bytes of the heap travel in pieces of 1 MiB. Each piece is linearizable; the whole is not. Before its first piece, a
 // write is compared with its allocation, so a write that does not fit changes nothing (WEB1). A write that fails half-way

@@ -15,7 +15,7 @@ import (
 
 const maxKey = 255 // bytes of an Idempotency-Key
 
-// Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB9).
+// Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB10).
 const (
 	changesNothing = "it changes nothing, so it can be repeated as it is"
 	launcherState  = "nodes and faults are managed by the launcher, which has no replicated log, so they do not remember keys"

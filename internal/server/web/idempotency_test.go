@@ -11,7 +11,7 @@ func (h *fakeHeap) Pin(_ context.Context, _ string, lookUp func() ([]byte, error
 	return lookUp()
 }
 
-// WEB9. That a keyed route really deduplicates is tested against a cluster, in package node.
+// WEB10. That a keyed route really deduplicates is tested against a cluster, in package node.
 func TestEveryChangeIsKeyedOrSaysWhyNot(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for _, rt := range routes() {
