@@ -36,6 +36,26 @@ const (
 // Missing means that there is no such snapshot, or that no node that answers has all of it. OutOfMemory: the nodes have too little
 // memory, or the cluster has as many snapshots as it can; nothing was done then.
 func (h *Heap) Restore(ctx context.Context, id string) (Restored, error) {
+	return decideOnce(ctx, h, message.RESTORE,
+		func(h *Heap) (Restored, error) { return h.restoreRetrying(ctx, id) },
+		func(h *Heap, data []byte) (Restored, error) { return h.resumeRestore(ctx, data) })
+}
+
+// resumeRestore waits for a restore that another attempt with the same key has committed. data is that attempt's plan.
+func (h *Heap) resumeRestore(ctx context.Context, data []byte) (Restored, error) {
+	var plan message.Restore
+	if err := json.Unmarshal(data, &plan); err != nil || plan.Undo == nil {
+		return Restored{}, err
+	}
+	d, err := h.decided(ctx)
+	if err == nil {
+		err = h.serves(ctx, d)
+	}
+	return Restored{Undo: *plan.Undo}, err
+}
+
+// restoreRetrying plans the restore again if the directory changes before it commits.
+func (h *Heap) restoreRetrying(ctx context.Context, id string) (Restored, error) {
 	for try := 1; ; try++ {
 		r, err := h.restore(ctx, id)
 		if c := message.CodeOf(err); c != message.Stale || try == restoreTries || ctx.Err() != nil {

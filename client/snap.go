@@ -47,7 +47,13 @@ func (h *Heap) SnapWithout(ctx context.Context, note string, without ...message.
 	if len(note) > message.MaxNote {
 		return Snapped{}, message.Errorf(message.InvalidArgument, "the note has %d bytes, and at most %d are possible", len(note), message.MaxNote)
 	}
-	return h.snap(ctx, message.Snapshot{Note: note, Incomplete: len(without) > 0}, without...)
+	row := message.Snapshot{Note: note, Incomplete: len(without) > 0}
+	return decideOnce(ctx, h, message.KEEP,
+		func(h *Heap) (Snapped, error) { return h.snap(ctx, row, without...) },
+		func(_ *Heap, data []byte) (s Snapped, err error) {
+			err = json.Unmarshal(data, &s.Snapshot)
+			return s, err
+		})
 }
 
 func (h *Heap) snap(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (Snapped, error) {
@@ -320,37 +326,7 @@ func (h *Heap) record(ctx context.Context, s stillness, row message.Snapshot) (m
 
 // store has the nodes keep the snapshot, and is satisfied when a majority of each company's owners does.
 func (h *Heap) store(ctx context.Context, s stillness, p image.Piece) error {
-	copies := make([]message.Copy, len(s.d.Nodes))
-	var wg sync.WaitGroup
-	for _, n := range s.d.Nodes {
-		if n.Gone {
-			continue
-		}
-		wg.Go(func() {
-			m := message.New(message.STORE)
-			m.Token, m.Data = s.token, p.Body
-			if a, err := h.call(ctx, n.ID, m, storeWait); err == nil && a.Status == message.Done {
-				_ = json.Unmarshal(a.Data, &copies[n.ID])
-			}
-		})
-	}
-	wg.Wait()
-	var thin []string
-	for _, c := range s.of {
-		have, voters := 0, 0
-		for _, o := range c.Owners {
-			if o.Joining {
-				continue
-			}
-			if voters++; slices.Contains(copies[o.Node].Companies, c.ID) {
-				have++
-			}
-		}
-		if 2*have <= voters {
-			thin = append(thin, c.ID.String())
-		}
-	}
-	if len(thin) > 0 {
+	if thin := h.storeEverywhere(ctx, s, p.Body); len(thin) > 0 {
 		return message.Errorf(message.Unavailable, "companies %s are kept by too few of their owners; it was given up", strings.Join(thin, ", "))
 	}
 	return nil
@@ -378,11 +354,7 @@ func (h *Heap) FindSnapshot(ctx context.Context, begin string) (message.Snapshot
 func (h *Heap) DropSnapshot(ctx context.Context, id string) error {
 	m := message.New(message.FORGET)
 	m.Data = []byte(id)
-	a, err := h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
-	return err
+	return changeOnce(ctx, h, message.FORGET, func(h *Heap) error { return h.directly(ctx, m) })
 }
 
 // Past opens a snapshot to read it. Its pieces come from the nodes until ctx ends.

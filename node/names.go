@@ -54,6 +54,10 @@ func (n *Node) leading(id message.CompanyID) *owner.Replica {
 
 // freshDirectory fetches the current directory. If that fails, it returns the cached one with the error.
 func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
+	if r := n.leading(0); r != nil && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
+		n.readDirectory()
+		return n.directory.Load(), nil
+	}
 	d, err := n.heap.Decided(ctx)
 	if err == nil {
 		n.learn(d)

@@ -226,3 +226,31 @@ func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 		withNames += len(named)
 	}
 }
+
+// Each request is repeated after its name has been given to another allocation.
+func TestRepeatedRequestsByName(t *testing.T) {
+	t.Parallel()
+	c := newNameTest(t, directory.Latest)
+	send := func(node message.NodeID, method, path, body string, want int) {
+		c.t.Helper()
+		if status, _ := c.request(node, "key", method, path, body); status != want {
+			t.Fatalf("%s %s got %d, want %d", method, path, status, want)
+		}
+	}
+	a := c.malloc(1, "")
+	changes := func(node message.NodeID) {
+		c.t.Helper()
+		body := fmt.Sprintf(`{"address":"%s"}`, a)
+		send(node, "PUT", "/v1/names/first", body, http.StatusOK)
+		send(node, "DELETE", "/v1/names/first", "", http.StatusNoContent)
+		send(node, "PUT", "/v1/names/second", body, http.StatusOK)
+		send(node, "DELETE", "/v1/allocations/second", "", http.StatusNoContent)
+	}
+	changes(0)
+	c.allocated()
+	changes(1)
+	first, second := c.malloc(2, "first"), c.malloc(3, "second")
+	changes(2)
+	c.resolves("first", first)
+	c.resolves("second", second)
+}

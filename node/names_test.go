@@ -192,3 +192,19 @@ func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
 	c.expect(message.Done, other.heap.Free(c.ctx, young))
 	other.resolves("young", 0)
 }
+
+// On a full heap a taken name is still reported as taken, and a refused request leaves the name free.
+func TestNamesOnAFullHeap(t *testing.T) {
+	inBothFormats(t, func(c *nameTest) {
+		lock := c.malloc(1, "lock")
+		const tooMuch = 1 << 32
+		_, err := c.heap.MallocNamed(c.ctx, tooMuch, "lock")
+		c.expect(message.Taken, err)
+		for _, heap := range []*client.Heap{c.heap, c.heap.Idempotent(message.ClientID{2})} {
+			_, err = heap.MallocNamed(c.ctx, tooMuch, "large")
+			c.expect(message.OutOfMemory, err)
+		}
+		c.resolves("large", 0)
+		c.allocated(lock)
+	})
+}

@@ -48,14 +48,22 @@ func (s *Shell) directoryNow(c *call) *message.Directory {
 	return d
 }
 
-// namesNow are the names that this shell's node knows, by address: enough for a list.
+// namesNow returns the names by address for a listing. It falls back on the cached directory if the cluster is slow to answer.
 func (s *Shell) namesNow(c *call) map[message.Addr]string {
 	d := s.directoryNow(c)
 	if d == nil {
 		return nil
 	}
-	names := make(map[message.Addr]string, len(d.Names))
-	for _, n := range d.Names {
+	all := d.Names
+	if len(all) > 0 { // the directory may still have entries of freed allocations
+		ctx, cancel := context.WithTimeout(c.ctx, min(leaseTime, s.timeout))
+		defer cancel()
+		if checked, err := s.heap.Names(ctx); err == nil {
+			all = checked
+		}
+	}
+	names := make(map[message.Addr]string, len(all))
+	for _, n := range all {
 		names[n.Address] = n.Name
 	}
 	return names

@@ -11,8 +11,6 @@ import (
 
 // Cluster is what the steps need from a client. client.Heap implements it.
 type Cluster interface {
-	// Decided returns the directory as a majority of its owners has it.
-	Decided(ctx context.Context) (*message.Directory, error)
 	// Forward sends m to the leader of a company. It keeps the client ID and sequence number, if m has them.
 	Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
 	// EndedNames returns those of the names in d whose tags have ended. With an error, the result may be incomplete.

@@ -108,15 +108,15 @@ func (c *call) mallocAsked() (size uint64, o client.MallocOptions, err error) {
 }
 
 func (c *call) free() error {
+	heap, err := c.heap() // before the lookup, so that a repetition frees the address that the name had the first time
+	if err != nil {
+		return err
+	}
 	a, err := c.address()
 	if err != nil {
 		return err
 	}
 	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap()
-	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()

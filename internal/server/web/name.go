@@ -21,7 +21,7 @@ func (c *call) named(word string) (message.Addr, error) {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	named, nerr := c.s.cfg.Heap.Named(ctx, word)
+	named, nerr := c.lookups().Named(ctx, word)
 	if message.CodeOf(nerr) == message.NotAllocated {
 		return 0, message.Errorf(message.CodeOf(err), "%v. No allocation has this name either; GET /v1/names lists the names", err)
 	}
@@ -48,10 +48,14 @@ func (c *call) setName() error {
 	if err != nil {
 		return err
 	}
+	heap, err := c.heap(bits)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
 	n := message.Name{Name: c.vars[0], Address: message.Addr(bits)}
-	if err := c.s.cfg.Heap.Name(ctx, n.Name, n.Address); err != nil {
+	if err := heap.Name(ctx, n.Name, n.Address); err != nil {
 		return err
 	}
 	return c.json(http.StatusOK, n)
@@ -61,9 +65,13 @@ func (c *call) dropName() error {
 	if _, err := c.object(); err != nil {
 		return err
 	}
+	heap, err := c.heap()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if err := c.s.cfg.Heap.Unname(ctx, c.vars[0]); err != nil {
+	if err := heap.Unname(ctx, c.vars[0]); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)
