@@ -25,15 +25,11 @@ func TestSnapshotOverLossyLinks(t *testing.T) {
 		}
 		n.SetFaults(fault.View{Links: links})
 	}
-	for taken := 0; taken < 4; {
+	for taken := range 4 {
 		s, err := heap.Snap(ctx, "")
-		if ctx.Err() != nil {
+		if err != nil {
 			t.Fatalf("after %d snapshots: %v", taken, err)
 		}
-		if err != nil { // a hold may expire while a lost message is resent
-			continue
-		}
-		taken++
 		counts.check(ctx, t, heap, s.ID)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -147,10 +148,10 @@ graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }. Nodes without a link send along 
 			}
 			s.own = c.own
 			if !f.quiet && len(s.commands) == 0 && s.script == "" {
-				fmt.Fprintf(os.Stderr, "another shell: %s\n", another(c.launcher.Directory().Present()[0].Address, cfg.Certs))
+				fmt.Fprintf(os.Stderr, "another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 			}
 			if !f.quiet && s.interactive() {
-				fmt.Fprintf(os.Stderr, "in a browser: %s\n", pageAddress(c.launcher.Directory().Present()[0].HTTP, cfg))
+				fmt.Fprintf(os.Stderr, "in a browser: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
 			}
 			return s.run(ctx, c.heap, c.launcher)
 		},
@@ -378,7 +379,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	c.control.Serve(c.launcher)
 	asLauncher := own
 	asLauncher.Launcher, asLauncher.Chronicle = true, c.launcher.Chronicle
-	if c.conn, err = client.Connect(c.launcher.Directory(), c.launcher.Directory().Present()[0].ID, c.launcher.Nodes, c.launcher.Faults, asLauncher); err != nil {
+	if c.conn, err = client.Connect(c.launcher.Directory(), entryNode(c.launcher.Directory()).ID, c.launcher.Nodes, c.launcher.Faults, asLauncher); err != nil {
 		return nil, err
 	}
 	c.heap = c.conn.Heap
@@ -410,7 +411,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		tell("%s, %s of %s with %s%s, up in %.1f s; HTTP at %s://%s; %s",
 			count(len(d.Present()), "node", "nodes"), count(len(d.Companies)-1, "company", "companies"), message.RoughSize(d.Companies[1].Capacity),
 			count(len(d.Companies[1].Owners), "owner", "owners"), each,
-			time.Since(begin).Seconds(), scheme, d.Present()[0].HTTP, kept(cfg, old))
+			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, kept(cfg, old))
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
@@ -418,6 +419,12 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		}
 	}
 	return c, nil
+}
+
+// entryNode returns the first node that has started. A node that lost its files has no address.
+func entryNode(d *message.Directory) message.Node {
+	nodes := d.Present()
+	return nodes[max(slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" }), 0)]
 }
 
 // fewReplicas says what registers with so few replicas do not survive.
