@@ -79,6 +79,8 @@ func (t *then) Directory(ctx context.Context) (*message.Directory, error) {
 	return d, nil
 }
 
+func (t *then) Names(context.Context) ([]message.Name, error) { return t.past.Record.Names, nil }
+
 func (t *then) Named(_ context.Context, name string) (message.Addr, error) {
 	for _, n := range t.past.Record.Names {
 		if n.Name == name {

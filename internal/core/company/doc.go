@@ -34,8 +34,9 @@
 //	COMPANY5  A transaction that has a tie has not ended. One that has ended gets no tie: a late RESERVE or COMMIT is refused.
 //	RUN1  A block that is set aside for a node is allocated, and belongs to nobody until it is open: docs/design/runs.md has
 //	    RUN1 to RUN8.
-//	TAG1  A tag identifies one named allocation and ends with it: tag.go has TAG1 to TAG3.
 //	COMPANY6  A client's kept answers lie in [low, low+MaxWindow). A request with a kept answer changes nothing.
+//
+// tag.go has the rules for the tags of named allocations.
 //
 // Verify checks them all. Apply and Snapshot need the company for themselves. Read, Status, Extent, Extents, Pending, Lead and
 // String may run beside each other.
