@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -18,6 +19,9 @@ const undecidedPause = 50 * time.Millisecond
 // EndedNames returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
 // error, the result covers only the companies that answered. Stale means that a company was restored or recovered after d was read.
 func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, names []message.Name) (ended []message.Name, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	for wait := time.Millisecond; ; wait = min(2*wait, undecidedPause) {
 		more, undecided, err := f.h.tagStates(ctx, d, names)
 		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -57,6 +58,9 @@ func (h *Heap) SnapWithout(ctx context.Context, note string, without ...message.
 }
 
 func (h *Heap) snap(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (Snapped, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Snapped{}, err
+	}
 	s, err := h.cut(ctx, message.SnapCut, without...)
 	if len(s.silent) > 0 {
 		err = fmt.Errorf("%w; to take it without them: `snap --without %s`", err, strings.Join(s.silent, ","))
@@ -359,6 +363,9 @@ func (h *Heap) DropSnapshot(ctx context.Context, id string) error {
 
 // Past opens a snapshot to read it. Its pieces come from the nodes until ctx ends.
 func (h *Heap) Past(ctx context.Context, id string) (*Past, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return nil, err
