@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -38,6 +39,9 @@ func (h *Heap) InDoubt() uint64 {
 // Again asks again for the change that InDoubt tells of. However often it is asked, it is done once. The client forgets it
 // after some hundred other changes. InvalidArgument means that there is none.
 func (h *Heap) Again(ctx context.Context) (Repeated, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Repeated{}, err
+	}
 	d := h.doubt.Swap(nil)
 	if d == nil || !h.seqs.keeps(d.m.Seq) {
 		return Repeated{}, message.Errorf(message.InvalidArgument, "there is no request of which it is not known whether it happened; nothing was done")

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -166,6 +167,9 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 // written anything, the job is run again on another one. If one dies afterwards, the call ends with Unavailable, and some of
 // what the job wrote may be there; so it may after Timeout.
 func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.JobResult{}, err
+	}
 	var out message.JobResult
 	if len(q.Addresses) > message.MaxJobAddresses {
 		return out, message.Errorf(message.InvalidArgument, "a job has at most %d addresses, not %d", message.MaxJobAddresses, len(q.Addresses))

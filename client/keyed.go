@@ -7,6 +7,7 @@ import (
 	dice "math/rand/v2"
 	"sync"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -141,6 +142,9 @@ func pinned[T any](ctx context.Context, h *Heap, label string, f func() (T, erro
 // Pin calls lookUp and returns its result. On a Heap from Idempotent it returns the first result, or final refusal, that any
 // repetition of the request had under this label. Use it for lookups that decide where a keyed request goes.
 func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	return pinned(ctx, f.h, "caller: "+label, lookUp)
 }
 

@@ -81,10 +81,10 @@ func (r *quorumRun) groups() register.Groups { return r.place.Groups(ring.Shard(
 
 // do runs the operation to its end or the context's.
 func (r *quorumRun) do(ctx context.Context, op *register.Operation) error {
+	r.op = op
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r.op = op
 	pause := max(resendAfter, r.order.usual)
 	r.round, r.resend = r.begin, r.begin.Add(pause)
 	r.hedgeFrom(r.begin)

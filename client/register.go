@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
@@ -204,6 +205,9 @@ func (h *Heap) ListRegisters(ctx context.Context, node message.NodeID, from uint
 
 // say1 asks one node for what only that node knows.
 func (h *Heap) say1(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	d := h.directory()
 	if d.Node(node) == nil {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
@@ -220,6 +224,9 @@ func (h *Heap) say1(ctx context.Context, node message.NodeID, m *message.Message
 
 // RegisterPlace says which nodes keep a register. It audits the replicas of a signed one, and names those that have lied.
 func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return RegisterPlace{}, err
+	}
 	h.refresh(ctx)
 	place := h.placement()
 	shard := ring.Shard(message.RegisterID{Address: address})
