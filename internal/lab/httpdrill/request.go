@@ -1,0 +1,189 @@
+package httpdrill
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+)
+
+// maxBody bounds the body of a reply. Only a snapshot file can be larger.
+const maxBody = 16 << 20
+
+// request is an HTTP request that can be sent any number of times.
+type request struct {
+	route     string // as in the API description: "PUT /v1/names/{name}"
+	method    string
+	path      string // may have a query
+	body      string
+	condition [2]string     // name and value of a header
+	key       string        // the Idempotency-Key, if any
+	timeout   time.Duration // 0 means Config.Timeout
+}
+
+// to builds a request for a route. The arguments replace the route's {variables} in order.
+func to(route string, args ...any) request {
+	method, path, _ := strings.Cut(route, " ")
+	for _, a := range args {
+		path = path[:strings.IndexByte(path, '{')] + fmt.Sprint(a) + path[strings.IndexByte(path, '}')+1:]
+	}
+	return request{route: route, method: method, path: path}
+}
+
+func (r request) with(format string, args ...any) request {
+	r.body = fmt.Sprintf(format, args...)
+	return r
+}
+
+func (r request) query(q string) request {
+	r.path += "?" + q
+	return r
+}
+
+func (r request) ifMatch(etag string) request {
+	r.condition = [2]string{"If-Match", etag}
+	return r
+}
+
+func (r request) ifAbsent() request {
+	r.condition = [2]string{"If-None-Match", "*"}
+	return r
+}
+
+func (r request) within(d time.Duration) request {
+	r.timeout = d
+	return r
+}
+
+func (r request) String() string {
+	text := r.method + " " + r.path
+	if r.condition[0] != "" {
+		text += " " + r.condition[0] + ": " + r.condition[1]
+	}
+	if r.body != "" {
+		text += " " + excerpt(r.body)
+	}
+	if r.key != "" {
+		text += " (key " + r.key[:6] + ")"
+	}
+	return text
+}
+
+// excerpt is the beginning of a body, safe to print.
+func excerpt(s string) string {
+	const most = 240
+	s = strings.TrimSpace(s)
+	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return fmt.Sprintf("%q", s[:min(len(s), most/4)])
+	}
+	if len(s) > most {
+		return s[:most] + "..."
+	}
+	return s
+}
+
+// reply is the result of one attempt.
+type reply struct {
+	node   message.NodeID
+	err    error // no response arrived
+	status int
+	etag   string
+	body   []byte
+	fields fields
+}
+
+// fields are the members of JSON replies that identify an outcome. Others, such as the nodes that hold a block or the wording of
+// an error, may rightly differ in the reply to a repeat.
+type fields struct {
+	Error struct {
+		Code string `json:"code,omitempty"`
+	} `json:"error,omitzero"`
+	Address string `json:"address,omitempty"`
+	Old     string `json:"old,omitempty"`
+	Current string `json:"current,omitempty"`
+	Swapped bool   `json:"swapped,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Key     string `json:"key,omitempty"`
+	Version uint64 `json:"version,omitempty"`
+	Rev     string `json:"rev,omitempty"`
+	Hash    string `json:"hash,omitempty"`
+	SHA256  string `json:"sha256,omitempty"`
+	Done    []struct {
+		Address string `json:"address,omitempty"`
+	} `json:"done,omitempty"`
+}
+
+// outcome is the part of a reply that must be the same in every reply to a keyed request (HTTPDRILL1).
+func (r reply) outcome() string {
+	text, _ := json.Marshal(r.fields) // strings and numbers always encode
+	return fmt.Sprintf("%d %s", r.status, text)
+}
+
+// answered reports whether the reply settles the request. Otherwise it may or may not have been done.
+func (r reply) answered() bool {
+	switch r.status {
+	case http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return false
+	case http.StatusUnauthorized: // a node that joined by itself may have other tokens
+		return false
+	}
+	return r.err == nil && r.fields.Error.Code != message.Leased.String() // a lease ends by itself
+}
+
+// address is the heap address in the reply, or 0.
+func (r reply) address() message.Addr {
+	a, _ := message.ParseAddr(r.fields.Address)
+	return a
+}
+
+func (r reply) String() string {
+	if r.err != nil {
+		return fmt.Sprintf("no reply from node %s: %v", r.node, r.err)
+	}
+	return strings.TrimSpace(fmt.Sprintf("%d from node %s %s", r.status, r.node, excerpt(string(r.body))))
+}
+
+// send makes one attempt at one node.
+func (w *Workload) send(ctx context.Context, n Node, r request) reply {
+	timeout := max(r.timeout, w.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+timeout/4) // the node's own timeout comes first, and says why
+	defer cancel()
+	separator := "?"
+	if strings.Contains(r.path, "?") {
+		separator = "&"
+	}
+	out := reply{node: n.ID}
+	q, err := http.NewRequestWithContext(ctx, r.method, n.URL+r.path+separator+"timeout="+timeout.String(), strings.NewReader(r.body))
+	if err != nil {
+		out.err = err
+		return out
+	}
+	for _, h := range [][2]string{r.condition, {"Idempotency-Key", r.key}} {
+		if h[1] != "" {
+			q.Header.Set(h[0], h[1])
+		}
+	}
+	if w.cfg.Token != "" {
+		q.Header.Set("Authorization", "Bearer "+w.cfg.Token)
+	}
+	a, err := w.transport.RoundTrip(q)
+	if err != nil {
+		out.err = err
+		return out
+	}
+	defer a.Body.Close()
+	if out.body, out.err = io.ReadAll(io.LimitReader(a.Body, maxBody)); out.err != nil {
+		return out
+	}
+	out.status, out.etag = a.StatusCode, a.Header.Get("ETag")
+	if bytes.HasPrefix(out.body, []byte("{")) {
+		_ = json.Unmarshal(out.body, &out.fields) // a member of another type stays empty, and the others are still read
+	}
+	return out
+}

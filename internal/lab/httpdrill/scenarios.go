@@ -1,0 +1,80 @@
+package httpdrill
+
+import "time"
+
+// keyedFormat is the first cluster format in which every change is deduplicated and names are atomic with their allocations. An
+// older cluster gets only the scenarios whose guarantees it offers, and no delayed repeats.
+const keyedFormat = 6
+
+// Routes that change something, as the API description names them.
+const (
+	routeMalloc        = "POST /v1/malloc"
+	routeFree          = "DELETE /v1/allocations/{addr}"
+	routeWrite         = "PUT /v1/memory/{addr}"
+	routeSwap          = "POST /v1/memory/{addr}/cas"
+	routeAdd           = "POST /v1/memory/{addr}/add"
+	routeTransact      = "POST /v1/transactions"
+	routeSetName       = "PUT /v1/names/{name}"
+	routeDropName      = "DELETE /v1/names/{name}"
+	routeMakeTable     = "PUT /v1/tables/{name}"
+	routeDropTable     = "DELETE /v1/tables/{name}"
+	routePutContent    = "POST /v1/tables/{name}"
+	routePutValue      = "PUT /v1/tables/{name}/{key}"
+	routeRemoveKey     = "DELETE /v1/tables/{name}/{key}"
+	routeMakeNamespace = "PUT /v1/namespaces/{ns}"
+	routeDropNamespace = "DELETE /v1/namespaces/{ns}"
+	routePostDocument  = "POST /v1/documents/{ns}"
+	routePutDocument   = "PUT /v1/documents/{ns}/{id}"
+	routePatchDocument = "PATCH /v1/documents/{ns}/{id}"
+	routeDropDocument  = "DELETE /v1/documents/{ns}/{id}"
+	routeLease         = "POST /v1/leases"
+	routeRelease       = "DELETE /v1/leases/{addr}"
+	routeSync          = "POST /v1/sync"
+	routeWriteRegister = "POST /write"
+	routeAddJob        = "PUT /v1/jobs/{name}"
+	routeRunJob        = "POST /v1/jobs"
+	routeDropJob       = "DELETE /v1/jobs/{name}"
+	routeSnap          = "POST /v1/snapshots"
+	routeLoadSnapshot  = "POST /v1/snapshots/file"
+	routeDropSnapshot  = "DELETE /v1/snapshots/{id}"
+)
+
+// scenario is a sequence of requests with its checks.
+type scenario struct {
+	name   string
+	steps  func(*session)
+	format int           // the oldest cluster format that it runs on
+	every  time.Duration // an expensive scenario starts at most this often, over all clients
+	routes []string      // that it is responsible for
+}
+
+const leaseScenario = "leases"
+
+func scenarios() []scenario {
+	return []scenario{
+		{"memory", memory, 0, 0, []string{routeMalloc, routeFree, routeWrite, routeSwap, routeAdd}},
+		{"name conflict", nameConflict, keyedFormat, 0, nil},
+		{"transfers", transfers, keyedFormat, 0, []string{routeTransact}},
+		{"table", table, keyedFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey}},
+		{"documents", documents, keyedFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
+		{"name lifetime", nameLifetime, keyedFormat, 0, nil},
+		{"listing", listing, keyedFormat, 0, nil},
+		{"durability", durability, keyedFormat, 0, nil},
+		{"registers", registers, 0, 0, []string{routeWriteRegister}},
+		{"renaming", renaming, keyedFormat, 0, []string{routeSetName, routeDropName}},
+		{"counter", counter, keyedFormat, 0, nil},
+		{leaseScenario, leases, 0, 0, []string{routeLease, routeRelease, routeSync}},
+		{"content", content, keyedFormat, 0, []string{routePutContent}},
+		{"busy document", busyDocument, keyedFormat, 15 * time.Second, []string{routePatchDocument}},
+		{"jobs", jobs, keyedFormat, 15 * time.Second, []string{routeAddJob, routeRunJob, routeDropJob}},
+		{"snapshots", snapshots, keyedFormat, 45 * time.Second, []string{routeSnap, routeLoadSnapshot, routeDropSnapshot}},
+	}
+}
+
+// Routes lists the routes that the scenarios use to change something, on a cluster of the latest format.
+func Routes() (all []string) {
+	for _, s := range scenarios() {
+		all = append(all, s.routes...)
+	}
+	return all
+}
