@@ -13,6 +13,7 @@ func TestDrillWords(t *testing.T) {
 		{"drill --seed 7 ", "--", "--faults ", "--seed "},
 		{"drill --faults ", "", "kill", "--pace "},
 		{"drill --faults ", "kill:3,pa", "kill:3,pause", "pause"},
+		{"drill --heap ", "", "full", "--pace "},
 		{"drill --seed ", "", "", "--pace "},
 	} {
 		got := (&completer{}).candidates(c.before, c.prefix)

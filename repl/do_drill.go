@@ -11,6 +11,7 @@ import (
 
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/message"
 )
@@ -18,6 +19,12 @@ import (
 // Dialer makes one more client of the cluster, which begins its requests at a node, or at any if that is
 // NoNode. No two of them share what makes a retry harmless. Close is called once.
 type Dialer func(ctx context.Context, node message.NodeID) (heap drill.Heap, close func(), err error)
+
+// DrillSetup is what a drill needs from the program around the shell. Its zero value gives a drill without these parts.
+type DrillSetup struct {
+	HTTP    *httpdrill.Access
+	Command func(ctx context.Context) (drill.UserProcess, error) // starts the user's program
+}
 
 const (
 	maxScript = 16 << 20 // bytes of a script that is replayed
@@ -65,7 +72,7 @@ func drillVerbs() []verb {
 	return []verb{
 		{name: "drill", forms: []string{"[OPTION...]"}, run: (*Shell).drill, long: true,
 			does:     "breaks the cluster while clients use it, and judges it",
-			more:     "A seed decides which faults happen and when. At the end all faults are healed, and the drill says whether dmalloc kept every promise. The kinds of faults are " + drillKinds() + "; by default, only those that every cluster must survive. The drill prints its faults as a script; `drill --replay FILE` runs it again, and so does `dmalloc up -f FILE`. Nobody else may use the heap during a drill. Ctrl-C ends it early: it heals the cluster and judges what happened so far.",
+			more:     "A seed decides which faults happen and when. Clients use the Go API and HTTP, and repeat keyed requests at other nodes. At the end all faults are healed, and the drill says whether dmalloc kept every promise. The kinds of faults are " + drillKinds() + "; by default, only those that every cluster must survive. The drill prints its faults as a script; `drill --replay FILE` runs it again, and so does `dmalloc up -f FILE`. Nobody else may use the heap during a drill. Ctrl-C ends it early: it heals the cluster and judges what happened so far.",
 			examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
 		monkeyVerb(),
 		{name: "verify", forms: []string{"[COMPANY]"}, run: (*Shell).verify, long: true,
@@ -144,7 +151,11 @@ func allDrillOptions() []drillOption {
 			q.cfg.Leases = l
 			return nil
 		}},
-		{"--stuck", "TIME", "the time in which all companies and registers must work again after healing, or the drill fails; 10s by default", func(q *drillRequest, v string) (err error) {
+		{"--heap", "normal|full", "full keeps the heap full or nearly full during the faults; normal by default", func(q *drillRequest, v string) error {
+			q.cfg.FullHeap = v == "full"
+			return oneOf("--heap", v, heapStates)
+		}},
+		{"--stuck", "TIME", "the time in which all companies and registers must work again after healing, or the drill fails; 10s by default. During the faults, a connected majority has 4s more", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Stuck, err = time.ParseDuration(v); err != nil || q.cfg.Stuck <= 0 {
 				return message.Errorf(message.InvalidArgument, "--stuck takes a time such as 5s, not %s", message.Quote(v))
 			}
@@ -155,6 +166,8 @@ func allDrillOptions() []drillOption {
 		{"--html", "FILE", "save a picture of the counter-example as a page", func(q *drillRequest, v string) error { q.html = v; return nil }},
 	}
 }
+
+var heapStates = []string{"normal", "full"}
 
 // drillWords are what a word of `drill` can be, behind what stands before it: an option that is not given yet, or a
 // value of the one before.
@@ -169,6 +182,8 @@ func drillWords(before, prefix string) []string {
 			return files(prefix)
 		case last == "--leases":
 			out = append(out, "on", "off")
+		case last == "--heap":
+			out = append(out, heapStates...)
 		case last == "--faults":
 			done := prefix[:strings.LastIndexByte(prefix, ',')+1] // kinds before the one that is typed
 			for _, k := range drill.Kinds() {
@@ -250,6 +265,7 @@ func (s *Shell) drill(c *call) (result, error) {
 	c.meter.set("seed %d", q.cfg.Seed)
 	s.announce(c.ctx, fmt.Sprintf("drill: begins, with seed %d", q.cfg.Seed))
 	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.heap, Dial: drill.Dial(s.opt.Dialer), Verify: s.agree, Holding: s.holding, Album: album,
+		HTTP: s.opt.Drill.HTTP, Command: s.opt.Drill.Command,
 		Announce: func(line string) { s.announce(c.ctx, "drill: "+line) }}
 	if album != nil { // the same format has all of these
 		cluster.Programs = &drill.Programs{Start: s.startProbe, Unmap: s.heap.Unmap}
@@ -310,7 +326,8 @@ func (s *Shell) describe(c *call, cfg *drill.Config) (album drill.Album, err err
 		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
 	}
 	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas
-	cfg.WriteBack = d.Settings.WriteBack
+	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
+	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
 	cfg.Replicas, cfg.Liars = drill.Bears(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
 	if d.Format() >= withSnapshots {
 		album = drill.AlbumOf(s.heap)
@@ -398,6 +415,15 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 	}
 	if res.Mapped != nil {
 		r.fields = append(r.fields, field{"mapped", res.Mapped})
+	}
+	if res.HTTP != nil {
+		r.fields = append(r.fields, field{"http", res.HTTP})
+	}
+	if res.Progress != nil {
+		r.fields = append(r.fields, field{"progress", res.Progress})
+	}
+	if res.Command != nil {
+		r.fields = append(r.fields, field{"command", res.Command})
 	}
 	var faults []string
 	for k, n := range res.Faults {

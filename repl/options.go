@@ -27,6 +27,7 @@ type Options struct {
 	Watcher GraphWatcher    // nil: graph --follow answers unsupported
 	Dialer  Dialer          // nil: drill answers unsupported
 	Begin   Begin           // nil: begin answers unsupported
+	Drill   DrillSetup
 
 	In  io.Reader // nil: standard input
 	Out io.Writer // results; nil: standard output

@@ -50,15 +50,28 @@ func drillCommand() *cobra.Command {
 	var output string
 	values := map[string]*string{}
 	cmd := &cobra.Command{
-		Use:   "drill [DOTFILE]",
+		Use:   "drill [DOTFILE] [-- COMMAND [ARG...]]",
 		Short: "start a cluster, break it by a seed while clients work, and judge what they saw",
 		Long: `drill starts a cluster as up does. While clients allocate, write, read and free, it breaks leaders, backups and
 links, at irregular intervals drawn from the seed. Then it heals the cluster and says pass or fail. The exit status
 is 1 if a promise was broken or a fault could not be injected. DOTFILE gives the links between nodes, as for up.
-With the fault lie, registers are signed unless --registers plain asks to see what happens without.`,
-		Args: cobra.MaximumNArgs(1),
+With the fault lie, registers are signed unless --registers plain asks to see what happens without.
+
+COMMAND runs during the faults, and the drill passes only if it exits with status 0. It finds the cluster in
+DMALLOC_CONNECT (one node), DMALLOC_NODES and DMALLOC_HTTP (all nodes, separated by commas). Its output goes to
+standard error. If it still runs 10 seconds (--stuck) after the faults, it gets SIGTERM, and 5 seconds later SIGKILL.`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			args, _ = splitAtDash(cmd, args)
+			return cobra.MaximumNArgs(1)(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s := sessionFlags{output: output, timeout: 5 * time.Second, color: "auto", yes: true}
+			s := sessionFlags{output: output, timeout: 5 * time.Second, color: "auto", yes: true, tokenFile: up.tokens}
+			args, s.drillCommand = splitAtDash(cmd, args)
+			if cmd.ArgsLenAtDash() >= 0 {
+				if err := checkProgram(s.drillCommand); err != nil {
+					return err
+				}
+			}
 			if err := s.check(); err != nil {
 				return err
 			}

@@ -61,7 +61,7 @@ kept on several machines, so it is still there when one of them dies.
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand()) // hidden
+	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand(), superviseCommand()) // hidden
 	cmd.SetHelpCommandGroupID(manuals)
 	cmd.SetCompletionCommandGroupID(manuals)
 	cmd.InitDefaultHelpCmd()

@@ -29,7 +29,9 @@ type sessionFlags struct {
 	color    string
 	graphs   drawings
 
-	own client.Options // by which further clients connect
+	own          client.Options // by which further clients connect
+	tokenFile    string         // of the cluster, if this process started it with one
+	drillCommand []string       // the user's program, which a drill runs
 }
 
 func (f *sessionFlags) add(cmd *cobra.Command) {
@@ -95,6 +97,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	}
 	status := repl.Run(ctx, repl.Options{
 		Heap: heap, Control: control, Grapher: heap.Graph, Watcher: heap.WatchGraph, Dialer: dialer(heap, f.own), Interactive: f.interactive(), Commands: f.commands, Script: f.script,
+		Drill:  f.drillSetup(heap),
 		Begin:  func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) },
 		Output: f.output, Timeout: f.timeout, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: spoken.through,
 	})

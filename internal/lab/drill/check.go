@@ -35,6 +35,9 @@ const (
 	Restoring = "restore"      // what was restored is not what the snapshot has, or it cannot be undone
 	Slander   = "slander"      // there is evidence against a replica that has not lied
 	Idle      = "idle"         // nothing was done, or not all was recorded: the run proves nothing
+
+	Stalled       = "progress" // a company with a connected majority accepted no write for too long
+	CommandFailed = "command"  // the user's program did not exit with status 0
 )
 
 // Finding is one thing that is wrong.
@@ -44,6 +47,8 @@ type Finding struct {
 	Text  string `json:"text"`
 	Ops   []Op   `json:"-"` // the shortest counter-example that was found, where calls show it
 	space Space
+
+	Requests []string `json:"requests,omitempty"` // the HTTP requests that led to it, with their replies
 }
 
 func (f Finding) String() string {
@@ -63,6 +68,7 @@ type Evidence struct {
 	UsedBefore uint64
 	UsedEnd    uint64
 	Tables     bool   // the tables above were read
+	Shared     bool   // the user's program used the heap too, so unknown allocations are not errors
 	Losses     losses // of writes that holders had absorbed
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"
 )
 
@@ -46,6 +47,10 @@ type Cluster struct {
 	Programs *Programs
 	// Court knows who has lied in signed registers. nil where they are not signed.
 	Court Court
+	// HTTP says how to reach the nodes' HTTP API. nil: the drill does not use it, and does not check progress.
+	HTTP *httpdrill.Access
+	// Command starts the user's program, just before the first fault. nil: there is none.
+	Command func(ctx context.Context) (UserProcess, error)
 	// Announce tells those who watch the cluster what the drill does, besides its faults. It must not wait for long. nil: nobody
 	// is told.
 	Announce func(text string)
@@ -69,6 +74,10 @@ type Config struct {
 	// WriteBack says that the holder of an exclusive lease may keep writes to itself.
 	WriteBack bool
 	Leases    Leasing
+	Format    int  // of the cluster's data
+	AcksAll   bool // a change waits for all owners, not only a majority
+	Relayed   bool // some nodes reach each other only through others, so one failure may disconnect a majority
+	FullHeap  bool // keep the heap full or nearly full during the faults; it needs Cluster.HTTP
 
 	Clients   int           // 0 means 4
 	Mapped    int           // programs on shared memory, each with one more client beside it

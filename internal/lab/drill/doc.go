@@ -102,8 +102,17 @@
 //
 //	DRILL81  Evidence is found only against nodes that the script has made lie. The drill drops it in the end.
 //
-// Clients touch only what the run made, and take any other change of the table for a fault of the heap. So no other
-// program may use the heap during a drill.
+// The paths that users take: HTTP (http.go, and package httpdrill), progress (progress.go) and the user's own program (usercommand.go).
+//
+//	DRILL91  The HTTP clients check their own results as they go. They remove all they made before the table of allocations is
+//	    judged, so an allocation that a repeated request left behind is found there.
+//	DRILL92  While the faults leave every company a connected majority, each accepts a write through some node within
+//	    Config.Stuck plus Config.Timeout.
+//	DRILL93  A drill with a user's program passes only if the program exits with status 0. None of its processes outlives the drill.
+//
+// Clients touch only what the run made, and report any other change of the table as an error. So no other program may use the heap
+// during a drill, except the one that Cluster.Command starts. With that one, the drill does not judge or free allocations that it
+// cannot prove to be its own, and restores no snapshot.
 //
 // A pass is no proof. A drill cannot see a lost value that no client read before its key was written again, nor what
 // goes wrong only under other timing.

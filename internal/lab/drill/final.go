@@ -141,6 +141,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 		known[a.Address] = true
 	}
 	acked, lost := e.rec.mallocs()
+	shared := e.evidence.Shared
 	var still stillness
 	for {
 		table, err := tableOf(ctx, heap, e.cfg.Timeout)
@@ -148,7 +149,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 		if err == nil {
 			left := 0
 			for _, a := range table {
-				if known[a.Address] {
+				if known[a.Address] || shared && !e.holds(a) { // what the user's program may own is never freed
 					continue
 				}
 				left++
@@ -159,7 +160,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 			var used uint64
 			if companies, used, err = usedOf(ctx, e.cluster.View, e.cfg.Timeout); err == nil {
 				e.evidence.End, e.evidence.UsedEnd, e.evidence.Tables = table, used, true
-				if left == 0 && used == e.evidence.UsedBefore {
+				if left == 0 && (shared || used == e.evidence.UsedBefore) {
 					return
 				}
 			}
@@ -174,6 +175,11 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 			return
 		}
 	}
+}
+
+// holds reports whether an allocation is one that the clients held at the end.
+func (e *ending) holds(a message.Allocation) bool {
+	return slices.ContainsFunc(e.targets, func(t *target) bool { return t.block.Address == a.Address && t.block.Size == a.Size })
 }
 
 func (e *ending) freeOrphan(ctx context.Context, heap Heap, a message.Allocation) error {

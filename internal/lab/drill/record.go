@@ -131,7 +131,8 @@ const mostDefects = 8 // texts that a log keeps of its client's
 func (l *Log) End(o Op, err error) Outcome {
 	end := l.r.stamp()
 	out := Classify(err)
-	l.tries = append(l.tries, try{o.group(), o.Call, end, out == Answered})
+	available := out == Answered || message.CodeOf(err) == message.OutOfMemory // a full heap is not an outage
+	l.tries = append(l.tries, try{o.group(), o.Call, end, available})
 	if out == Answered && l.r.healed.Load() > 0 {
 		l.r.seen.LoadOrStore(o.group(), true)
 	}

@@ -46,7 +46,7 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	}
 	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
 	drop := mine
-	if len(good) > 0 {
+	if len(good) > 0 && !s.keepHeap {
 		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))].ID)
 		if !ok {
 			return s.all() // what the heap was is in a snapshot, and somebody may need it

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"dmalloc/internal/lab/httpdrill"
 )
 
 const (
@@ -35,6 +37,10 @@ type Result struct {
 	Lies       *Lies            `json:"lies,omitempty"`        // nil where registers are not signed
 	Findings   []Finding        `json:"findings,omitempty"`
 
+	HTTP     *httpdrill.Figures `json:"http,omitempty"`
+	Progress *Progress          `json:"progress,omitempty"` // nil unless the HTTP clients ran
+	Command  *CommandResult     `json:"command,omitempty"`  // nil without a user's program
+
 	History History `json:"-"`
 	Done    []Done  `json:"-"` // what was done to the cluster
 	Steps   []Step  `json:"-"` // the same as a script
@@ -50,7 +56,7 @@ func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 func (r *run) result(e *Evidence) *Result {
 	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
 		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
-		Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
+		Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -75,6 +81,9 @@ func (r *run) result(e *Evidence) *Result {
 	if r.commons != nil {
 		out.Mapped = &r.commons.result
 	}
+	if r.http != nil {
+		out.HTTP = &r.http.report.Figures
+	}
 	if len(out.Findings) > 0 {
 		out.Verdict = Fail
 	}
@@ -84,6 +93,9 @@ func (r *run) result(e *Evidence) *Result {
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
 	if r.commons != nil {
 		out.heading = append(out.heading, fmt.Sprintf("--mapped %d", r.cfg.Mapped))
+	}
+	if r.cfg.FullHeap {
+		out.heading = append(out.heading, "--heap full")
 	}
 	if r.lies != nil {
 		out.heading = append(out.heading, "--registers signed")
@@ -155,6 +167,12 @@ func (r *Result) Story() string {
 	if r.Mapped != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Mapped)
 	}
+	if r.HTTP != nil {
+		fmt.Fprintf(&b, "  %s\n", strings.Join(r.HTTP.Lines(), "\n  "))
+	}
+	if r.Command != nil {
+		fmt.Fprintf(&b, "  %s\n", r.Command)
+	}
 	fmt.Fprintf(&b, "  faults: %s\n", r.faultList())
 	if missing := r.missing(); missing != "" {
 		fmt.Fprintf(&b, "  planned, but not done for lack of time: %s\n", missing)
@@ -164,11 +182,17 @@ func (r *Result) Story() string {
 		fmt.Fprintf(&b, " (%s)", r.Where)
 	}
 	b.WriteString("\n")
+	if r.Progress != nil {
+		fmt.Fprintf(&b, "  %s\n", r.Progress)
+	}
 	if name, took := r.History.slowest(); name != "" && len(r.History.Never) == 0 {
 		fmt.Fprintf(&b, "  everything worked again within %v after the heal (%s was last)\n", took.Round(time.Millisecond), name)
 	}
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
+	}
+	if i := slices.IndexFunc(r.Findings, func(f Finding) bool { return len(f.Requests) > 0 }); i >= 0 {
+		fmt.Fprintf(&b, "the last HTTP requests before the first finding of %s:\n  %s\n", r.Findings[i].Key, strings.Join(r.Findings[i].Requests, "\n  "))
 	}
 	if f := r.Example(); f != nil {
 		fmt.Fprintf(&b, "the shortest example that was found, with %s:\n", count(len(f.Ops), "call"))

@@ -27,6 +27,11 @@ type run struct {
 	commons *commons // nil without programs
 	lies    *Lies    // nil where registers are not signed
 	found   []Finding
+
+	http          *httpClients // nil without Cluster.HTTP
+	progress      *Progress    // nil unless the HTTP clients ran
+	command       *userCommand // nil without Cluster.Command
+	commandResult *CommandResult
 }
 
 // Run does a drill and judges it. It returns an error only if the drill could not begin, and leaves a healed
@@ -74,6 +79,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.found = append(r.found, r.player.findings()...)
 	r.found = append(r.found, evidence.slowToReturn(r.cfg.Stuck)...)
 	r.found = append(r.found, Check(*evidence, cfg.Judge)...)
+	r.judgeHTTP()
 	r.judgeLiars(ctx, known)
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.judge(ctx)...)
@@ -82,7 +88,8 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		r.found = append(r.found, r.desk.judge(ctx)...)
 	}
 	if r.snaps != nil {
-		say("restoring a snapshot")
+		say("checking the snapshots")
+		r.snaps.keepHeap = evidence.Shared
 		for _, d := range r.player.spans() {
 			switch d.kind(cfg.ReplaceAfter) {
 			case Wipe, Corrupt, Replace, Leave:
@@ -165,7 +172,7 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 			return nil, fmt.Errorf("the drill cannot begin: the programs on shared memory: %w", err)
 		}
 	}
-	e := &Evidence{}
+	e := &Evidence{Shared: r.cluster.Command != nil}
 	var err error
 	if e.Before, err = tableOf(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("the drill cannot begin: the table of allocations: %w", err)
@@ -173,7 +180,44 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 	if _, e.UsedBefore, err = usedOf(ctx, r.cluster.View, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("the drill cannot begin: %w", err)
 	}
-	return e, r.firstKeys(ctx)
+	if err := r.firstKeys(ctx); err != nil {
+		return nil, err
+	}
+	return e, r.startUsers(ctx)
+}
+
+// startUsers prepares the HTTP clients and starts the user's program.
+func (r *run) startUsers(ctx context.Context) error {
+	if r.cluster.HTTP != nil {
+		if err := r.newHTTP(ctx); err != nil {
+			r.freeKeys(ctx)
+			return fmt.Errorf("the drill cannot begin: the HTTP clients: %w", err)
+		}
+	}
+	if r.cluster.Command == nil {
+		return nil
+	}
+	p, err := r.cluster.Command(ctx)
+	if err != nil {
+		if r.http.active() {
+			r.http.workload.Abandon()
+		}
+		r.freeKeys(ctx)
+		return fmt.Errorf("the drill cannot begin: %w", err)
+	}
+	r.command = watchCommand(p)
+	return nil
+}
+
+// freeKeys frees the first keys of a run that cannot begin.
+func (r *run) freeKeys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
+	defer cancel()
+	for _, t := range r.work.keys.all() {
+		if t.shape != register {
+			_ = r.workers[0].heap.Free(ctx, t.block.Address) // the caller reports why the run cannot begin
+		}
+	}
 }
 
 func (r *run) firstKeys(ctx context.Context) error {
@@ -238,6 +282,9 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 			wg.Go(func() { r.commons.work(ctx, stop, w) })
 		}
 	}
+	if r.http.active() {
+		wg.Go(func() { r.http.report = r.http.workload.Run(stop) })
+	}
 	most := r.cfg.Length + 2*spare // commands take time too, and the run shall not grow by it
 	if r.cfg.Script != nil {
 		most = 0
@@ -254,6 +301,9 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	}
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+doLimit)
 	defer cancel()
+	if r.command != nil {
+		r.command.faultsOver()
+	}
 	say("healing")
 	r.player.close(heal)
 	r.rec.healed.Store(r.rec.stamp())
@@ -262,12 +312,21 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	if err := becomeWhole(whole, r.cluster.View, r.looks()); err != nil {
 		r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%v after everything was healed: %v", r.cfg.Heal, err)})
 	}
+	if r.http.active() {
+		r.http.workload.Healed()
+	}
 	if play.Err() == nil {
 		if missing := r.rec.used(ctx, r.cfg.Stuck); missing != "" {
 			r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after everything was healed", missing, r.cfg.Stuck)})
 		}
 	}
 	close(stop)
+	if r.command != nil {
+		say("waiting for the command")
+		var failed []Finding
+		r.commandResult, failed = r.command.finish(ctx, r.cfg.Stuck)
+		r.found = append(r.found, failed...)
+	}
 	wg.Wait()
 }
 
@@ -279,7 +338,9 @@ func (r *run) end(ctx context.Context, evidence *Evidence, say func(string)) {
 	e := &ending{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
 	for _, w := range r.workers {
 		e.targets = append(e.targets, w.own...)
-		e.limbo = append(e.limbo, w.limbo...)
+		if !evidence.Shared { // the user's program may have been given the same address and size since
+			e.limbo = append(e.limbo, w.limbo...)
+		}
 	}
 	if r.commons != nil {
 		r.commons.end(ctx, e)

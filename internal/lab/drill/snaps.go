@@ -101,6 +101,8 @@ type snapper struct {
 	words []message.Addr
 	bank  *bank // whose money is in each snapshot, too; nil where there is none
 
+	keepHeap bool // restore no snapshot: the heap holds the data of the user's program
+
 	asked, done atomic.Uint64 // the most and the least that the first word can be
 	taken       []taken
 	lost        []time.Time // when the files of a node went

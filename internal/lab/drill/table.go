@@ -19,6 +19,9 @@ func tables(e *Evidence) []Finding {
 	}
 	out := overlaps(e.After)
 	out = append(out, unaccounted(e, before)...)
+	if e.Shared {
+		return append(out, ownLeaks(e)...)
+	}
 	for _, a := range e.End {
 		if !before[a.Address] {
 			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated though all of the run was freed", a.Address, a.Size, a.State)})
@@ -26,6 +29,17 @@ func tables(e *Evidence) []Finding {
 	}
 	if e.UsedEnd != e.UsedBefore {
 		out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("the companies used %d bytes before the run and %d after everything was freed", e.UsedBefore, e.UsedEnd)})
+	}
+	return out
+}
+
+// ownLeaks finds, on a heap that the user's program used too, the allocations of the run that its last frees did not remove.
+func ownLeaks(e *Evidence) (out []Finding) {
+	must, _, _ := holdings(opsUntilAfter(e))
+	for _, a := range e.End {
+		if _, ours := must[extent{a.Address, a.Size}]; ours {
+			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated although it was freed", a.Address, a.Size, a.State)})
+		}
 	}
 	return out
 }
@@ -91,7 +105,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 		switch {
 		case isMust:
 			delete(must, at)
-		case isMay || before[a.Address]:
+		case isMay || before[a.Address] || e.Shared:
 		case isFreed:
 			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s, but it is still in the table", f), Ops: []Op{f}, space: Table})
 		case lost[a.Size] > 0:

@@ -24,6 +24,25 @@ const (
 // ReadTokens reads a file of tokens, one a line, each with its scopes if it has any. Of each it gives the SHA-256, and behind
 // that the scopes: what a Server compares with is no secret. Others must not be able to read the file.
 func ReadTokens(path string) ([][]byte, error) {
+	b, err := readTokenFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return parseTokens(path, b)
+}
+
+// UnscopedToken returns the first token of a file that may do everything, or "" if all have scopes.
+func UnscopedToken(path string) (string, error) {
+	b, err := readTokenFile(path)
+	for line := range bytes.Lines(b) {
+		if words := bytes.Fields(line); len(words) == 1 {
+			return string(words[0]), nil
+		}
+	}
+	return "", err
+}
+
+func readTokenFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, message.Errorf(message.InvalidArgument, "the token file %s is missing: write one token on each line, and chmod 600", path)
@@ -43,7 +62,7 @@ func ReadTokens(path string) ([][]byte, error) {
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "the token file cannot be read: %v", err)
 	}
-	return parseTokens(path, b)
+	return b, nil
 }
 
 // parseTokens reads lines of a token and its scopes, with blanks or commas between them. A token is visible ASCII, as a header

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/certs"
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/httpdrill"
+)
+
+// drillResult runs the program in a directory, and returns the result of the drill that it prints last.
+func drillResult(t *testing.T, dir string, args ...string) (res drill.Result, said string, status int) {
+	t.Helper()
+	cmd := exec.Command(binary, args...)
+	var stderr bytes.Buffer
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "HOME="+dir, "TMPDIR="+dir), &stderr
+	out, err := cmd.Output()
+	lines := bytes.Split(bytes.TrimSpace(out), []byte("\n"))
+	if bad := json.Unmarshal(lines[len(lines)-1], &res); bad != nil || res.HTTP == nil {
+		t.Fatalf("%v, %v\n%s%s", err, bad, out, &stderr)
+	}
+	if left := processes(dir); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+	return res, stderr.String(), cmd.ProcessState.ExitCode()
+}
+
+// A drill with everything at once: TLS, tokens, a full heap and a program that uses the heap.
+func TestDrillOverHTTP(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := certs.Make(filepath.Join(dir, "certs"), nil, 3); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "tokens"), []byte("limited documents:todo\nsecret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const program = `echo "nodes: $DMALLOC_NODES urls: $DMALLOC_HTTP"; until "$0" shell --certs certs -c 'm 100'; do sleep 0.2; done`
+	res, said, status := drillResult(t, dir, "drill", "-q", "-o", "json", "-n", "3", "--certs", "certs", "--token-file", "tokens",
+		"--seed", "1", "--for", "4s", "--faults", "kill,oneway", "--heap", "full", "--stuck", "30s", "--", "sh", "-c", program, binary)
+	if status != 0 || !res.OK() {
+		t.Fatalf("status %d: %v\n%s", status, res.Findings, said)
+	}
+	for _, route := range httpdrill.Routes() {
+		if res.HTTP.Routes[route] == 0 {
+			t.Errorf("no scenario used %s", route)
+		}
+	}
+	if r := res.HTTP.Repeats; r.Soon == 0 || r.Later == 0 || r.OtherNode == 0 || res.HTTP.Filled == 0 || res.HTTP.OutOfMemory == 0 || res.HTTP.Probes == 0 || res.Progress == nil {
+		t.Errorf("a part of the workload did not run: %+v", res.HTTP)
+	}
+	if res.Command == nil || strings.Count(said, "https://127.0.0.1:") != 3 || !strings.Contains(said, "nodes: 127.0.0.1:") {
+		t.Errorf("the command did not get the addresses: %+v\n%s", res.Command, said)
+	}
+}
+
+func TestDrillFailsWithItsCommand(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	// The shell in the background waits for input for ever, in a session of its own.
+	const program = `sleep 600 | setsid "$0" shell & exit 5`
+	res, said, status := drillResult(t, dir, "drill", "-q", "-o", "json", "-n", "3", "--for", "1s", "--faults", "slow", "--", "sh", "-c", program, binary)
+	if status != exitFailed || len(res.Findings) != 1 || res.Findings[0].Check != drill.CommandFailed || res.Command.Status != 5 {
+		t.Errorf("status %d: %v\n%s", status, res.Findings, said)
+	}
+	for _, args := range [][]string{{"drill", "--"}, {"drill", "--", filepath.Join(dir, "missing")}} {
+		if said, status := command(t, args...); status != exitUsage || !strings.Contains(said, "command") {
+			t.Errorf("%v: status %d: %s", args, status, said)
+		}
+	}
+}
+
+// Clusters that were not upgraded get the scenarios whose guarantees their format offers.
+func TestDrillOfReleasedFormats(t *testing.T) {
+	t.Parallel()
+	for _, format := range []string{"format-3", "format-4", "format-5"} {
+		t.Run(format, func(t *testing.T) {
+			dir := t.TempDir()
+			unpack(t, "testdata/kept/"+format+".tar.gz", dir)
+			res, said, status := drillResult(t, t.TempDir(), "up", "-q", "-o", "json", "--data", dir, "-c", "f 0x501000001000; drill --seed 1 --for 2s --faults pause")
+			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["table"] != 0 {
+				t.Errorf("status %d, rounds %v: %v\n%s", status, res.HTTP.Rounds, res.Findings, said)
+			}
+		})
+	}
+}
+
+// The checks are checked: a proxy in front of a correct cluster breaks one guarantee per route.
+func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
+	t.Parallel()
+	node, err := url.Parse("http://" + start(t, "-n", "1").must("nodes").Nodes[0].HTTP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	forward := httputil.NewSingleHostReverseProxy(node)
+	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusServiceUnavailable) }
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case strings.HasSuffix(path, "/add"): // done twice
+			r.Header.Del("Idempotency-Key")
+		case r.Method == http.MethodDelete && strings.HasPrefix(path, "/v1/names/"): // acknowledged and lost
+			w.WriteHeader(http.StatusNoContent)
+			return
+		case strings.HasSuffix(path, "-table/k"): // the condition is ignored
+			r.Header.Del("If-Match")
+		case r.Method == http.MethodGet && strings.HasSuffix(path, "-token"): // half of a transaction
+			_, _ = w.Write([]byte(`{"keys":[{"key":"0"},{"key":"1"}]}`))
+			return
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	w, err := httpdrill.New(t.Context(), httpdrill.Config{Format: directory.Latest, Companies: 1, Pause: time.Millisecond, Timeout: 10 * time.Second, Patience: 2 * time.Minute,
+		Access: httpdrill.Access{Nodes: func(context.Context) ([]httpdrill.Node, error) { return []httpdrill.Node{{URL: proxy.URL}}, nil }}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop := make(chan struct{})
+	close(stop) // each scenario still runs once
+	var got []string
+	findings := w.Run(stop).Findings
+	for _, f := range findings {
+		got = append(got, f.Scenario+": "+f.Check)
+	}
+	for _, want := range []string{"memory: repeat", "memory: http", "renaming: http", "table: http", "listing: http"} {
+		if !slices.Contains(got, want) {
+			t.Errorf("no finding %q among %q", want, findings)
+		}
+	}
+}
+
+func TestHTTPNodesLeavesOutTheLoopbackOfOtherHosts(t *testing.T) {
+	got := httpNodes([]client.Node{
+		{ID: 0, Address: "127.0.0.1:7000", HTTP: "127.0.0.1:8000"},
+		{ID: 1, Address: "192.0.2.1:7001", HTTP: "127.0.0.1:8001"},
+		{ID: 2, Address: "192.0.2.2:7002", HTTP: "[::]:8002"},
+		{ID: 3, Address: "192.0.2.3:7003", HTTP: "192.0.2.3:8003"},
+		{ID: 4, Address: "192.0.2.4:7004"},
+	}, "http")
+	want := []httpdrill.Node{{ID: 0, URL: "http://127.0.0.1:8000"}, {ID: 2, URL: "http://192.0.2.2:8002"}, {ID: 3, URL: "http://192.0.2.3:8003"}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/client"
+	"dmalloc/internal/here"
+	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/httpdrill"
+	"dmalloc/internal/lab/supervisor"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+// drillSetup gives the shell's drills access to HTTP, and the user's program.
+func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
+	access, scheme := &httpdrill.Access{}, "http"
+	if f.own.Certs != nil {
+		access.TLS, scheme = f.own.Certs.Client(), "https"
+	}
+	if f.tokenFile != "" {
+		access.Token, _ = web.UnscopedToken(f.tokenFile) // without one, the drill reports that it could not use HTTP
+	}
+	access.Nodes = func(ctx context.Context) ([]httpdrill.Node, error) {
+		nodes, err := heap.Nodes(ctx)
+		return httpNodes(nodes, scheme), err
+	}
+	setup := repl.DrillSetup{HTTP: access}
+	if len(f.drillCommand) > 0 {
+		setup.Command = func(ctx context.Context) (drill.UserProcess, error) {
+			nodes, err := heap.Nodes(ctx)
+			if err != nil {
+				return nil, err
+			}
+			p, err := supervisor.Start(f.drillCommand, append(os.Environ(), clusterVariables(nodes, scheme)...), os.Stderr)
+			if err != nil {
+				return nil, message.Errorf(message.InvalidArgument, "the command cannot be started: %v", err)
+			}
+			return p, nil
+		}
+	}
+	return setup
+}
+
+// httpNodes lists the nodes whose HTTP address is valid on this machine. A node on another host that listens on its own loopback
+// is left out: here that address would belong to some other program.
+func httpNodes(nodes []client.Node, scheme string) (out []httpdrill.Node) {
+	for _, n := range nodes {
+		host, port, err := net.SplitHostPort(n.HTTP)
+		if err != nil {
+			continue
+		}
+		nodeHost, _, _ := net.SplitHostPort(n.Address)
+		ip, _ := netip.ParseAddr(host)
+		switch {
+		case host == "" || ip.IsUnspecified():
+			host = nodeHost
+		case (ip.IsLoopback() || host == "localhost") && !isThisMachine(nodeHost):
+			continue
+		}
+		out = append(out, httpdrill.Node{ID: n.ID, URL: scheme + "://" + net.JoinHostPort(host, port)})
+	}
+	return out
+}
+
+func isThisMachine(host string) bool {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return here.Address(ip)
+	}
+	return here.Name(host)
+}
+
+// clusterVariables tell the user's program where the cluster is.
+func clusterVariables(nodes []client.Node, scheme string) []string {
+	var addresses, urls []string
+	for _, n := range nodes {
+		addresses = append(addresses, n.Address)
+	}
+	for _, n := range httpNodes(nodes, scheme) {
+		urls = append(urls, n.URL)
+	}
+	return []string{"DMALLOC_CONNECT=" + addresses[0], "DMALLOC_NODES=" + strings.Join(addresses, ","), "DMALLOC_HTTP=" + strings.Join(urls, ",")}
+}
+
+// splitAtDash separates a command's own arguments from those after --.
+func splitAtDash(cmd *cobra.Command, args []string) (own, rest []string) {
+	if at := cmd.ArgsLenAtDash(); at >= 0 {
+		return args[:at], args[at:]
+	}
+	return args, nil
+}
+
+// checkProgram refuses a program that cannot be found, before a cluster is started for it.
+func checkProgram(argv []string) error {
+	if len(argv) == 0 {
+		return usage("-- must be followed by the command to run during the drill")
+	}
+	if _, err := exec.LookPath(argv[0]); err != nil {
+		return exit{exitUsage, fmt.Errorf("the command cannot be started: %w", err)}
+	}
+	return nil
+}
+
+func superviseCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: supervisor.Verb, Short: "run a program and end all its processes (started by a drill)", Hidden: true, Args: cobra.MinimumNArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return supervisor.Serve(args) },
+	}
+}

@@ -1,0 +1,113 @@
+package drill
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/internal/lab/httpdrill"
+	"dmalloc/message"
+)
+
+// Progress says how long a company with a connected majority accepted no write.
+type Progress struct {
+	LongestMS int64             `json:"longest_stall_ms"` // stalls of less than half a second count as 0
+	Company   message.CompanyID `json:"company,omitempty"`
+	LimitMS   int64             `json:"limit_ms"`
+}
+
+func (p *Progress) String() string {
+	longest := "less than 500ms"
+	if p.LongestMS > 0 {
+		longest = fmt.Sprintf("%v (company %s)", time.Duration(p.LongestMS)*time.Millisecond, p.Company)
+	}
+	return fmt.Sprintf("longest stall of a connected majority: %s; the limit is %v", longest, time.Duration(p.LimitMS)*time.Millisecond)
+}
+
+// period is a stretch of time, counted from the beginning of the run.
+type period struct{ from, to time.Duration }
+
+// tolerates is how many nodes may be impaired while every company is still sure to have a connected majority.
+func (c Config) tolerates() int {
+	if c.AcksAll || c.Relayed {
+		return 0
+	}
+	return (c.Replicas - 1) / 2
+}
+
+// majorityPeriods are the periods until end in which every company was sure to have a connected majority. It errs on the side of
+// the cluster: a slow or lossy node counts as missing, and a command that ends a fault counts only when the next one begins.
+func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
+	done = slices.DeleteFunc(slices.Clone(done), func(d Done) bool { return d.Err != nil })
+	// The player is sequential, so a command has returned when the next one begins.
+	takesEffect := func(i int) time.Duration {
+		if verb := done[i].Command.Verb; verb != "revive" && verb != "resume" && verb != "heal" {
+			return done[i].At
+		}
+		if i+1 < len(done) {
+			return done[i+1].At
+		}
+		return end
+	}
+	instants := []time.Duration{0, end}
+	for i, d := range done {
+		instants = append(instants, takesEffect(i), d.Until, d.At+d.Command.For)
+	}
+	slices.Sort(instants)
+	instants = slices.Compact(slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end }))
+
+	var periods []period
+	var lasting []Done // commands that have begun, and whose Until has not come
+	state, next := stateOf(c.IDs, c.Next), 0
+	for i, now := range instants[:len(instants)-1] {
+		for ; next < len(done) && takesEffect(next) <= now; next++ {
+			state.Do(done[next].At, done[next].Command)
+			lasting = append(lasting, done[next])
+		}
+		lasting = slices.DeleteFunc(lasting, func(d Done) bool { return d.Until <= now })
+		if impaired(state.Out(now), lasting, c.IDs) > c.tolerates() {
+			continue
+		}
+		if n := len(periods); n > 0 && periods[n-1].to == now {
+			periods[n-1].to = instants[i+1]
+		} else {
+			periods = append(periods, period{now, instants[i+1]})
+		}
+	}
+	return periods
+}
+
+// impaired counts the nodes that are out, and those that the lasting faults may slow down without bound.
+func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
+	for _, d := range lasting {
+		switch d.Command.Verb {
+		case "slow", "drop", "disk slow", "drop replies", "kill":
+			out = append(out, d.Command.Who[0].Node)
+		case "kill all":
+			out = append(out, all...)
+		}
+	}
+	slices.Sort(out)
+	return len(slices.Compact(out))
+}
+
+// judgeProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The
+// limit includes a call's timeout, because every probe may be waiting for a node that has just failed.
+func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []Finding) {
+	limit := c.Stuck + c.Timeout
+	out := &Progress{LimitMS: limit.Milliseconds()}
+	var found []Finding
+	for _, s := range stalls {
+		for _, p := range majority {
+			from, to := max(p.from, s.From.Sub(begin)), min(p.to, s.To.Sub(begin))
+			if ms := (to - from).Milliseconds(); ms > out.LongestMS {
+				out.LongestMS, out.Company = ms, s.Company
+			}
+			if to-from > limit {
+				found = append(found, Finding{Check: Stalled, Text: fmt.Sprintf("company %s accepted no write through any node from %.1f s to %.1f s of the drill, although a majority of its owners was connected; the limit is %v",
+					s.Company, from.Seconds(), to.Seconds(), limit)})
+			}
+		}
+	}
+	return out, atMost(found)
+}

@@ -1,0 +1,103 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// UserProcess is the user's program while it runs. supervisor.Process implements it.
+type UserProcess interface {
+	Done() <-chan struct{}
+	Terminate()
+	// Kill ends whatever still runs, and returns how the program ended.
+	Kill() (syscall.WaitStatus, error)
+}
+
+// terminateGrace is how long the user's program may take to exit after SIGTERM.
+const terminateGrace = 5 * time.Second
+
+// CommandResult is how the user's program ended.
+type CommandResult struct {
+	Status     int    `json:"status"`           // its exit status; 128 plus the signal's number if a signal ended it
+	Signal     string `json:"signal,omitempty"` // that ended it
+	RanMS      int64  `json:"ran_ms"`
+	Early      bool   `json:"early"`      // it ended before the faults did
+	Terminated bool   `json:"terminated"` // the drill sent it SIGTERM
+}
+
+func (c *CommandResult) String() string {
+	text := fmt.Sprintf("the command exited with status %d", c.Status)
+	if c.Signal != "" {
+		text = "the command was ended by " + c.Signal
+	}
+	text += fmt.Sprintf(" after %v", (time.Duration(c.RanMS) * time.Millisecond).Round(100*time.Millisecond))
+	switch {
+	case c.Early:
+		text += ", before the faults were over"
+	case c.Terminated:
+		text += "; it outlasted the drill, which sent it SIGTERM"
+	}
+	return text
+}
+
+// userCommand watches the user's program (DRILL93).
+type userCommand struct {
+	process UserProcess
+	began   time.Time
+	ended   chan time.Time // receives one value
+	early   bool
+}
+
+func watchCommand(p UserProcess) *userCommand {
+	c := &userCommand{process: p, began: time.Now(), ended: make(chan time.Time, 1)}
+	go func() { // finish waits for it
+		<-p.Done()
+		c.ended <- time.Now()
+	}()
+	return c
+}
+
+// faultsOver notes whether the program saw all the faults.
+func (c *userCommand) faultsOver() { c.early = len(c.ended) > 0 }
+
+// finish gives the program some time to end by itself, then asks it to, then kills it.
+func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*CommandResult, []Finding) {
+	out := &CommandResult{Early: c.early}
+	if !c.endsWithin(ctx, patience) {
+		out.Terminated = true
+		c.process.Terminate()
+		c.endsWithin(context.WithoutCancel(ctx), terminateGrace)
+	}
+	status, err := c.process.Kill()
+	out.RanMS, out.Status = (<-c.ended).Sub(c.began).Milliseconds(), status.ExitStatus()
+	if status.Signaled() {
+		out.Status, out.Signal = 128+int(status.Signal()), unix.SignalName(status.Signal())
+	}
+	switch {
+	case err != nil:
+		return nil, []Finding{{Check: CommandFailed, Text: fmt.Sprintf("the command's exit status is unknown: %v", err)}}
+	case out.Status == 0:
+		return out, nil
+	case out.Terminated:
+		return out, []Finding{{Check: CommandFailed, Text: out.String() + "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"}}
+	}
+	return out, []Finding{{Check: CommandFailed, Text: out.String()}}
+}
+
+func (c *userCommand) endsWithin(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-c.process.Done():
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	select {
+	case <-c.process.Done():
+		return true
+	default:
+		return false
+	}
+}
