@@ -61,7 +61,9 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	state, next := stateOf(c.IDs, c.Next), 0
 	for i, now := range instants[:len(instants)-1] {
 		for ; next < len(done) && takesEffect(next) <= now; next++ {
-			state.Do(done[next].At, done[next].Command)
+			if d := done[next]; d.Command.Verb != "kill all" { // that one lasts until it returns, whatever its --for says
+				state.Do(d.At, d.Command)
+			}
 			lasting = append(lasting, done[next])
 		}
 		lasting = slices.DeleteFunc(lasting, func(d Done) bool { return d.Until <= now })

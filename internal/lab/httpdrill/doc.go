@@ -13,7 +13,7 @@
 //	HTTPDRILL3  A name exists exactly as long as its allocation does, unless it is removed first.
 //	HTTPDRILL4  A page of a table listing shows all of a transaction or none of it.
 //	HTTPDRILL5  A conditional change succeeds if and only if its condition holds.
-//	HTTPDRILL6  Every route that is not a GET is used by a scenario (scenarios.go) or has an exemption (routes_test.go).
+//	HTTPDRILL6  Every route that changes something is used by a scenario (scenarios.go) or has an exemption (routes_test.go).
 //
 // Two more kinds of clients run beside the scenarios. Probes write to every company through every node, and record when a company
 // accepted nothing (probe.go); package drill decides whether the faults excuse that. With Config.FullHeap, a filler keeps the heap

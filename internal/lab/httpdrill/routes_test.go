@@ -1,26 +1,19 @@
 package httpdrill
 
 import (
-	"encoding/json"
-	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strings"
 	"testing"
 
 	"dmalloc/internal/server/web"
 )
 
-// exemptions are the routes other than GET that no scenario uses, each with the reason (HTTPDRILL6).
+// exemptions are the changing routes that no scenario uses, each with the reason (HTTPDRILL6).
 func exemptions() map[string]string {
 	const (
-		readOnly = "it changes nothing; it is a POST because it takes a body"
-		fault    = "it starts or ends a fault; only the drill's script may, or the script would not reproduce the run"
-		layout   = "it moves replicas or leaders, on which the script's choice of victims and its majorities depend"
+		fault  = "it starts or ends a fault; only the drill's script may, or the script would not reproduce the run"
+		layout = "it moves replicas or leaders, on which the script's choice of victims and its majorities depend"
 	)
 	return map[string]string{
-		"POST /v1/watch":                  readOnly,
-		"POST /v1/document-tools/{tool}":  readOnly,
 		"POST /v1/snapshots/{id}/restore": "it would undo the acknowledged changes of all other clients; the drill restores a snapshot after they have stopped",
 		"PUT /v1/snapshot-schedule":       "it is a single setting of the cluster, and changing it deletes scheduled snapshots that are not the drill's",
 		"POST /v1/companies/{id}/recover": "it accepts the loss of acknowledged changes, which a drill must report",
@@ -43,24 +36,10 @@ func exemptions() map[string]string {
 	}
 }
 
-// changingRoutes asks the real server for its routes other than GET.
-func changingRoutes(t *testing.T) (all []string) {
-	server, err := web.New(web.Config{Heap: struct{ web.Heap }{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close(t.Context())
-	answer := httptest.NewRecorder()
-	server.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "http://localhost/openapi.json", nil))
-	var api struct{ Paths map[string]map[string]any }
-	if err := json.Unmarshal(answer.Body.Bytes(), &api); err != nil {
-		t.Fatalf("%v: %s", err, answer.Body)
-	}
-	for path, methods := range api.Paths {
-		for method := range methods {
-			if method != "get" {
-				all = append(all, strings.ToUpper(method)+" "+path)
-			}
+func changingRoutes() (all []string) {
+	for _, op := range web.Operations() {
+		if op.Changes {
+			all = append(all, op.Method+" "+op.Path)
 		}
 	}
 	return all
@@ -68,7 +47,7 @@ func changingRoutes(t *testing.T) (all []string) {
 
 // HTTPDRILL6. TestDrillOverHTTP in cmd/dmalloc checks that the scenarios really use the routes that they list.
 func TestEveryChangingRouteHasAScenarioOrAnExemption(t *testing.T) {
-	served, used, exempt := changingRoutes(t), Routes(), exemptions()
+	served, used, exempt := changingRoutes(), Routes(), exemptions()
 	for _, route := range served {
 		if slices.Contains(used, route) == (exempt[route] != "") {
 			t.Errorf("%s needs either a scenario in scenarios.go or a reason in exemptions, and not both", route)
