@@ -27,7 +27,7 @@ func (r *run) newHTTP(ctx context.Context) error {
 	cfg := r.cfg
 	w, err := httpdrill.New(ctx, httpdrill.Config{Access: *r.cluster.HTTP, Format: cfg.Format, Companies: cfg.Companies, Seed: cfg.Seed,
 		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, calmer*time.Second/time.Duration(cfg.Rate)),
-		Timeout: cfg.Timeout, Patience: cfg.Heal, NoLeases: cfg.Leases == NoLeases, FullHeap: cfg.FullHeap})
+		Timeout: cfg.Timeout, Patience: cfg.Heal, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
 	switch {
 	case errors.Is(err, httpdrill.ErrNoAccess) && !cfg.FullHeap:
 		r.http = &httpClients{report: httpdrill.Report{Figures: httpdrill.Figures{Skipped: err.Error()}}}

@@ -158,8 +158,7 @@ func leases(s *session) {
 	atHolder(to(routeRelease, b.page()), http.StatusOK, http.StatusConflict)
 }
 
-// registers writes a register and reads it at another node. An unanswered write may take effect at any later time, so the
-// scenario then moves on to another register.
+// registers writes a register and reads it at another node. A repeated keyed write must not bring back an overwritten value.
 func registers(s *session) {
 	for s.register == 0 && s.err == nil {
 		n := s.w.nextRegister.Add(1)
@@ -167,14 +166,24 @@ func registers(s *session) {
 			s.register = n
 		}
 	}
-	value := s.unique()
-	r := to(routeWriteRegister).with(`{"addr":"%d","value":%q}`, s.register, value)
-	a := s.attempt(s.anyNode(), r)
-	if !a.answered() {
-		s.register = 0
-		s.skip()
+	var value string
+	write := func() request {
+		value = s.unique()
+		return to(routeWriteRegister).with(`{"addr":"%d","value":%q}`, s.register, value)
 	}
-	s.expectStatus(r, a, []int{http.StatusOK})
+	if s.w.cfg.Format >= keyedFormat && !s.w.cfg.Signed {
+		first := s.change(write(), http.StatusOK)
+		s.change(write(), http.StatusOK)
+		s.repeat(first)
+	} else {
+		r := write()
+		a := s.attempt(s.anyNode(), r)
+		if !a.answered() { // without a key, it may take effect at any later time
+			s.register = 0
+			s.skip()
+		}
+		s.expectStatus(r, a, []int{http.StatusOK})
+	}
 	var got struct{ Value string }
 	s.get(to("GET /read/{addr}", s.register), &got)
 	s.expect(got.Value == value, "register %d holds %q, but the last acknowledged write was %q", s.register, got.Value, value)

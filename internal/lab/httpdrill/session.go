@@ -76,7 +76,11 @@ func (s *session) atEnd(f func()) {
 func (s *session) fail(check, format string, args ...any) {
 	if s.err == nil {
 		s.err = errFailed
-		s.w.report(s.scenario, Finding{Check: check, Scenario: s.scenario, Text: fmt.Sprintf(format, args...), Requests: slices.Clone(s.trail)})
+		about := s.scenario
+		if check == CheckStuck {
+			about = check // once the workload has given up, every later request fails too
+		}
+		s.w.report(about, Finding{Check: check, Scenario: s.scenario, Text: fmt.Sprintf(format, args...), Requests: slices.Clone(s.trail)})
 	}
 }
 
@@ -133,15 +137,19 @@ func (s *session) attempt(n Node, r request) reply {
 
 // insist sends a request to random nodes until one answers.
 func (s *session) insist(r request) reply {
+	var last reply
 	for s.err == nil {
 		a := s.attempt(s.anyNode(), r)
 		if a.answered() {
 			return a
 		}
+		if s.ctx.Err() == nil || last.status == 0 && last.err == nil { // a canceled attempt explains nothing
+			last = a
+		}
 		select {
 		case <-time.After(retryPause):
 		case <-s.ctx.Done():
-			s.fail(CheckStuck, "%s was not answered although no fault is active; the last attempt got %s", r, a)
+			s.fail(CheckStuck, "%s was not answered although no fault is active; the last attempt got %s", r, last)
 		}
 	}
 	return reply{}

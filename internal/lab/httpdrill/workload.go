@@ -34,7 +34,7 @@ type Access struct {
 	Token string                                    // empty if none is needed or known
 }
 
-// Config describes the cluster and the workload. All fields are required, except the two flags.
+// Config describes the cluster and the workload. All fields are required, except the flags.
 type Config struct {
 	Access
 	Format    int // of the cluster
@@ -45,6 +45,7 @@ type Config struct {
 	Timeout   time.Duration // of one attempt
 	Patience  time.Duration // for setting up, and for finishing after the faults
 	NoLeases  bool
+	Signed    bool // registers are signed, so their writes take no key
 	FullHeap  bool
 }
 
