@@ -289,7 +289,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		h.resolved(m.Seq) // it was committed after all, only the answer was lost
 	}
 	// It has happened. Whoever reads where that is not known yet asks the home.
-	if everyOwner.Load() {
+	if everyOwner.Load() || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
 		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(behind)) {
 			return err
 		}
@@ -297,6 +297,13 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	}
 	h.concludeSoon(home, m.Txn, others)
 	return nil
+}
+
+// changesAllocations reports whether a part of a transaction allocates or frees. Lookups do not ask the home about prepared
+// transactions, as reads do, so such a part must be applied before the commit returns.
+func changesAllocations(part []byte) bool {
+	items, _ := message.ParseItems(part) // the client has just encoded them
+	return slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.TakeBlock || x.Kind == message.FreeBlock })
 }
 
 // part has a company do its part of a transaction. Where another one is in the way that has committed, and of which the company has
