@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -37,6 +38,9 @@ func Dial(ctx context.Context, address string) (*Conn, error) {
 
 // DialWith is Dial for a cluster whose nodes have certificates.
 func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS()})
 	if err != nil {
 		return nil, err

@@ -57,6 +57,19 @@
 // allocation: a read sees every write that was acknowledged before the read began. Longer transfers are cut into pieces,
 // several of which are under way at once. Each piece is linearizable, the whole is not.
 //
+// # Transactions and snapshots as contexts
+//
+// A [Tx] is a context, and [WithPast] makes a context for a snapshot. A method that receives such a context, or one derived from
+// it, either takes part or fails with InvalidArgument and does nothing. These take part:
+//
+//	in both        ReadAt, and reads of table keys and documents
+//	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free, and changes of table keys and documents
+//	snapshot       Lookup Table Named Names Tables Namespaces
+//
+// All others refuse, including Atomically, Begin, leases, registers, Control and the packages mem and copy. To call one of them
+// while a transaction runs, pass the context that Atomically received. In a transaction a read or write has at most 1 MiB, a write
+// to an invalid address fails at the commit, and an allocation has no name. Only one goroutine may use such a context at a time.
+//
 // # Leases
 //
 // A lease lets the user's node, its holder, keep copies of pages for a time. While the lease lasts, by this client's clock,

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
@@ -35,6 +36,9 @@ const lookAgain = 10 * time.Millisecond
 //
 // Where this process is itself the node that goes down, it cannot tell what follows, and the Failover is empty.
 func (h *Heap) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Failover{}, err
+	}
 	f := Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}
 	if h.cfg.Runs != nil && node == h.cfg.Home {
 		return f, down(ctx)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/dotgen"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
@@ -29,6 +30,9 @@ const (
 // Graph draws the cluster as DOT, for Graphviz. what is "allocations", "cluster" or "elections"; "" means allocations. Equal
 // states give equal bytes. It needs no majority: of a company that cannot be read, the picture says so.
 func (h *Heap) Graph(ctx context.Context, what string) (string, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return "", err
+	}
 	d, err := h.drawer(what)
 	if err != nil {
 		return "", err
@@ -43,6 +47,9 @@ func (h *Heap) Graph(ctx context.Context, what string) (string, error) {
 // WatchGraph draws what Graph draws, and again whenever the drawing changes, until ctx ends; it returns the error of ctx, or that
 // of show. Allocations are read again only where a company has changed.
 func (h *Heap) WatchGraph(ctx context.Context, what string, show func(dot string) error) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	d, err := h.drawer(what)
 	if err != nil {
 		return err

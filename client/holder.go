@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -46,6 +47,9 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 // A WRITE with the flag WriteBack may be absorbed by the holder, whose answer then has the flag, too. A READ has the flag
 // under such a lease: the holder shows what it has absorbed to nobody else.
 func (r *request) byHolder(ctx context.Context, l held) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	// A write that the holder would absorb is known by its number to nobody else: asked again elsewhere it
 	// could be done twice, also when the lease is over, for it may have been written back before. So once the holder
 	// may have it, only its answer counts. A keyed one is asked again anywhere, and one with a

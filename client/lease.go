@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
 )
@@ -23,6 +24,9 @@ import (
 // Leased means that another node has a lease in the way and did not give it back before ctx ended. InvalidArgument means
 // that the mode or the length is not allowed.
 func (h *Heap) Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Lease{}, err
+	}
 	if err := checkLease(mode, length); err != nil {
 		return message.Lease{}, err
 	}
@@ -68,6 +72,9 @@ func checkLease(mode string, length time.Duration) error {
 // Fenced means that the node has no lease there, or that the lease was over. If a lease is returned beside that error, it was
 // given back, but some of the bytes written under it are lost; the text says which.
 func (h *Heap) Release(ctx context.Context, a message.Addr) (message.Lease, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Lease{}, err
+	}
 	holder := h.holder()
 	h.forget(a) // a holder does not notice that a block list is old
 	p, err := h.find(ctx, a)
@@ -122,6 +129,9 @@ func noLease(holder message.NodeID, a message.Addr, answer *message.Message) err
 // or all if a is 0. It returns how many bytes were written back. Fenced means that some are lost, because their lease had
 // ended; the text says which.
 func (h *Heap) Sync(ctx context.Context, a message.Addr) (uint64, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return 0, err
+	}
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
@@ -194,6 +204,9 @@ const leasePage = 1000
 // Leases lists the leases of all nodes in the order of their addresses. If a company does not answer, its error comes with the
 // leases of the others.
 func (h *Heap) Leases(ctx context.Context) ([]message.Lease, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	d := h.current(ctx)
 	var (
 		wg    sync.WaitGroup

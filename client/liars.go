@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
 	"dmalloc/message"
 )
@@ -21,6 +22,9 @@ const (
 // Liars lists the replicas of signed registers against which a node has evidence. The evidence is checked here, so a liar cannot blame
 // others. A replica that is only silent leaves none. Unsupported: the registers are not signed.
 func (h *Heap) Liars(ctx context.Context) ([]Liar, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	if !h.directory().Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -118,6 +122,9 @@ func (h *Heap) accuse(ctx context.Context, all []signed.Evidence) {
 
 // Forgive has the nodes drop their evidence against one. It returns those that did not answer, and keep theirs.
 func (h *Heap) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	d := h.current(ctx)
 	if !d.Settings.Signed {
 		return nil, errUnsigned

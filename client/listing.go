@@ -30,8 +30,8 @@ func (r keyRange) check(rows []message.Row, limit int) []byte {
 
 // listPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
 func (h *Heap) listPage(ctx context.Context, s *shelf, from []byte, most int) (rows []message.Row, next []byte, err error) {
-	r := keyRange{from, append([]byte(s.id), spaceKeys+1)}
-	if scope.Active(ctx) { // a snapshot does not change, and a transaction validates what it has read when it commits
+	r := keyRange{from, append([]byte(s.id), from[len(s.id)]+1)} // to the end of the key space of from
+	if scope.Active(ctx) {                                       // a snapshot does not change, and a transaction validates what it has read when it commits
 		rows, err = h.scan(ctx, s, r.from, r.before, most+1)
 	} else {
 		rows, most, err = h.scanAtomic(ctx, s, r, most)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/grant"
 	"dmalloc/message"
 )
@@ -20,6 +21,9 @@ func (h *Heap) Map(ctx context.Context, name string, size uint64) (message.Mappe
 
 // MapWith is Map that, with only, refuses a name that is taken. With only, the name may be empty.
 func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bool) (m message.Mapped, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Mapped{}, err
+	}
 	h := f.h
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
@@ -99,6 +103,9 @@ func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, 
 
 // AtAddress has the leader of the company answer in whose window the message's address lies.
 func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	c, err := f.h.window(ctx, m.Address)
 	if err != nil {
 		return nil, err
@@ -288,6 +295,9 @@ func (h *Heap) pageUses(ctx context.Context, page message.Addr) map[message.Addr
 
 // Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
 func (h *Heap) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return SharedPage{}, err
+	}
 	page := a &^ (message.PageSize - 1)
 	all, err := h.sharedPages(ctx, map[message.Addr][]message.PageUse{page: h.pageUses(ctx, page)[page]})
 	if err != nil || len(all) == 0 {
@@ -298,6 +308,9 @@ func (h *Heap) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
 
 // Hot lists the shared pages that have changed hands most often in the last second, ten at most.
 func (h *Heap) Hot(ctx context.Context) ([]SharedPage, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	all, err := h.sharedPages(ctx, h.pageUses(ctx, 0))
 	slices.SortFunc(all, func(a, b SharedPage) int {
 		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Address, b.Address))

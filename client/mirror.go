@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
@@ -84,6 +85,9 @@ func noteKey(x *aDocument) []byte {
 // Mirrored reads the notes about the documents of a namespace that a company has. Documents without one have nil. The note about no document, "", is
 // what NoteMirror has set.
 func (f ForNodes) Mirrored(ctx context.Context, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	err = f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
 		notes = map[string][]byte{}
 		var keys [][]byte
@@ -164,6 +168,9 @@ func (f ForNodes) MirrorName(ns string, key []byte) string {
 
 // NoteMirror sets the note about no document that a company has for a namespace.
 func (f ForNodes) NoteMirror(ctx context.Context, ns string, c message.CompanyID, note []byte) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	return f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
 		_, err := f.h.changeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.gone()},
 			message.Item{Kind: message.SetKey, Key: append([]byte(s.id), spaceNotes), Value: noteSynced, Data: note})
@@ -264,13 +271,18 @@ func (h *Heap) Unsent(ctx context.Context, ns string) (documents int, err error)
 		if !s.Pager.Mirrors() {
 			return nil
 		}
-		rows, err := h.scanAll(ctx, s, spaceNotes)
-		for _, r := range rows {
-			if r.Kind == notePending {
-				documents++
+		for from := append([]byte(s.id), spaceNotes); from != nil; {
+			var rows []message.Row
+			if rows, from, err = h.listPage(ctx, s, from, MaxTableList); err != nil {
+				return err
+			}
+			for _, r := range rows {
+				if r.Kind == notePending {
+					documents++
+				}
 			}
 		}
-		return err
+		return nil
 	})
 	return documents, err
 }

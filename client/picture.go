@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/picture"
 )
 
@@ -13,6 +14,9 @@ const pictureWindow = 250 * time.Millisecond
 // Picture is what people see of a cluster, all at one moment: what the web page and `dmalloc top` draw. Like Status it needs no
 // majority and takes a second at most. The only error is that of ctx.
 func (h *Heap) Picture(ctx context.Context) (Picture, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Picture{}, err
+	}
 	tell := h.past(ctx)
 	s := h.present(ctx)
 	tell(&s)
@@ -44,6 +48,9 @@ func (h *Heap) present(ctx context.Context) Picture {
 // News, such as another leader, is shown within a tenth of a second, and numbers once a second; in a cluster of more than 100
 // nodes they come more slowly. It calls show from one goroutine. While show runs, changes are gathered.
 func (h *Heap) WatchPicture(ctx context.Context, show func(Picture)) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	tasks, cancel := context.WithCancel(ctx)
 	w := newWatcher(tasks, h)
 	defer w.tasks.Wait()

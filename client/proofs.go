@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
 	"dmalloc/message"
 )
@@ -22,6 +23,9 @@ const (
 // Keys returns the public keys with which the nodes sign receipts, as a file for `dmalloc verify --keys`. Nodes that have left are in it,
 // for what they have signed.
 func (h *Heap) Keys(ctx context.Context) ([]byte, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	h.refresh(ctx)
 	k, err := keysOf(h.directory())
 	if err != nil {
@@ -63,6 +67,9 @@ func voters(c *message.Company) (nodes []message.NodeID) {
 //
 // Missing: the company has no receipts. Unsupported: the nodes have no keys.
 func (h *Heap) Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	signed, _, err := h.checkpoint(ctx, c, 0)
 	return signed, err
 }
@@ -195,6 +202,9 @@ func (h *Heap) sign(ctx context.Context, owners []message.NodeID, m *message.Mes
 
 // Leaf returns the text of a leaf among the first size ones of a company's tree of receipts, and the proof that it is there.
 func (h *Heap) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, nil, err
+	}
 	m := message.New(message.PROVE)
 	m.Company, m.Token, m.Size, m.Value = c, generation, uint64(size), uint64(index)
 	path, text, err := h.prove(ctx, m)
@@ -203,6 +213,9 @@ func (h *Heap) Leaf(ctx context.Context, c message.CompanyID, generation uint64,
 
 // Continues returns the proof that the first size leaves of a company's tree of receipts begin with the first old ones.
 func (h *Heap) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	m := message.New(message.PROVE)
 	m.Company, m.Token, m.Size, m.Length = c, generation, uint64(size), uint64(old)
 	path, _, err := h.prove(ctx, m)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
 	"dmalloc/message"
 )
@@ -107,6 +108,9 @@ type Receipt struct {
 // Missing means that there is no such change. Unavailable means that too few of the company's owners answer: the change stands, and
 // the receipt can be had later.
 func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Receipt{}, err
+	}
 	h.refresh(ctx)
 	d := h.directory()
 	c := d.Company(of.Company)

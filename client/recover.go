@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -53,6 +54,9 @@ const (
 // while a majority answers, or while an owner that answers still hears from a leader: then nothing is lost. Unavailable
 // means that no owner answers that has any of the company.
 func (f ForNodes) Survey(ctx context.Context, company message.CompanyID) (Recovery, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Recovery{}, err
+	}
 	for begin := time.Now(); ; {
 		r, led, err := f.h.surviving(ctx, company)
 		if err != nil || led == nil {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/vouched"
 	"dmalloc/message"
@@ -175,6 +176,9 @@ func outcomeOf(err error, known string) error {
 
 // CopyRegister brings a signed register to its new replicas, in the epoch of a change of members. It returns the tag that they have then.
 func (f ForNodes) CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Tag{}, err
+	}
 	if f.h.trust().Registers.Epoch < epoch {
 		f.h.current(ctx)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/gap"
 	"dmalloc/message"
@@ -50,6 +51,9 @@ func (h *Heap) drive(ctx context.Context, op *signed.Operation, writes bool) (si
 }
 
 func (h *Heap) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	r := &signedRun{h: h, op: op, writes: writes, begin: time.Now(), trace: h.tracer(), answers: make(chan signedAnswer, 4*signed.MostReplicas),
 		timer: time.NewTimer(resendAfter), refused: map[message.NodeID]message.Code{}, said: map[message.NodeID]*message.Message{}}
 	defer r.forget(0)

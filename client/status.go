@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
@@ -18,6 +19,9 @@ const (
 // Status says how well the cluster works, and what would mend it. It asks every node directly and all at once, so it needs no
 // majority and takes a second at most. The only error is that of ctx.
 func (h *Heap) Status(ctx context.Context) (health.Report, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return health.Report{}, err
+	}
 	return health.Judge(h.look(ctx)), ctx.Err()
 }
 

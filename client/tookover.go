@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -27,6 +28,9 @@ func succession(elections []message.Tenure, node message.NodeID, atMS int64) (f 
 
 // TookOver waits until every company that a node led when it died has a leader again, or ctx ends, and says who leads them.
 func (h *Heap) TookOver(ctx context.Context, node message.NodeID, died time.Time) Failover {
+	if scope.Active(ctx) {
+		return Failover{}
+	}
 	for {
 		all, _ := h.Elections(ctx)
 		f := succession(all, node, died.UnixMilli())

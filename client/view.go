@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/election"
 	"dmalloc/internal/core/ring"
 	"dmalloc/message"
@@ -22,6 +23,9 @@ const statusWait = 400 * time.Millisecond
 // Directory returns the directory as a node has it now: the nodes, the companies and the settings. If no node answers, it
 // is the one that was seen last. Callers must not change it.
 func (h *Heap) Directory(ctx context.Context) (*message.Directory, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return h.directory(), err
+	}
 	h.refresh(ctx)
 	return h.directory(), ctx.Err()
 }
@@ -63,6 +67,9 @@ func (h *Heap) statuses(ctx context.Context) map[message.NodeID]message.NodeStat
 
 // Nodes lists the nodes, dead ones too.
 func (h *Heap) Nodes(ctx context.Context) ([]Node, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	var processes []Node
 	if h.cfg.States != nil {
 		processes, _ = h.cfg.States(ctx) // without a launcher there are still the nodes' own words
@@ -138,6 +145,9 @@ func believed(id message.NodeID, said map[message.NodeID]message.NodeStatus) (st
 
 // Companies lists the companies: who owns and leads each one, and how full it is. Company 0, the directory, comes first.
 func (h *Heap) Companies(ctx context.Context) ([]Company, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	h.refresh(ctx) // replicas that were replaced have other ids than those of an older directory
 	said := h.statuses(ctx)
 	d := h.directory()
@@ -220,6 +230,9 @@ func Lacking(d *message.Directory, id message.CompanyID, alive func(message.Node
 
 // Elections lists who led which company and when, as far as any node remembers.
 func (h *Heap) Elections(ctx context.Context) ([]message.Tenure, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	var all [][]message.Tenure
 	h.everyone(ctx, message.ELECTIONS, func(_ message.NodeID, a *message.Message) {
 		var t []message.Tenure
@@ -267,6 +280,9 @@ func (h *Heap) home(ctx context.Context, m func() *message.Message, most time.Du
 // SQL runs a read-only query on the page table of the user's node, which has what is or was on that node. Numbers in the rows are
 // of type json.Number.
 func (h *Heap) SQL(ctx context.Context, query string) (message.Rows, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Rows{}, err
+	}
 	var rows message.Rows
 	a, err := h.home(ctx, func() *message.Message {
 		m := message.New(message.SQL)
@@ -285,6 +301,9 @@ func (h *Heap) SQL(ctx context.Context, query string) (message.Rows, error) {
 // Log returns the last count operations of one company, or of all if all is set. They come from the page table of the user's
 // node, or from an owner's if the node has nothing of the company.
 func (h *Heap) Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	d := h.directory()
 	if !all && d.Company(company) == nil {
 		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
@@ -330,6 +349,9 @@ func (h *Heap) owns(d *message.Directory, c message.CompanyID) bool {
 
 // Stats returns the counters and latencies of all nodes that answer, in the order of their ids.
 func (h *Heap) Stats(ctx context.Context) ([]message.NodeStats, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	var all []message.NodeStats
 	if one, two := h.regs.one.Swap(0), h.regs.two.Swap(0); one+two > 0 { // reads that no node has heard of
 		m := message.New(message.STATS)
@@ -352,6 +374,9 @@ func (h *Heap) Stats(ctx context.Context) ([]message.NodeStats, error) {
 // Lead makes a node the leader of a company, and returns when it leads. The node must own the company, or the error is an
 // InvalidArgument.
 func (h *Heap) Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	d := h.directory()
 	c := d.Company(company)
 	if c == nil {

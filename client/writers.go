@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
 	"dmalloc/message"
@@ -21,6 +22,9 @@ func (h *Heap) Writer() message.PublicKey { return h.regs.signs.key().Public() }
 
 // ListKey has the directory list this client's key, if registers are signed and it does not list it. Each write does so first.
 func (f ForNodes) ListKey(ctx context.Context) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	h, s := f.h, f.h.regs.signs
 	if !h.directory().Settings.Signed {
 		return nil
@@ -50,6 +54,9 @@ func (f ForNodes) ListKey(ctx context.Context) error {
 
 // changeWriter does a step of REGKEY, and takes in the directory that it makes.
 func (h *Heap) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	m := message.New(message.REGKEY)
 	m.Value, m.Data = step, message.JSON(w)
 	err := h.directly(ctx, m)
@@ -70,6 +77,9 @@ func (h *Heap) leave() {
 
 // Writers lists the keys that may write signed registers, and those that are shut out. Unsupported: the registers are not signed.
 func (h *Heap) Writers(ctx context.Context) ([]message.Writer, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	d := h.current(ctx)
 	if !d.Settings.Signed {
 		return nil, errUnsigned

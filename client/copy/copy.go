@@ -1,6 +1,7 @@
 package copy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
 	"dmalloc/message"
@@ -97,6 +99,9 @@ type Copy struct {
 // Open opens a copy, or makes one. It needs no connection. Busy means that another process has the file, and Corrupt that it is damaged:
 // see Options.Mend. ctx ends the work behind the scenes, as Close does.
 func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	f, err := openFile(path, o.Mend)
 	if err != nil {
 		return nil, err
@@ -104,7 +109,8 @@ func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, erro
 	return OpenIn(ctx, f, f.kept(), up, o), nil
 }
 
-// OpenIn opens a copy whose documents are not in a file.
+// OpenIn opens a copy whose documents are not in a file. If ctx carries a transaction or a snapshot, the copy never connects,
+// and Sync says why.
 func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Copy {
 	if o.Yield == 0 {
 		o.Yield = 24 * time.Hour
@@ -113,6 +119,9 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 		alarm: make(chan struct{}, 1), hears: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]said{},
 		sending: map[string]bool{}, changed: map[string]bool{}, losing: map[string]bool{}, moved: make(chan struct{}), fallen: map[string]*fallen{}}
 	c.ctx, c.cancel = context.WithCancel(ctx)
+	if scope.Active(ctx) {
+		c.cancel()
+	}
 	for name, x := range c.docs {
 		if !x.Settled() {
 			c.waiting++
@@ -388,6 +397,9 @@ func (c *Copy) Pending() (all []Pending) {
 // Sync waits until a majority has all edits, and the copy all documents as they were when it was called or later. Edits that were refused are
 // sent again. If ctx ends before, the error says what is missing; edits are kept and sent all the same.
 func (c *Copy) Sync(ctx context.Context) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	for _, p := range c.Pending() {
 		if p.Err != nil {
 			if err := c.do(p.Name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Again}, nil }); err != nil {
@@ -412,7 +424,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 		case <-ctx.Done():
 			return unfinished(waiting, lost, ctx.Err())
 		case <-c.ctx.Done():
-			return message.Errorf(message.Canceled, "the copy was closed")
+			return cmp.Or[error](scope.Refuse(c.ctx), message.Errorf(message.Canceled, "the copy was closed"))
 		}
 	}
 	for _, p := range c.Pending() {

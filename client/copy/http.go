@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
@@ -83,6 +84,9 @@ func (w *Web) leave(node string) bool {
 
 // ask sends a request to a node, and returns the answer if it is one that says yes. Its body has to be closed.
 func (w *Web) ask(ctx context.Context, method, path string, head http.Header, body []byte) (*http.Response, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	node, err := w.node()
 	if err != nil {
 		return nil, err

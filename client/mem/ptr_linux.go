@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"unsafe"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -50,7 +51,10 @@ func (p Ptr[T]) Address() message.Addr { return p.address }
 // Get is the T itself.
 func (p Ptr[T]) Get() *T { return (*T)(pointer(p.address)) }
 
-func (p Ptr[T]) in(f func(r *Region, offset, size uint64) error) error {
+func (p Ptr[T]) in(ctx context.Context, f func(r *Region, offset, size uint64) error) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	regions.RLock()
 	r := regionAt(p.address)
 	regions.RUnlock()
@@ -62,15 +66,15 @@ func (p Ptr[T]) in(f func(r *Region, offset, size uint64) error) error {
 
 // Acquire is Region.Acquire for the T.
 func (p Ptr[T]) Acquire(ctx context.Context, mode Mode) error {
-	return p.in(func(r *Region, offset, size uint64) error { return r.Acquire(ctx, offset, size, mode) })
+	return p.in(ctx, func(r *Region, offset, size uint64) error { return r.Acquire(ctx, offset, size, mode) })
 }
 
 // Release is Region.Release.
 func (p Ptr[T]) Release(ctx context.Context) error {
-	return p.in(func(r *Region, _, _ uint64) error { return r.Release(ctx) })
+	return p.in(ctx, func(r *Region, _, _ uint64) error { return r.Release(ctx) })
 }
 
 // Sync is Region.Sync for the T.
 func (p Ptr[T]) Sync(ctx context.Context) error {
-	return p.in(func(r *Region, offset, size uint64) error { return r.Sync(ctx, offset, size) })
+	return p.in(ctx, func(r *Region, offset, size uint64) error { return r.Sync(ctx, offset, size) })
 }

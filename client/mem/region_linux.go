@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/door"
 	"dmalloc/internal/uffd"
 	"dmalloc/message"
@@ -61,6 +62,9 @@ func regionAt(a message.Addr) *Region {
 // Open maps the memory with a name, or the allocation at an address such as "0x500000001000". With a size other than 0 it
 // makes a memory that is not there, full of zeros. Each Open needs its Close.
 func Open(ctx context.Context, name string, size uint64) (*Region, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	socket, err := door.Find("", message.NoNode)
 	if err != nil {
 		return nil, err
@@ -158,6 +162,9 @@ func (r *Region) letter(op uint32, offset, size, value uint64) door.Letter {
 }
 
 func (r *Region) call(ctx context.Context, q door.Letter) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	_, err := door.Call(ctx, r.socket, q)
 	return err
 }
@@ -175,6 +182,9 @@ func (r *Region) pages(offset, size uint64) []byte {
 
 // Acquire brings the pages of size bytes at an offset to this node. It is no lock: others may take them at any time.
 func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	if err := r.inside(offset, size); err != nil {
 		return err
 	}
@@ -214,6 +224,9 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 
 // Release ends an Acquire. Fenced means that it has lasted too long, and nothing was stored (MEM2).
 func (r *Region) Release(ctx context.Context) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	if r.explicit == nil {
 		return nil
 	}

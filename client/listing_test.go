@@ -1,0 +1,243 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"dmalloc/client"
+	formats "dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// keyStore is a table or a namespace, as far as listings are concerned.
+type keyStore struct {
+	put, remove func(ctx context.Context, key string) error
+	list        func(ctx context.Context) ([]string, error)
+}
+
+func tableStore(h *client.Heap, name string) keyStore {
+	table := client.TableOf[string, int](h, name)
+	return keyStore{func(ctx context.Context, key string) error { return table.Put(ctx, key, 1) }, table.Remove,
+		func(ctx context.Context) (keys []string, err error) {
+			rows, _, err := h.TableList(ctx, name, "", 1000)
+			for _, r := range rows {
+				keys = append(keys, r.Key)
+			}
+			return keys, err
+		}}
+}
+
+func namespaceStore(h *client.Heap, name string) keyStore {
+	return keyStore{
+		func(ctx context.Context, id string) error {
+			_, err := h.PutDocument(ctx, name+"/"+id, &client.Document{}, client.AnyVersion)
+			return err
+		},
+		func(ctx context.Context, id string) error { return h.DropDocument(ctx, name+"/"+id, client.AnyVersion) },
+		func(ctx context.Context) (ids []string, err error) {
+			rows, _, err := h.Documents(ctx, name, "", 1000)
+			for _, r := range rows {
+				ids = append(ids, r.ID)
+			}
+			return ids, err
+		}}
+}
+
+// move replaces one key by another in a transaction.
+func (s keyStore) move(ctx context.Context, h *client.Heap, from, to string) error {
+	return h.Atomically(ctx, func(tx *client.Tx) error {
+		if err := s.remove(tx, from); err != nil {
+			return err
+		}
+		return s.put(tx, to)
+	})
+}
+
+// Writers keep replacing their one key by another. Every listing finishes and shows exactly one key of each writer.
+func TestListingUnderSteadyTransactions(t *testing.T) {
+	const writers, listings = 12, 25
+	for _, kind := range []string{"table", "format 5", "cluster", message.PagerLive} {
+		t.Run(kind, func(t *testing.T) {
+			format := formats.Latest
+			if kind == "format 5" {
+				format = 5
+			}
+			c := startCluster(t, format, 4, 64<<20)
+			ctx, h := c.ctx, c.dial()
+			store := tableStore(h.Heap, "s")
+			if kind == "table" || kind == "format 5" {
+				c.makeTable(h, "s", "text", "int")
+			} else {
+				ok(h.MakeNamespace(ctx, "s", message.Pager{Kind: kind}))(t)
+				store = namespaceStore(h.Heap, "s")
+			}
+			var stop atomic.Bool
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer stop.Store(true)
+			moved := make(chan struct{})
+			for w := range writers {
+				key := func(i int) string { return fmt.Sprintf("%c%d", 'a'+w, i%5) }
+				check(t, store.put(ctx, key(0)))
+				wg.Go(func() {
+					for i := 0; !stop.Load(); i++ {
+						if err := store.move(ctx, h.Heap, key(i), key(i+1)); err != nil {
+							t.Error(err)
+							return
+						}
+						select {
+						case moved <- struct{}{}:
+						default:
+						}
+					}
+				})
+			}
+			for range listings {
+				select {
+				case <-moved: // the writers make progress, too
+				case <-ctx.Done():
+					t.Fatal("the writers are stuck")
+				}
+				keys := ok(store.list(ctx))(t)
+				if len(keys) != writers || len(slices.CompactFunc(slices.Clone(keys), func(a, b string) bool { return a[0] == b[0] })) != writers {
+					t.Fatalf("the listing shows half of a transaction: %v", keys)
+				}
+			}
+		})
+	}
+}
+
+// onRequests calls f with each request of a client before it is sent, one at a time.
+func onRequests(h *client.Conn, f func(m *message.Message)) {
+	var mu sync.Mutex
+	h.SetTrace(func(e client.Event) {
+		if m := e.Message; m != nil && m.Op != message.OK {
+			mu.Lock()
+			defer mu.Unlock()
+			f(m)
+		}
+	})
+}
+
+// Writes outside the page do not make a listing take locks.
+func TestListingOfAQuietPageWritesNothing(t *testing.T) {
+	c := startCluster(t, formats.Latest, 3, 64<<20)
+	ctx, h, writer := c.ctx, c.dial(), c.dial()
+	c.makeTable(writer, "s", "text", "int")
+	store := tableStore(writer.Heap, "s")
+	for _, key := range []string{"a", "b", "c"} {
+		check(t, store.put(ctx, key))
+	}
+	writes := 0
+	onRequests(h, func(m *message.Message) {
+		if writes++; m.Op.Logged() {
+			t.Errorf("the listing sent %s", m.Op)
+		} else if err := store.put(ctx, fmt.Sprint("z", writes)); err != nil {
+			t.Error(err)
+		}
+	})
+	if rows, next, err := h.TableList(ctx, "s", "", 2); err != nil || len(rows) != 2 || next != "c" {
+		t.Errorf("got %v, next %q, %v", rows, next, err)
+	}
+}
+
+// A listing that has lost a lock starts again, and leaves no lock behind.
+func TestListingNoticesAnExpiredLock(t *testing.T) {
+	c := startCluster(t, formats.Latest, 2, 64<<20)
+	ctx, h, writer := c.ctx, c.dial(), c.dial()
+	c.makeTable(writer, "s", "text", "int")
+	store := tableStore(writer.Heap, "s")
+	check(t, store.put(ctx, "0"))
+	var locks []*message.Message
+	moves, expired := 0, false
+	onRequests(h, func(m *message.Message) {
+		var err error
+		switch {
+		case m.Op == message.PLEDGE:
+			locks = append(locks, m)
+			return
+		case m.Op == message.FULFIL && !expired:
+			expired = true
+			for _, l := range locks { // as the owners do after two seconds
+				if err = writer.Settle(ctx, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
+					t.Error(err)
+				}
+			}
+		case m.Op != message.LOOK || len(locks) > 0:
+			return
+		}
+		if err = store.move(ctx, writer.Heap, fmt.Sprint(moves), fmt.Sprint(moves+1)); err != nil {
+			t.Error(err)
+		}
+		moves++
+	})
+	if keys := ok(tableStore(h.Heap, "s").list(ctx))(t); !expired || !slices.Equal(keys, []string{fmt.Sprint(moves)}) {
+		t.Errorf("after %d moves the listing has %v; it took locks: %t", moves, keys, expired)
+	}
+	for company := message.CompanyID(1); company <= 2; company++ {
+		if prepared := ok(writer.Forward(ctx, company, message.New(message.LOOK)))(t).Data; len(prepared) > 0 {
+			t.Errorf("company %s still has a lock", company)
+		}
+	}
+}
+
+// Pages that exceed one message are complete and in order, although a key on them changes before every validation.
+func TestListingOfLargeBusyPages(t *testing.T) {
+	for _, companies := range []int{1, 2} {
+		c := startCluster(t, formats.Latest, companies, 64<<20)
+		ctx, h, writer := c.ctx, c.dial(), c.dial()
+		c.makeTable(writer, "s", "text", "int")
+		store := tableStore(writer.Heap, "s")
+		var want []string
+		for range 6 {
+			check(t, writer.Atomically(ctx, func(tx *client.Tx) error {
+				for range 300 {
+					want = append(want, fmt.Sprintf("%04d%s", len(want), strings.Repeat("k", 900)))
+					check(t, store.put(tx, want[len(want)-1]))
+				}
+				return nil
+			}))
+		}
+		locked := false
+		onRequests(h, func(m *message.Message) {
+			if locked = locked || m.Op == message.PLEDGE; m.Op == message.LOOK && !locked {
+				if err := store.put(ctx, want[0]); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+		var got []string
+		for key, err := range client.TableOf[string, int](h.Heap, "s").Keys(ctx, "0") {
+			check(t, err)
+			got = append(got, key)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%d companies: got %d keys, want %d", companies, len(got), len(want))
+		}
+	}
+}
+
+// A transaction that has removed a whole page still lists the keys after it.
+func TestListingInATransactionSkipsItsRemovals(t *testing.T) {
+	c := startCluster(t, formats.Latest, 1, 64<<20)
+	ctx, h := c.ctx, c.dial()
+	c.makeTable(h, "s", "text", "int")
+	store := tableStore(h.Heap, "s")
+	for _, key := range []string{"a", "b", "c"} {
+		check(t, store.put(ctx, key))
+	}
+	check(t, h.Atomically(ctx, func(tx *client.Tx) error {
+		check(t, store.remove(tx, "a"))
+		check(t, store.remove(tx, "b"))
+		rows, _, err := h.TableList(tx, "s", "", 1)
+		if len(rows) != 1 || rows[0].Key != "c" {
+			t.Errorf("got %v, want c", rows)
+		}
+		return err
+	}))
+}
