@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/watch"
 	"dmalloc/message"
@@ -293,6 +294,9 @@ type DocumentWatchers struct {
 // WhoWatches asks all nodes how many watch a document through them. Nodes that do not answer are left out, and so are other programs, which
 // ask the owners themselves.
 func (h *Heap) WhoWatches(ctx context.Context, name string) (all []DocumentWatchers, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	if err := h.onDocument(ctx, name, func(*aDocument) error { return nil }); err != nil {
 		return nil, err
 	}
