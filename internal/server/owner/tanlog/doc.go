@@ -47,12 +47,12 @@
 //     block of the same log, both whole.
 //   - A whole directory of a replica that is missing without trace.
 //   - An alteration of the last acknowledged record, when a power failure cut a write behind it as well.
-//   - A sector of the last record of a log that is not finished, altered into room.
+//   - A sector of the last record of a log that is not finished, altered into room; or a lost write of the 256 bytes before it.
 //   - An alteration that keeps the 32-bit checksum: one in 4 billion by chance, any by intent.
 //
 // Some files are refused although no acknowledged write was lost:
 //   - Altered room.
-//   - A power failure in an unsynced write after which the disk has a whole record without the one before it, or
+//   - A power failure in an unsynced write after which the disk has a whole record without more than 256 bytes before it, or
 //     zeros where there was no room, with bytes behind them. Dragonboat does not start from that either, or drops it
 //     without looking.
 //   - A cut last record whose user data contains a whole chunk.

@@ -14,6 +14,10 @@ func RoomMark() []byte { return []byte(roomMark) }
 
 const diskSector = 512 // what a disk writes wholly or not at all
 
+// commitRun is how many bytes of unsynced records may come before an entry in the same write. Such a record only advances the
+// commit index, and has about 35 bytes.
+const commitRun = 256
+
 // behind judges what follows the last whole record of a log, at end, if it is not the beginning of a record: room, which
 // says that there is nothing, or what a power failure left of a write into room. The disk had sectors of that write and not
 // others, in any order; what it had not is room still. That is how an unfinished write differs from an altered record,
@@ -51,14 +55,15 @@ func lastWritten(file io.ReaderAt, size, end int64) (int64, error) {
 
 // unfinished says whether a write into room that went from end to stop, or beyond, was not finished: at least a sector of it
 // is room, the others are not, and no record begins behind the first one that is. A write that used up the room was to make
-// the file longer as well: then the last sector of the file may be there, and what lacks is before it.
+// the file longer as well: then the last sector of the file may be there, and what lacks is before it. If the write's first
+// sector lacks, records may begin within commitRun bytes: they were part of the same write.
 func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	begin := end
 	if left := blockSize - end%blockSize; left < headerSize {
 		begin += left // the end of a block that is too short for a header
 	}
 	block := make([]byte, blockSize)
-	written, lacking := 0, 0
+	written, lacking, lastBegin := 0, 0, begin
 	for at := end; at < stop; {
 		from := at / blockSize * blockSize
 		to := min(from+blockSize, stop)
@@ -72,12 +77,15 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 			switch {
 			case room == len(part):
 				lacking++
+				if p == end {
+					lastBegin = end + commitRun
+				}
 			case 2*room > len(part): // bytes were altered where nothing was written
 				return false, nil
 			}
 			written += len(part) - room
 		}
-		rest := b[min(int64(len(b)), max(0, begin+1-at)):]
+		rest := b[min(int64(len(b)), max(0, lastBegin+1-at)):]
 		for {
 			p, found := findChunk(rest)
 			if !found {
