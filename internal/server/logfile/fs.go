@@ -43,6 +43,9 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if plantedUnsynced && f.o.Log(path) {
+		return unsynced(inner), nil
+	}
 	real, ok := inner.(systemFile)
 	if !ok || !f.o.Log(path) {
 		return f.beside(path, inner, nil)
