@@ -113,6 +113,9 @@ func (h *Heap) Jobs(ctx context.Context) ([]message.Job, error) {
 
 // FindJob is the module of a name; NoSuchJob if there is none.
 func (f ForNodes) FindJob(ctx context.Context, name string) (message.Job, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Job{}, err
+	}
 	if j := f.h.findJob(name); j != nil {
 		return *j, nil
 	}
@@ -143,6 +146,9 @@ func jobSum(job message.Job) (sum [sha256.Size]byte, err error) {
 
 // JobModule reads the bytes of a module and checks their SHA-256. NoSuchJob means that they are not what was added.
 func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
 	sum, err := jobSum(job)
 	if err != nil {
 		return nil, err
