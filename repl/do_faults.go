@@ -22,7 +22,7 @@ func faultVerbs() []verb {
 			does:     "delays messages between two nodes, both ways",
 			more:     outside,
 			examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"}},
-		{name: "drop", forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID PERCENT [--for DURATION]"}, run: (*Shell).fault,
+		{name: "drop", forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID SHARE [--for DURATION]"}, run: (*Shell).fault,
 			does: "loses messages between two nodes, or replies to clients",
 			each: []string{
 				"loses a share of the messages between two nodes",
