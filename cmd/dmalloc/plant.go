@@ -11,7 +11,9 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/register"
+	"dmalloc/internal/server/logfile"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/quorum/disk"
 	"dmalloc/internal/transport"
 	"dmalloc/node"
 )
@@ -20,11 +22,12 @@ import (
 // nodes, which inherit the variable. It exists to show that a drill finds the bug.
 func init() {
 	name := os.Getenv("DMALLOC_PLANT")
-	if name == "" || owner.Plant(name) || node.Plant(name) || company.Plant(name) || transport.Plant(name) || client.Plant(name) || cluster.Plant(name) {
+	if name == "" || owner.Plant(name) || node.Plant(name) || company.Plant(name) || transport.Plant(name) || client.Plant(name) || cluster.Plant(name) ||
+		logfile.Plant(name) || disk.Plant(name) {
 		return
 	}
 	if err := register.Plant(name); err != nil {
-		fmt.Fprintf(os.Stderr, "dmalloc: DMALLOC_PLANT=%s: use one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), cluster.Plants(), register.Plants()))
+		fmt.Fprintf(os.Stderr, "dmalloc: DMALLOC_PLANT=%s: use one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), cluster.Plants(), logfile.Plants(), disk.Plants(), register.Plants()))
 		os.Exit(exitUsage)
 	}
 }

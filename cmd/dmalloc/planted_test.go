@@ -38,6 +38,8 @@ func plants() []plant {
 		{"revoke-drops", "-n 4 --write-back", "", "--replay deaths.txt --clients 12"},
 		// Whoever began before the move goes on with the nodes of before, and who comes later asks the others.
 		{"no-fence", "-n 4 --register-replicas 2", "reg spread 0 1; ", "--replay spread.txt --clients 12 --leases off"},
+		// After a power failure of all nodes, no replica has what was acknowledged last.
+		{"unsynced-registers", "-n 3", "", "--replay blackout.txt --leases off"},
 	}
 }
 
@@ -71,6 +73,11 @@ func TestPlantedBugsFail(t *testing.T) {
 			t.Errorf("%d drills have not found it", tries)
 		})
 	}
+	t.Run("kill does not show unsynced-registers", func(t *testing.T) {
+		if v, _ := runDrill(t, binary, "unsynced-registers", "-n 3", "", "--replay kills.txt --leases off"); v.broken() {
+			t.Errorf("%+v", v)
+		}
+	})
 	// The same drills of the same program without a bug break no promise, so that it is the bugs that are found.
 	seen := map[string]bool{}
 	for _, p := range plants() {
@@ -84,4 +91,32 @@ func TestPlantedBugsFail(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A log that is not synced survives SIGKILL and not a power failure. A drill finds that, too, but takes minutes to judge a heap
+// that has lost allocations.
+func TestPlantedUnsyncedLogNeedsAPowerFailure(t *testing.T) {
+	t.Setenv("DMALLOC_PLANT", "unsynced-log")
+	l := start(t, "-n", "3")
+	at, last := l.must("m 4").Address, 0
+	survives := func(faults ...string) bool {
+		for range 50 {
+			last++
+			l.must(fmt.Sprintf("w %s 4 %04d", at, last))
+		}
+		for _, f := range faults {
+			l.must(f)
+		}
+		return string(l.must("r "+at+" 4").Data) == fmt.Sprintf("%04d", last)
+	}
+	if !survives("kill 0", "kill 1 --for 10ms", "revive 0", "kill 2", "revive 2") {
+		t.Fatal("SIGKILL has lost a write")
+	}
+	// A torn file may keep all of its end, so one failure can be harmless.
+	for range 20 {
+		if !survives("kill all --power --for 10ms") {
+			return
+		}
+	}
+	t.Error("20 power failures have lost nothing")
 }

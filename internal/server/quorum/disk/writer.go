@@ -184,8 +184,10 @@ func (s *Store) commit() error {
 	if _, err := c.file.WriteAt(s.buf, c.End); err != nil {
 		return s.cutBack(c, err)
 	}
-	if err := c.file.Sync(); err != nil {
-		return beyondFull(err)
+	if !plantedUnsynced {
+		if err := c.file.Sync(); err != nil {
+			return beyondFull(err)
+		}
 	}
 	s.syncs.Add(1)
 	s.o.Synced(time.Since(begun), len(s.entries))
