@@ -100,6 +100,7 @@ var values = map[string]string{
 	"VALUE":     "table|json|csv for output, a duration such as 5s for timeout, auto|on|off for color, go-on|stop for errors, on|off for the others",
 	"--yes":     "do not ask first",
 	"--keep":    "keep the last COUNT that the cluster took by itself",
+	"--power":   "simulate a power failure: what was not synced is dropped or torn",
 	"--machine": "also the node's mapd, and so the pages that programs have there",
 	"--once":    "print one picture, and end",
 	"--follow":  "draw again whenever the picture changes, until the shell ends",
@@ -109,6 +110,7 @@ var values = map[string]string{
 	"A":         "a node's number; `nodes` lists them",
 	"B":         "another node's number",
 	"DURATION":  "a number with a unit: 50ms, 1.5s",
+	"SHARE":     "the share of replies to lose: more than 0%, up to 100%",
 	"PERCENT":   "the share of messages to lose: more than 0%, up to 100%",
 	"OFFSET":    "a signed number with a unit: +2s, -500ms",
 	"NUMBER":    "a whole number from 1",
@@ -125,7 +127,7 @@ var values = map[string]string{
 	"--acks":    "how many owners must have each change of the allocation before it is acknowledged; by default as `up --acks` says",
 	acksWords:   "most of the owners, or all of them",
 	"net":       "all allocations",
-	"all":       "all companies that the node owns",
+	"all":       "with `lead`, all companies that the node owns; with `kill`, all nodes",
 	nobody:      "nobody",
 	"company":   "only allocations with a block in this company",
 	"node":      "only allocations with a block that this node owns",
@@ -249,10 +251,10 @@ func registerVerbs() []verb {
 
 func clusterVerbs() []verb {
 	return []verb{
-		{name: "kill", forms: []string{"ID [--power] [--for DURATION] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, long: true,
+		{name: "kill", forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, long: true,
 			does: "kills a node's process with SIGKILL",
 			each: []string{
-				"kills a node's process, with SIGKILL or by a power failure",
+				"kills a node's process, or cuts its power",
 				"cuts the power of all nodes at once, and restarts them",
 			},
 			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up.",
