@@ -1,8 +1,9 @@
 package directory
 
 import (
-	"encoding/json"
+	"bytes"
 	"maps"
+	"strconv"
 
 	"dmalloc/message"
 )
@@ -19,8 +20,7 @@ func Announced(m *message.Message) int {
 	if m.Value != 0 {
 		return int(min(m.Value, 1<<16))
 	}
-	var said message.Node
-	if m.Op == message.BOOT && json.Unmarshal(m.Data, &said) == nil && said.Signs == "" {
+	if m.Op == message.BOOT && !bytes.Contains(m.Data, []byte(`"signs":`)) { // inside a JSON string the quotes would be escaped
 		return beforeSigning
 	}
 	return Unannounced
@@ -29,20 +29,26 @@ func Announced(m *message.Message) int {
 // Programs maps each node to the format that it announced at its last start.
 //
 // It is not replicated state: older programs do not record it, and all owners must reach the same state. So snapshots
-// omit it, no log entry's result depends on it, and a node may be missing. A Programs is never modified.
+// omit it, no log entry's result depends on it, and a node may be missing.
 type Programs map[message.NodeID]int
 
-// after returns p as it is after the directory has accepted m.
+// after records that the directory has accepted m, and returns the updated map.
 func (p Programs) after(m *message.Message) Programs {
-	var said message.Node
-	if m.Op != message.BOOT || json.Unmarshal(m.Data, &said) != nil {
+	if m.Op != message.BOOT {
 		return p
 	}
-	next := Programs{}
-	maps.Copy(next, p)
-	next[said.ID] = Announced(m)
-	return next
+	// Every program encodes the ID first. Reading it there saves decoding the JSON a second time.
+	digits, _, _ := bytes.Cut(bytes.TrimPrefix(m.Data, []byte(`{"id":`)), []byte(","))
+	id, err := strconv.ParseUint(string(digits), 10, 32)
+	if err != nil {
+		return nil // any node's entry may be out of date now
+	}
+	if p == nil {
+		p = Programs{}
+	}
+	p[message.NodeID(id)] = Announced(m)
+	return p
 }
 
-// Programs returns what the BOOT entries that this replica has applied since it was loaded announced.
-func (s *State) Programs() Programs { return s.programs }
+// Programs returns the formats announced in the BOOT entries that this replica has applied since it was loaded.
+func (s *State) Programs() Programs { return maps.Clone(s.programs) }
