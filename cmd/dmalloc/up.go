@@ -146,7 +146,7 @@ graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }. Nodes without a link send along 
 					return notStarted(err)
 				}
 			}
-			s.own = c.own
+			s.own, s.tokenFile = c.own, f.tokens
 			if !f.quiet && len(s.commands) == 0 && s.script == "" {
 				fmt.Fprintf(os.Stderr, "another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 			}
