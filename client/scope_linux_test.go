@@ -1,0 +1,263 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/client/mem"
+	formats "dmalloc/internal/core/directory"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/door"
+	"dmalloc/message"
+)
+
+// Every exported function that takes a context must refuse a transaction or a snapshot, unless it is listed here.
+var (
+	readsBoth = strings.Fields(`client.Heap.ReadAt client.Heap.TableGet client.Heap.TableList client.Heap.TableSave client.Heap.TableSend
+		client.Heap.TablePlace client.Heap.Document client.Heap.Documents client.Heap.Unsent client.Table.Get client.Table.GetVersion
+		client.Table.Keys client.Ref.Get client.Ref.Raw client.Heap.TableTidy
+		client.ForNodes.MirrorPlace`)
+	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.Tables client.Heap.Namespaces`)
+	changesInTx   = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
+		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
+		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
+	// These cannot return an error. They must send nothing.
+	silent = strings.Fields(`client.WithPast client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
+		client.ForNodes.Replica client.ForNodes.Applied client.ForNodes.Mapds client.ForNodes.AuditRegister client.ForNodes.Pieces`)
+)
+
+// scopeFixture is a heap with one of everything, and a value of each exported type whose methods take a context.
+type scopeFixture struct {
+	*testCluster
+	h         *client.Conn
+	block     message.Addr
+	snapshot  string
+	sent      atomic.Int64 // messages, orders and HTTP requests
+	functions map[string]reflect.Value
+}
+
+func newScopeFixture(t *testing.T) *scopeFixture {
+	t.Setenv(door.Variable, filepath.Join(t.TempDir(), "none")) // never another cluster's mapd
+	f := &scopeFixture{testCluster: startCluster(t, formats.Latest, 2, 64<<20), functions: map[string]reflect.Value{}}
+	ctx, h := f.ctx, f.dial()
+	f.h, f.block = h, ok(h.MallocNamed(ctx, 4096, "t"))(t).Address
+	f.makeTable(h, "t", "text", "int")
+	f.makeTable(h, "c", "content", "int")
+	ok(h.TablePut(ctx, "t", "t", []byte("1"), client.AnyVersion))(t)
+	ok(h.MakeNamespace(ctx, "n", message.Pager{}))(t)
+	ok(h.PutDocument(ctx, "n/d", &client.Document{}, client.AnyVersion))(t)
+	content := client.ContentOf[int](h.Heap, "c", 0)
+	ref := ok(content.Put(ctx, new(int)))(t)
+	f.snapshot = ok(h.Snap(ctx, ""))(t).ID
+
+	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { f.sent.Add(1) }))
+	t.Cleanup(web.Close)
+	control := client.NewControl("", client.Options{})
+	control.SetPipe(func(context.Context, *message.Message) (*message.Message, error) {
+		f.sent.Add(1)
+		return nil, io.EOF
+	})
+	offline := ok(copy.Open(ctx, filepath.Join(t.TempDir(), "copy"), f.dial(), copy.Options{}))(t)
+	t.Cleanup(func() { _ = offline.Close() })
+	for name, v := range map[string]any{
+		"client.Heap": h.Heap, "client.ForNodes": h.ForNodes, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
+		"client.Table": client.TableOf[string, int](h.Heap, "t"), "client.Content": content, "client.Ref": ref,
+		"copy.Copy": offline, "copy.Web": copy.HTTP([]string{web.URL}, ""), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
+	} {
+		for method, fn := range methodsOf(v) {
+			f.functions[name+"."+method] = fn
+		}
+	}
+	for name, fn := range map[string]any{
+		"client.Dial": client.Dial, "client.DialWith": client.DialWith, "client.WithPast": client.WithPast, "client.WithReceipts": client.WithReceipts,
+		"client.StillLeaving": client.StillLeaving, "copy.Open": copy.Open, "mem.Open": mem.Open,
+		"copy.OpenIn": func(ctx context.Context) error { // it cannot fail, so the copy does
+			c := copy.OpenIn(ctx, nil, copy.Kept{}, h, copy.Options{})
+			return c.Sync(f.ctx)
+		},
+	} {
+		f.functions[name] = reflect.ValueOf(fn)
+	}
+	return f
+}
+
+func methodsOf(v any) map[string]reflect.Value {
+	all, value := map[string]reflect.Value{}, reflect.ValueOf(v)
+	for i := range value.NumMethod() {
+		all[value.Type().Method(i).Name] = value.Method(i)
+	}
+	return all
+}
+
+// withContext lists the exported functions and methods of the client's packages whose first parameter is a context.
+func withContext(t *testing.T) (names []string) {
+	for _, path := range slices.Concat(ok(filepath.Glob("*.go"))(t), ok(filepath.Glob("*/*.go"))(t)) {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file := ok(parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution))(t)
+		for _, decl := range file.Decls {
+			fn, isFunc := decl.(*ast.FuncDecl)
+			if !isFunc || !fn.Name.IsExported() || len(fn.Type.Params.List) == 0 || types.ExprString(fn.Type.Params.List[0].Type) != "context.Context" {
+				continue
+			}
+			name := fn.Name.Name
+			if fn.Recv != nil {
+				receiver, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*"), "[")
+				name = receiver + "." + name
+			}
+			if ast.IsExported(name) {
+				names = append(names, file.Name.Name+"."+name)
+			}
+		}
+	}
+	return names
+}
+
+// call calls a function with valid arguments, and returns its error.
+func (f *scopeFixture) call(ctx context.Context, name string) (err error) {
+	defer func() { // so that the other functions are still tested
+		if p := recover(); p != nil {
+			f.t.Errorf("%s panics: %v", name, p)
+		}
+	}()
+	fn := f.functions[name]
+	change := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: f.block, Delta: 1}}}
+	usual := []any{f.block, "t", []byte("12345678"), uint64(8), 1, time.Second, message.CompanyID(1), message.New(message.STATUS), message.BOOT,
+		&client.Document{}, &client.DocumentEdit{}, new(int), []client.Seen{{Name: "n/d"}}, change, []message.NodeID{0}, []message.CompanyID{1},
+		message.Table{Name: "u"}, ring.Change{Op: message.GONE}, &message.Directory{}, &message.Mapping{}, strings.NewReader("1"), io.Discard}
+	special := f.arguments(name[strings.LastIndex(name, ".")+1:], name)
+	args := []reflect.Value{reflect.ValueOf(ctx)}
+	for i := 1; i < fn.Type().NumIn() && (!fn.Type().IsVariadic() || i < fn.Type().NumIn()-1); i++ {
+		typ := fn.Type().In(i)
+		fits := func(v any) bool { return reflect.TypeOf(v).AssignableTo(typ) }
+		arg := reflect.Zero(typ)
+		if at := slices.IndexFunc(special, fits); at >= 0 {
+			arg, special = reflect.ValueOf(special[at]), slices.Delete(special, at, at+1)
+		} else if at := slices.IndexFunc(usual, fits); at >= 0 {
+			arg = reflect.ValueOf(usual[at])
+		} else if typ.Kind() == reflect.Func {
+			arg = reflect.MakeFunc(typ, func([]reflect.Value) (out []reflect.Value) {
+				for i := range typ.NumOut() {
+					out = append(out, reflect.Zero(typ.Out(i)))
+				}
+				return out
+			})
+		}
+		args = append(args, arg)
+	}
+	out := fn.Call(args)
+	if len(out) == 0 {
+		return nil
+	}
+	last := out[len(out)-1]
+	if name == "client.Table.Keys" {
+		for _, last = range last.Seq2() {
+			break
+		}
+	}
+	err, _ = last.Interface().(error)
+	return err
+}
+
+// arguments are those that differ from the usual ones, each for the first parameter of its type.
+func (f *scopeFixture) arguments(method, name string) []any {
+	anyVersion := uint64(client.AnyVersion)
+	switch {
+	case name == "copy.Open":
+		return []any{filepath.Join(f.t.TempDir(), "copy")}
+	case strings.HasPrefix(name, "client.Dial"):
+		return []any{f.address}
+	}
+	return map[string][]any{
+		"Document": {"n/d"}, "PutDocument": {"n/d", anyVersion}, "EditDocument": {"n/d", anyVersion}, "DropDocument": {"n/d", anyVersion},
+		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "WhoWatches": {"n/d"},
+		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
+		"CompareAndSwap": {uint64(0)}, "Lease": {"read"}, "Past": {f.snapshot}, "Restore": {f.snapshot}, "CheckSnapshot": {f.snapshot},
+	}[method]
+}
+
+// state is all that a call could have changed in the heap.
+func (f *scopeFixture) state() string {
+	t, ctx := f.t, f.ctx
+	p := make([]byte, 8)
+	check(t, f.h.ReadAt(ctx, p, f.block))
+	all := []any{p, ok(f.h.Names(ctx))(t), slices.DeleteFunc(ok(f.h.Table(ctx, 0, 100))(t), func(a message.Allocation) bool { return a.State != message.Allocated })}
+	for _, table := range ok(f.h.Tables(ctx))(t) {
+		rows, _, err := f.h.TableList(ctx, table.Name, "", 100)
+		check(t, err)
+		all = append(all, table.Name, rows)
+	}
+	return string(message.JSON(all))
+}
+
+// SCOPE1, for every exported function and method. A new one fails this test until it refuses, or is listed as taking part.
+func TestEveryMethodJoinsOrRefuses(t *testing.T) {
+	f := newScopeFixture(t)
+	names := withContext(t)
+	for _, listed := range slices.Concat(readsBoth, readsSnapshot, changesInTx, silent) {
+		if !slices.Contains(names, listed) {
+			t.Errorf("%s is listed, but does not exist", listed)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		if !f.functions[name].IsValid() {
+			t.Errorf("%s takes a context; add it or its receiver to newScopeFixture", name)
+		}
+		return !f.functions[name].IsValid()
+	})
+	before, past := f.state(), ok(f.h.Past(f.ctx, f.snapshot))(t)
+	var logged atomic.Int64
+	f.h.SetTrace(func(e client.Event) {
+		if e.Message != nil && e.Message.Op != message.OK && e.Message.Op != message.FETCH { // FETCH reads the snapshot
+			f.sent.Add(1)
+			if e.Message.Op.Logged() && e.Message.Op != message.RESERVE {
+				logged.Add(1)
+			}
+		}
+	})
+	try := func(ctx context.Context, name, in string, joins bool) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // a derived context counts, too
+		defer cancel()
+		f.sent.Store(0)
+		logged.Store(0)
+		err := f.call(ctx, name)
+		refused := message.CodeOf(err) == message.InvalidArgument && strings.Contains(err.Error(), in)
+		switch {
+		case joins && (err != nil || logged.Load() > 0 || in == "snapshot" && f.sent.Load() > 0):
+			t.Errorf("%s should take part in a %s, but sent %d messages (%d changes) and returned: %v", name, in, f.sent.Load(), logged.Load(), err)
+		case !joins && (f.sent.Load() > 0 || !refused && !slices.Contains(silent, name)):
+			t.Errorf("%s should refuse a %s, but sent %d messages and returned: %v", name, in, f.sent.Load(), err)
+		}
+	}
+	abort := errors.New("abort")
+	for _, name := range names {
+		try(client.WithPast(f.ctx, past), name, "snapshot", slices.Contains(readsBoth, name) || slices.Contains(readsSnapshot, name))
+		if err := f.h.Atomically(f.ctx, func(tx *client.Tx) error {
+			try(tx, name, "transaction", slices.Contains(readsBoth, name) || slices.Contains(changesInTx, name))
+			return abort
+		}); !errors.Is(err, abort) {
+			t.Errorf("the transaction around %s: %v", name, err)
+		}
+	}
+	if after := f.state(); after != before {
+		t.Errorf("the heap has changed from\n%s\nto\n%s", before, after)
+	}
+	t.Logf("%d functions and methods", len(names))
+}
