@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -14,6 +15,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,7 +64,7 @@ func TestDrillOverHTTP(t *testing.T) {
 			t.Errorf("no scenario used %s", route)
 		}
 	}
-	if r := res.HTTP.Repeats; r.Soon == 0 || r.Later == 0 || r.OtherNode == 0 || res.HTTP.Filled == 0 || res.HTTP.OutOfMemory == 0 || res.HTTP.Probes == 0 || res.Progress == nil {
+	if r := res.HTTP.Repeats; r.Soon == 0 || r.Later == 0 || r.OtherNode == 0 || res.HTTP.Filled == 0 || res.HTTP.Probes == 0 || res.Progress == nil {
 		t.Errorf("a part of the workload did not run: %+v", res.HTTP)
 	}
 	if res.Command == nil || strings.Count(said, "https://127.0.0.1:") != 3 || !strings.Contains(said, "nodes: 127.0.0.1:") {
@@ -110,12 +112,19 @@ func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
 	}
 	forward := httputil.NewSingleHostReverseProxy(node)
 	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusServiceUnavailable) }
+	var answers atomic.Int64
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
 		case strings.HasSuffix(path, "/add"): // done twice
 			r.Header.Del("Idempotency-Key")
 		case r.Method == http.MethodDelete && strings.HasPrefix(path, "/v1/names/"): // acknowledged and lost
 			w.WriteHeader(http.StatusNoContent)
+			return
+		case r.Method == http.MethodPut && strings.HasPrefix(path, "/v1/jobs/"): // done once, but each repeat gets another answer
+			answer := httptest.NewRecorder()
+			forward.ServeHTTP(answer, r)
+			w.WriteHeader(answer.Code)
+			fmt.Fprintf(w, `{"sha256":"%d"}`, answers.Add(1))
 			return
 		case strings.HasSuffix(path, "-table/k"): // the condition is ignored
 			r.Header.Del("If-Match")
@@ -138,7 +147,7 @@ func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
 	for _, f := range findings {
 		got = append(got, f.Scenario+": "+f.Check)
 	}
-	for _, want := range []string{"memory: repeat", "memory: http", "renaming: http", "table: http", "listing: http"} {
+	for _, want := range []string{"jobs: repeat", "memory: http", "renaming: http", "table: http", "listing: http"} {
 		if !slices.Contains(got, want) {
 			t.Errorf("no finding %q among %q", want, findings)
 		}

@@ -26,10 +26,10 @@ type Figures struct {
 	Requests    int            `json:"requests"`          // attempts, without the probes
 	Unanswered  int            `json:"unanswered"`        // attempts that failed, timed out or were abandoned
 	Changes     int            `json:"changes"`           // distinct keyed requests
-	OutOfMemory int            `json:"out_of_memory"`     // changes that were refused for lack of space
+	OutOfMemory int            `json:"out_of_memory"`     // changes of scenarios that were refused for lack of space
 	Repeats     Repeats        `json:"repeats"`
 	Listings    int            `json:"listings"` // of tables, during and after transactions
-	Filled      int            `json:"filled"`   // how often the heap was made completely full
+	Filled      int            `json:"filled"`   // how often the filler took all the free space that it found
 	Probes      int            `json:"probes"`   // that succeeded
 	Rounds      map[string]int `json:"rounds"`   // that reached their end, by scenario
 	Routes      map[string]int `json:"routes"`   // answered requests, by route, without GET

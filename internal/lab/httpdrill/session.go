@@ -183,8 +183,8 @@ func (s *session) change(r request, statuses ...int) *exchange {
 	}
 	s.w.count(func(f *Figures) { f.Changes++ })
 	if x.status == http.StatusInsufficientStorage && r.method != http.MethodDelete { // removals must work on a full heap
-		s.w.count(func(f *Figures) { f.OutOfMemory++ })
 		if !slices.Contains(statuses, x.status) {
+			s.w.count(func(f *Figures) { f.OutOfMemory++ })
 			s.verify()
 			s.skip()
 		}
