@@ -3,9 +3,11 @@ package client
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	dice "math/rand/v2"
 	"sync"
+	"sync/atomic"
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
@@ -23,12 +25,13 @@ import (
 // requestKey is what all Heaps that work on one keyed request share.
 type requestKey struct {
 	id     message.ClientID
-	tables sync.Map // pinned definitions by name, as a *message.Directory with at most that table
+	stage  atomic.Uint64 // counts the calls of subkey, so that several changes on one Heap do not share their pins
+	tables sync.Map      // pinned definitions by name, as a *message.Directory with at most that table
 }
 
 // sub derives the client id for one step of the request.
 func (k *requestKey) sub(label string) message.ClientID {
-	sum := sha256.Sum256(append(k.id[:], label...))
+	sum := sha256.Sum256(append(binary.LittleEndian.AppendUint64(k.id[:], k.stage.Load()), label...))
 	return message.ClientID(sum[:len(k.id)])
 }
 
@@ -36,7 +39,8 @@ func (k *requestKey) sub(label string) message.ClientID {
 // the same id, even by another process, it is done once and has the same outcome. Draw the id at random and keep it until
 // the request has succeeded. Malloc then takes one company only, and fails with OutOfMemory if no company has enough room.
 //
-// docs/retries.md lists the changes that this covers, and says how long the cluster remembers an id.
+// docs/retries.md lists the changes that this covers, and says how long the cluster remembers an id. Other changes are
+// applied each time they are called.
 func (h *Heap) Idempotent(id message.ClientID) *Heap {
 	k := h.derive(id, true)
 	k.key = &requestKey{id: id}
@@ -73,11 +77,22 @@ func (h *Heap) subkey(label string) *Heap {
 	if h.key == nil {
 		return h
 	}
+	h.key.stage.Add(1)
+	h.key.tables.Clear()
 	return h.Idempotent(h.key.sub(label))
 }
 
 // pins says whether the request has a key, and the directory can store its lookups.
 func (h *Heap) pins() bool { return h.key != nil && directory.CanDeduplicate(h.directory()) == nil }
+
+// keyedInDirectory is pins for a change that relies on it, so it does not trust a cached directory of an older format.
+func (h *Heap) keyedInDirectory(ctx context.Context) (bool, error) {
+	if h.key == nil || h.pins() {
+		return h.key != nil, nil
+	}
+	_, err := h.decided(ctx)
+	return h.pins(), err
+}
 
 // isOutcome says whether err is nil or a final refusal. After other errors the same request may still succeed.
 func isOutcome(err error) bool {
@@ -148,6 +163,15 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 	return pinned(ctx, f.h, "caller: "+label, lookUp)
 }
 
+// CanRemember says whether a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
+// Unsupported means that the cluster needs an upgrade for that, and InvalidArgument that its registers are signed.
+func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
+	if register && f.h.directory().Settings.Signed {
+		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because its tag is certified for one writer; nothing was written; send it without the key")
+	}
+	return f.h.supports(ctx, directory.CanDeduplicate)
+}
+
 // Labels of the two steps of decideOnce.
 const (
 	commitLabel = "commit"
@@ -185,12 +209,12 @@ func (p *commitPoint) send(ctx context.Context, h *Heap, m *message.Message) err
 // If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
 // message that was applied.
 func decideOnce[T any](ctx context.Context, h *Heap, op message.Op, run func(*Heap) (T, error), resume func(*Heap, []byte) (T, error)) (v T, err error) {
-	if h.key == nil {
+	if keyed, err := h.keyedInDirectory(ctx); err != nil {
+		return v, err
+	} else if !keyed {
 		return run(h.unkeyed()) // a change inside another change is not that one's commit point
 	}
-	if err := h.supports(ctx, directory.CanDeduplicate); err != nil {
-		return v, err
-	}
+	h = h.subkey("change")
 	if v, found, err := recall[T](ctx, h, resultLabel); found || err != nil {
 		return v, err
 	}
@@ -202,10 +226,16 @@ func decideOnce[T any](ctx context.Context, h *Heap, op message.Op, run func(*He
 		if first == nil {
 			attempt := h.derive(newID(), false)
 			attempt.commits = &commitPoint{op, h.key.sub(commitLabel), dice.Uint64() | 1}
-			if v, err = run(attempt); err == nil || !isOutcome(err) {
+			if v, err = run(attempt); err == nil || ctx.Err() != nil && !isOutcome(err) {
 				return v, err
 			}
-			if first, err = h.sendRecord(ctx, commitLabel, message.RecordRefusal, nil, err); err != nil {
+			failed := err
+			if isOutcome(failed) {
+				first, err = h.sendRecord(ctx, commitLabel, message.RecordRefusal, nil, failed)
+			} else { // a concurrent attempt may be the cause: its restore, for example, replaces the companies
+				first, _ = h.sendRecord(ctx, commitLabel, message.RecordQuery, nil, nil)
+			}
+			if first == nil {
 				return v, err
 			}
 		}

@@ -37,11 +37,6 @@ func (h *Heap) Unname(ctx context.Context, name string) error {
 // SetName adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With away, SetName
 // removes the name, provided that it has the given address or that address is 0.
 func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error {
-	if f.h.key != nil {
-		if err := f.h.supports(ctx, directory.CanDeduplicate); err != nil {
-			return err
-		}
-	}
 	m := message.New(message.NAME)
 	m.Data = message.JSON(n)
 	if away {

@@ -113,8 +113,10 @@ func (h *Heap) wasRead(id message.RegisterID, got Register) (Register, error) {
 // InvalidArgument means that the value is too long, and Forbidden that this client is shut out. The text of any other error says whether the value may still appear.
 func (h *Heap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
-	if h.key != nil && len(value) <= message.MaxData {
-		return h.writeRegisterOnce(ctx, id, value)
+	if h.key != nil && len(value) <= message.MaxData && !h.directory().Settings.Signed { // a signed tag is certified for one writer
+		if h.supports(ctx, directory.CanDeduplicate) == nil {
+			return h.writeRegisterOnce(ctx, id, value)
+		}
 	}
 	return h.writeRegister(ctx, id, value)
 }
@@ -122,12 +124,7 @@ func (h *Heap) WriteRegister(ctx context.Context, address uint64, value []byte) 
 // writeRegisterOnce is WriteRegister for a keyed request. Replicas keep no log, so the directory pins the write's tag. Storing
 // the same tag again has no effect, however late it comes.
 func (h *Heap) writeRegisterOnce(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
-	if h.directory().Settings.Signed {
-		return message.Tag{}, message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because its tag is certified for one writer; nothing was written; send it without the key")
-	}
-	if err := h.supports(ctx, directory.CanDeduplicate); err != nil {
-		return message.Tag{}, err
-	}
+	h = h.subkey("register")
 	tag, err := pinned(ctx, h, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
 		old, err := h.readRegister(ctx, id)
 		switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -201,6 +202,11 @@ func (a *keyedAPI) repeat(t *testing.T, c keyedCase, key string) {
 		wg.Go(func() { answers[node] = a.send(node, request, headers...) })
 	}
 	wg.Wait()
+	for node, w := range answers { // attempts can obstruct each other; that is no outcome, and the client must repeat the request
+		if w.Code == http.StatusServiceUnavailable {
+			answers[node] = a.send(node, request, headers...)
+		}
+	}
 	first := outcomeOf(answers[0])
 	for node, w := range answers {
 		if w.Code != c.status || outcomeOf(w) != first {
@@ -360,4 +366,30 @@ func TestKeyedTableWritesInFormat5(t *testing.T) {
 	a.do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
 	a.repeat(t, keyedCase{"putValue", nil, "PUT /v1/tables/t/a 1", "", 200, []string{"PUT /v1/tables/t/a 2"}, "GET /v1/tables/t/a"}, "put")
 	a.repeat(t, keyedCase{"removeKey", nil, "DELETE /v1/tables/t/a", "", 204, []string{"PUT /v1/tables/t/a 3"}, "GET /v1/tables/t/a"}, "remove")
+}
+
+// A Heap from Idempotent makes every change that it is asked for, in every format, and keeps consecutive changes apart.
+func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
+	t.Parallel()
+	for _, format := range []int{5, directory.Latest} {
+		a, ctx := newKeyedAPI(t, format), t.Context()
+		k := a.nodes[0].heap.Idempotent(message.ClientID{1})
+		table := message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}
+		if err := k.Name(ctx, "block", must[message.Allocation](t)(k.Malloc(ctx, 8)).Address); err != nil {
+			t.Fatalf("format %d: %v", format, err)
+		}
+		must[message.Table](t)(k.MakeTable(ctx, table))
+		for _, key := range []string{"a", "b"} {
+			must[client.TableRow](t)(k.TableLoad(ctx, "t", key, strings.NewReader("1"), client.AnyVersion))
+			must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
+		}
+		a.do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
+		snapshot := must[client.Snapped](t)(k.Snap(ctx, ""))
+		if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.LeadFreely(ctx)); err != nil {
+			t.Errorf("format %d: %v", format, err)
+		}
+		if d := must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {
+			t.Errorf("format %d: left are %v, %v and %v", format, d.Snapshots, d.Tables, d.Names)
+		}
+	}
 }

@@ -62,6 +62,11 @@ func (c *call) heap(arguments ...any) (Heap, error) {
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, err
 	}
+	if c.route.catalog {
+		if err := c.directoryKeepsKey(); err != nil {
+			return nil, err
+		}
+	}
 	h := sha256.New()
 	for _, part := range append([]any{key, c.r.Method, c.r.URL.Path}, arguments...) {
 		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
@@ -71,6 +76,13 @@ func (c *call) heap(arguments ...any) (Heap, error) {
 		c.keyed = heap
 	}
 	return heap, nil
+}
+
+// directoryKeepsKey refuses a key that this cluster would not remember, because the sender relies on it.
+func (c *call) directoryKeepsKey() error {
+	ctx, cancel := c.context()
+	defer cancel()
+	return c.s.cfg.Heap.CanRemember(ctx, c.route.name == "writeRegister")
 }
 
 // lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a
