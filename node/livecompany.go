@@ -56,7 +56,7 @@ type liveRequest struct {
 
 // liveDrain waits until the log has all that it lacked at one moment.
 type liveDrain struct {
-	mark uint64
+	mark live.Mark
 	do   func()
 }
 
@@ -349,9 +349,7 @@ func (c *liveCompany) wrote(m, a *message.Message, renewed []string, still bool)
 		c.feed.add(&message.FeedRow{Key: []byte(key), Index: c.set.Tick(), Version: c.set.Clock(), Before: 1})
 	}
 	for i := range c.drains {
-		if again {
-			c.drains[i].mark = c.set.Mark()
-		}
+		c.set.Extend(&c.drains[i].mark, again)
 	}
 	left := c.drains[:0]
 	for _, d := range c.drains {

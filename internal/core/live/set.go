@@ -207,9 +207,25 @@ func (s *Set) enqueue(d *doc) {
 	}
 }
 
-// Mark names all that the log lacks now. Passed says whether each such document has been in the log since, or there was no room for it.
-func (s *Set) Mark() uint64            { return s.queued }
-func (s *Set) Passed(mark uint64) bool { return s.settled >= mark }
+// Mark stands for the changes that the log lacked at one moment.
+type Mark struct {
+	queued   uint64
+	inFlight bool // rows were under way then, and their documents may have had newer changes already
+}
+
+// Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each Kept.
+func (s *Set) Mark() Mark { return Mark{s.queued, s.out > 0} }
+
+// Extend makes m cover the documents that Kept has queued again, if they may still have changes from before m. again is Kept's
+// result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
+func (s *Set) Extend(m *Mark, again bool) {
+	if again || m.inFlight {
+		*m = Mark{queued: s.queued}
+	}
+}
+
+// Passed reports whether each change before m is in the log, or the log had no room for it.
+func (s *Set) Passed(m Mark) bool { return s.settled >= m.queued }
 
 // become has a document be another one.
 func (s *Set) become(d *doc, version uint64, value []byte) {

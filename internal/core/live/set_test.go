@@ -3,6 +3,7 @@ package live
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -189,6 +190,40 @@ func TestLateRows(t *testing.T) {
 		lost, _ := b.set.Kept(b.apply(late).Data)
 		if _, value := b.load(key); string(value) != "new" || !slices.Equal(lost, []string{key}) {
 			t.Fatalf("%q, %q", value, lost)
+		}
+	})
+}
+
+// A mark passes only when the log has the changes before it, and it does pass although the document changes during every write-back.
+func TestMarkUnderConstantChanges(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		b := &bed{T: t, c: company.New(company.Config{ID: 1, Base: message.CompanyID(1).Base(), Limit: message.CompanyID(1).Base() + 1<<30, Capacity: 1 << 20})}
+		b.lead()
+		acknowledged := map[string]uint64{}
+		change := func() {
+			key := rapid.SampledFrom(b.keys()).Draw(t, "key")
+			step := b.set.Judge(message.New(message.CHANGE), []message.Item{{Kind: message.SetKey, Key: []byte(key), Value: 1, Data: []byte("x")}}, 0, nil)
+			acknowledged[key] = b.set.Accept(&step).Version
+		}
+		m := message.New(message.PAGEOUT)
+		m.Term = b.term
+		change()
+		m.Data, _ = b.set.Out(1000)
+		change()
+		mark, want := b.set.Mark(), maps.Clone(acknowledged)
+		for round := 0; !b.set.Passed(mark); round++ {
+			if round == 2 {
+				t.Fatal("the mark has not passed after two write-backs")
+			}
+			change()
+			_, again := b.set.Kept(b.apply(m).Data)
+			b.set.Extend(&mark, again)
+			m.Data, _ = b.set.Out(1000)
+		}
+		for key, version := range want {
+			if logged, _ := b.load(key); logged < version {
+				t.Fatalf("the log has %q at version %d, and %d was acknowledged before the mark", key, logged, version)
+			}
 		}
 	})
 }
