@@ -3,6 +3,7 @@ package client
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"dmalloc/internal/core/document"
 )
@@ -37,5 +38,11 @@ func idsOfEdit(e *DocumentEdit) func() string {
 	return derivedIDs(func() []byte { return document.AppendEdit(nil, e) })
 }
 
-// idsOfKey generates the ids of a keyed request.
-func (h *Heap) idsOfKey() func() string { return derivedIDs(func() []byte { return h.id[:] }) }
+// idsOfKey generates the ids for the next change of a keyed request. They differ from those of its other changes, and a repetition
+// of the same calls gets the same ones.
+func (h *Heap) idsOfKey() func() string {
+	issued, nth := h.seqs.position()
+	return derivedIDs(func() []byte {
+		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(slices.Clone(h.id[:]), issued), nth)
+	})
+}

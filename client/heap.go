@@ -261,6 +261,7 @@ type sequence struct {
 	low     uint64
 	pending map[uint64]struct{}
 	kept    uint64 // one of pending: the request is over, but may be asked again; 0: none
+	asked   uint64 // calls of position since the last number was given out
 }
 
 // keepsFor is how many requests later the number of one that may be asked again is given back: a company answers nothing that
@@ -274,6 +275,7 @@ func (s *sequence) begin() (seq, low uint64) {
 	defer s.mu.Unlock()
 	seq = s.next
 	s.next++
+	s.asked = 0
 	s.pending[seq] = struct{}{}
 	if s.kept != 0 && seq-s.kept > keepsFor {
 		s.finish(s.kept)
@@ -289,6 +291,15 @@ func (s *sequence) issued() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.next - 1
+}
+
+// position returns a pair that no other call gets: issued, and a count that tells concurrent callers apart. The count restarts with
+// each number, so a call that failed before it sent anything does not shift the positions of later requests.
+func (s *sequence) position() (issued, nth uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asked++
+	return s.next - 1, s.asked
 }
 
 func (s *sequence) end(seq uint64) {

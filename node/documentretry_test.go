@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -103,5 +104,66 @@ func TestForgottenInsertionIsNotRepeated(t *testing.T) {
 	must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", insertion("e", "once"), client.AnyVersion))
 	if d, _, err := heap.Document(ctx, "cursors/a"); err != nil || len(d.Entries) != 2 {
 		t.Errorf("%s, %v", texts(d), err)
+	}
+}
+
+// Several changes on one Idempotent heap get different generated ids, and a repetition of the sequence gets the same ones.
+func TestSeveralDocumentChangesUnderOneKey(t *testing.T) {
+	t.Parallel()
+	h, ctx := smallLiveHeap(t, directory.Latest)
+	heap := h.nodes[0].heap
+	must[message.Table](t)(heap.MakeNamespace(ctx, "todo", message.Pager{}))
+	for i, ns := range []string{"todo", "cursors"} {
+		run := func() (outcomes []string) {
+			k := heap.Idempotent(message.ClientID{1, byte(i)})
+			note := func(e client.Edited) { outcomes = append(outcomes, fmt.Sprint(e.Rev, " ", e.Hash)) }
+			for _, text := range []string{"one", "two", "two"} {
+				note(must[client.Edited](t)(k.EditDocument(ctx, ns+"/edited", insertion("", text), client.AnyVersion)))
+			}
+			for _, id := range []string{"/a", "/b"} {
+				note(must[client.Edited](t)(k.PutDocument(ctx, ns+id, &client.Document{Entries: insertionEntries("put")}, client.AnyVersion)))
+			}
+			return outcomes
+		}
+		if first, again := fmt.Sprint(run()), fmt.Sprint(run()); again != first {
+			t.Errorf("%s: the outcomes were %s, and now are %s", ns, first, again)
+		}
+		ids := map[string]bool{}
+		for _, id := range []string{"/edited", "/a", "/b"} {
+			d, _, err := heap.Document(ctx, ns+id)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range d.Entries {
+				ids[e.ID] = true
+			}
+		}
+		if len(ids) != 5 {
+			t.Errorf("%s: 5 entries were stored, and the documents have %d different ones", ns, len(ids))
+		}
+	}
+}
+
+// Concurrent edits on one Idempotent heap are all applied.
+func TestConcurrentEditsUnderOneKey(t *testing.T) {
+	t.Parallel()
+	h, ctx := smallLiveHeap(t, directory.Latest)
+	k := h.nodes[0].heap.Idempotent(message.ClientID{1})
+	const edits = 16
+	var all sync.WaitGroup
+	for range edits {
+		all.Go(func() {
+			if _, err := k.EditDocument(ctx, "cursors/a", insertion("", "same"), client.AnyVersion); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+	d, _, err := h.nodes[0].heap.Document(ctx, "cursors/a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(d.Entries) != edits {
+		t.Errorf("the document has %d of %d entries", len(d.Entries), edits)
 	}
 }
