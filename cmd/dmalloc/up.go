@@ -225,7 +225,7 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	}
 	if dot != "" {
 		if err := f.network(&cfg, dot); err != nil {
-			return cfg, exit{exitUsage, err}
+			return cfg, exit{exitUsage, topologyError{err}}
 		}
 	}
 	if f.hostfile != "" {
@@ -253,6 +253,11 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	}
 	return cfg, nil
 }
+
+// topologyError marks an error in reading DOTFILE.
+type topologyError struct{ error }
+
+func (e topologyError) Unwrap() error { return e.error }
 
 // network reads the links from a DOT file, and the number of nodes, where nothing else says it.
 func (f *upFlags) network(cfg *cluster.Config, dot string) error {
@@ -360,6 +365,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	cfg.Retire = func(ctx context.Context, id message.NodeID, incarnation uint64) error {
 		return c.heap.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: incarnation})
 	}
+	cfg.LeaderlessOwners = c.leaderlessOwners
 	cfg.Registry = func() cluster.Registry {
 		if h := c.registry.Load(); h != nil {
 			return h
@@ -394,7 +400,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		if !old { // a new cluster has nothing to repair
 			return nil, fmt.Errorf("gave up after a minute: %s", leaderless)
 		}
-		cfg.Notice(leaderless + "; `status` shows what is missing. Use `revive` for nodes that still have their files, and `recover` if a majority is lost for good")
+		cfg.Notice(leaderless + "; " + repairAdvice(c.leaderlessOwners(ctx) != nil, cfg.Data))
 	}
 	listening, stop := context.WithCancel(context.Background())
 	c.listen = stop

@@ -67,3 +67,32 @@ func describeLeaderless(companies []client.Company) string {
 	}
 	return "companies " + strings.Join(ids, ", ") + " have no leader"
 }
+
+// statusWait bounds one query for the directory's leader, since a paused node never responds.
+const statusWait = 5 * time.Second
+
+// leaderlessOwners returns the directory's owners while it has no leader, and nil if it has one or if that is unknown.
+func (c *running) leaderlessOwners(ctx context.Context) []message.NodeID {
+	heap := c.registry.Load()
+	if heap == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusWait)
+	defer cancel()
+	companies, err := heap.Companies(ctx)
+	if err != nil || len(companies) == 0 || companies[0].Leader != nil {
+		return nil
+	}
+	return companies[0].Owners
+}
+
+// repairAdvice says how to repair companies without a leader. Both `recover` and `revive --wipe` write to the directory, so they
+// cannot repair the directory itself.
+func repairAdvice(directoryDown bool, data string) string {
+	if !directoryDown {
+		return "`status` shows what is missing. Use `revive` for nodes that still have their files, and `recover` if a majority is lost for good"
+	}
+	return fmt.Sprintf("while the directory (company 0) has no leader, neither `revive --wipe` nor `recover` can work. "+
+		"Put the files of its dead owners back and `revive` them; `status` shows which. If the files are lost for good, exit and rescue a snapshot: "+
+		"`dmalloc snap ls --data %[1]s`, `dmalloc snap save ID FILE --data %[1]s`, then `dmalloc up --restore FILE` with a new --data directory", data)
+}

@@ -129,6 +129,11 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	if progress == nil {
 		progress = func(string) {}
 	}
+	if wipe {
+		if err := l.checkWipe(ctx, id); err != nil {
+			return err
+		}
+	}
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil {

@@ -91,6 +91,8 @@ type Config struct {
 	Notice   func(string)   // something happened that nobody asked for; must not wait
 	// Retire tells the directory that a node lost its disk and comes back under a new incarnation.
 	Retire func(ctx context.Context, id message.NodeID, incarnation uint64) error
+	// LeaderlessOwners returns the directory's owners while it has no leader. It returns nil if it has one, or if that is unknown.
+	LeaderlessOwners func(ctx context.Context) []message.NodeID
 	// Registry is the directory's side of nodes that come and go; nil as long as it cannot be asked. Without it
 	// none can.
 	Registry func() Registry

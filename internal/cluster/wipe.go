@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// checkWipe refuses a wipe that could never finish. The directory must record a wipe, which takes a majority of its owners with
+// their files. The check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
+func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
+	l.mu.Lock()
+	m, err := l.member(id)
+	if err == nil {
+		err = m.revivable()
+	}
+	l.mu.Unlock()
+	if err != nil || l.cfg.LeaderlessOwners == nil {
+		return err
+	}
+	owners := l.cfg.LeaderlessOwners(ctx)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	intact := len(owners)
+	for _, m := range l.nodes {
+		lost := m.id == id || slices.Contains(l.kept.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
+		if lost && slices.Contains(owners, m.id) {
+			intact--
+		}
+	}
+	if len(owners) == 0 || 2*intact > len(owners) {
+		return nil
+	}
+	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, and only %d of its %d owners would have their files. "+
+		"Put the missing files back and use `revive` without --wipe, or rescue a snapshot with `dmalloc snap ls --data DIR`, `dmalloc snap save ID FILE --data DIR` and `dmalloc up --restore FILE`",
+		id, intact, len(owners))
+}
