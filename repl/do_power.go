@@ -45,6 +45,26 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 		return result{}, err
 	}
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)
-	s.back(c)
-	return result{text: fmt.Sprintf("all nodes lost power; they are back and have caught up, after %v\n", took)}, nil
+	dead := s.deadNodes(c)
+	if len(dead) == 0 {
+		return result{text: fmt.Sprintf("all nodes lost power; they are back and have caught up, after %v\n", took)}, nil
+	}
+	text := fmt.Sprintf("all running nodes lost power; they are back and have caught up, after %v\n", took)
+	for _, id := range dead {
+		text += fmt.Sprintf("node %[1]s was already dead; `revive %[1]s` starts it\n", id)
+	}
+	return result{text: text, fields: []field{{"already_dead", dead}}}, nil
+}
+
+// deadNodes lists the dead nodes, or none if the query fails. Like back, it refreshes the addresses of restarted nodes.
+func (s *Shell) deadNodes(c *call) (dead []message.NodeID) {
+	ctx, cancel := c.once()
+	defer cancel()
+	nodes, _ := s.heap.Nodes(ctx)
+	for _, n := range nodes {
+		if n.State == "dead" {
+			dead = append(dead, n.ID)
+		}
+	}
+	return dead
 }

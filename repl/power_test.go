@@ -26,6 +26,7 @@ func TestKillByPower(t *testing.T) {
 		"kill 2 --power --for 5s":        "node 2 lost power, for 5s",
 		"kill all --power":               "all nodes lost power; they are back",
 		"kill all --power --for 2m":      "off for 2m0s",
+		"kill 2; kill all --power":       "node 2 was already dead; `revive 2` starts it",
 		"kill all":                       "needs --power",
 		"kill all --power --machine":     "does not take --machine",
 		"kill all --power --for nothing": "is not a length",
