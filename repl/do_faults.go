@@ -114,7 +114,13 @@ func (c *call) lasting() (words []string, lasts time.Duration, err error) {
 	for _, w := range c.args {
 		words = append(words, w.text)
 	}
-	if c.flags["--for"] != (len(words) > need) {
+	if !c.flags["--for"] && len(words) > need {
+		if _, err := time.ParseDuration(words[need]); err == nil {
+			return nil, 0, c.usage("%s is one argument too many; to limit the fault's duration, write --for %s", message.Quote(words[need]), words[need])
+		}
+		return nil, 0, c.usage("%s is one argument too many", message.Quote(words[need]))
+	}
+	if c.flags["--for"] && len(words) <= need {
 		return nil, 0, c.usage("--for needs a duration after it, at the end of the line, as in %s ... --for 5s", c.verb.name)
 	}
 	if !c.flags["--for"] {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"slices"
@@ -62,7 +63,7 @@ DMALLOC_CONNECT (one node), DMALLOC_NODES and DMALLOC_HTTP (all nodes, separated
 standard error. If it still runs 10 seconds (--stuck) after the faults, it gets SIGTERM, and 5 seconds later SIGKILL.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			args, _ = splitAtDash(cmd, args)
-			return cobra.MaximumNArgs(1)(cmd, args)
+			return suggestDash(cmd, args, cobra.MaximumNArgs(1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s := sessionFlags{output: output, timeout: 5 * time.Second, color: "auto", yes: true, tokenFile: up.tokens}
@@ -96,6 +97,9 @@ standard error. If it still runs 10 seconds (--stuck) after the faults, it gets 
 				up.registers = "signed"
 			}
 			cfg, err := up.config(strings.Join(args, ""))
+			if errors.As(err, new(topologyError)) {
+				return exit{exitUsage, suggestDash(cmd, args, err)}
+			}
 			if err != nil {
 				return err
 			}

@@ -99,6 +99,14 @@ func splitAtDash(cmd *cobra.Command, args []string) (own, rest []string) {
 	return args, nil
 }
 
+// suggestDash adds a hint to an error about a drill's arguments, which may be a command that lacks the -- before it.
+func suggestDash(cmd *cobra.Command, args []string, err error) error {
+	if err == nil || cmd.ArgsLenAtDash() >= 0 {
+		return err
+	}
+	return fmt.Errorf("%v. To run a command during the drill, put -- before it: dmalloc drill [flags] -- %s", err, strings.Join(args, " "))
+}
+
 // checkProgram refuses a program that cannot be found, before a cluster is started for it.
 func checkProgram(argv []string) error {
 	if len(argv) == 0 {
