@@ -249,8 +249,8 @@ func (s *shelf) explainFull(err error, a *message.Message, c message.CompanyID, 
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	return message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; remove documents, keys or allocations that lie there, as companies and who tell",
-		s.called(key), c, message.SizeText(a.Value))
+	return message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; free space in company %s; `companies` shows its usage",
+		s.called(key), c, message.SizeText(a.Value), c)
 }
 
 func conflict(is, when uint64) error {

@@ -75,7 +75,7 @@ func TestDrillOverHTTP(t *testing.T) {
 func TestDrillFailsWithItsCommand(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	// The shell in the background waits for input for ever, in a session of its own.
+	// The shell in the background waits for input forever, in a session of its own.
 	const program = `sleep 600 | setsid "$0" shell & exit 5`
 	res, said, status := drillResult(t, dir, "drill", "-q", "-o", "json", "-n", "3", "--for", "1s", "--faults", "slow", "--", "sh", "-c", program, binary)
 	if status != exitFailed || len(res.Findings) != 1 || res.Findings[0].Check != drill.CommandFailed || res.Command.Status != 5 {

@@ -20,7 +20,7 @@ func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refus
 		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
 			code := message.Retry
 			if transacts(m.Op) {
-				code = message.Conflict // two that wait for each other would wait for ever
+				code = message.Conflict // two that wait for each other would deadlock
 			}
 			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.by.txn, l.by.home)
 			r.Txn, r.Value = l.by.txn, uint64(l.by.home)

@@ -55,7 +55,7 @@ func (e *Entry) verified() bool {
 	return e.hasGeneratedSig() && withChecksum(e.Sig[:sigPrefix], e) == e.Sig
 }
 
-// HashCovers reports whether the hash of d depends on all of its content, so that it can stand in for a version in a condition. It
+// HashCovers reports whether the hash of d depends on all of its content, so that it can replace a version in a condition. It
 // does not if d has links, which the hash confuses or omits, or an entry whose sig says nothing about its content.
 func HashCovers(d *Document) bool {
 	return d.Head == "" && d.Next == "" && d.Prev == "" && !slices.ContainsFunc(d.Entries, func(e Entry) bool { return !e.verified() })

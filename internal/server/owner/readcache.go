@@ -21,7 +21,7 @@ const (
 	slowReadShare = 10
 )
 
-// readCache is a log that keeps slow reads from blocking elections for ever. Dragonboat reads the log in the goroutine that
+// readCache is a log that keeps slow reads from blocking elections forever. Dragonboat reads the log in the goroutine that
 // also votes and sends heartbeats, and it always reads whole records, which can be several MiB. Two kinds of reads repeat:
 //
 //   - The term of an entry. After a start, Raft looks up that of the last entry for every vote and for every log line, even
