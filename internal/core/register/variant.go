@@ -124,6 +124,7 @@ func (o *Operation) wrongSettle() ([]Request, bool) {
 func (o *Operation) wrongResend() ([]Request, bool) {
 	switch {
 	case o.planted.has(newTagOnRetry) && o.purpose == writing && o.kind == Put:
+		o.chosen = false
 		return o.first(), true
 	case o.planted.has(quorumOfAlive):
 		o.suspected = o.Waiting()
