@@ -67,7 +67,7 @@ func TestHelpExamples(t *testing.T) {
 		"commit": "begin", "abort": "begin", "disk full 2": "kill 2", "corrupt 2": "kill 2", "corrupt 2 --seed 7": "kill 2",
 		"release 0x500000001000": "lease 0x500000001000 w", "release _": "lease _ w",
 		"page 0x500000001000": "map 0x500000001000", "receipt": "set receipts on; add 0x500000001000 1"}
-	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill 2 --yes": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
+	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill 2 --yes": "revive 2", "kill 2 --power": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
 		"disk full 2": "heal; revive 2", "corrupt 2": "revive 2 --wipe --yes", "corrupt 2 --seed 7": "revive 2 --wipe --yes",
 		"kill 2 --for 5s": "revive 2", "pause 1 --for 5s": "resume 1", "partition 0,1|2": "heal", "partition 0>1": "heal", "partition 0|1|2 --for 5s": "heal"}
 	lines := []string{"m 12k"}
