@@ -13,7 +13,7 @@ type Line struct {
 	Prompt string // may hold colours
 	Text   []rune // a byte that is no UTF-8 stands there as Byte says
 	Pos    int    // the cursor stands before this rune
-	Hint   string // grey, behind the text; left out where it does not fit
+	Hint   string // grey, after the text. Of its alternatives, separated by " | ", only the leading ones that fit are shown
 	Below  string // on a row of its own
 }
 
@@ -184,8 +184,9 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 		b = append(b, Clip(l.Below, width-1)...)
 		under++
 	} else if rows.at == last && l.Pos == len(l.Text) {
-		if n := runewidth.StringWidth(l.Hint); n > 0 && n < width-rows.end {
-			b = append(b, "\x1b[90m"+l.Hint+"\x1b[0m"...)
+		hint := fitHint(l.Hint, width-rows.end-1)
+		if n := runewidth.StringWidth(hint); n > 0 {
+			b = append(b, "\x1b[90m"+hint+"\x1b[0m"...)
 			b = append(b, fmt.Sprintf("\x1b[%dD", n)...)
 		}
 		return b
@@ -217,4 +218,12 @@ func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
 		b = append(b, strings.Repeat(" ", width-col)...) // a terminal would break ^A or \x80 in two
 	}
 	return b
+}
+
+// fitHint drops alternatives from the end of a hint until it fits into the given number of columns.
+func fitHint(hint string, columns int) string {
+	for hint != "" && runewidth.StringWidth(hint) > columns {
+		hint = hint[:max(0, strings.LastIndex(hint, " | "))]
+	}
+	return hint
 }

@@ -150,3 +150,11 @@ func TestScreen(t *testing.T) {
 		}
 	})
 }
+
+func TestFitHint(t *testing.T) {
+	for columns, want := range map[int]string{-1: "", 1: "", 2: "ID", 7: "ID", 8: "ID | all", 12: "ID | all | -"} {
+		if got := fitHint("ID | all | -", columns); got != want {
+			t.Errorf("%d columns: got %q, want %q", columns, got, want)
+		}
+	}
+}
