@@ -17,6 +17,11 @@ func (c *Company) noRoom(size uint64) Result {
 }
 
 func (c *Company) malloc(e *entry, m *message.Message) Result {
+	if len(m.Data) > 0 { // in every format: after an upgrade, a new leader may log the retry before it learns of that
+		if p, ok := c.tags.pending.Get(&pendingName{request: message.Txn{Client: m.Client, Seq: m.Seq}}); ok {
+			return c.awaitName(p)
+		}
+	}
 	if named(e, m) {
 		if answer := c.admitNamed(m); answer != nil {
 			return *answer

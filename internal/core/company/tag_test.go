@@ -82,6 +82,21 @@ func TestNamedAllocationIsInvisibleUntilConfirmed(t *testing.T) {
 	}
 }
 
+// Just after an upgrade, a new leader that has not learned of it logs the retry without a format.
+func TestPendingNameIsFoundInEveryFormat(t *testing.T) {
+	d := newTagged(t)
+	request := withName(malloc(64), 1)
+	p := d.must(message.Retry, request)
+	d.next++
+	if r := d.Apply(d.next, &message.Batch{Node: 2, Messages: []*message.Message{request}}).Results[0]; r.Code != message.Retry || r.Token != p.Token {
+		t.Fatalf("the retry got %+v, want the pending allocation at %s", r, p.Address)
+	}
+	d.must(message.Done, decideName(p, message.Done))
+	if r := d.must(message.Done, request); r.Address != p.Address || d.Status().Count != 1 {
+		t.Errorf("the repetition got %+v, and there are %d allocations", r, d.Status().Count)
+	}
+}
+
 func TestRejectedNameAllocatesNothing(t *testing.T) {
 	txn := message.Txn{Client: message.ClientID{9}, Seq: 1}
 	outcome := msg(message.OUTCOME, func(m *message.Message) { m.Txn = txn })
