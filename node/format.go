@@ -14,12 +14,14 @@ const logsMore = 5
 // formatTime is how long a node waits for the directory before it refuses a request because of the format.
 const formatTime = time.Second
 
-// formatFor returns the oldest format whose programs can all apply m to a company of the heap, and what older formats
-// lack. It returns 0 if every format has it. The directory checks its own operations when it applies them.
+// formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
+// returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
 	switch m.Op {
 	case message.TAG:
 		return 6, "names are not tied to allocations"
+	case message.RECORD:
+		return 6, "the directory stores no answers"
 	case message.MALLOC, message.RESERVE, message.COMMIT:
 		if m.Length != 0 {
 			return logsMore, "allocations have no acks of their own"

@@ -15,11 +15,11 @@ func TestEveryLoggedOperationHasAFormat(t *testing.T) {
 			message.DROP, message.FINISH, message.TERM, message.CAS, message.ADD, message.LEASE, message.RELEASE, message.EXPIRE, message.CAPACITY,
 			message.RUN, message.CLAIM, message.SETTLE}, // runs are a setting, which format 3 refuses
 		5: {message.SNAP, message.CHANGE, message.PLEDGE, message.FULFIL, message.PAGEOUT, message.MAP},
-		6: {message.TAG},
+		6: {message.TAG, message.RECORD},
 		byDirectory: {message.BOOT, message.REPLACE, message.RETIRE, message.REGCHANGE, message.REGDONE, message.JOBADD, message.JOBDROP,
 			message.ADMIT, message.DISMISS, message.GONE, message.MOVE, message.FOUND, message.RECOVER, message.NAME, message.UPGRADE,
 			message.KEEP, message.FORGET, message.RESTORE, message.SCHEDULE, message.MASTER, message.TABLEADD, message.TABLEDROP,
-			message.REGKEY, message.RECORD},
+			message.REGKEY},
 	} {
 		for _, op := range ops {
 			decided[op] = format
@@ -33,6 +33,21 @@ func TestEveryLoggedOperationHasAFormat(t *testing.T) {
 			t.Errorf("%s: logged %v, listed %v; decide which format it needs, in formatFor and here", op, op.Logged(), listed)
 		case got != max(want, 0):
 			t.Errorf("%s needs format %d, and formatFor says %d", op, want, got)
+		}
+	}
+}
+
+// The released program of format 5 would skip a whole batch that has an operation of format 6.
+func TestFormat5LogsNoNewerOperation(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version, s.Replicas, s.RegisterReplicas = 5, 1, 1 })
+	for op, company := range map[message.Op]message.CompanyID{message.TAG: 1, message.RECORD: 0} {
+		m := message.New(op)
+		m.Company, m.Address = company, message.CompanyID(1).Base()+message.PageSize
+		answer := make(chan *message.Message, 1)
+		h.any().Handle(m, func(a *message.Message) { answer <- a })
+		if a := <-answer; a.Status != message.Unsupported || a.Index != 0 {
+			t.Errorf("%s in format 5: %v", op, a)
 		}
 	}
 }

@@ -68,7 +68,9 @@ func (n *Node) sensible(m *message.Message, reply func(*message.Message)) bool {
 func directoryLogged(n *Node, m *message.Message, reply func(*message.Message)) {
 	m.Company = 0
 	if r := n.host.Replica(0); r != nil {
-		r.Do(m, reply)
+		if n.may(m, reply) {
+			r.Do(m, reply)
+		}
 		return
 	}
 	n.elsewhere(m, reply)
