@@ -113,9 +113,17 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		return message.Errorf(message.OutOfMemory, "%s do not fit: all companies together hold %s; ask for less, or add a node with node add", message.SizeText(size), message.SizeText(sum))
 	}
 	h.mu.Lock()
-	most := h.spaces()[0]
+	all := h.spaces()
 	h.mu.Unlock()
-	return message.Errorf(message.OutOfMemory, "no company has %s free, and a request with a key stays within one company; the largest free piece is about %s, in company %s (nodes %s); ask for less, or without the key",
+	var free uint64
+	for _, s := range all {
+		free += s.bytes
+	}
+	if free < size { // the key is not the obstacle
+		return full(size, all)
+	}
+	most := all[0]
+	return message.Errorf(message.OutOfMemory, "no company has %s free, and a request with a key stays within one company; the largest free piece is about %s, in company %s (nodes %s); ask for less, or send the request without the key",
 		message.SizeText(size), message.SizeText(most.bytes), most.id, list(most.nodes))
 }
 
