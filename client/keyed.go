@@ -18,7 +18,8 @@ import (
 // messages and lookups, so a repetition gets the first outcome only if it takes the same path. Three rules ensure that:
 //
 //   - What a request looks up before its commit point (a name, a table, a snapshot id) is pinned: the directory stores the
-//     first result under the key, and repetitions use that one.
+//     first result under the key, and repetitions use that one. It refuses them once the company that a pinned address or
+//     table lies in has been restored or recovered.
 //   - After a remembered refusal, only the refusal decides whether another message is sent. A fresh read never does.
 //   - Steps that must run again in each attempt, such as holding companies for a snapshot, are sent without the key.
 
@@ -104,11 +105,16 @@ func isOutcome(err error) bool {
 	return true
 }
 
+func (h *Heap) newRecord(label string, step uint64, data []byte) *message.Message {
+	m := message.New(message.RECORD)
+	m.Client, m.Seq, m.Low, m.Value, m.Data = h.key.sub(label), 1, 1, step, data
+	return m
+}
+
 // sendRecord sends a RECORD for one step of the request. It returns the stored answer, which may be a refusal, or nil if a query
 // found none.
 func (h *Heap) sendRecord(ctx context.Context, label string, step uint64, data []byte, refusal error) (*message.Message, error) {
-	m := message.New(message.RECORD)
-	m.Client, m.Seq, m.Low, m.Value, m.Data = h.key.sub(label), 1, 1, step, data
+	m := h.newRecord(label, step, data)
 	if refusal != nil {
 		a := m.Fail(refusal)
 		m.Value, m.Size, m.Data = message.RecordRefusal, uint64(a.Status), []byte(a.Text)
@@ -154,8 +160,51 @@ func pinned[T any](ctx context.Context, h *Heap, label string, f func() (T, erro
 	return decodePinned[T](a)
 }
 
+// pinnedIn is pinned for a lookup in the heap. f also returns the company that it has found something in, from a directory that
+// was read before the company answered. That is nil for a snapshot, which cannot change.
+func pinnedIn[T any](ctx context.Context, h *Heap, label string, f func() (T, *message.Company, error)) (T, error) {
+	v, c, err := f()
+	if err != nil || c == nil || !h.pins() {
+		return pinned(ctx, h, label, func() (T, error) { return v, err })
+	}
+	m := h.newRecord(label, message.RecordLookup, message.JSON(v))
+	m.Size, m.Length = uint64(c.ID), c.Generation
+	a, err := h.again(ctx, 0, m)
+	if err != nil {
+		return v, err
+	}
+	return decodePinned[T](a)
+}
+
+// homeIn returns the company of an address, or nil if d has none.
+func homeIn(d *message.Directory, a message.Addr) *message.Company {
+	if id, ok := a.Company(); ok {
+		return d.Company(id)
+	}
+	return nil
+}
+
+// PinAllocation is Lookup. On a Heap from Idempotent it returns the first result that any repetition of the request had. TooOld
+// means that the allocation's company has been restored or recovered since.
+func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Allocation{}, err
+	}
+	if !f.h.pins() {
+		return f.h.unkeyed().Lookup(ctx, a)
+	}
+	return pinnedIn(ctx, f.h, "allocation "+a.String(), func() (x message.Allocation, _ *message.Company, err error) {
+		d, err := f.h.decided(ctx)
+		if err != nil {
+			return x, nil, err
+		}
+		x, err = f.h.unkeyed().Lookup(ctx, a)
+		return x, homeIn(d, a), err
+	})
+}
+
 // Pin calls lookUp and returns its result. On a Heap from Idempotent it returns the first result, or final refusal, that any
-// repetition of the request had under this label. Use it for lookups that decide where a keyed request goes.
+// repetition of the request had under this label. The result outlasts a restore, so it must not describe the heap.
 func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -166,8 +215,11 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 // CanRemember says whether a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
 // Unsupported means that the cluster needs an upgrade for that, and InvalidArgument that its registers are signed.
 func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	if register && f.h.directory().Settings.Signed {
-		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because its tag is certified for one writer; nothing was written; send it without the key")
+		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because only the node that signed a write can repeat it; nothing was written; send it without the key")
 	}
 	return f.h.supports(ctx, directory.CanDeduplicate)
 }

@@ -53,34 +53,37 @@ func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error 
 func (h *Heap) learnNames(ctx context.Context) { h.unkeyed().current(ctx) }
 
 // Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could belong to
-// somebody else. NotAllocated means that nothing has this name. On a Heap from Idempotent, repetitions get the first result.
+// somebody else. NotAllocated means that nothing has this name. On a Heap from Idempotent, repetitions get the first result,
+// or TooOld if the allocation's company has been restored or recovered since.
 func (h *Heap) Named(ctx context.Context, name string) (message.Addr, error) {
-	return pinned(ctx, h, "name "+name, func() (message.Addr, error) {
-		found, err := h.liveNames(ctx, func(n message.Name) bool { return n.Name == name }, false)
+	return pinnedIn(ctx, h, "name "+name, func() (message.Addr, *message.Company, error) {
+		found, d, err := h.liveNames(ctx, func(n message.Name) bool { return n.Name == name }, false)
 		if err != nil {
-			return 0, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
+			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
 		if len(found) == 0 {
-			return 0, message.Errorf(message.NotAllocated, "nothing is called %s; name ls lists the names", message.Quote(name))
+			return 0, nil, message.Errorf(message.NotAllocated, "nothing is called %s; name ls lists the names", message.Quote(name))
 		}
-		return found[0].Address, nil
+		return found[0].Address, homeIn(d, found[0].Address), nil
 	})
 }
 
 // Names lists the names in alphabetical order. For a company that does not answer, it lists the names that the directory has.
 func (h *Heap) Names(ctx context.Context) ([]message.Name, error) {
-	return h.liveNames(ctx, func(message.Name) bool { return true }, true)
+	names, _, err := h.liveNames(ctx, func(message.Name) bool { return true }, true)
+	return names, err
 }
 
 // listWait is how long Names waits for a company.
 const listWait = 2 * time.Second
 
-// liveNames returns the selected names whose allocations exist. If lenient, it also returns those that it cannot check.
-func (h *Heap) liveNames(ctx context.Context, selected func(message.Name) bool, lenient bool) ([]message.Name, error) {
+// liveNames returns the selected names whose allocations exist, and the directory that has them. If lenient, it also returns
+// those that it cannot check.
+func (h *Heap) liveNames(ctx context.Context, selected func(message.Name) bool, lenient bool) ([]message.Name, *message.Directory, error) {
 	for {
 		d, err := h.catalog(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		names := slices.DeleteFunc(append([]message.Name{}, d.Names...), func(n message.Name) bool { return !selected(n) })
 		check, cancel := ctx, func() {}
@@ -93,13 +96,13 @@ func (h *Heap) liveNames(ctx context.Context, selected func(message.Name) bool, 
 			continue
 		}
 		if err != nil && !lenient {
-			return nil, err
+			return nil, nil, err
 		}
 		names = namesExcept(names, ended)
 		for i := range names {
 			names[i].Tag = 0
 		}
-		return names, nil
+		return names, d, nil
 	}
 }
 
@@ -135,6 +138,8 @@ func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) 
 
 // nameRefusal marks the directory's refusal of a name. Trying another company would not help, even if its code is OutOfMemory.
 type nameRefusal struct{ error }
+
+func (r nameRefusal) Unwrap() error { return r.error }
 
 // setName adds the name, if there is one, to a MALLOC or COMMIT.
 func (o MallocOptions) setName(m *message.Message, d *message.Directory) {

@@ -37,12 +37,35 @@ type answer struct {
 	Token  uint64           `json:"token,omitempty"`
 	Text   []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
 	Data   []byte           `json:"data,omitempty"`
+	Basis  basis            `json:"basis,omitzero"`
+}
+
+// basis says which companies a stored lookup describes. A restore or a recovery replaces their data and stored answers, so a
+// repetition that used the lookup afterwards could change somebody else's allocation. The zero value always holds.
+type basis struct {
+	First       message.CompanyID `json:"first"`
+	Last        message.CompanyID `json:"last"`
+	Generations uint64            `json:"generations"` // their sum, which grows whenever one of them does
+}
+
+// generations returns the present sum for the companies of b.
+func (b basis) generations(d *message.Directory) (sum uint64) {
+	for _, c := range d.Companies {
+		if b.First <= c.ID && c.ID <= b.Last {
+			sum += c.Generation
+		}
+	}
+	return sum
 }
 
 func (a *answer) id() requestID { return requestID{a.Client, a.Seq} }
 func (a *answer) size() int     { return len(a.Text) + len(a.Data) }
 
-func (a *answer) result() company.Result {
+func (a *answer) result(d *message.Directory) company.Result {
+	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
+		return refuse(message.TooOld, "the heap was restored, or a company recovered, since the first attempt with this idempotency key, so what that attempt "+
+			"looked up is out of date; nothing was changed now; check the data, and use a new key to send the request again")
+	}
 	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
 }
 
@@ -111,14 +134,15 @@ func (s *State) once(index uint64, m *message.Message, apply func() company.Resu
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
-		return a.result()
+		return a.result(s.d)
 	}
 	var r company.Result
+	var b basis
 	switch {
 	case m.Op == message.RECORD && m.Value == message.RecordQuery:
 		return company.Result{Index: index, Length: 1}
 	case m.Op == message.RECORD:
-		r = record(s.d, m)
+		r, b = record(s.d, m)
 	default:
 		r = apply()
 		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
@@ -128,27 +152,33 @@ func (s *State) once(index uint64, m *message.Message, apply func() company.Resu
 			r.Token, r.Data = m.Token, m.Data
 		}
 	}
-	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index,
+	a := &answer{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b,
 		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
 	s.dedup.add(a)
-	return a.result()
+	return a.result(s.d)
 }
 
-// record returns the answer that a RECORD asks to store.
-func record(d *message.Directory, m *message.Message) company.Result {
+// record returns the answer that a RECORD asks to store, and what it depends on.
+func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	switch code := message.Code(m.Size); m.Value {
 	case message.RecordResult:
-		return company.Result{Data: m.Data}
+		return company.Result{Data: m.Data}, b
 	case message.RecordRefusal:
 		if uint64(code) != m.Size || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
-			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText)
+			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText), b
 		}
-		return company.Result{Code: code, Text: string(m.Data)}
+		return company.Result{Code: code, Text: string(m.Data)}, b
 	case message.RecordTable:
 		if t := d.Table(string(m.Data)); t != nil {
-			return company.Result{Data: message.JSON(t)}
+			r.Data, b = message.JSON(t), basis{First: 1, Last: message.CompanyID(t.Companies - 1)}
+			b.Generations = b.generations(d)
 		}
-		return company.Result{}
+		return r, b
+	case message.RecordLookup:
+		if m.Size == 0 || m.Size >= uint64(len(d.Companies)) {
+			return refuse(message.InvalidArgument, "a recorded lookup names company %d, but the heap has companies 1 to %d", m.Size, len(d.Companies)-1), b
+		}
+		return company.Result{Data: m.Data}, basis{message.CompanyID(m.Size), message.CompanyID(m.Size), m.Length}
 	}
-	return refuse(message.InvalidArgument, "RECORD has no step %d", m.Value)
+	return refuse(message.InvalidArgument, "RECORD has no step %d", m.Value), b
 }

@@ -151,3 +151,43 @@ func TestAnswersAreBounded(t *testing.T) {
 		}
 	}
 }
+
+// A stored lookup ends with the generation of its own company, also on an owner that started from a snapshot.
+func TestStoredLookupEndsWithItsGeneration(t *testing.T) {
+	s := stateOfFormat(6)
+	second := s.d.Clone().Companies[1]
+	second.ID, second.Base, second.Limit = 2, message.CompanyID(2).Base(), message.CompanyID(2).Limit()
+	s.d.Companies = append(s.d.Companies, second)
+	lookup := func(seq, company, generation uint64) *message.Message {
+		m := recordStep(seq, message.RecordLookup, "found")
+		m.Size, m.Length = company, generation
+		return m
+	}
+	send(s, lookup(1, 1, 0))
+	send(s, lookup(2, 2, 0))
+	send(s, recordStep(3, message.RecordResult, "found"))
+	owner := s.d.Company(1).Owners[0]
+	if a := send(s, numbered(message.RECOVER, 4, string(message.JSON(message.Move{Company: 1, Epoch: s.d.Epoch, Node: owner.Node, From: owner.Replica})))); a.Status != message.Done {
+		t.Fatal(a)
+	}
+	s, err := Load(bytes.NewReader(snapshotBytes(t, s.Snapshot())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, row := range []struct {
+		m    *message.Message
+		want message.Code
+	}{
+		{lookup(1, 1, 1), message.TooOld},
+		{recordStep(1, message.RecordQuery, ""), message.TooOld},
+		{lookup(2, 2, 0), message.Done},
+		{recordStep(3, message.RecordQuery, ""), message.Done},
+		{lookup(5, 1, 0), message.TooOld}, // made before the recovery, and delivered after it
+		{lookup(6, 1, 1), message.Done},
+		{lookup(7, 1<<32+1, 0), message.InvalidArgument},
+	} {
+		if a := send(s, row.m); a.Status != row.want || (string(a.Data) == "found") != (row.want == message.Done) {
+			t.Errorf("row %d: %v, want %s", i, a, row.want)
+		}
+	}
+}

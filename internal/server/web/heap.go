@@ -84,4 +84,6 @@ type Heap interface {
 	CanRemember(ctx context.Context, register bool) error
 	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any repetition had under the label.
 	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)
+	// PinAllocation is Pin for Lookup. It fails if the heap has been restored since the first result.
+	PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error)
 }

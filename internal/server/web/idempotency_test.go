@@ -5,7 +5,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"dmalloc/message"
 )
+
+func (h *fakeHeap) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
+	return h.Lookup(ctx, a)
+}
 
 func (h *fakeHeap) Pin(_ context.Context, _ string, lookUp func() ([]byte, error)) ([]byte, error) {
 	return lookUp()

@@ -207,7 +207,7 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	x, err = pin(ctx, c, "allocation", func() (message.Allocation, error) { return c.s.cfg.Heap.Lookup(ctx, a) })
+	x, err = c.lookups().PinAllocation(ctx, a)
 	return a, x, err
 }
 
