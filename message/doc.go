@@ -134,6 +134,9 @@
 //	1  store data as a success
 //	2  store a refusal, with the code in size and the text in data
 //	3  store the current definition of the table named in data, as JSON (no data if the table does not exist)
+//	4  store data as a success that describes the company in size, at the generation in length
+//
+// Answers of steps 3 and 4 turn into TooOld once a company that they describe has been restored or recovered.
 //
 // # 5. Allocation over several companies
 //
