@@ -84,7 +84,7 @@ var help = map[string]string{
 	"dmalloc_gossip_packets_sent_total":     "Packets of the failure detector that were sent.",
 	"dmalloc_gossip_packets_unsent_total":   "Packets of the failure detector that could not be sent.",
 
-	"dmalloc_log_syncs_total":            "Times that the log of one company was synced by itself. Counted in clusters of version 5.",
+	"dmalloc_log_syncs_total":            "Times that the log of one company was synced by itself. Counted in clusters of format 5 or newer.",
 	"dmalloc_journal_syncs_total":        "Writes to the journal, each of which made the logs of several companies durable.",
 	"dmalloc_journal_syncs_shared_total": "Syncs of logs that the writes to the journal stood for.",
 	"dmalloc_replicas_resting":           "Replicas of this node whose companies have no work, and exchange no heartbeats.",
