@@ -28,7 +28,11 @@ func (r *run) newHTTP(ctx context.Context) error {
 	w, err := httpdrill.New(ctx, httpdrill.Config{Access: *r.cluster.HTTP, Format: cfg.Format, Companies: cfg.Companies, Seed: cfg.Seed,
 		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, calmer*time.Second/time.Duration(cfg.Rate)),
 		Timeout: cfg.Timeout, Patience: cfg.Heal, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
+	var broken *httpdrill.SetupError
 	switch {
+	case errors.As(err, &broken):
+		r.http = &httpClients{report: httpdrill.Report{Findings: []httpdrill.Finding{broken.Finding},
+			Figures: httpdrill.Figures{Skipped: "a check failed while the workload was being prepared"}}}
 	case errors.Is(err, httpdrill.ErrNoAccess) && !cfg.FullHeap:
 		r.http = &httpClients{report: httpdrill.Report{Figures: httpdrill.Figures{Skipped: err.Error()}}}
 	case err != nil:
@@ -43,11 +47,14 @@ func (h *httpClients) active() bool { return h != nil && h.workload != nil }
 
 // judgeHTTP collects the findings of the HTTP clients, and checks the progress that their probes saw.
 func (r *run) judgeHTTP() {
-	if !r.http.active() {
+	if r.http == nil {
 		return
 	}
 	for _, f := range r.http.report.Findings {
 		r.found = append(r.found, Finding{Check: f.Check, Key: f.Scenario, Text: f.Text, Requests: f.Requests})
+	}
+	if !r.http.active() {
+		return
 	}
 	var stalled []Finding
 	r.progress, stalled = r.cfg.judgeProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.healed.Load())))

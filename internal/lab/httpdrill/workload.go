@@ -101,6 +101,9 @@ func New(ctx context.Context, cfg Config) (*Workload, error) {
 	}
 	if s.err != nil {
 		w.Abandon()
+		if len(w.findings) > 0 && w.findings[0].Check == CheckRepeat {
+			return nil, &SetupError{w.findings[0]}
+		}
 		if len(w.findings) > 0 {
 			return nil, message.Errorf(message.Unavailable, "%s", w.findings[0].Text)
 		}
@@ -112,6 +115,11 @@ func New(ctx context.Context, cfg Config) (*Workload, error) {
 	}
 	return w, nil
 }
+
+// SetupError reports a guarantee that the cluster broke while New prepared the workload. It belongs in the drill's verdict.
+type SetupError struct{ Finding Finding }
+
+func (e *SetupError) Error() string { return e.Finding.Text }
 
 // Abandon removes what New has made, for a drill that cannot begin.
 func (w *Workload) Abandon() {
