@@ -104,7 +104,7 @@ func (h *Heap) dropPieces(ctx context.Context, job message.Job) {
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum are always there and not listed.
 func (h *Heap) Jobs(ctx context.Context) ([]message.Job, error) {
-	d, err := h.Directory(ctx)
+	d, err := h.decided(ctx) // a node that was cut off may still list a job that has been removed
 	if err != nil {
 		return nil, err
 	}
