@@ -55,7 +55,9 @@ func table(s *session) {
 	s.verify()
 
 	dropped := s.change(to(routeDropTable, name), http.StatusNoContent)
-	s.cleanups = nil // the table is gone
+	if s.err == nil { // in a round that ended early, the table still exists
+		s.cleanups = nil
+	}
 	s.makeTable(name, numberTable)
 	s.change(put(5), http.StatusOK)
 	value = "5"
