@@ -230,9 +230,12 @@ func TestSlowReaderIsClosed(t *testing.T) {
 // Long answers that find no room become Busy ones; one who does not read even those is closed (TRANSPORT2).
 func TestTooManyAnswers(t *testing.T) {
 	data := make([]byte, message.MaxData)
+	// No answer may arrive before every request has been started, because its callback blocks the client's reader.
+	started := make(chan struct{})
 	w := newNetwork(t, 1, nil, func(c *Config) {
 		c.Limits.Messages = 2 << 20
 		c.Handle = func(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
+			<-started
 			a := m.Answer(message.Done, "")
 			a.Data = data
 			reply(a)
@@ -253,8 +256,11 @@ func TestTooManyAnswers(t *testing.T) {
 			codes <- a.Status
 		})
 	}
-	eventually(t, "answers are refused", func() bool { return stat(w.nodes[0], requestsRefused) > 0 })
-	close(reading)
+	close(started)
+	func() {
+		defer close(reading) // also on failure, or the clean-up would wait for the reader
+		eventually(t, "answers are refused", func() bool { return stat(w.nodes[0], requestsRefused) > 0 })
+	}()
 	seen := map[message.Code]int{}
 	for range n {
 		seen[get(t, codes, "an answer")]++
