@@ -5,7 +5,9 @@ package main
 import (
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"dmalloc/internal/lab/drill"
 )
@@ -105,7 +107,16 @@ func TestPlantedUnsyncedLogNeedsAPowerFailure(t *testing.T) {
 			l.must(fmt.Sprintf("w %s 4 %04d", at, last))
 		}
 		for _, f := range faults {
-			l.must(f)
+			// Unsynced logs can also be torn so badly that the nodes never come back, and the command would wait forever.
+			watchdog := time.AfterFunc(45*time.Second, func() { _ = l.cmd.Process.Signal(syscall.SIGTERM) })
+			a := l.do("%s", f)
+			if !watchdog.Stop() {
+				t.Logf("the cluster did not come back after %s: %v", f, a.Error)
+				return false
+			}
+			if !a.OK {
+				t.Fatalf("%s: %v", f, a.Error)
+			}
 		}
 		return string(l.must("r "+at+" 4").Data) == fmt.Sprintf("%04d", last)
 	}
