@@ -19,7 +19,7 @@ import (
 //
 //   - What a request looks up before its commit point (a name, a table, a snapshot id) is pinned: the directory stores the
 //     first result under the key, and repetitions use that one. It refuses them once the company that a pinned address or
-//     table lies in has been restored or recovered.
+//     table uses has been restored or recovered.
 //   - After a remembered refusal, only the refusal decides whether another message is sent. A fresh read never does.
 //   - Steps that must run again in each attempt, such as holding companies for a snapshot, are sent without the key.
 
