@@ -162,7 +162,7 @@ func (j *judge) warn(format string, args ...any) {
 func (j *judge) verdict(needs []need) {
 	r := &j.report
 	r.State = r.Registers.State
-	var lost, split, leaderless, weak, torn, behind []message.CompanyID
+	var lost, split, leaderless, weak, torn, behind, waiting []message.CompanyID
 	for _, c := range r.Companies {
 		r.State = worse(r.State, c.State)
 		switch {
@@ -178,6 +178,8 @@ func (j *judge) verdict(needs []need) {
 			torn = append(torn, c.ID)
 		case len(c.CatchingUp) > 0:
 			behind = append(behind, c.ID)
+		case c.State == Degraded:
+			waiting = append(waiting, c.ID)
 		}
 	}
 	sets, exact := j.restore(needs)
@@ -210,7 +212,7 @@ func (j *judge) verdict(needs []need) {
 		parts = append(parts, "changes of companies "+list(heap)+" wait for all of their owners")
 	}
 	if r.State == Degraded {
-		parts = j.weaknesses(weak, torn, behind)
+		parts = j.weaknesses(weak, torn, behind, waiting)
 	}
 	switch {
 	case r.State == Healthy:
@@ -262,7 +264,7 @@ func (j *judge) election() string {
 }
 
 // weaknesses say why a cluster that works is not healthy.
-func (j *judge) weaknesses(weak, torn, behind []message.CompanyID) (parts []string) {
+func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (parts []string) {
 	var quiet []message.NodeID
 	for _, n := range j.report.Nodes {
 		if !n.Answers {
@@ -295,6 +297,9 @@ func (j *judge) weaknesses(weak, torn, behind []message.CompanyID) (parts []stri
 	}
 	if len(behind) > 0 {
 		parts = append(parts, companies(behind)+" owners that are catching up")
+	}
+	if len(waiting) > 0 {
+		parts = append(parts, companies(waiting)+" new owners that do not answer")
 	}
 	return parts
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -139,6 +140,25 @@ func TestVerdicts(t *testing.T) {
 				t.Fatalf("%s: judged again, it is %+v, not %+v", c.name, again, r)
 			}
 		}
+	}
+}
+
+// `recover` can choose a dead node as a new owner. Only a node that answers is catching up.
+func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
+	joining := func(v View) View {
+		owners := v.Directory.Companies[1].Owners
+		owners[slices.IndexFunc(owners, func(o message.Owner) bool { return o.Node == 2 })].Joining = true
+		return v
+	}
+	if c := Judge(joining(world(3))).Companies[1]; c.State != Degraded || c.Why != "node 2 catching up" {
+		t.Errorf("while it answers: %+v", c)
+	}
+	r := Judge(joining(without(world(3), "dead", 2)))
+	if c := r.Companies[1]; c.State != Degraded || len(c.CatchingUp)+len(c.Missing) > 0 || c.Why != "waiting for node 2 to answer and join" {
+		t.Errorf("while it is dead: %+v", c)
+	}
+	if !strings.Contains(r.Verdict, "company 1 has new owners that do not answer") || strings.Contains(r.Verdict, "catching up") {
+		t.Error(r.Verdict)
 	}
 }
 

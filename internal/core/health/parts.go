@@ -16,17 +16,19 @@ func (j *judge) company(d *message.Company) (Company, []need) {
 	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
 		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
 	var applied, term uint64
+	var absent []message.NodeID // new owners that do not answer; they have no vote yet, so they are not Missing
 	serving := map[message.NodeID]message.ReplicaStatus{}
 	for _, o := range d.Owners {
-		if !o.Joining {
-			c.Owners = append(c.Owners, o.Node)
-		} else if !slices.Contains(c.CatchingUp, o.Node) {
-			c.CatchingUp = append(c.CatchingUp, o.Node)
-		}
 		s, ok := j.answers(o.Node)
 		if o.Joining {
+			if !ok {
+				absent = append(absent, o.Node)
+			} else if !slices.Contains(c.CatchingUp, o.Node) {
+				c.CatchingUp = append(c.CatchingUp, o.Node)
+			}
 			continue
 		}
+		c.Owners = append(c.Owners, o.Node)
 		if !ok {
 			c.Missing = append(c.Missing, o.Node)
 			continue
@@ -53,7 +55,7 @@ func (j *judge) company(d *message.Company) (Company, []need) {
 		}
 	}
 	j.cutOff(&c, serving)
-	return c, j.settle(&c, len(serving))
+	return c, j.settle(&c, len(serving), absent)
 }
 
 // cutOff finds the owners that serve and do not reach those whom they would have to.
@@ -80,7 +82,7 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 }
 
 // settle decides how a company is, whose owners are sorted out.
-func (j *judge) settle(c *Company, serving int) []need {
+func (j *judge) settle(c *Company, serving int, absent []message.NodeID) []need {
 	majority := len(c.Owners)/2 + 1
 	slices.Sort(c.Missing)
 	switch {
@@ -112,6 +114,8 @@ func (j *judge) settle(c *Company, serving int) []need {
 		c.State, c.Why = Degraded, nodes(c.CutOff)+" cut off from the leader, node "+c.Leader.String()
 	case len(c.CatchingUp) > 0:
 		c.State, c.Why = Degraded, nodes(c.CatchingUp)+" catching up"
+	case len(absent) > 0:
+		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to answer and join"
 	}
 	return nil
 }

@@ -118,7 +118,7 @@ type Company struct {
 	Owners     []message.NodeID   `json:"owners"`
 	Missing    []message.NodeID   `json:"missing"`     // owners that do not answer
 	Broken     []message.NodeID   `json:"broken"`      // owners that answer and do not serve
-	CatchingUp []message.NodeID   `json:"catching_up"` // owners that serve and are behind, and those that join
+	CatchingUp []message.NodeID   `json:"catching_up"` // owners that serve and are behind, and new owners that answer
 	CutOff     []message.NodeID   `json:"cut_off"`     // owners that serve and do not reach the leader or, without one, a majority
 	Leader     *message.NodeID    `json:"leader"`
 	Revive     [][]message.NodeID `json:"revive"` // the smallest sets for this one alone

@@ -109,6 +109,8 @@ func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 		return Leads
 	case slices.Contains(c.CutOff, o.Node):
 		return Cut
+	case o.Joining && !slices.Contains(c.CatchingUp, o.Node):
+		return Away
 	case o.Joining:
 		return Joins
 	case o.Leaving:
