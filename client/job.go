@@ -116,10 +116,7 @@ func (f ForNodes) FindJob(ctx context.Context, name string) (message.Job, error)
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Job{}, err
 	}
-	if j := f.h.findJob(name); j != nil {
-		return *j, nil
-	}
-	f.h.refresh(ctx)
+	f.h.current(ctx) // a cached directory may still have a module that was replaced or removed
 	if j := f.h.findJob(name); j != nil {
 		return *j, nil
 	}

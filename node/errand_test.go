@@ -34,6 +34,44 @@ func waits(writes bool) []byte {
 		section(10, "\x01"+string(rune(len(body)))+body) + section(11, "\x01\x00\x41\x00\x0b\x01x"))
 }
 
+// The node that runs a job may have missed the news that its module was replaced or removed. A client from outside stands for
+// that node here, because nobody sends it the news.
+func TestJobIsFoundInTheCurrentDirectory(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 3, -1)
+	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	defer cancel()
+	heap := h.nodes[1].heap
+	if _, err := heap.AddJob(ctx, "waits", waits(false)); err != nil {
+		t.Fatal(err)
+	}
+	outside, err := client.Dial(ctx, h.nodes[0].cfg.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer outside.Close()
+	if _, err := outside.Jobs(ctx); err != nil {
+		t.Fatal(err)
+	}
+
+	second, err := heap.AddJob(ctx, "waits", waits(true))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := outside.ForNodes.FindJob(ctx, "waits"); err != nil || got != second {
+		t.Errorf("after it was replaced: %+v, %v; want %+v", got, err, second)
+	}
+	if err := heap.DropJob(ctx, "waits"); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := outside.ForNodes.FindJob(ctx, "waits"); message.CodeOf(err) != message.NoSuchJob {
+		t.Errorf("after it was removed: %+v, %v", got, err)
+	}
+	if jobs, err := outside.Jobs(ctx); err != nil || len(jobs) != 0 {
+		t.Errorf("listed after it was removed: %+v, %v", jobs, err)
+	}
+}
+
 // A job whose node goes away is run again, if it has written nothing. It does not matter whether that is the node that the
 // client has asked, or the one that it has passed the job on to.
 func TestJobOutlivesItsNode(t *testing.T) {
