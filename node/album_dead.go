@@ -96,10 +96,14 @@ func (a *Albums) Snapshots() (all []image.Name) {
 // Record is what a snapshot says of itself.
 func (a *Albums) Record(n image.Name) message.SnapshotRecord { return a.records[n] }
 
-// Find finds the one snapshot whose id begins with these digits.
+// Find finds the one snapshot whose id begins with these digits, or the newest for message.LastSnapshot.
 func (a *Albums) Find(begin string) (n image.Name, err error) {
+	all := a.Snapshots()
+	if begin == message.LastSnapshot && len(all) > 0 {
+		return all[len(all)-1], nil
+	}
 	var found []image.Name
-	for _, n := range a.Snapshots() {
+	for _, n := range all {
 		if begin != "" && strings.HasPrefix(n.String(), strings.ToLower(begin)) {
 			found = append(found, n)
 		}

@@ -97,7 +97,7 @@ func snapSaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "save ID FILE --data DIR",
 		Short:   "write a snapshot of a dead cluster into a file",
-		Long:    "save writes a snapshot into a file, which `dmalloc up --restore FILE` and `snap load FILE` read. - is standard output.",
+		Long:    "save writes a snapshot into a file, which `dmalloc up --restore FILE` and `snap load FILE` read. The ID `last` means the newest snapshot. - is standard output.",
 		Example: "  dmalloc snap save 3f9a heap.snap --data /srv/heap\n  dmalloc snap save 3f9a - --data /srv/heap | zstd > heap.snap.zst",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
