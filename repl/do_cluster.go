@@ -133,7 +133,7 @@ func (s *Shell) revive(c *call) (result, error) {
 	}
 	begin := s.opt.now()
 	c.meter.set("waiting for node %s", id)
-	told := s.helped(c, id)
+	told := s.reportWaiting(c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
 	err = s.opt.Control.Revive(c.ctx, id, c.flags["--wipe"], c.meter.step)
 	told()
 	if err != nil {
@@ -147,25 +147,27 @@ func (s *Shell) revive(c *call) (result, error) {
 // whyEvery is how often a command that waits looks at what it waits for.
 const whyEvery = 2 * time.Second
 
-// helped says which other nodes have to come back until a node can catch up, for that takes a majority. It looks until the
-// function that it returns is called.
-func (s *Shell) helped(c *call, id message.NodeID) (stop func()) {
+// reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
+// revived. It begins to check after delay, and ends when stop is called.
+func (s *Shell) reportWaiting(c *call, who string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	var looking sync.WaitGroup
 	looking.Go(func() {
-		tick := time.NewTicker(whyEvery)
+		tick := time.NewTimer(delay + whyEvery)
 		defer tick.Stop()
-		for said := ""; ; {
+		for said := ""; ; tick.Reset(whyEvery) {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
 				return
 			}
 			r, err := s.heap.Status(ctx)
-			alone := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool { return slices.Equal(set, []message.NodeID{id}) })
-			if err == nil && len(r.Revive) > 0 && !alone && r.Verdict != said {
+			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
+				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
+			})
+			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != said {
 				said = r.Verdict
-				s.con.say(grey, fmt.Sprintf("%s: node %s waits for others: %s", c.verb.name, id, said))
+				s.con.say(grey, fmt.Sprintf("%s: %s for others: %s", c.verb.name, who, said))
 			}
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
 
@@ -41,7 +42,10 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	}
 	begin := s.opt.now()
 	c.meter.set("waiting for the nodes to restart")
-	if err := p.FailPowerAll(c.ctx, off); err != nil {
+	told := s.reportWaiting(c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
+	err = p.FailPowerAll(c.ctx, off)
+	told()
+	if err != nil {
 		return result{}, err
 	}
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)

@@ -42,3 +42,29 @@ func TestReviveSaysWhatItWaitsFor(t *testing.T) {
 		})
 	}
 }
+
+func (s tardy) FailPowerAll(context.Context, time.Duration) error {
+	time.Sleep(5 * time.Second)
+	return nil
+}
+
+// Nodes that were dead before a power failure of all stay dead, and the others may be too few to catch up.
+func TestPowerFailureSaysWhatItWaitsFor(t *testing.T) {
+	for dead, says := range []int{0, 0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake()
+			for n := range dead {
+				f.states[message.NodeID(n)] = "dead"
+			}
+			var out, errs bytes.Buffer
+			o, err := Options{Heap: f, Control: tardy{f}, Out: &out, Err: &errs}.WithDefaults()
+			if err != nil {
+				t.Fatal(err)
+			}
+			newShell(o, newConsole(&out, &errs, nil, nil)).runLine(t.Context(), "kill all --power")
+			if got := strings.Count(errs.String(), "kill: the restarted nodes wait for others: unavailable: "); got != says {
+				t.Errorf("with %d dead it was said %d times:\n%s", dead, got, errs.String())
+			}
+		})
+	}
+}
