@@ -33,6 +33,10 @@ func TestPowerFailureKeepsAcknowledgedData(t *testing.T) {
 	if a := l.do("kill 1 --power"); a.Error.Code != "already_dead" {
 		t.Errorf("a second power failure: %+v", a)
 	}
+	l.until("the power failure among the events", func() bool {
+		_, b := l.http(0, "GET", "/v1/picture", "")
+		return strings.Contains(b, "node 1 killed (power failure)")
+	})
 	l.must("revive 1")
 	if status, b := l.http(0, "POST", "/v1/nodes/2/kill?timeout=15s", `{"power":true}`); status != 200 || l.must("nodes").Nodes[2].State != "dead" {
 		t.Fatalf("over HTTP: %d %s", status, b)

@@ -83,6 +83,8 @@ func (l *Launcher) write() {
 		}
 		switch {
 		case m.state == Dead && was.state == "": // it was not started yet
+		case m.state == Dead && m.reason == reasonKilled && m.powerFailed:
+			c.add(m.since, message.NodeKilled, m.id, "power failure")
 		case m.state == Dead && m.reason == reasonKilled:
 			c.add(m.since, message.NodeKilled, m.id, "")
 		case m.state == Dead:

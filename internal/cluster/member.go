@@ -59,6 +59,7 @@ type member struct {
 	turn               uint64        // of the faults that this run has taken in
 	back               time.Time     // when a dead or frozen one is to be revived or resumed; zero: never
 	killing            bool          // somebody is killing it
+	powerFailed        bool          // this run was told to end as in a power failure
 	parting            bool          // it asked for its own end or pause, which comes when it has passed the answer on
 	after              time.Duration // how long after that it is to be brought back; 0: not at all
 	noticed            bool
@@ -70,7 +71,7 @@ func (m *member) begin() {
 	m.run++
 	m.state, m.since, m.reason = Starting, time.Now(), ""
 	m.failure, m.heard, m.turn, m.killing, m.noticed = nil, false, 0, false, false
-	m.back = time.Time{}
+	m.back, m.powerFailed = time.Time{}, false
 }
 
 func (m *member) die(reason string) {

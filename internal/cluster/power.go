@@ -112,6 +112,9 @@ func (l *Launcher) cutPower(v doomed) error {
 	ctx, cancel := context.WithTimeout(l.stopping, powerPatience)
 	defer cancel()
 	l.mu.Lock()
+	if v.run == v.process {
+		v.powerFailed = true
+	}
 	a := l.agents[v.host]
 	if a != nil && !v.heard { // it has opened no file yet, and may not even have a process
 		l.killLater(a, v.member)

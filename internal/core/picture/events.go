@@ -116,6 +116,9 @@ func (y *Story) hear(all []message.Happening) {
 			kind, text = "member", "the cluster is up"
 		case message.NodeKilled:
 			text, state = "node "+node.String()+" killed", "dead"
+			if h.Text != "" {
+				text += " (" + h.Text + ")"
+			}
 		case message.NodeDied:
 			text, state = "node "+node.String()+" is dead; nobody killed it", "dead"
 			if h.Text != "" {
