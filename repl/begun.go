@@ -118,6 +118,8 @@ func (b *begun) RunJob(context.Context, message.JobRequest) (message.JobResult, 
 	return message.JobResult{}, apart("a job")
 }
 
+var errRestoreInTransaction = apart("the restoring of a snapshot")
+
 func (b *begun) Restore(context.Context, string) (client.Restored, error) {
-	return client.Restored{}, apart("the restoring of a snapshot")
+	return client.Restored{}, errRestoreInTransaction
 }

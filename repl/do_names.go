@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -104,8 +105,10 @@ type upgrader interface {
 }
 
 func (s *Shell) upgrade(c *call) (result, error) {
-	if err := s.confirm(c, "Older programs cannot open the cluster afterwards."); err != nil {
-		return result{}, err
+	if d, err := s.heap.Directory(c.ctx); err != nil || d.Format() < directory.Latest {
+		if err := s.confirm(c, "Older programs cannot open the cluster afterwards."); err != nil {
+			return result{}, err
+		}
 	}
 	format, err := 0, error(message.Errorf(message.Unsupported, "no launcher"))
 	if u, ok := s.opt.Control.(upgrader); ok {

@@ -382,6 +382,9 @@ func (s *Shell) checkSnapshots(c *call) (result, error) {
 
 // restoreSnapshot is `snap restore`.
 func (s *Shell) restoreSnapshot(c *call) (result, error) {
+	if s.begun != nil { // refuse before asking for confirmation
+		return result{}, errRestoreInTransaction
+	}
 	x, err := s.snapshot(c, c.args[1])
 	if err != nil {
 		return result{}, err

@@ -2,9 +2,13 @@ package repl
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
 )
 
 // A word that is no command leads to one that means the same, and never to one that destroys something.
@@ -61,6 +65,45 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		s.runLine(t.Context(), tt.line)
 		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was done") || (f.states[2] == "dead") != tt.killed {
 			t.Errorf("%s, typed %v: said %q; node 2 is %s", tt.line, tt.typed, said, f.states[2])
+		}
+	}
+}
+
+// newest is a cluster that has the latest format.
+type newest struct{ *fake }
+
+func (newest) Directory(context.Context) (*message.Directory, error) {
+	return &message.Directory{Settings: message.Settings{Version: directory.Latest}}, nil
+}
+
+// The shell asks for confirmation only if the command would then change something.
+func TestNoNeedlessConfirmation(t *testing.T) {
+	for _, tt := range []struct {
+		line          string
+		latest, asked bool
+	}{
+		{"upgrade", false, true},
+		{"upgrade", true, false},
+		{"snap; snap restore last", false, true},
+		{"snap; begin; snap restore last", false, false},
+	} {
+		f := newFake()
+		var out, errs bytes.Buffer
+		o := Options{Heap: f, Control: f, Begin: f.begin, Out: &out, Err: &errs}
+		if tt.latest {
+			o.Heap = newest{f}
+		}
+		o, err := o.WithDefaults()
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, asked := newShell(o, newConsole(&out, &errs, nil, nil)), false
+		s.ask = func(string) (string, error) { asked = true; return "no", nil }
+		for line := range strings.SplitSeq(tt.line, "; ") {
+			s.runLine(t.Context(), line)
+		}
+		if asked != tt.asked {
+			t.Errorf("%+v: asked is %v\n%s", tt, asked, errs.String())
 		}
 	}
 }
