@@ -92,7 +92,7 @@ func repairAdvice(directoryDown bool, data string) string {
 	if !directoryDown {
 		return "`status` shows what is missing. Use `revive` for nodes that still have their files, and `recover` if a majority is lost for good"
 	}
-	return fmt.Sprintf("while the directory (company 0) has no leader, neither `revive --wipe` nor `recover` can work. "+
+	return fmt.Sprintf("while the directory (company 0) has no leader, neither `revive --wipe` nor `recover` can work, even if a message above suggests it. "+
 		"Put the files of its dead owners back and `revive` them; `status` shows which. If the files are lost for good, exit and rescue a snapshot: "+
 		"`dmalloc snap ls --data %[1]s`, `dmalloc snap save ID FILE --data %[1]s`, then `dmalloc up --restore FILE` with a new --data directory", data)
 }
