@@ -212,22 +212,13 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	c.batches.Done()
 	c.arrived()
-	if logged := c.logged.Load(); logged > minLog {
-		c.mu.RLock()
-		state := c.state.Bytes()
-		c.mu.RUnlock()
-		if logged > logMultiple*state {
-			c.ask()
-		}
+	if c.logIsLong() {
+		c.ask()
 	}
 	return entries, nil
 }
 
-const (
-	entryOverhead = 64       // bytes of log an entry costs besides its command
-	minLog        = 64 << 20 // bytes of log below which no snapshot is taken
-	logMultiple   = 2        // times its state's size that the log may grow to
-)
+const entryOverhead = 64 // bytes of log an entry costs besides its command
 
 func (c *machine) read(m *message.Message) *message.Message {
 	c.mu.RLock()

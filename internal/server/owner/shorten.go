@@ -21,7 +21,9 @@ const (
 	keptBytes   = 4 << 20 // bytes of them, if an eighth of the state is no more
 	keptPart    = 8
 
-	lookup = 4 << 10 // bytes that could be sent in the time in which an entry is looked up
+	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
+	minLog      = 64 << 20 // logCost below which the log's growth causes no snapshot
+	logMultiple = 2        // times its state's size that logCost may grow to
 
 	snapshotTime = 10 * time.Minute // to save one; others wait for it
 	shortFor     = 30 * time.Second // that nobody who joins waits for another snapshot: writes may be faster than those
@@ -46,6 +48,21 @@ func (r *recent) within(most uint64) (n uint64) {
 		}
 	}
 	return n
+}
+
+// logCost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
+// each record, so a log of small entries costs far more than its size: 64 MiB of them take about a minute to replay.
+func (c *machine) logCost() uint64 { return c.logged.Load() + lookup*c.entries.Load() }
+
+// logIsLong reports whether a snapshot is due. That bounds both the disk space of the log and the time of a restart.
+func (c *machine) logIsLong() bool {
+	cost := c.logCost()
+	if cost <= minLog {
+		return false
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return cost > logMultiple*c.state.Bytes()
 }
 
 // slack is how many bytes of entries a log may have besides a snapshot without being long.
@@ -77,7 +94,7 @@ func (r *Replica) Shorten() bool {
 	if c.asked.Load() {
 		return false // logged counts from when a snapshot is begun; until it is there, an older one would be sent
 	}
-	if c.logged.Load()+lookup*c.entries.Load() <= c.slack() || time.Now().UnixNano()-c.saved.Load() < int64(shortFor) {
+	if c.logCost() <= c.slack() || time.Now().UnixNano()-c.saved.Load() < int64(shortFor) {
 		return true
 	}
 	c.ask()

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	sm "github.com/lni/dragonboat/v4/statemachine"
+
 	"dmalloc/message"
 )
 
@@ -107,6 +109,43 @@ func TestShorten(t *testing.T) {
 	}
 	if log.Snapshot().Index < writes || first == 1 || (end-first)*message.MaxData > 2*keptBytes {
 		t.Errorf("the snapshot holds the log up to %d, and the log has %d to %d", log.Snapshot().Index, first, end)
+	}
+}
+
+// sized is a Machine that reports a fixed size.
+type sized struct {
+	numbers
+	bytes uint64
+}
+
+func (s *sized) Bytes() uint64 { return s.bytes }
+
+// A restart reads each entry since the last snapshot by itself. Small entries must therefore cause a snapshot by their number,
+// long before their bytes would, but not so often that saving a large state becomes the main work.
+func TestManySmallEntriesCauseASnapshot(t *testing.T) {
+	entry, err := (&message.Batch{Origin: 2, Messages: []*message.Message{message.New(message.FREE)}}).Append(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range []struct{ state, least, most uint64 }{{16, 15_000, 16_384}, {128 << 20, 60_000, 65_536}} {
+		c := &machine{id: 1, origin: 1, state: &sized{bytes: row.state}, outgrown: func() {}}
+		var index uint64
+		for round := range 2 { // the count starts again with each snapshot
+			begin := index
+			for !c.asked.Load() && index-begin <= row.most {
+				index++
+				if _, err := c.Update([]sm.Entry{{Index: index, Cmd: entry}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if n := index - begin; n < row.least || n > row.most {
+				t.Fatalf("state of %d bytes, round %d: asked is %v after %d entries; want a snapshot after %d to %d", row.state, round, c.asked.Load(), n, row.least, row.most)
+			}
+			if _, err := c.PrepareSnapshot(); err != nil {
+				t.Fatal(err)
+			}
+			c.asked.Store(false)
+		}
 	}
 }
 
