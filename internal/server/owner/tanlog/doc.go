@@ -51,7 +51,7 @@
 //   - An alteration that keeps the 32-bit checksum: one in 4 billion by chance, any by intent.
 //
 // Some files are refused although no acknowledged write was lost:
-//   - Altered room.
+//   - Altered room, except for a few bytes at a sector boundary, which a torn write can leave as well.
 //   - A power failure in an unsynced write after which the disk has a whole record without more than 256 bytes before it, or
 //     zeros where there was no room, with bytes behind them. Dragonboat does not start from that either, or drops it
 //     without looking.

@@ -98,8 +98,9 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 		}
 		at = to
 	}
-	if written < headerSize {
-		return false, nil
+	if written < headerSize { // too little to parse; a write leaves that only where a sector boundary cuts off its beginning or end
+		toBoundary := diskSector - end%diskSector
+		return lacking > 0 || toBoundary < headerSize && stop <= end+toBoundary, nil
 	}
 	if lacking > 0 || stop == size {
 		return lacking > 0, nil

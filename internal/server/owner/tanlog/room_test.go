@@ -76,9 +76,6 @@ func TestUnfinishedWriteIsCut(t *testing.T) {
 		if !missing && len(image) >= len(file) {
 			want, end = len(ends), int64(len(file))
 		}
-		if few := missing && len(image)-roomIn(image, 0)-begin < headerSize; few && err != nil {
-			t.Skip("less than a header was written")
-		}
 		if err != nil || n != want || tail.end != end || !tail.room && (missing || len(image) > len(withRoom(file, 0))) {
 			t.Fatalf("a record from %d to %d, sectors missing: %v: %d records, %+v, %v", begin, len(file), missing, n, tail, err)
 		}
@@ -132,16 +129,47 @@ func TestAlteredBeforeRoom(t *testing.T) {
 				t.Skip("it was zero")
 			}
 		}
-		_, tail, err := scanLog(image)
+		n, tail, err := scanLog(image)
+		if what == "room" && err == nil && n == len(ends) && tail.end == int64(len(file)) && onlyAtSectorEdges(image, len(file)) {
+			return // a torn write can leave the same bytes, and every record is kept
+		}
 		var f *flaw
 		if !errors.As(err, &f) {
 			t.Fatalf("%s altered in a file of %d bytes: %+v, %v", what, len(file), tail, err)
 		}
 	})
-	image := withRoom(nil, 3*diskSector)
-	image[diskSector] ^= 1 // as if a write had only come to that
-	if _, tail, err := scanLog(image); err == nil {
-		t.Errorf("the first byte of a sector of room is altered: %+v", tail)
+}
+
+// onlyAtSectorEdges reports whether each byte after end that is not room is less than a header away from a sector boundary.
+func onlyAtSectorEdges(image []byte, end int) bool {
+	for at := end; at < len(image); at++ {
+		if in := at % diskSector; roomIn(image[at:at+1], int64(at)) == 0 && in >= headerSize && diskSector-in >= headerSize {
+			return false
+		}
+	}
+	return true
+}
+
+// TANLOG6: a record can begin or end a few bytes from a sector boundary, and a power failure can leave only those bytes.
+func TestTornWriteLeavesLessThanAHeader(t *testing.T) {
+	for _, boundary := range []int{2 * diskSector, blockSize} { // at the end of a block, the first bytes are padding
+		for first := range headerSize {
+			for last := range headerSize {
+				synced := boundary - first
+				file := AppendRecord(nil, 0, make([]byte, synced-headerSize))
+				image := withRoom(file, 4*diskSector)
+				size := 2*diskSector + last - headerSize
+				if boundary != blockSize {
+					size += first
+				}
+				file = AppendRecord(file, int64(synced), make([]byte, size))
+				copy(image[synced:boundary], file[synced:])
+				copy(image[boundary+2*diskSector:], file[boundary+2*diskSector:])
+				if n, tail, err := scanLog(image); err != nil || n != 1 || tail.end != int64(synced) || !tail.room {
+					t.Errorf("%d bytes before offset %d and the last %d bytes: %d records, %+v, %v", first, boundary, last, n, tail, err)
+				}
+			}
+		}
 	}
 }
 
