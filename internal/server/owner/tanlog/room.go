@@ -67,7 +67,7 @@ func unfinished(file io.ReaderAt, size, end, stop int64) (bool, error) {
 	for at := end; at < stop; {
 		from := at / blockSize * blockSize
 		to := min(from+blockSize, stop)
-		b := block[:to-at]
+		b := block[:min(from+blockSize, size)-at] // past stop, because a record's last bytes may look like room
 		if err := readAt(file, b, at); err != nil {
 			return false, err
 		}

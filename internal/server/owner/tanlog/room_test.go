@@ -237,3 +237,16 @@ func TestAlteredLengthOfARecordThatEndsLikeRoom(t *testing.T) {
 		t.Errorf("%+v, %v", tail, err)
 	}
 }
+
+// TANLOG6: a whole record after a lost sector shows damage, also if its last byte is the one that room would have there.
+func TestLostSectorBeforeARecordThatEndsLikeRoom(t *testing.T) {
+	file := AppendRecord(nil, 0, make([]byte, 2*diskSector))
+	record := []byte("12345678")
+	record[len(record)-1] = roomMark[(len(file)+headerSize+len(record)-1)%len(roomMark)]
+	image := withRoom(AppendRecord(file, int64(len(file)), record), 3*diskSector)
+	copy(image, withRoom(nil, diskSector))
+	var f *flaw
+	if _, tail, err := scanLog(image); !errors.As(err, &f) {
+		t.Errorf("%+v, %v", tail, err)
+	}
+}
