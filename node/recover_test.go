@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -105,6 +106,23 @@ func TestACompanyBeginsAnew(t *testing.T) {
 	if v, err := h.any().heap.Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
 		t.Errorf("%+v, %v", v, err)
 	}
+}
+
+// A recovered company has one copy. It gets the others from nodes that are up, also where dead nodes are never replaced.
+func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
+	t.Parallel()
+	h := newHerd(t, 5, -1)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	h.stop(1)
+	h.stop(2)
+	if r, err := h.nodes[0].heap.Recover(ctx, 1, true); err != nil || r.Node != 0 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	h.until("three owners that are up", func(d *message.Directory) bool {
+		c := d.Company(1)
+		return !c.Changing() && slices.Equal(slices.Sorted(slices.Values(c.OwnerNodes())), []message.NodeID{0, 3, 4})
+	})
 }
 
 func (h *herd) reads(ctx context.Context, a message.Addr, want string) {

@@ -143,7 +143,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// `recover` can choose a dead node as a new owner. Only a node that answers is catching up.
+// A new owner can die while it joins. Only a node that answers is catching up.
 func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 	joining := func(v View) View {
 		owners := v.Directory.Companies[1].Owners

@@ -32,6 +32,7 @@ func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 // Beliefs are what the planner knows beside the directory. What is nil says no.
 type Beliefs struct {
 	Dead  func(message.NodeID) bool    // for so long that others take its place
+	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but others get new ones first
 	Away  func(message.NodeID) bool    // now: it founds nothing. Its disk may be lost, and the directory not know it yet
 	Stuck func(message.CompanyID) bool // a change gets nowhere there: others need not wait for it
 }
@@ -40,6 +41,9 @@ func (b Beliefs) withDefaults() Beliefs {
 	nobody := func(message.NodeID) bool { return false }
 	if b.Dead == nil {
 		b.Dead = nobody
+	}
+	if b.Down == nil {
+		b.Down = nobody
 	}
 	if b.Away == nil {
 		b.Away = nobody
@@ -68,6 +72,7 @@ func NextBeside(d *message.Directory, b Beliefs) Change {
 type planner struct {
 	d      *message.Directory
 	dead   func(message.NodeID) bool
+	down   func(message.NodeID) bool
 	away   func(message.NodeID) bool
 	usable []message.NodeID // neither gone nor leaving nor dead
 	can    map[message.NodeID]bool
@@ -79,7 +84,7 @@ type planner struct {
 
 func newPlanner(d *message.Directory, b Beliefs) *planner {
 	b = b.withDefaults()
-	p := &planner{d: d, dead: b.Dead, away: b.Away, can: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, firsts: map[message.NodeID]int{}, around: map[message.NodeID]int{}}
+	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, can: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, firsts: map[message.NodeID]int{}, around: map[message.NodeID]int{}}
 	var there []message.Node
 	for _, n := range d.Nodes {
 		if !p.lost(n.ID) && (n.Key == 0 || n.Boot > 0 || p.keeps(n.ID)) { // one that was admitted must have come, too
@@ -187,8 +192,8 @@ func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
 	return hosts
 }
 
-// choose is the best node to join a company instead of one of its replicas: on a host that the others are not on if
-// there is one, and the emptiest. For the directory it is the next on the circle.
+// choose is the best node to join a company instead of one of its replicas: one that is not down, on a host that the others
+// are not on if there is one, and the emptiest. For the directory it is the next on the circle.
 func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bool) {
 	return p.chooseOf(p.usable, c, instead)
 }
@@ -198,7 +203,8 @@ func (p *planner) chooseOf(nodes []message.NodeID, c *message.Company, instead u
 	hosts, taken := p.hosts(c, instead), ownerNodes(c)
 	best, found := message.NoNode, false
 	better := func(a, b message.NodeID) bool {
-		return cmp.Or(order(hosts[p.d.Nodes[a].Host], hosts[p.d.Nodes[b].Host]), cmp.Compare(p.burden(c, a), p.burden(c, b)), cmp.Compare(a, b)) < 0
+		return cmp.Or(order(p.down(a), p.down(b)), order(hosts[p.d.Nodes[a].Host], hosts[p.d.Nodes[b].Host]),
+			cmp.Compare(p.burden(c, a), p.burden(c, b)), cmp.Compare(a, b)) < 0
 	}
 	for _, n := range nodes {
 		if !taken[n] && (!found || better(n, best)) {
@@ -248,11 +254,11 @@ func (p *planner) endangered() []*message.Company {
 
 // abandon gives up who joins on a node that cannot be used any more: it may vote already, so it stays in the list until
 // its company does not count it, and only then another one joins. Where it takes somebody's place, nobody else is left and
-// that one cannot stay, it is waited for.
+// that one cannot stay, it is waited for. A company that lacks an owner does not wait for a node that is down, if another is up.
 func (p *planner) abandon() (Change, bool) {
 	for _, c := range p.endangered() {
 		for _, o := range c.Owners {
-			if !o.Joining || o.Leaving || !p.lost(o.Node) {
+			if !o.Joining || o.Leaving || !p.lost(o.Node) && !p.down(o.Node) {
 				continue
 			}
 			instead := o.Instead
@@ -261,7 +267,10 @@ func (p *planner) abandon() (Change, bool) {
 					instead = old.Replica
 				}
 			}
-			_, other := p.choose(c, o.Replica)
+			next, other := p.choose(c, o.Replica)
+			if !p.lost(o.Node) && (instead != 0 || !other || p.down(next)) {
+				continue
+			}
 			old := c.Owner(instead)
 			if stays := old != nil && old.Node != o.Node && p.can[old.Node]; other || stays || instead == 0 {
 				return p.move(c, message.NoNode, o.Replica)
@@ -421,7 +430,7 @@ func (p *planner) balance() (Change, bool) {
 			hosts := p.hosts(c, o.Replica)
 			for _, to := range p.usable {
 				gap := p.load[o.Node] - p.load[to]
-				if gap < 2 || owners[to] || !p.can[o.Node] {
+				if gap < 2 || owners[to] || !p.can[o.Node] || p.down(to) {
 					continue
 				}
 				had, has := !hosts[p.d.Nodes[o.Node].Host], !hosts[p.d.Nodes[to].Host]

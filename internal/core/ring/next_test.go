@@ -259,6 +259,51 @@ func TestNextForADeadJoiner(t *testing.T) {
 	}
 }
 
+// A node that is down, but not for long enough to be replaced, gets a new replica only if no other node can take it.
+func TestNextAvoidsNodesThatAreDown(t *testing.T) {
+	next := func(b *book, down ...message.NodeID) Change {
+		return NextBeside(b.d, Beliefs{Down: func(n message.NodeID) bool { return slices.Contains(down, n) }})
+	}
+	recovered := func() *book { // company 1 is left with node 0
+		b := newBook(5, 3, nil)
+		b.d.Company(1).Owners = b.d.Company(1).Owners[:1]
+		return b
+	}
+	if c := next(recovered(), 1, 2); c.Op != message.MOVE || c.Move.Company != 1 || c.Move.Node != 3 {
+		t.Errorf("nodes 1 and 2 are down, and next is %+v", c)
+	}
+
+	b := recovered()
+	b.do(t, next(b)) // before the failure detector has noticed
+	joiner := b.d.Company(1).Owners[1]
+	if c := next(b, joiner.Node); c.Op != message.MOVE || c.Move.Node != message.NoNode || c.Move.From != joiner.Replica {
+		t.Errorf("node %s joins and is down, and next is %+v", joiner.Node, c)
+	}
+	if c := next(b, 1, 2, 3, 4); c.Op != message.NONE {
+		t.Errorf("no other node is up, and next is %+v", c)
+	}
+
+	b = newBook(5, 3, nil)
+	wiped := b.d.Company(1)
+	wiped.Owners = append(wiped.Owners, message.Owner{Node: 2, Replica: wiped.Next, Joining: true})
+	if c := next(b, 2); c.Op != message.NONE {
+		t.Errorf("node 2 restarts with an empty disk, and next is %+v", c)
+	}
+
+	b = newBook(5, 3, nil)
+	b.settle(t)
+	if _, ok := newPlanner(b.d, Beliefs{}).balance(); ok {
+		t.Fatal("a new cluster is not balanced")
+	}
+	empty := b.add("")
+	if c, ok := newPlanner(b.d, Beliefs{}).balance(); !ok || c.Move.Node != empty {
+		t.Fatalf("node %s is empty, and balance is %+v", empty, c)
+	}
+	if c, ok := newPlanner(b.d, Beliefs{Down: func(n message.NodeID) bool { return n == empty }}).balance(); ok {
+		t.Errorf("node %s is down, and balance is %+v", empty, c)
+	}
+}
+
 // Who is away now, though not for long, founds no company: its disk may be lost. Where too few are left it waits.
 func TestNextFoundsWithThoseThatAreThere(t *testing.T) {
 	for _, row := range []struct {
