@@ -370,7 +370,11 @@ func (r *request) giveUp(ctx context.Context) error {
 	if r.alive && r.refused == message.Done {
 		return message.Errorf(message.Timeout, "company %s is working on the request, but has not answered within %v; %s%s", r.company, waited, known, after("; ", r.h.remedy(ctx, owners, "")))
 	}
-	return message.Errorf(message.Unavailable, "company %s had no leader; %s; %s", r.company, known, r.h.remedy(ctx, owners, "try again, or see `status`"))
+	why := "had no leader"
+	if r.sent {
+		why += ", or its leader did not reply"
+	}
+	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or see `status`"))
 }
 
 // after is text behind what separates it, if there is any text.

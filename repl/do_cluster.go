@@ -309,7 +309,11 @@ func moving(id message.CompanyID, m client.Moving) string {
 	if m.Leaving {
 		return fmt.Sprintf("node %s leaves company %s; ", m.Node, id)
 	}
-	return fmt.Sprintf("node %s joins company %s, and has %d of %d log entries; ", m.Node, id, m.Applied, m.Of)
+	if m.Applied == 0 {
+		return fmt.Sprintf("node %s joins company %s, and has applied nothing yet; ", m.Node, id)
+	}
+	// Only the difference is a count: after `recover` or a restore, the indexes include the company's generation.
+	return fmt.Sprintf("node %s joins company %s, and lacks %d of its log entries; ", m.Node, id, m.Of-min(m.Applied, m.Of))
 }
 
 func (s *Shell) leaders(c *call) (result, error) {

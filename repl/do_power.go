@@ -37,11 +37,11 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	if !ok {
 		return result{}, noControl("cut the power of")
 	}
-	if err := s.confirm(c, "This stops all nodes, and then starts them again."); err != nil {
+	if err := s.confirm(c, "This stops all running nodes, restarts them, and waits until they have caught up. Dead nodes stay dead."); err != nil {
 		return result{}, err
 	}
 	begin := s.opt.now()
-	c.meter.set("waiting for the nodes to restart")
+	c.meter.set("waiting for the nodes to restart and catch up")
 	told := s.reportWaiting(c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
 	err = p.FailPowerAll(c.ctx, off)
 	told()

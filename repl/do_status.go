@@ -85,7 +85,7 @@ func nodeSays(n health.Node) string {
 		said = append(said, "the other nodes see it as "+n.Detector)
 	}
 	if n.CatchingUp {
-		said = append(said, "catching up")
+		said = append(said, "catching up, or waiting for a leader")
 	}
 	return strings.Join(said, "; ")
 }

@@ -275,13 +275,17 @@ func (l *Launcher) settled(ctx context.Context, m *member, run uint64, what stri
 		return reached(), nil
 	})
 	if err != nil && ctx.Err() != nil && err == ctx.Err() {
-		code := message.Timeout
-		if errors.Is(err, context.Canceled) {
-			code = message.Canceled
-		}
-		return &message.Error{Code: code, Text: fmt.Sprintf("node %s is still starting; see nodes", m.id), Err: err}
+		return &message.Error{Code: gaveUp(err), Text: fmt.Sprintf("node %s is still starting; see nodes", m.id), Err: err}
 	}
 	return err
+}
+
+// gaveUp is the code for a wait that ended with its context's error.
+func gaveUp(err error) message.Code {
+	if errors.Is(err, context.Canceled) {
+		return message.Canceled
+	}
+	return message.Timeout
 }
 
 // withPort is an address with the port of another one, where that has any.

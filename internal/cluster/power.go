@@ -70,7 +70,7 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return &message.Error{Code: message.Timeout, Text: "the nodes lost power and are not back yet; they start by themselves, and `nodes` shows when", Err: ctx.Err()}
+		return &message.Error{Code: gaveUp(ctx.Err()), Text: "the nodes lost power and are not back yet; they start by themselves, and `nodes` shows when", Err: ctx.Err()}
 	}
 }
 
