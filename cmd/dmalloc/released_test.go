@@ -18,7 +18,7 @@ import (
 //   - the names second, savings and wallet, and a transaction that added 95 to savings and 5 to wallet;
 //   - the tables accounts and files, and the documents todo/groceries and cursors/a (live);
 //   - a Raft snapshot, whose absolute path no longer exists;
-//   - a receipt (format-5.tlog-proof), signed with format-5.keys;
+//   - a receipt (format-5.tlog-proof), signed with format-5.keys, after which node 2 was wiped and got a new key;
 //   - a snapshot (format-5.snap), after which accounts/bob was added.
 //
 // format-5.copy is an offline copy of todo/groceries with one edit that was not sent.
@@ -60,11 +60,14 @@ func TestReleasedDataDirectory(t *testing.T) {
 			if format == "upgraded" {
 				flags = append(flags, "--upgrade")
 			}
-			receipt := filepath.Join(t.TempDir(), "receipt")
-			if out := expectReleasedData(t, "kv get accounts bob; snap check; set receipts on; add 0x500000001010 1; receipt "+receipt, flags...); !strings.Contains(out, "Bob") {
+			receipt, keys := filepath.Join(t.TempDir(), "receipt"), filepath.Join(t.TempDir(), "keys")
+			if out := expectReleasedData(t, "kv get accounts bob; snap check; set receipts on; add 0x500000001010 1; receipt "+receipt+"; keys "+keys, flags...); !strings.Contains(out, "Bob") {
 				t.Errorf("the key that was added after the snapshot is missing in\n%s", out)
 			}
-			expectOutput(t, []string{"verify", receipt, "--keys", released + ".keys"}, "addition of 1")
+			// Any two nodes may sign the new receipt, so it needs the present keys. Those still verify the released receipt,
+			// which shows that nodes 0 and 1 have kept theirs.
+			expectOutput(t, []string{"verify", receipt, "--keys", keys}, "addition of 1")
+			expectOutput(t, []string{"verify", released + ".tlog-proof", "--keys", keys}, "write of 11 bytes")
 
 			// A name from the release ends with its allocation, although the address is used again.
 			out := expectOutput(t, []string{"up", "-q", "--data", dir, "-c", "f wallet; m 33; m 33; m 33; name ls"}, "savings")
