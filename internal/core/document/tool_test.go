@@ -63,7 +63,7 @@ func TestTools(t *testing.T) {
 		in   map[string]string
 		want string
 	}{
-		{"hash", map[string]string{"document": `{`}, "document.json: the text is no JSON"},
+		{"hash", map[string]string{"document": `{`}, "document.json: invalid JSON"},
 		{"diff", map[string]string{"from": a, "to": `{"_id":"p","_type":"hash"}`}, "only one of them"},
 		{"hash", map[string]string{"document": "[" + strings.Repeat("{},", MaxEntries) + "{}]"}, "4097 entries, and 4096 are the most"},
 		{"replay", map[string]string{"document": a, "changes": `{}`}, "changes.json: changes is a list, not"},

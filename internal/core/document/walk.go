@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +32,7 @@ func valid(b []byte) ([]byte, error) {
 		for r, n := rune(0), 0; r != utf8.RuneError || n != 1; at += n {
 			r, n = utf8.DecodeRune(b[at:])
 		}
-		return nil, invalid("the text is not in UTF-8: a character in %s is broken; save it as UTF-8", place(b, at-1))
+		return nil, errorAt(b, at-1, "the text is not valid UTF-8; save it as UTF-8")
 	}
 	if !json.Valid(b) {
 		var raw json.RawMessage
@@ -40,23 +41,15 @@ func valid(b []byte) ([]byte, error) {
 			at := int(s.Offset) - 1
 			why := s.Error()
 			if r, _ := utf8.DecodeRune(b[max(at, 0):]); r >= utf8.RuneSelf { // the error has a part of it
-				if why = string(r) + " cannot stand there"; strings.ContainsRune("“”„‟«»‘’‚″", r) {
-					why = string(r) + " is a quotation mark for readers, and JSON takes only \""
+				if why = "unexpected character " + string(r); strings.ContainsRune("“”„‟«»‘’‚″", r) {
+					why = string(r) + " is a typographic quotation mark, and JSON accepts only \""
 				}
 			}
-			return nil, invalid("the text is no JSON: %s, in %s", why, place(b, at))
+			return nil, errorAt(b, at, "invalid JSON: "+why)
 		}
-		return nil, invalid("the text is no JSON")
+		return nil, invalid("invalid JSON")
 	}
 	return b, nil
-}
-
-// place is the line and the column of a byte, as editors count them.
-func place(b []byte, at int) string {
-	before := b[:min(max(at, 0), len(b))]
-	line := 1 + bytes.Count(before, []byte("\n"))
-	column := 1 + utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])
-	return "line " + strconv.Itoa(line) + ", column " + strconv.Itoa(column)
 }
 
 // walker reads JSON that is known to be valid. It reports only what documents forbid, such as two members of one name.
@@ -69,7 +62,7 @@ type walker struct {
 
 func (w *walker) fail(format string, args ...any) {
 	if w.err == nil {
-		w.err = message.Errorf(message.InvalidArgument, format+" (%s)", append(args, place(w.b, w.at))...)
+		w.err = errorAt(w.b, w.at, fmt.Sprintf(format, args...))
 	}
 }
 
