@@ -63,6 +63,8 @@ type Config struct {
 	Origins []string            // sites whose pages may use documents
 	Pagers  []message.PagerHost // that namespaces with the pager remote may call
 	Version string
+
+	PublicURLs []string // addresses at which a reverse proxy serves the cluster
 }
 
 // Node is one running node.

@@ -39,6 +39,7 @@ type joinFlags struct {
 	certs    string
 	tokens   [][]byte
 	origins  []string
+	public   []string
 	pagers   []message.PagerHost
 	insecure bool
 	debug    bool
@@ -322,7 +323,7 @@ func (f *joinFlags) serve(ctx context.Context, me joined, d *message.Directory, 
 	}
 	kept := &journal{}
 	n, err := node.Start(node.Config{Collect: collectWithin, OnGrid: true, ID: me.ID, Settings: me.Settings, Hosts: me.Hosts, Host: f.host, Dir: f.data, Listener: messages, HTTP: pages, Incarnation: incarnation,
-		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens, Origins: f.origins, Pagers: f.pagers,
+		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens, Origins: f.origins, PublicURLs: f.public, Pagers: f.pagers,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(onlyErrors{os.Stderr}, kept), &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return exit{exitFailed, err}

@@ -30,7 +30,7 @@ import (
 // then, whenever they change, the addresses of its peers; the node answers with events on standard output.
 func nodeCommand() *cobra.Command {
 	var file, dir, tokens string
-	var sites, hosts []string
+	var sites, publicURLs, hosts []string
 	var join joinFlags
 	var debug, insecure bool
 	cmd := &cobra.Command{
@@ -45,7 +45,11 @@ addresses, and serves until SIGTERM. Started again with the same --data it is th
 shell with a launcher, or being away for longer than --replace-after, moves what it holds to others.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			origins, err := readOrigins(sites)
+			origins, err := readOrigins("allow-origin", sites)
+			if err != nil {
+				return err
+			}
+			public, err := readOrigins("public-url", publicURLs)
 			if err != nil {
 				return err
 			}
@@ -58,6 +62,7 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 					return usage("--join asks the cluster for its configuration: leave out --config")
 				}
 				join.certs, join.insecure, join.debug, join.origins, join.pagers = dir, insecure, debug, origins, pagers
+				join.public = public
 				if tokens != "" {
 					if join.tokens, err = web.ReadTokens(tokens); err != nil {
 						return exit{exitUsage, err}
@@ -97,6 +102,7 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 				}
 			}
 			cfg.Origins = append(cfg.Origins, origins...)
+			cfg.PublicURLs = append(cfg.PublicURLs, public...)
 			cfg.Pagers = append(cfg.Pagers, pagers...)
 			return runNode(cmd.Context(), cfg, lines, os.Stdout)
 		},
@@ -113,6 +119,7 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	pathVar(cmd.Flags(), &tokens, "token-file", "", tokensUsage)
 	cmd.Flags().StringArrayVar(&sites, "allow-origin", nil, originsUsage)
+	cmd.Flags().StringArrayVar(&publicURLs, "public-url", nil, publicUsage)
 	cmd.Flags().StringSliceVar(&hosts, "pager-hosts", nil, pagersUsage)
 	cmd.Flags().BoolVar(&insecure, "insecure", false, insecureUsage)
 	cmd.Flags().BoolVar(&debug, "debug", false, "serve profiles at /debug/pprof/ of the node's HTTP")
@@ -182,7 +189,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	n, err := node.Start(node.Config{
 		ID: cfg.ID, Settings: cfg.Settings, Hosts: cfg.Hosts, Dir: cfg.Dir, Listener: messages, HTTP: pages, Incarnation: cfg.Incarnation,
 		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Origins: cfg.Origins, Pagers: cfg.Pagers,
-		Collect: collectWithin, OnGrid: true, Spill: cfg.Spill,
+		PublicURLs: cfg.PublicURLs, Collect: collectWithin, OnGrid: true, Spill: cfg.Spill,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(os.Stderr, kept), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {

@@ -43,6 +43,7 @@ type upFlags struct {
 	certs     string
 	tokens    string
 	origins   []string
+	public    []string
 	pagers    []string
 	insecure  bool
 	debug     bool
@@ -92,6 +93,7 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
+	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)
 	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
 	fl.BoolVar(&f.debug, "debug", false, "serve profiles at /debug/pprof/ of every node's HTTP")
@@ -212,7 +214,10 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 		return cfg, usage("--port %d: ports go from 1 to 65535", f.port)
 	}
 	var err error
-	if cfg.Origins, err = readOrigins(f.origins); err != nil {
+	if cfg.Origins, err = readOrigins("allow-origin", f.origins); err != nil {
+		return cfg, err
+	}
+	if cfg.PublicURLs, err = readOrigins("public-url", f.public); err != nil {
 		return cfg, err
 	}
 	if cfg.Pagers, err = readPagerHosts(f.pagers); err != nil {
@@ -288,16 +293,17 @@ const (
 	spillUsage    = "keep the heap's pages in scratch files in this directory, on every host, so that the heap may be larger than memory (default: in memory)"
 	tokensUsage   = "a file with one token a line; HTTP requests must send one of them, as Authorization: Bearer TOKEN. Behind a token may stand what it is limited to, such as documents:todo"
 	originsUsage  = "let web pages of this site, such as https://app.example, use documents over HTTP; may be given again for other sites"
+	publicUsage   = "the address at which a reverse proxy serves this cluster, such as https://heap.example; requests may then name that host and come from its pages. Repeat it for several addresses"
 	insecureUsage = "listen where other machines can connect, without certificates: anybody who connects can read and change everything"
 )
 
-// readOrigins judges what --allow-origin was given.
-func readOrigins(given []string) ([]string, error) {
+// readOrigins parses the values of a flag that takes web origins.
+func readOrigins(flag string, given []string) ([]string, error) {
 	out := make([]string, len(given))
 	for i, s := range given {
 		var err error
 		if out[i], err = web.ParseOrigin(s); err != nil {
-			return nil, usage("--allow-origin: %v", err)
+			return nil, usage("--%s: %v", flag, err)
 		}
 	}
 	return out, nil

@@ -83,6 +83,8 @@ type Config struct {
 	Origins  []string            // sites whose pages may use documents
 	Pagers   []message.PagerHost // what namespaces with the pager remote may call
 
+	PublicURLs []string // addresses at which a reverse proxy serves the cluster
+
 	// Patience is how long Start waits for one more node to be ready; 0 means DefaultPatience. Then a new cluster is given up,
 	// and one that has run before goes on without the nodes that are not ready.
 	Patience time.Duration

@@ -143,7 +143,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	late := l.kept.late(m.id) != nil
 	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.kept.made(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.calls(m.host),
 		Control: l.port(m.host), Orders: true, Hosts: l.kept.Hosts, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || late, Debug: l.cfg.Debug,
-		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, Pagers: l.cfg.Pagers}))
+		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
 	o := order{Do: doStart, Node: m.id, Run: run, Dir: m.dir, Kept: kept, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()
 	var r report

@@ -37,7 +37,8 @@ type NodeConfig struct {
 	Tokens      [][]byte `json:"tokens,omitempty"`   // what HTTP requests may show, as web.ReadTokens has it; empty: they need none
 	Origins     []string `json:"origins,omitempty"`  // sites whose pages may use documents
 
-	Pagers []message.PagerHost `json:"pagers,omitempty"` // what namespaces with the pager remote may call
+	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // what namespaces with the pager remote may call
+	PublicURLs []string            `json:"public_urls,omitempty"` // addresses at which a reverse proxy serves the cluster
 }
 
 // What an Event says.
