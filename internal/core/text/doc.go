@@ -7,4 +7,6 @@
 //	TEXT3  A reader waits for no more bytes than it needs to tell a mark, so that each line of a pipe can be answered as it comes.
 //
 // Line ends and blanks are left alone: what they mean is for the reader of each format to say.
+//
+// CheckJSON and UnmarshalJSON report mistakes in JSON with line and column. The caller adds the name of the file.
 package text

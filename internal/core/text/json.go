@@ -1,0 +1,92 @@
+package text
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"dmalloc/message"
+)
+
+// ErrorAt returns an InvalidArgument error that names the line and column of b[offset], counted from 1 as editors do.
+func ErrorAt(b []byte, offset int, reason string) error {
+	before := b[:min(max(offset, 0), len(b))]
+	ends := bytes.Count(before, []byte("\n")) + bytes.Count(before, []byte("\r")) - bytes.Count(before, []byte("\r\n"))
+	column := 1 + utf8.RuneCount(before[bytes.LastIndexAny(before, "\r\n")+1:])
+	return message.Errorf(message.InvalidArgument, "%s (line %d, column %d)", reason, ends+1, column)
+}
+
+// CheckJSON returns nil if b is one JSON value in UTF-8. Otherwise its error names the first mistake, with line and column.
+func CheckJSON(b []byte) error {
+	if len(bytes.TrimSpace(b)) == 0 {
+		return message.Errorf(message.InvalidArgument, "invalid JSON: the text is empty")
+	}
+	if !utf8.Valid(b) {
+		return ErrorAt(b, firstInvalidByte(b), "invalid JSON: the text is not valid UTF-8; save it as UTF-8")
+	}
+	if json.Valid(b) {
+		return nil
+	}
+	// A decoder reports a truncated text as such. Unmarshal would blame a character that is not there.
+	d := json.NewDecoder(bytes.NewReader(b))
+	var syntax *json.SyntaxError
+	switch err := d.Decode(new(json.RawMessage)); {
+	case err == nil:
+		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
+		return ErrorAt(b, len(b)-len(rest), "invalid JSON: unexpected text after the value")
+	case errors.As(err, &syntax):
+		at := max(int(syntax.Offset)-1, 0)
+		return ErrorAt(b, at, "invalid JSON: "+syntaxReason(b, at, syntax))
+	}
+	return ErrorAt(b, len(bytes.TrimRight(b, " \t\r\n")), "invalid JSON: unexpected end of the text")
+}
+
+// syntaxReason explains the syntax error at b[at]. It names the habits that people bring from other languages.
+func syntaxReason(b []byte, at int, err *json.SyntaxError) string {
+	r, _ := utf8.DecodeRune(b[at:])
+	switch {
+	case strings.ContainsRune("'“”„‟«»‘’‚″", r):
+		return fmt.Sprintf(`unexpected %c; JSON strings need straight double quotes (")`, r)
+	case r == '#' || bytes.HasPrefix(b[at:], []byte("//")) || bytes.HasPrefix(b[at:], []byte("/*")):
+		return "comments are not allowed"
+	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], " \t\r\n"), []byte(",")):
+		return fmt.Sprintf("a comma before %c is not allowed", r)
+	case r >= utf8.RuneSelf: // package json quotes only the first byte
+		return fmt.Sprintf("unexpected character %q", r)
+	}
+	return err.Error()
+}
+
+func firstInvalidByte(b []byte) int {
+	for at := 0; at < len(b); {
+		r, n := utf8.DecodeRune(b[at:])
+		if r == utf8.RuneError && n == 1 {
+			return at
+		}
+		at += n
+	}
+	return len(b)
+}
+
+// UnmarshalJSON is json.Unmarshal for the contents of a file. It accepts what Decode accepts, and its errors name line and column.
+func UnmarshalJSON(b []byte, v any) error {
+	b, err := Decode(b)
+	if err != nil {
+		return err
+	}
+	if err := CheckJSON(b); err != nil {
+		return err
+	}
+	err = json.Unmarshal(b, v)
+	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
+		what := "the value"
+		if wrong.Field != "" {
+			what = message.Quote(wrong.Field)
+		}
+		return ErrorAt(b, int(wrong.Offset)-1, fmt.Sprintf("%s cannot be a JSON %s", what, wrong.Value))
+	}
+	return err
+}
