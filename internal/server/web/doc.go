@@ -11,7 +11,7 @@
 //	WEB3  Everything that is kept has a limit: connections, open requests, large buffers, headers, bodies.
 //	WEB4  One table of routes (routes.go) feeds dispatch, the index, the OpenAPI description and the metrics.
 //	WEB5  A page of another site cannot reach the heap through a visitor's browser: Host and Origin are checked before
-//	    anything else. Pages of Config.Origins may use documents, and nothing else.
+//	    anything else. Pages of Config.Origins may use documents, and nothing else. Pages of Config.PublicURLs are the cluster's own.
 //	WEB6  No input makes a handler panic. If one does panic, the answer is 500 without a stack, and it is counted.
 //	WEB7  With Config.Tokens, a request without a token gets nothing but /healthz and the files of the page, which are the
 //	    same for every cluster. It does not learn which other paths exist. With a Config.TLS that requires certificates, no

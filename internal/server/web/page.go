@@ -92,7 +92,7 @@ func (c *call) page() error {
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Vary", "Accept-Encoding")
+	h.Add("Vary", "Accept-Encoding")
 	h.Set("ETag", f.tag)
 	if slices.ContainsFunc(strings.Split(c.r.Header.Get("If-None-Match"), ","), func(t string) bool {
 		return strings.TrimPrefix(strings.TrimSpace(t), "W/") == f.tag

@@ -8,12 +8,27 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
 )
+
+// The defaults of Limits.
+const (
+	defaultOpen        = 256
+	defaultConnections = 1024
+	defaultStreams     = 4096
+	defaultTransfers   = 32 // MiB
+	defaultJSON        = 64 << 10
+	defaultBody        = 64 << 20
+	defaultStall       = 10 * time.Second
+)
+
+// maxHeader is the size limit of a request's header, in bytes.
+const maxHeader = 16 << 10
 
 // Limits bound what strangers can make a node hold. Zero means the default.
 type Limits struct {
@@ -31,13 +46,13 @@ func (l Limits) WithDefaults() (Limits, error) {
 	if l.Open < 0 || l.Connections < 0 || l.Streams < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
 		return l, message.Errorf(message.InvalidArgument, "a limit of HTTP is negative in %+v; use 0 for the default", l)
 	}
-	setDefault(&l.Open, 256)
-	setDefault(&l.Connections, 1024)
-	setDefault(&l.Streams, 4096)
-	setDefault(&l.Transfers, 32)
-	setDefault(&l.JSON, 64<<10)
-	setDefault(&l.Body, 64<<20)
-	setDefault(&l.Stall, 10*time.Second)
+	setDefault(&l.Open, defaultOpen)
+	setDefault(&l.Connections, defaultConnections)
+	setDefault(&l.Streams, defaultStreams)
+	setDefault(&l.Transfers, defaultTransfers)
+	setDefault(&l.JSON, defaultJSON)
+	setDefault(&l.Body, defaultBody)
+	setDefault(&l.Stall, defaultStall)
 	return l, nil
 }
 
@@ -60,10 +75,13 @@ type Config struct {
 	TLS      *tls.Config                                            // of what Serve accepts; nil: plain HTTP
 	Tokens   [][]byte                                               // what ReadTokens has read: a request must show one of the tokens; empty: it needs none
 	Origins  []string                                               // sites whose pages may use documents, as ParseOrigin has them
-	Limits   Limits
-	Debug    bool                          // serve /debug/pprof/ and show internal errors to clients
-	Report   func(err error, stack []byte) // told of each error that is dmalloc's own fault, with a stack if it was a panic; may be nil
-	Node     message.NodeID
+	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
+	// their hosts, and their pages are the cluster's own.
+	PublicURLs []string
+	Limits     Limits
+	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
+	Report     func(err error, stack []byte) // told of each error that is dmalloc's own fault, with a stack if it was a panic; may be nil
+	Node       message.NodeID
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
 	// closed without a response. It may be nil.
 	DropReply func() bool
@@ -103,6 +121,12 @@ func New(cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
+	cfg.PublicURLs = slices.Clone(cfg.PublicURLs)
+	for i, u := range cfg.PublicURLs {
+		if cfg.PublicURLs[i], err = ParseOrigin(u); err != nil {
+			return nil, err
+		}
+	}
 	if cfg.Limits, err = cfg.Limits.WithDefaults(); err != nil {
 		return nil, err
 	}
@@ -125,7 +149,7 @@ func New(cfg Config) (*Server, error) {
 		// A handler that reads a body moves this deadline with its progress. It stands for bodies that nobody reads.
 		ReadTimeout:    cfg.Limits.Stall,
 		IdleTimeout:    time.Minute,
-		MaxHeaderBytes: 16 << 10,
+		MaxHeaderBytes: maxHeader,
 		BaseContext:    func(net.Listener) context.Context { return base },
 		ConnContext:    known,
 		ErrorLog:       log.New(io.Discard, "", 0), // strangers' bad handshakes are not the node's news
