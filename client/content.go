@@ -100,7 +100,7 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 				return message.Errorf(message.Conflict, "the table %s has changed while the value was read; send it again", name)
 			}
 			begun = true
-			row, err = h.upload(ctx, s, key, io.MultiReader(bytes.NewReader(first), from), kind)
+			row, err = h.upload(ctx, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
 			return err
 		}
 		row, err = h.putValue(ctx, s, key, first, kind, when)
@@ -110,7 +110,7 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 }
 
 // upload stores a value in pieces.
-func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader, kind uint64) (row TableRow, err error) {
+func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
 	if txOf(ctx) != nil {
 		return row, message.Errorf(message.InvalidArgument, "a value of more than %d bytes cannot be stored in a transaction; store it before, and its key in the transaction", message.MaxValue)
 	}
@@ -174,9 +174,24 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		if refused != nil {
 			return 0, refused
 		}
+		if when != AnyVersion {
+			return k.putPiecesIf(ctx, s, full, &m, kind, when)
+		}
 		return k.putContent(ctx, s, full, m.encode(), kind|inPieces)
 	})
 	return row, err
+}
+
+// putPiecesIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its pieces.
+func (h *Heap) putPiecesIf(ctx context.Context, s *shelf, full []byte, m *manifest, kind, when uint64) (uint64, error) {
+	if when == NoVersion {
+		return h.put(ctx, s, full, m.encode(), kind|inPieces, NoVersion)
+	}
+	k, err := h.fetch(ctx, s, full)
+	if err == nil && !k.meets(when) {
+		err = conflict(k.version, when)
+	}
+	return k.version, err
 }
 
 func wrongDigest(is, key string) error {

@@ -59,7 +59,7 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 			return err
 		}
 		if t.IsBytes() && len(b) > message.MaxValue {
-			if _, err = c.h.upload(ctx, s, "", bytes.NewReader(b), kind); err != nil {
+			if _, err = c.h.upload(ctx, s, "", bytes.NewReader(b), kind, AnyVersion); err != nil {
 				return err
 			}
 		} else if _, err = c.h.putValue(ctx, s, "", b, kind, AnyVersion); err != nil {

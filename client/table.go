@@ -17,10 +17,11 @@ import (
 	"dmalloc/message"
 )
 
-// AnyVersion and NoVersion are conditions of TablePut and TableRemove, beside the version that the key is to have.
+// AnyVersion, ExistingVersion and NoVersion are conditions of TablePut and TableRemove, beside the version that the key is to have.
 const (
-	AnyVersion = math.MaxUint64 // whatever is there
-	NoVersion  = 0              // only if the key is not there
+	AnyVersion      = math.MaxUint64          // whatever is there
+	ExistingVersion = message.ExistingVersion // only if the key exists, at any version
+	NoVersion       = 0                       // only if the key is not there
 )
 
 // shelf is a table as the directory has it, with all that is read from its texts.
@@ -209,6 +210,9 @@ func (h *Heap) put(ctx context.Context, s *shelf, full, value []byte, kind, when
 
 // changeKey makes a change of one key if that has the version when, and returns the new one with what the company said of it.
 func (h *Heap) changeKey(ctx context.Context, c message.CompanyID, s *shelf, when uint64, change message.Item) (version uint64, said []byte, err error) {
+	if when == ExistingVersion {
+		return h.changeExisting(ctx, c, s, change)
+	}
 	items := []message.Item{{Kind: message.CheckKey, Key: s.gone(), Value: s.mark}}
 	if when != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
@@ -255,6 +259,8 @@ func (s *shelf) explainFull(err error, a *message.Message, c message.CompanyID, 
 
 func conflict(is, when uint64) error {
 	switch {
+	case when == ExistingVersion:
+		return errAbsent
 	case is == NoVersion:
 		return message.Errorf(message.Conflict, "the key is not there, and version %d was expected; nothing was done", when)
 	case when == NoVersion:
@@ -301,7 +307,7 @@ func (tx *Tx) put(c message.CompanyID, s *shelf, full, value []byte, kind, when 
 		if err != nil {
 			return 0, err
 		}
-		if k.version != when || k.pending {
+		if !k.meets(when) {
 			return k.version, conflict(k.version, when)
 		}
 	}

@@ -83,7 +83,7 @@ func (s *shelf) typeOf(kind uint64) (*table.Type, error) {
 	return s.types[kind-1], nil
 }
 
-// TablePut sets a key to a value, which is JSON, if the key has the version when: AnyVersion, NoVersion, or one that was read.
+// TablePut sets a key to a value, which is JSON, if the key has the version when: AnyVersion, ExistingVersion, NoVersion, or one that was read.
 // Conflict means that it has another one, which the row then has. In a table with keys by content the key is empty or that of the value.
 func (h *Heap) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (row TableRow, err error) {
 	err = h.inTable(ctx, name, func(s *shelf) error {
@@ -157,6 +157,9 @@ func (h *Heap) putContent(ctx context.Context, s *shelf, full, value []byte, kin
 
 // TableRemove removes a key, if it has the version when. Missing means that it is not there.
 func (h *Heap) TableRemove(ctx context.Context, name, key string, when uint64) error {
+	if when == ExistingVersion { // a removal always requires that
+		when = AnyVersion
+	}
 	return h.inTable(ctx, name, func(s *shelf) error {
 		if err := s.plain(); err != nil {
 			return err

@@ -11,7 +11,7 @@ const (
 	CheckBytes ItemKind = iota + 1 // the Size bytes at Address are Data, or Data is their SHA-256 if there are more than MaxPlain
 	SetBytes                       // Data goes to Address
 	AddWord                        // Value is added to the 8 bytes at Address
-	CheckKey                       // the entry of Key has version Value; 0: there is none
+	CheckKey                       // the entry of Key has version Value; 0: there is none; see also ExistingVersion
 	CheckKeys                      // the entries from Key on and before Last, Size of them at most, have the digest Data
 	SetKey                         // the value of Key is Data, of type Value
 	DropKey                        // Key has no value
@@ -271,3 +271,6 @@ func ParseRows(b []byte) (all []Row, err error) {
 	}
 	return all, nil
 }
+
+// ExistingVersion, as the Value of a CheckKey in a CHANGE, accepts every version of a key that exists. It needs format 6.
+const ExistingVersion = 1<<64 - 3

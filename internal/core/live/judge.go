@@ -80,7 +80,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 		if !known {
 			is = version(y.Key)
 		}
-		if is != y.Value {
+		if is != y.Value && (y.Value != message.ExistingVersion || is == 0) {
 			a := m.Answer(message.Conflict, "a key that the transaction has read has another version; nothing was done, read it again")
 			a.Value, a.Index = uint64(i+1), s.clock
 			return refuse(a)
