@@ -7,6 +7,7 @@
 //	TABLE4  Equal values have equal bytes, so equal values by content are stored once.
 //	TABLE5  The order of encoded keys is that of their columns: texts and bytes as their bytes, numbers as numbers.
 //	TABLE6  A value of an older type is one of each newer type.
+//	TABLE7  A key or a value reads back as it was written, or it is refused. Numbers keep their value, not their spelling.
 //
 // TABLE1 to TABLE3 are in table.go of package company. Next: package client, whose table.go uses it.
 package table

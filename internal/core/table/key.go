@@ -89,9 +89,9 @@ func (k Key) From(s string) ([]byte, error) {
 	case s == "":
 		return nil, nil
 	case k.Content:
-		b, err := hex.DecodeString(s[:len(s)&^1])
+		b, err := hex.DecodeString(wholeBytes(s))
 		if err != nil || len(s) > 2*sha256.Size {
-			return nil, invalid("%s begins no key by content; it has up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+			return nil, invalid("%s is not the beginning of a content key; give up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
 		}
 		return b, nil
 	}
@@ -102,11 +102,26 @@ func (k Key) From(s string) ([]byte, error) {
 	if len(parts) > len(k.Columns) {
 		return nil, invalid("%s has %d columns, and the key has %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
 	}
+	if len(parts) == 0 {
+		return nil, nil
+	}
+	last := len(parts) - 1
+	if k.Columns[last].Type == "bytes" {
+		parts[last] = wholeBytes(parts[last])
+	}
 	b, err := k.encode(parts)
-	if err == nil && k.Columns[len(parts)-1].Type != "int" {
+	if err == nil && k.Columns[last].Type != "int" {
 		b = b[:len(b)-len(end)]
 	}
 	return b, err
+}
+
+// wholeBytes pads an odd number of hexadecimal digits to the smallest key that begins with them.
+func wholeBytes(digits string) string {
+	if len(digits)%2 == 1 && strings.Trim(digits, "0123456789abcdefABCDEF") == "" {
+		return digits + "0"
+	}
+	return digits
 }
 
 // split divides a key into its columns.
@@ -117,12 +132,11 @@ func (k Key) split(s string) ([]string, error) {
 	if !strings.HasPrefix(s, "[") {
 		return strings.Split(s, ","), nil
 	}
-	var all []any
-	d := json.NewDecoder(strings.NewReader(s))
-	d.UseNumber()
-	if err := d.Decode(&all); err != nil || d.More() {
-		return nil, invalid("%s begins like a JSON list and is none", message.Quote(s))
+	v, err := parseJSON([]byte(s))
+	if err != nil {
+		return nil, invalid("the key %s begins like a JSON list: %v", message.Quote(s), err)
 	}
+	all := v.([]any)
 	parts := make([]string, len(all))
 	for i, x := range all {
 		switch x := x.(type) {
@@ -142,19 +156,19 @@ func (k Key) encode(parts []string) (b []byte, err error) {
 		switch k.Columns[i].Type {
 		case "text":
 			if !utf8.ValidString(s) {
-				return nil, invalid("%s is no text in UTF-8", message.Quote(s))
+				return nil, invalid("the key %s is not valid UTF-8; for binary keys use a table with keys of the kind `bytes`", message.Quote(s))
 			}
 			b = appendBytes(b, []byte(s))
 		case "int":
 			n, err := strconv.ParseInt(s, 10, 64)
 			if err != nil {
-				return nil, invalid("%s is no whole number from %d to %d, which the key needs", message.Quote(s), math.MinInt64, math.MaxInt64)
+				return nil, invalid("the key %s is not a whole number from %d to %d; other keys need a table with keys of the kind `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
 			}
 			b = appendInt(b, n)
 		case "bytes":
 			raw, err := hex.DecodeString(s)
 			if err != nil {
-				return nil, invalid("%s is no list of bytes, which the key needs; write two hexadecimal digits for each", message.Quote(s))
+				return nil, invalid("the key %s is not a sequence of bytes; write two hexadecimal digits for each byte", message.Quote(s))
 			}
 			b = appendBytes(b, raw)
 		}
@@ -171,7 +185,7 @@ func (k Key) Encode(columns ...any) (b []byte, err error) {
 		switch x := x.(type) {
 		case string:
 			if err = k.is(i, "text"); !utf8.ValidString(x) {
-				err = invalid("%s is no text in UTF-8", message.Quote(x))
+				err = invalid("the key %s is not valid UTF-8; for binary keys use a table with keys of the kind `bytes`", message.Quote(x))
 			}
 			b = appendBytes(b, []byte(x))
 		case int64:

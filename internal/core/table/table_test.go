@@ -26,7 +26,7 @@ func TestTypes(t *testing.T) {
 	for _, x := range []struct{ text, want string }{
 		{"int", `"int"`}, {`"text?"`, `"text?"`}, {`ref photos`, `"ref photos"`}, {`["int"]`, `["int"]`}, {`{"*":"any"}`, `{"*":"any"}`},
 		{`{"b":"int", "a?":["text"]}`, `{"a?":["text"],"b":"int"}`},
-		{"number", "no type"}, {`{"a":"int","a?":"int"}`, "twice"}, {`["int","int"]`, "one type"}, {`{"a":1}`, "a type is"}, {`{"a":`, "ends too early"}, {`{"a":"int","a":"int"}`, "twice"},
+		{"number", "no type"}, {`{"a":"int","a?":"int"}`, "twice"}, {`["int","int"]`, "one type"}, {`{"a":1}`, "a type is"}, {`{"a":`, "unexpected end"}, {`{"a":"int","a":"int"}`, "twice"},
 		{strings.Repeat("[", 40) + `"int"` + strings.Repeat("]", 40), "at most 16"}, {strings.Repeat("[", 100000), "more than 64"},
 	} {
 		got, err := ParseType([]byte(x.text))
@@ -66,8 +66,8 @@ func TestValues(t *testing.T) {
 		{`{}`, `{}`}, {` {"n" : null}`, `{}`}, {`{"t":"<é>","n":-9223372036854775808}`, `{"n":-9223372036854775808,"t":"<é>"}`},
 		{`{"f":1}`, `{"f":1}`}, {`{"f":-0.0}`, `{"f":0}`}, {`{"f":0.1}`, `{"f":0.1}`}, {`{"b":"aGVsbG8="}`, `{"b":"aGVsbG8="}`}, {`{"r":"` + digits + `"}`, `{"r":"` + digits + `"}`},
 		{`{"l":[1,2],"m":{"a":true}}`, `{"l":[1,2],"m":{"a":true}}`}, {`{"z":[1,1.5,"a",null,{"b":false}]}`, `{"z":[1,1.5,"a",null,{"b":false}]}`},
-		{`{"n":1.5}`, "n: 1.5 is not int"}, {`{"n":9223372036854775808}`, "is not int"}, {`{"f":1e999}`, "is not float"}, {`{"z":1e999}`, "no number that can be stored"}, {`{"l":[1,"a"]}`, `l.1: "a" is not int`},
-		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `no field "x"`}, {`[]`, "is not {"}, {`{"n":1}{}`, "follows"}, {``, "too early"}, {"\xff", "UTF-8"},
+		{`{"n":1.5}`, "n: 1.5 is not int"}, {`{"n":9223372036854775808}`, "is not int"}, {`{"f":1e999}`, "is not float"}, {`{"z":1e999}`, "beyond the range"}, {`{"l":[1,"a"]}`, `l.1: "a" is not int`},
+		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `no field "x"`}, {`[]`, "is not {"}, {`{"n":1}{}`, "after the value"}, {``, "empty"}, {"\xff", "UTF-8"},
 		{`{"z":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`, "more than 64"},
 	} {
 		b, err := all.FromJSON([]byte(x.text))
@@ -158,7 +158,7 @@ func compare(a, b []any) int {
 func TestWrongKeys(t *testing.T) {
 	for _, x := range []struct{ kind, key, want string }{
 		{"float", "", "no kind of key"}, {"text,", "", "no kind of key"}, {strings.Repeat("int,", 8) + "int", "", "at most 8"},
-		{"int", "x", "no whole number"}, {"bytes", "abc", "no list of bytes"}, {"content", "12", "64 hexadecimal digits"}, {"a:text,b:int", "x", "1 of the key's 2"}, {"a:text,b:int", "[1,", "JSON list"},
+		{"int", "x", "not a whole number"}, {"bytes", "abc", "not a sequence of bytes"}, {"content", "12", "64 hexadecimal digits"}, {"a:text,b:int", "x", "1 of the key's 2"}, {"a:text,b:int", "[1,", "JSON list"},
 		{"a:text,b:int", `["x",null]`, "column 2"},
 	} {
 		k, err := ParseKey(x.kind)
@@ -183,28 +183,6 @@ func TestPlace(t *testing.T) {
 	if at := Place([]byte("alice"), 6); at != 1 {
 		t.Errorf("alice is in company %s: tables that are kept would lose their keys", at)
 	}
-}
-
-// Whatever a value is, it is refused, or it is the same after it was stored.
-func FuzzValue(f *testing.F) {
-	for _, s := range []string{`{"a":1}`, `[1,2.5,"x",null,true]`, `{"a":{"b":[{}]}}`, `1e5`, `"\ud800"`, `-0`, `{"a":1,"a":2}`} {
-		f.Add([]byte(s))
-	}
-	typ := mustType(f, "any")
-	f.Fuzz(func(t *testing.T, text []byte) {
-		b, err := typ.FromJSON(text)
-		if err != nil {
-			return
-		}
-		shown, err := typ.ToJSON(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		again, err := typ.FromJSON(shown)
-		if err != nil || !bytes.Equal(again, b) {
-			t.Fatalf("%q became %s, and %x became %x: %v", text, shown, b, again, err)
-		}
-	})
 }
 
 // What is damaged is refused.

@@ -3,11 +3,10 @@ package table
 import (
 	"bytes"
 	"encoding/json"
-	"io"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"dmalloc/message"
 )
@@ -19,6 +18,8 @@ type Type struct {
 	table  string // that a ref leads to
 	of     *Type  // what a list or a map has
 	fields map[string]*Type
+
+	required int // how many of the fields may not be absent
 }
 
 var words = []string{"null", "bool", "int", "float", "text", "bytes", "any"}
@@ -30,6 +31,9 @@ const (
 
 // ParseType reads a type: a word, "ref TABLE", [TYPE], {"NAME":TYPE} or {"*":TYPE}. ? behind a word, or behind a field's name, says
 // that the field may be absent. A single word needs no quotes.
+//
+// The directory calls ParseType, ParseKey and Extends when it applies its log, so neither what they accept nor the texts of
+// their refusals may change. New rules belong in CheckType.
 func ParseType(text []byte) (*Type, error) {
 	text = bytes.TrimSpace(text)
 	if string(bytes.Trim(text, `"`)) == message.TypeDocument { // never a part of another type
@@ -38,11 +42,33 @@ func ParseType(text []byte) (*Type, error) {
 	if len(text) > 0 && !strings.ContainsRune(`[{"`, rune(text[0])) {
 		return parseWord(string(text))
 	}
-	v, err := parseJSON(text)
-	if err != nil {
+	v, err := decodeJSON(text)
+	if e, ok := err.(loggedError); ok {
+		return nil, invalid("%s", e.logged)
+	}
+	if err != nil { // a syntax error, which cannot be in a log: the entry as a whole is JSON
 		return nil, err
 	}
 	return parseType(v, maxDepth)
+}
+
+// CheckType refuses the JSON of a new type if the directory would store something other than what it says.
+func CheckType(text []byte) error {
+	if _, err := parseJSON(text); err != nil {
+		return fmt.Errorf("the type of the values: %w", err)
+	}
+	t, err := ParseType(text)
+	if err != nil {
+		return err
+	}
+	t.walk(func(t *Type) {
+		for name, f := range t.fields {
+			if strings.HasSuffix(name, "?") && !f.isDeep() { // JSON writes it with one ?, which then reads as the marker
+				err = invalid("the name of the field %s cannot end in ?, which marks a field as optional; rename it", message.Quote(name))
+			}
+		}
+	})
+	return err
 }
 
 func parseWord(s string) (*Type, error) {
@@ -77,8 +103,8 @@ func parseType(v any, depth int) (t *Type, err error) {
 			return t, err
 		}
 		t = &Type{kind: "object", fields: map[string]*Type{}}
-		for name, x := range v {
-			f, err := parseType(x, depth-1)
+		for _, name := range slices.Sorted(maps.Keys(v)) { // all replicas must refuse the same field
+			f, err := parseType(v[name], depth-1)
 			if err != nil {
 				return nil, err
 			}
@@ -87,7 +113,9 @@ func parseType(v any, depth int) (t *Type, err error) {
 			if t.fields[name] != nil || name == "*" || name == "" {
 				return nil, invalid("the type has a field %s that has no name, is there twice, or is * beside others", message.Quote(name))
 			}
-			t.fields[name] = f
+			if t.fields[name] = f; !f.absent {
+				t.required++
+			}
 		}
 		return t, nil
 	}
@@ -193,77 +221,4 @@ func path(at string) string {
 		return ""
 	}
 	return strings.TrimPrefix(at, ".") + ": "
-}
-
-// parseJSON reads one JSON value, with numbers as they were written. A field that is there twice is refused: one of them would be lost.
-func parseJSON(text []byte) (any, error) {
-	if !utf8.Valid(text) {
-		return nil, invalid("the value is no JSON: it is not in UTF-8")
-	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	v, err := next(d, maxNest)
-	if err == nil {
-		if _, more := d.Token(); more != io.EOF {
-			return nil, invalid("the value is no JSON: something follows behind it")
-		}
-	}
-	if err != nil && message.CodeOf(err) != message.InvalidArgument {
-		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			return nil, invalid("the value is no JSON: it ends too early; a text needs quotes, such as \"hello\"")
-		}
-		return nil, invalid("the value is no JSON: %v; a text needs quotes, such as \"hello\"", err)
-	}
-	return v, err
-}
-
-func next(d *json.Decoder, depth int) (any, error) {
-	t, err := d.Token()
-	if err != nil {
-		return nil, err
-	}
-	if _, opens := t.(json.Delim); opens && depth == 0 {
-		return nil, invalid("the value has more than %d lists and objects within each other", maxNest)
-	}
-	switch t {
-	case json.Delim('['):
-		all := []any{}
-		for d.More() {
-			v, err := next(d, depth-1)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, v)
-		}
-		_, err = d.Token()
-		return all, err
-	case json.Delim('{'):
-		all := map[string]any{}
-		for d.More() {
-			name, err := d.Token()
-			if err != nil {
-				return nil, err
-			}
-			if _, twice := all[name.(string)]; twice {
-				return nil, invalid("the value has the field %s twice", message.Quote(name.(string)))
-			}
-			if all[name.(string)], err = next(d, depth-1); err != nil {
-				return nil, err
-			}
-		}
-		_, err = d.Token()
-		return all, err
-	}
-	return t, nil
-}
-
-// plain writes JSON as people read it: < stays <.
-func plain(v any) json.RawMessage { return must(write(v)) }
-
-func write(v any) (json.RawMessage, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(v)
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
 }

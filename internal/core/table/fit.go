@@ -1,0 +1,206 @@
+package table
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"math"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+)
+
+// mismatch says why a part of a value does not fit its type. Its path is collected on the way out of the recursion:
+// building a path for every element would take quadratic time under a long member name.
+type mismatch struct {
+	reason string
+	path   []string // innermost first
+}
+
+func mismatchf(format string, args ...any) *mismatch {
+	return &mismatch{reason: fmt.Sprintf(format, args...)}
+}
+
+func (m *mismatch) under(name string) *mismatch {
+	if quoted := message.Quote(name); quoted != `"`+name+`"` || name == "" { // long, or with control characters
+		name = quoted
+	}
+	m.path = append(m.path, name)
+	return m
+}
+
+func (m *mismatch) refusal() error {
+	if len(m.path) == 0 {
+		return invalid("%s", m.reason)
+	}
+	slices.Reverse(m.path)
+	return invalid("%s: %s", strings.Join(m.path, "."), m.reason)
+}
+
+// shown abbreviates a value for an error message.
+func shown(v any) string {
+	const most = 60
+	if n, ok := v.(big.Int); ok {
+		v = &n
+	}
+	text, err := write(v)
+	if err != nil { // NaN or an infinity
+		text = fmt.Append(nil, v)
+	}
+	if short := fmt.Sprintf("%.*s", most, text); len(short) < len(text) {
+		return short + "…"
+	}
+	return string(text)
+}
+
+// fit checks a value from JSON or Go against the type, and returns it in the form that is encoded. It reuses the lists and
+// maps of v. depth is how many more levels of them are allowed.
+func (t *Type) fit(v any, depth int) (any, *mismatch) {
+	switch v := v.(type) {
+	case time.Time:
+		return t.fitTime(v)
+	case []any:
+		if t.kind == "list" || t.kind == "any" {
+			return t.fitList(v, depth)
+		}
+	case map[string]any:
+		if t.kind == "map" || t.kind == "object" || t.kind == "any" {
+			return t.fitMembers(v, depth)
+		}
+	}
+	why := ""
+	switch t.kind {
+	case "null":
+		if v == nil {
+			return nil, nil
+		}
+		why = "the type null allows no other value; the type any allows all"
+	case "bool":
+		if _, ok := v.(bool); ok {
+			return v, nil
+		}
+	case "text":
+		if _, ok := v.(string); ok {
+			return v, nil
+		}
+	case "int":
+		if n, ok := whole(v); ok {
+			return n, nil
+		}
+		if _, ok := decimalOf(v); ok {
+			why = fmt.Sprintf("write a whole number from %d to %d in plain digits, or use the type float or text", math.MinInt64, math.MaxInt64)
+		}
+	case "float":
+		f, reason, ok := fitFloat(v)
+		if ok {
+			return f, nil
+		}
+		why = reason
+	case "bytes":
+		return fitBytes(v)
+	case "ref":
+		return t.fitRef(v)
+	case "any":
+		return fitScalar(v)
+	}
+	if why != "" {
+		why = ": " + why
+	}
+	return nil, mismatchf("%s is not %s%s", shown(v), t.name(), why)
+}
+
+func fitScalar(v any) (any, *mismatch) {
+	switch v.(type) {
+	case nil, bool, string, []byte:
+		return v, nil
+	}
+	n, why, ok := fitNumber(v)
+	switch {
+	case ok:
+		return n, nil
+	case why == "":
+		return nil, mismatchf("%T has no equivalent in JSON; convert it to a string or a number", v)
+	}
+	return nil, mismatchf("%s cannot be stored exactly: %s", shown(v), why)
+}
+
+func fitBytes(v any) (any, *mismatch) {
+	if b, ok := v.([]byte); ok {
+		return b, nil
+	}
+	s, ok := v.(string)
+	b, err := base64.StdEncoding.DecodeString(s)
+	if !ok || err != nil {
+		return nil, mismatchf("%s is not bytes: write them as a string in base64, such as %q for hello", shown(v), "aGVsbG8=")
+	}
+	return b, nil
+}
+
+func (t *Type) fitRef(v any) (any, *mismatch) {
+	b, _ := v.([]byte)
+	var err error
+	if s, ok := v.(string); ok {
+		b, err = hex.DecodeString(s)
+	}
+	if err != nil || len(b) != sha256.Size {
+		return nil, mismatchf("%s is not a reference to %s: write the whole key, %d hexadecimal digits", shown(v), t.table, 2*sha256.Size)
+	}
+	return b, nil
+}
+
+func tooDeep() *mismatch {
+	return mismatchf("lists and objects are nested more than %d deep; flatten the value", maxNest)
+}
+
+func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
+	if depth == 0 {
+		return nil, tooDeep()
+	}
+	of := t.part("")
+	for i, x := range list {
+		var m *mismatch
+		if list[i], m = of.fit(x, depth-1); m != nil {
+			return nil, m.under(strconv.Itoa(i))
+		}
+	}
+	return list, nil
+}
+
+// fitMembers checks an object. A null in an optional field means that the field is absent.
+func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
+	if depth == 0 {
+		return nil, tooDeep()
+	}
+	required := 0 // counted, so that a long list of small objects does not pay for every field of a wide type
+	for name, x := range all {
+		if t.kind == "object" {
+			switch f := t.fields[name]; {
+			case f == nil:
+				return nil, mismatchf("the type has no field %s; it is %s", message.Quote(name), t.JSON())
+			case !f.absent:
+				required++
+			case x == nil:
+				delete(all, name)
+				continue
+			}
+		}
+		var m *mismatch
+		if all[name], m = t.part(name).fit(x, depth-1); m != nil {
+			return nil, m.under(name)
+		}
+	}
+	if required < t.required {
+		for _, name := range slices.Sorted(maps.Keys(t.fields)) {
+			if _, there := all[name]; !there && !t.fields[name].absent {
+				return nil, mismatchf("the field %s is missing; the type is %s", message.Quote(name), t.JSON())
+			}
+		}
+	}
+	return all, nil
+}
