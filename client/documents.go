@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	dice "math/rand/v2"
 	"slices"
 
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
@@ -38,6 +40,11 @@ func (h *Heap) MakeNamespace(ctx context.Context, name string, p message.Pager) 
 func (h *Heap) makeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error) {
 	if !message.IsName(name) {
 		return message.Table{}, message.Errorf(message.InvalidArgument, "%s cannot be the name of a namespace: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
+	}
+	if len(p.Options) > 0 {
+		if err := text.CheckJSON(p.Options); err != nil {
+			return message.Table{}, fmt.Errorf("the options of the pager: %w", err)
+		}
 	}
 	if p.Kind == "" {
 		p.Kind = message.PagerKinds()[0]

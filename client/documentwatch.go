@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -232,10 +233,20 @@ func documentEvent(e *watch.Event) DocumentEvent {
 func (e DocumentEvent) MarshalJSON() ([]byte, error) {
 	t := e.told
 	if t == nil {
-		return e.appendJSON(nil), nil
+		return escapeSeparators(e.appendJSON(nil)), nil
 	}
-	t.written.Do(func() { t.text = e.appendJSON(nil) })
+	t.written.Do(func() { t.text = escapeSeparators(e.appendJSON(nil)) })
 	return t.text, nil
+}
+
+// escapeSeparators escapes U+2028 and U+2029, as encoding/json does. Older copies of client.js take them for line ends.
+func escapeSeparators(b []byte) []byte {
+	for _, s := range [][2]string{{"\u2028", `\u2028`}, {"\u2029", `\u2029`}} {
+		if bytes.Contains(b, []byte(s[0])) {
+			b = bytes.ReplaceAll(b, []byte(s[0]), []byte(s[1]))
+		}
+	}
+	return b
 }
 
 func (e *DocumentEvent) appendJSON(b []byte) []byte {

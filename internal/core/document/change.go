@@ -142,13 +142,10 @@ func (s *sheet[S]) put(c *Change, n int32) {
 
 // Replay applies changes in their order and returns the new document. It skips a change that does not fit: inserting an entry whose id
 // exists, or changing, moving or removing one that is missing.
-func Replay(d *Document, changes []Change) *Document {
-	next, _ := replay(d, changes)
-	return next
-}
+func Replay(d *Document, changes []Change) *Document { return replay(d, changes, nil) }
 
-// replay is Replay, and says which changes could not be done.
-func replay(d *Document, changes []Change) (next *Document, dropped []Change) {
+// replay is Replay under a guard. The result is incomplete if the guard has stopped it.
+func replay(d *Document, changes []Change, g *guard) *Document {
 	x := *d
 	x.Entries = slices.Clip(x.Entries) // whoever appends to the new document must not write into the old one: DOCUMENT7
 	there := len(d.Entries)
@@ -172,8 +169,8 @@ func replay(d *Document, changes []Change) (next *Document, dropped []Change) {
 		if s == nil {
 			s = newSheet(there, len(changes), d.Keyed, func(n int32) string { return entry(n).ID })
 		}
-		if !s.do(c, s.find(c.Entry.ID), int32(there+i)) {
-			dropped = append(dropped, *c)
+		if s.do(c, s.find(c.Entry.ID), int32(there+i)); !g.step(len(s.order)) {
+			break
 		}
 	}
 	if s != nil {
@@ -182,13 +179,15 @@ func replay(d *Document, changes []Change) (next *Document, dropped []Change) {
 			x.Entries[i] = *entry(n)
 		}
 	}
-	return &x, dropped
+	return &x
 }
 
 // Annotate returns the changes with notes of what their writer saw: the sigs that were there, and the entries before. What was put at the
 // end goes to the end, also behind what others have put there. on is the document on which the changes were made. Notes that are there
 // stay.
-func Annotate(changes []Change, on *Document) []Change {
+func Annotate(changes []Change, on *Document) []Change { return annotate(changes, on, nil) }
+
+func annotate(changes []Change, on *Document, g *guard) []Change {
 	noted := slices.Clone(changes)
 	head, next, there := on.Head, on.Next, len(on.Entries)
 	entry := func(n int32) *Entry {
@@ -220,6 +219,9 @@ func Annotate(changes []Change, on *Document) []Change {
 			note(c, entry(s.order[at]).Sig)
 		}
 		done := s.do(c, at, int32(there+i))
+		if !g.step(len(s.order)) {
+			break
+		}
 		if !done || c.After != nil || on.Keyed || c.Kind != Insert && c.Kind != Move {
 			continue
 		}

@@ -2,7 +2,9 @@ package document
 
 // Commit is newer, with the changes that make it of what the cluster has: older, or what older was made of. They get the id, which
 // the caller draws. If older has changes already, these may be under way, so it becomes the base of the new ones.
-func Commit(older, newer *Document, id string) *Document {
+func Commit(older, newer *Document, id string) *Document { return commit(older, newer, id, nil) }
+
+func commit(older, newer *Document, id string, g *guard) *Document {
 	x := *newer
 	x.ChangesID, x.Base = id, nil
 	from := older
@@ -12,7 +14,7 @@ func Commit(older, newer *Document, id string) *Document {
 		}
 		x.Base = from
 	}
-	x.Changes = Diff(from, newer)
+	x.Changes = diff(from, newer, g)
 	return &x
 }
 
@@ -21,19 +23,21 @@ func (d *Document) isAhead() bool { return d.ChangesID != "" || len(d.Changes) >
 
 // Rebase is older, which comes from the cluster, with the changes that newer has beyond it. The caller draws the id for changes that
 // have to be found anew.
-func Rebase(newer, older *Document, id string) *Document {
+func Rebase(newer, older *Document, id string) *Document { return rebase(newer, older, id, nil) }
+
+func rebase(newer, older *Document, id string, g *guard) *Document {
 	if !newer.isAhead() {
 		return older
 	}
 	if newer.Base == nil {
-		x := *Replay(older, newer.Changes)
+		x := *replay(older, newer.Changes, g)
 		x.Changes, x.ChangesID, x.Base = newer.Changes, newer.ChangesID, nil
 		return &x
 	}
-	base := *Replay(older, newer.Base.Changes)
+	base := *replay(older, newer.Base.Changes, g)
 	base.Changes, base.ChangesID, base.Base = newer.Base.Changes, newer.Base.ChangesID, nil
-	x := *Replay(&base, newer.Changes)
-	x.Changes, x.ChangesID, x.Base = Diff(&base, &x), id, &base
+	x := *replay(&base, newer.Changes, g)
+	x.Changes, x.ChangesID, x.Base = diff(&base, &x, g), id, &base
 	return &x
 }
 

@@ -4,7 +4,9 @@ import "slices"
 
 // Diff lists what makes one document of another: links, then what is removed, modified, moved and inserted. Places of insertions are
 // those in the new document. Both are documents of one type, array or hash.
-func Diff(from, to *Document) []Change {
+func Diff(from, to *Document) []Change { return diff(from, to, nil) }
+
+func diff(from, to *Document, g *guard) []Change {
 	var changes []Change
 	if from.Head != to.Head {
 		changes = append(changes, Change{Kind: SetHead, Link: to.Head})
@@ -58,7 +60,7 @@ func Diff(from, to *Document) []Change {
 		for i, at := range places {
 			places[i] = ranks[at]
 		}
-		for _, m := range moves(places, 8*len(places)) {
+		for _, m := range moves(places, 8*len(places), g) {
 			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
 		}
 	}
@@ -74,7 +76,7 @@ func Diff(from, to *Document) []Change {
 
 // moves sorts a permutation and returns which elements it moves, each to its own place: the one that is furthest from its place, the
 // first of several. If that takes more than most moves, the rest is put in order from the beginning on, which always ends.
-func moves(p []int32, most int) (moved []int32) {
+func moves(p []int32, most int, g *guard) (moved []int32) {
 	move := func(at int) {
 		x := p[at]
 		if to := int(x); to > at {
@@ -85,7 +87,7 @@ func moves(p []int32, most int) (moved []int32) {
 		p[x] = x
 		moved = append(moved, x)
 	}
-	for len(moved) < most {
+	for len(moved) < most && g.step(len(p)) {
 		far, furthest := int32(0), 0
 		for i, x := range p {
 			if d := max(x-int32(i), int32(i)-x); d > far {
@@ -97,7 +99,7 @@ func moves(p []int32, most int) (moved []int32) {
 		}
 		move(furthest)
 	}
-	for i := range p {
+	for i := 0; i < len(p) && g.step(len(p)); i++ {
 		if at := slices.Index(p, int32(i)); at != i {
 			move(at)
 		}

@@ -12,6 +12,7 @@
 //	DOCUMENT5  What an edit has overwritten or removed without its writer having seen it is in its report, as it was.
 //	DOCUMENT6  Equal stored bytes and equal edits give equal bytes, on every owner and in every version of this program.
 //	DOCUMENT7  Nothing changes a document that was handed out. Each operation returns a new one, which shares what is the same.
+//	DOCUMENT8  The parser stops at the first entry, change, member or level past a limit, and builds nothing beyond it.
 //
 // An entry's body is text: nothing here looks into it but the reader of JSON. The package draws no ids. Callers hand them in.
 //

@@ -61,13 +61,13 @@ func TestParseRefuses(t *testing.T) {
 		`{"_id":"\ud800"}`:     "half a character",
 		`{"entries":"milk"}`:   `entries is a list, not "\"milk\""`,
 		`{"__base":"x"}`:       "__base is a document",
-		`{“entries”:[]}`:       `“ is a typographic quotation mark, and JSON accepts only " (line 1, column 2)`,
-		`{"_id":é}`:            `unexpected character é (line 1, column 8)`,
+		`{“entries”:[]}`:       `unexpected “; JSON strings need straight double quotes (") (line 1, column 2)`,
+		`{"_id":é}`:            `unexpected character 'é' (line 1, column 8)`,
 		`{"title":"x"}`:        `no member "title"`,
 		`{"_type":"set"}`:      "array or hash",
 		`7`:                    "a document is an object",
 		`{"entries":["milk"]}`: "an entry is an object",
-		`{"entries":[` + strings.Repeat("[", 100000):                                    "invalid JSON",
+		`{"entries":[` + strings.Repeat("[", 100000):                                    "more than 64 levels",
 		`{"entries":[{"a":` + strings.Repeat("[", 70) + strings.Repeat("]", 70) + `}]}`: "more than 64",
 	} {
 		_, err := Parse([]byte(text))

@@ -201,7 +201,7 @@ func TestMoves(t *testing.T) {
 		if k == len(p) {
 			for _, most := range []int{8 * len(p), 1} {
 				q := slices.Clone(p)
-				if moved := moves(q, most); !slices.IsSorted(q) || len(moved) > 2*len(p) {
+				if moved := moves(q, most, nil); !slices.IsSorted(q) || len(moved) > 2*len(p) {
 					t.Fatalf("%v becomes %v in %d moves", p, q, len(moved))
 				}
 			}

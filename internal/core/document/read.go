@@ -10,26 +10,30 @@ import (
 
 // Parse reads a document as people and programs write it: UTF-8 or UTF-16, with a byte-order mark or without, with any blanks. _hash and
 // __index are not read, for they follow from the rest. Entries may lack _id and _sig: see Sign. A list alone is one of entries.
-func Parse(b []byte) (*Document, error) {
-	b, err := valid(b)
-	if err != nil {
-		return nil, err
-	}
-	w := walker{b: b}
-	d := w.document()
-	return d, w.err
-}
+// It stops at the first entry, member or level that exceeds a limit.
+func Parse(b []byte) (*Document, error) { return parse(b, false) }
 
-// UnmarshalJSON is Parse.
+// UnmarshalJSON is Parse without the limits on the number and size of entries and changes. It reads what MarshalJSON wrote, and an
+// offline copy can show more than a cluster accepts. Use Parse for input from outside.
 func (d *Document) UnmarshalJSON(b []byte) error {
-	x, err := Parse(b)
+	x, err := parse(b, true)
 	if err == nil {
 		*d = *x
 	}
 	return err
 }
 
-func (w *walker) document() *Document {
+func parse(b []byte, unlimited bool) (*Document, error) {
+	b, err := valid(b)
+	if err != nil {
+		return nil, err
+	}
+	w := walker{b: b, unlimited: unlimited}
+	d := w.document(false)
+	return d, w.err
+}
+
+func (w *walker) document(isBase bool) *Document {
 	d := &Document{}
 	switch w.peek() {
 	case '[':
@@ -61,17 +65,20 @@ func (w *walker) document() *Document {
 		case "entries":
 			d.Entries = w.entries()
 		case "__changes":
-			d.Changes = w.changes()
+			d.Changes = w.changes(listCount, nil)
 		case "__changes_id":
 			d.ChangesID = w.text(name)
 		case "__base":
-			if w.peek() == '{' {
-				d.Base = w.document()
-			} else {
+			switch {
+			case w.peek() != '{':
 				w.none(name, "a document")
+			case isBase:
+				w.fail("a __base cannot have a __base of its own")
+			default:
+				d.Base = w.document(true)
 			}
 		case "_hash", "__index", "__base_sync":
-			w.value(nil)
+			w.skip()
 		default:
 			w.fail("a document has no member %s; what belongs to it stands in its entries", message.Quote(name))
 		}
@@ -84,7 +91,12 @@ func (w *walker) document() *Document {
 
 func (w *walker) entries() (all []Entry) {
 	seen := map[string]bool{}
-	add := func(e Entry) {
+	count, size := entryCount, documentSize
+	add := func(id string) {
+		if !w.spend(&count, 1) {
+			return
+		}
+		e := w.entry(id, &size)
 		if e.ID != "" && seen[e.ID] {
 			w.fail("two entries have the _id %s; give each its own, or leave _id out of new ones", message.Quote(e.ID))
 		}
@@ -93,12 +105,13 @@ func (w *walker) entries() (all []Entry) {
 	}
 	switch w.peek() {
 	case '[':
-		w.list(func() { add(w.entry("")) })
+		w.list(func() { add("") })
 	case '{': // by their ids, as documents of the type hash may be written
 		w.object(func(name string) {
 			var id string
 			_ = json.Unmarshal([]byte(name), &id)
-			add(w.entry(id))
+			w.checkID("_id", id, w.at)
+			add(id)
 		})
 	default:
 		w.none("entries", "a list")
@@ -106,20 +119,27 @@ func (w *walker) entries() (all []Entry) {
 	return all
 }
 
-// entry reads an entry. id is the one that stands before it, if it does.
-func (w *walker) entry(id string) (e Entry) {
+// entry reads an entry. id is the one that stands before it, if it does. Its size is charged to size; nil stands for the
+// limit of a single entry.
+func (w *walker) entry(id string, size *quota) (e Entry) {
 	e.ID = id
 	if w.peek() != '{' {
 		w.fail(`an entry is an object such as {"text":"milk"}`)
 		return e
 	}
+	if size == nil {
+		alone := entrySize
+		size = &alone
+	}
+	outer := w.depth
+	w.depth, w.size = 0, size
 	var body []byte
 	w.object(func(name string) {
 		switch name {
 		case `"_id"`:
-			e.ID = w.text("_id")
+			e.ID = w.id("_id")
 		case `"_sig"`:
-			e.Sig = w.text("_sig")
+			e.Sig = w.id("_sig")
 		default:
 			if body == nil {
 				body = append(body, '{')
@@ -129,9 +149,11 @@ func (w *walker) entry(id string) (e Entry) {
 			body = w.value(append(append(body, name...), ':'))
 		}
 	})
-	if body != nil {
+	w.depth, w.size = outer, nil
+	if body != nil && w.fits(size, len(body)) {
 		e.Body = append(body, '}')
 	}
+	w.spend(size, e.size())
 	return e
 }
 
@@ -140,29 +162,35 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 	b, err := valid(b)
 	if err == nil {
 		w := walker{b: b}
-		*e, err = w.entry(""), w.err
+		*e = w.entry("", nil)
+		err = w.err
 	}
 	return err
 }
 
-func (w *walker) changes() (all []Change) {
+// changes reads a list of up to count changes. Their entries are charged to size.
+func (w *walker) changes(count quota, size *quota) (all []Change) {
 	if w.peek() != '[' {
 		w.none("changes", "a list")
 		return nil
 	}
-	w.list(func() { all = append(all, w.change()) })
+	w.list(func() {
+		if w.spend(&count, 1) {
+			all = append(all, w.change(size))
+		}
+	})
 	return all
 }
 
 // change reads a change as MarshalJSON writes it.
-func (w *walker) change() (c Change) {
+func (w *walker) change(size *quota) (c Change) {
 	if w.peek() != '[' {
 		w.fail(`a change is a list such as ["-","x1"] or ["+",0,{"text":"milk"}]`)
 		return c
 	}
 	i := 0
 	w.list(func() {
-		w.part(&c, i)
+		w.part(&c, i, size)
 		i++
 	})
 	if least := c.parts(); i < least {
@@ -179,7 +207,7 @@ func (c *Change) parts() int {
 	return 2
 }
 
-func (w *walker) part(c *Change, i int) {
+func (w *walker) part(c *Change, i int, size *quota) {
 	switch {
 	case i == 0:
 		word := w.text("the kind of a change")
@@ -202,14 +230,14 @@ func (w *walker) part(c *Change, i int) {
 	case i == 1 && c.parts() == 3:
 		w.peek()
 		from := w.at
-		n, err := strconv.ParseUint(string(w.value(nil)), 10, 64)
+		n, err := strconv.ParseUint(string(w.skip()), 10, 64)
 		if err != nil {
 			w.at = from
 			w.fail(`a place is missing behind "%s"; it counts from 0`, c.Kind)
 		}
 		c.Index = int(min(n, math.MaxInt32))
 	case c.Kind == Insert || c.Kind == Modify:
-		c.Entry = w.entry("")
+		c.Entry = w.entry("", size)
 	case c.Kind == Remove || c.Kind == Move:
 		c.Entry.ID = w.text("the _id of an entry")
 	default:
@@ -222,7 +250,8 @@ func (c *Change) UnmarshalJSON(b []byte) error {
 	b, err := valid(b)
 	if err == nil {
 		w := walker{b: b}
-		*c, err = w.change(), w.err
+		*c = w.change(nil)
+		err = w.err
 	}
 	return err
 }
@@ -234,7 +263,7 @@ func ParseChanges(b []byte) ([]Change, error) {
 		return nil, err
 	}
 	w := walker{b: b}
-	all := w.changes()
+	all := w.changes(listCount, nil)
 	return all, w.err
 }
 
@@ -253,7 +282,8 @@ func ParseRequest(b []byte) (*Edit, error) {
 	w.object(func(name string) {
 		switch name = name[1 : len(name)-1]; name {
 		case "changes":
-			e.Changes, there = w.changes(), true
+			size := editSize
+			e.Changes, there = w.changes(editCount, &size), true
 		case "changes_id":
 			e.ID = w.text(name)
 		case "rev":
@@ -272,7 +302,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 func (w *walker) rev() uint64 {
 	w.peek()
 	from := w.at
-	s := string(w.value(nil))
+	s := string(w.skip())
 	if len(s) > 2 && s[0] == '"' {
 		s = s[1 : len(s)-1]
 	}

@@ -2,9 +2,9 @@ package document
 
 import (
 	"encoding/json"
-	"reflect"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"dmalloc/message"
 )
@@ -77,54 +77,51 @@ func markEdited(d, was *Document) *Document {
 	return &x
 }
 
-// sameBody says whether two bodies mean the same: the order of members does not count. Numbers have to be written alike.
-func sameBody(a, b json.RawMessage) bool {
-	if string(a) == string(b) {
-		return true
-	}
-	read := func(b json.RawMessage) (v any) {
-		d := json.NewDecoder(strings.NewReader(string(b)))
-		d.UseNumber()
-		_ = d.Decode(&v)
-		return v
-	}
-	x, y := read(a), read(b)
-	return x != nil && reflect.DeepEqual(x, y)
-}
-
 // Check says why the document cannot be stored, nil if it can. Unlike Put, it reads the bodies of entries that Go programs have made.
 func (d *Document) Check() error {
+	if err := d.bounds(); err != nil {
+		return err
+	}
 	for i := range d.Entries {
 		if err := d.Entries[i].checkBody(); err != nil {
 			return err
 		}
 	}
-	return d.bounds()
+	return nil
 }
 
 // Check says why the edit cannot be done on any document, nil if it can. Unlike Merge, it reads the bodies of entries that Go programs
 // have made.
 func (e *Edit) Check() error {
+	if err := e.bounds(); err != nil {
+		return err
+	}
 	for i := range e.Changes {
 		if err := e.Changes[i].Entry.checkBody(); err != nil {
 			return err
 		}
 	}
-	return e.bounds()
+	return nil
 }
 
+// checkBody refuses a body that Parse would refuse, because mirrors and offline copies could not read the document.
 func (e *Entry) checkBody() error {
 	if len(e.Body) == 0 {
 		return nil
 	}
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(e.Body, &members); err != nil || members == nil {
-		return invalid("the body of entry %s is no JSON object: %s", message.Quote(e.ID), message.Quote(string(e.Body)))
+	w := walker{b: e.Body}
+	if !json.Valid(e.Body) || !utf8.Valid(e.Body) || w.peek() != '{' {
+		return invalid("the body of entry %s is no JSON object in UTF-8: %s", message.Quote(e.ID), excerpt(e.Body))
 	}
-	for _, name := range []string{"_id", "_sig"} {
-		if _, there := members[name]; there {
-			return invalid("the body of entry %s has a member %s; it belongs beside the body", message.Quote(e.ID), name)
+	var scratch []byte
+	w.object(func(name string) {
+		if name == `"_id"` || name == `"_sig"` {
+			w.fail("the member %s belongs beside the body", name)
 		}
+		scratch = w.value(scratch[:0])
+	})
+	if w.err != nil {
+		return invalid("the body of entry %s: %v", message.Quote(e.ID), w.err)
 	}
 	return nil
 }

@@ -1,7 +1,8 @@
 package document
 
 import (
-	"encoding/json"
+	"bytes"
+	"slices"
 	"strings"
 
 	"dmalloc/message"
@@ -26,21 +27,23 @@ func Tools() []Tool {
 		{"diff", []string{"from", "to"}, "changes", "prints what makes the second document of the first",
 			func(f *fed) []byte {
 				from, to := f.two("from", "to")
-				return AppendChanges(nil, Diff(from, markEdited(to, from)))
+				return AppendChanges(nil, diff(from, markEdited(to, from), &f.guard))
 			}},
 		{"annotate", []string{"document", "changes"}, "changes", "notes in changes what they meet in a document",
-			func(f *fed) []byte { return AppendChanges(nil, Annotate(f.changes(), f.document("document"))) }},
+			func(f *fed) []byte {
+				return AppendChanges(nil, annotate(f.changes(), f.document("document"), &f.guard))
+			}},
 		{"replay", []string{"document", "changes"}, "document", "does changes on a document",
-			func(f *fed) []byte { return f.done(Replay(f.document("document"), f.changes())) }},
+			func(f *fed) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) }},
 		{"commit", []string{"older", "newer", "id?"}, "document", "gives the second one the changes from the first",
 			func(f *fed) []byte {
 				older, newer := f.two("older", "newer")
-				return f.done(Commit(older, markEdited(newer, older), f.id()))
+				return f.done(commit(older, markEdited(newer, older), f.id(), &f.guard))
 			}},
 		{"rebase", []string{"newer", "older", "id?"}, "document", "puts the changes of the first one on the second",
 			func(f *fed) []byte {
 				newer, older := f.two("newer", "older")
-				return f.done(Rebase(newer, older, f.id()))
+				return f.done(rebase(newer, older, f.id(), &f.guard))
 			}},
 		{"synced", []string{"document", "id"}, "document", "drops changes that the cluster has acknowledged",
 			func(f *fed) []byte { return f.done(MarkSynced(f.document("document"), f.id())) }},
@@ -68,16 +71,23 @@ type Input struct {
 
 // Run feeds the tool. in is what it takes, by its names; draw draws an id. The answer is JSON.
 func (t *Tool) Run(in map[string]Input, draw func() string) ([]byte, error) {
-	f := &fed{in: in, draw: draw}
-	b := t.run(f)
-	return b, f.err
+	return t.RunUntil(in, draw, func() error { return nil })
+}
+
+// RunUntil is Run for a caller that may give up. It calls stop regularly, and returns the first error that stop returns.
+func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() error) ([]byte, error) {
+	f := &fed{in: in, draw: draw, guard: guard{stop: stop}}
+	if b := t.run(f); f.err == nil {
+		return b, nil
+	}
+	return nil, f.err
 }
 
 // fed is what a tool is fed with, and the first thing that is wrong with it.
 type fed struct {
 	in   map[string]Input
 	draw func() string
-	err  error
+	guard
 }
 
 func (f *fed) fail(name string, err error) {
@@ -86,24 +96,48 @@ func (f *fed) fail(name string, err error) {
 	}
 }
 
-// document reads a document, or an answer that has one.
-func (f *fed) document(name string) *Document {
+// read parses an input. If the input is an object with one of the wrappers as a member, such as the answer of a command, parse
+// reads that member. Earlier wrappers take precedence.
+func (f *fed) read(name string, parse func(*walker), wrappers ...string) bool {
+	if !f.poll() {
+		return false
+	}
 	b, err := valid(f.in[name].Text)
 	if err == nil {
-		var answer struct{ Document json.RawMessage }
-		if _ = json.Unmarshal(b, &answer); answer.Document != nil {
-			b = answer.Document
-		}
-		var d *Document
-		if d, err = Parse(b); err == nil {
-			err = tooLarge(d.ID, len(d.Entries), 0) // to sort more takes long
-		}
-		if err == nil {
-			return d
-		}
+		w := walker{b: b, at: memberOffset(b, wrappers)}
+		parse(&w)
+		err = w.err
 	}
 	f.fail(f.in[name].Called, err)
-	return &Document{}
+	return err == nil
+}
+
+// memberOffset returns where the value of the first of names begins in the valid JSON b, or 0 if b has none of them.
+func memberOffset(b []byte, names []string) (offset int) {
+	w := walker{b: b}
+	if w.peek() != '{' {
+		return 0
+	}
+	for w.at++; len(names) > 0 && w.peek() != '}'; {
+		name := w.skip()
+		w.peek()
+		w.at++ // the colon
+		if i := slices.IndexFunc(names, func(s string) bool { return bytes.EqualFold(name[1:len(name)-1], []byte(s)) }); i >= 0 {
+			offset, names = w.at, names[:i]
+		}
+		if w.skip(); w.peek() == ',' {
+			w.at++
+		}
+	}
+	return offset
+}
+
+// document reads a document, or an answer that has one.
+func (f *fed) document(name string) (d *Document) {
+	if !f.read(name, func(w *walker) { d = w.document(false) }, "document") {
+		return &Document{}
+	}
+	return d
 }
 
 func (f *fed) two(a, b string) (x, y *Document) {
@@ -114,25 +148,11 @@ func (f *fed) two(a, b string) (x, y *Document) {
 }
 
 // changes reads a list of changes, or an answer, an edit or a document that has one.
-func (f *fed) changes() []Change {
-	b, err := valid(f.in["changes"].Text)
-	if err == nil {
-		var answer struct {
-			Changes json.RawMessage
-			Ahead   json.RawMessage `json:"__changes"`
-		}
-		if _ = json.Unmarshal(b, &answer); answer.Changes != nil {
-			b = answer.Changes
-		} else if answer.Ahead != nil {
-			b = answer.Ahead
-		}
-		var all []Change
-		if all, err = ParseChanges(b); err == nil {
-			return all
-		}
+func (f *fed) changes() (all []Change) {
+	if !f.read("changes", func(w *walker) { all = w.changes(listCount, nil) }, "changes", "__changes") {
+		return nil
 	}
-	f.fail(f.in["changes"].Called, err)
-	return nil
+	return all
 }
 
 func (f *fed) id() string {
@@ -142,4 +162,17 @@ func (f *fed) id() string {
 	return f.draw()
 }
 
-func (f *fed) done(d *Document) []byte { return d.AppendJSON(nil, true) }
+// done returns a tool's document as JSON. It refuses one that neither a cluster nor another tool would accept.
+func (f *fed) done(d *Document) []byte {
+	size := 0
+	for i := range d.Entries {
+		size += d.Entries[i].size()
+	}
+	if f.err == nil {
+		f.err = tooLarge(d.ID, len(d.Entries), size)
+	}
+	if f.err != nil {
+		return nil
+	}
+	return d.AppendJSON(nil, true)
+}

@@ -65,7 +65,7 @@ func TestTools(t *testing.T) {
 	}{
 		{"hash", map[string]string{"document": `{`}, "document.json: invalid JSON"},
 		{"diff", map[string]string{"from": a, "to": `{"_id":"p","_type":"hash"}`}, "only one of them"},
-		{"hash", map[string]string{"document": "[" + strings.Repeat("{},", MaxEntries) + "{}]"}, "4097 entries, and 4096 are the most"},
+		{"hash", map[string]string{"document": "[" + strings.Repeat("{},", MaxEntries) + "{}]"}, "entry 4097 is one too many: 4096 are the most"},
 		{"replay", map[string]string{"document": a, "changes": `{}`}, "changes.json: changes is a list, not"},
 	} {
 		if _, err := run(x.name, x.in); err == nil || !strings.Contains(err.Error(), x.want) {

@@ -3,7 +3,6 @@ package document
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -15,54 +14,36 @@ import (
 	"dmalloc/message"
 )
 
-// maxNest is how many lists and objects there are within each other at most.
-const maxNest = 64
-
 // valid gives JSON as people save it as JSON that the walker can walk over: in UTF-8 and without mistakes.
 func valid(b []byte) ([]byte, error) {
 	b, err := text.Decode(b)
 	if err != nil {
 		return nil, err
 	}
-	if len(bytes.TrimSpace(b)) == 0 {
-		return nil, invalid("there is no JSON: the text is empty")
+	switch err := text.CheckJSON(b); {
+	case err == nil:
+		return b, nil
+	case strings.Contains(err.Error(), "exceeded max depth"): // the limit of package json, which is far above ours
+		return nil, invalid("%s", tooDeep)
+	default:
+		return nil, err
 	}
-	if !utf8.Valid(b) {
-		at := 0
-		for r, n := rune(0), 0; r != utf8.RuneError || n != 1; at += n {
-			r, n = utf8.DecodeRune(b[at:])
-		}
-		return nil, errorAt(b, at-1, "the text is not valid UTF-8; save it as UTF-8")
-	}
-	if !json.Valid(b) {
-		var raw json.RawMessage
-		var s *json.SyntaxError
-		if err := json.Unmarshal(b, &raw); errors.As(err, &s) {
-			at := int(s.Offset) - 1
-			why := s.Error()
-			if r, _ := utf8.DecodeRune(b[max(at, 0):]); r >= utf8.RuneSelf { // the error has a part of it
-				if why = "unexpected character " + string(r); strings.ContainsRune("“”„‟«»‘’‚″", r) {
-					why = string(r) + " is a typographic quotation mark, and JSON accepts only \""
-				}
-			}
-			return nil, errorAt(b, at, "invalid JSON: "+why)
-		}
-		return nil, invalid("invalid JSON")
-	}
-	return b, nil
 }
 
 // walker reads JSON that is known to be valid. It reports only what documents forbid, such as two members of one name.
 type walker struct {
 	b     []byte
 	at    int
-	depth int
+	depth int // within the current entry
 	err   error
+
+	size      *quota // bytes that the current entry may have
+	unlimited bool   // quotas do not apply
 }
 
 func (w *walker) fail(format string, args ...any) {
 	if w.err == nil {
-		w.err = errorAt(w.b, w.at, fmt.Sprintf(format, args...))
+		w.err = text.ErrorAt(w.b, w.at, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -101,7 +82,7 @@ func (w *walker) object(f func(name string)) {
 		name := w.name()
 		if slices.Contains(seen, name) || more[name] {
 			w.at = from
-			w.fail("the member %s is there twice in one object, so one of the two would be lost", name)
+			w.fail("the member %s is there twice in one object, so one of the two would be lost", shortName(name))
 			return
 		}
 		if len(seen) < len(few) {
@@ -123,9 +104,19 @@ func (w *walker) object(f func(name string)) {
 }
 
 func (w *walker) nest() {
-	if w.depth++; w.depth > maxNest {
-		w.fail("there are more than %d lists and objects within each other", maxNest)
+	if w.depth++; w.depth > MaxDepth {
+		w.fail("%s", tooDeep)
 	}
+}
+
+var tooDeep = fmt.Sprintf("an entry is nested more than %d levels deep; flatten it, or store the inner part as a string", MaxDepth)
+
+// shortName shortens a quoted member name for an error message.
+func shortName(name string) string {
+	if len(name) > MaxID {
+		return message.Quote(name[1:])
+	}
+	return name
 }
 
 // name reads the name of a member, with its quotes.
@@ -140,6 +131,9 @@ func (w *walker) name() string {
 
 // value copies a value without blanks.
 func (w *walker) value(b []byte) []byte {
+	if !w.fits(w.size, len(b)) {
+		return b
+	}
 	switch w.peek() {
 	case '{':
 		b = append(b, '{')
@@ -163,6 +157,36 @@ func (w *walker) value(b []byte) []byte {
 	}
 	return append(b, w.word()...)
 }
+
+// skip steps over a value and returns it as it is written. It allocates nothing, however large the value is.
+func (w *walker) skip() []byte {
+	w.peek()
+	from := w.at
+	for open := 0; ; {
+		switch w.b[w.at] {
+		case '"':
+			for w.at++; w.b[w.at] != '"'; w.at++ {
+				if w.b[w.at] == '\\' {
+					w.at++
+				}
+			}
+		case '{', '[':
+			open++
+		case '}', ']':
+			open--
+		default:
+			if open == 0 {
+				return w.word()
+			}
+		}
+		if w.at++; open == 0 {
+			return w.b[from:w.at]
+		}
+	}
+}
+
+// excerpt quotes the beginning of a value for an error message.
+func excerpt(value []byte) string { return message.Quote(string(value[:min(len(value), MaxID)])) }
 
 // word reads a number, true, false or null.
 func (w *walker) word() []byte {
@@ -232,10 +256,7 @@ func (w *walker) unit() rune {
 // text reads a text, or null as an empty one.
 func (w *walker) text(what string) (s string) {
 	if w.peek() != '"' {
-		if from := w.at; string(w.value(nil)) != "null" {
-			w.at = from
-			w.fail("%s is a text in quotes, not %s", what, message.Quote(string(w.value(nil))))
-		}
+		w.none(what, "a text in quotes")
 		return ""
 	}
 	from := w.at
@@ -250,12 +271,28 @@ func (w *walker) text(what string) (s string) {
 	return s
 }
 
+// id reads an id or a sig.
+func (w *walker) id(what string) string {
+	w.peek()
+	from := w.at
+	s := w.text(what)
+	w.checkID(what, s, from)
+	return s
+}
+
+func (w *walker) checkID(what, s string, at int) {
+	if err := wrongID("the "+what, s); err != nil && w.err == nil {
+		w.at = at
+		w.fail("%v", err)
+	}
+}
+
 // none takes null where something else could stand.
 func (w *walker) none(what, is string) {
 	w.peek()
 	from := w.at
-	if got := string(w.value(nil)); got != "null" {
+	if got := w.skip(); string(got) != "null" {
 		w.at = from
-		w.fail("%s is %s, not %s", what, is, message.Quote(got))
+		w.fail("%s is %s, not %s", what, is, excerpt(got))
 	}
 }

@@ -1,8 +1,10 @@
 package web
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -63,7 +65,12 @@ func (c *call) documentTool() error {
 			in[name] = document.Input{Text: id}
 		}
 	}
-	b, err := tools[i].Run(in, func() string { return strings.ToLower(rand.Text()[:16]) })
+	ctx, cancel := c.context()
+	defer cancel()
+	b, err := tools[i].RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return message.Errorf(message.Timeout, "the tool %s did not finish within %v; allow more time with the parameter `timeout`", tools[i].Name, c.timeout)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,40 @@
+package document
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+)
+
+// sameBody reports whether two bodies mean the same. The order of members does not count, but numbers have to be written alike.
+func sameBody(a, b json.RawMessage) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	if !json.Valid(a) || !json.Valid(b) {
+		return false
+	}
+	x, y := walker{b: a}, walker{b: b}
+	return bytes.Equal(x.canonical(nil), y.canonical(nil)) && x.err == nil && y.err == nil
+}
+
+// canonical appends a value with the members of each object sorted, so that equal values give equal bytes. Unlike decoding into
+// maps, it needs little more memory than the text.
+func (w *walker) canonical(b []byte) []byte {
+	switch w.peek() {
+	case '[':
+		b = append(b, '[')
+		w.list(func() { b = append(w.canonical(b), ',') })
+		return append(b, ']')
+	case '{':
+		var members [][]byte
+		w.object(func(name string) { members = append(members, w.canonical([]byte(name))) })
+		slices.SortFunc(members, bytes.Compare)
+		b = append(b, '{')
+		for _, m := range members {
+			b = append(append(b, m...), ',')
+		}
+		return append(b, '}')
+	}
+	return w.value(b)
+}

@@ -1,0 +1,82 @@
+package document
+
+import (
+	"fmt"
+
+	"dmalloc/message"
+)
+
+const (
+	// MaxDepth is how deeply lists and objects may be nested in an entry. The entry itself is the first level.
+	MaxDepth = 64
+	// MaxChangeList is the length of a list of changes that is not an edit: the input of a tool, or a document's __changes. Diff
+	// never returns more: for each entry a modification and nine moves, and the two links.
+	MaxChangeList = 10*MaxEntries + 2
+	// MaxEditSize is the size of an encoded edit in bytes. It has to fit into one message, with the document's key.
+	MaxEditSize = message.MaxData
+)
+
+// quota is what remains of a limit while the parser builds a document or an edit.
+type quota struct {
+	left    int
+	refusal string
+}
+
+var (
+	entryCount = quota{MaxEntries, fmt.Sprintf("entry %d is one too many: %d are the most that a document can have; put the others into another document, and link it with _next", MaxEntries+1, MaxEntries)}
+	editCount  = quota{MaxChanges, fmt.Sprintf("change %d is one too many: %d are the most that an edit can have; split it into several edits, or put the whole document", MaxChanges+1, MaxChanges)}
+	listCount  = quota{MaxChangeList, fmt.Sprintf("change %d is one too many: %d are the most that a list of changes can have; apply it in parts", MaxChangeList+1, MaxChangeList)}
+
+	documentSize = quota{MaxContent, fmt.Sprintf("the document is too large: its entries have more than %d bytes; put some into another document, and link it with _next", MaxContent)}
+	editSize     = quota{MaxEditSize, fmt.Sprintf("the edit is too large: its entries have more than %d bytes; split it into several edits, and keep each document below %d bytes", MaxEditSize, MaxContent)}
+	entrySize    = quota{MaxContent, fmt.Sprintf("the entry has more than %d bytes, which is too large for a document; split it over several documents", MaxContent)}
+)
+
+// fits reports whether n is within q, and fails the walk if not. A nil quota is unlimited.
+func (w *walker) fits(q *quota, n int) bool {
+	if q != nil && n > q.left && !w.unlimited {
+		w.fail("%s", q.refusal)
+	}
+	return w.err == nil
+}
+
+// spend is fits, and subtracts n from q.
+func (w *walker) spend(q *quota, n int) bool {
+	ok := w.fits(q, n)
+	q.left -= n
+	return ok
+}
+
+// pollEvery is the number of steps between two polls of a guard. A step takes a few microseconds at most.
+const pollEvery = 128
+
+// guard bounds the work of a tool. A change or a move costs time in proportion to the number of entries, so the guard limits that
+// number, and polls whether the caller still waits. A nil guard allows everything.
+type guard struct {
+	stop  func() error
+	steps int
+	err   error
+}
+
+// step reports whether the work may continue on a document with that many entries. An edit may exceed MaxEntries between its
+// insertions and its removals, and so may a tool.
+func (g *guard) step(entries int) bool {
+	if g == nil {
+		return true
+	}
+	if g.err == nil && entries > MaxEntries+MaxChanges {
+		g.err = invalid("the changes would give the document more than %d entries, which is the limit; put the others into another document, and link it with _next", MaxEntries)
+	}
+	if g.steps++; g.steps%pollEvery == 0 {
+		return g.poll()
+	}
+	return g.err == nil
+}
+
+// poll reports whether the work may continue.
+func (g *guard) poll() bool {
+	if g.err == nil {
+		g.err = g.stop()
+	}
+	return g.err == nil
+}
