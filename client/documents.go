@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	dice "math/rand/v2"
 	"slices"
@@ -179,6 +180,8 @@ func (x *aDocument) missing() error {
 // conflict says what a condition has found.
 func (x *aDocument) conflict(is, when uint64) error {
 	switch {
+	case when == ExistingVersion:
+		return message.Errorf(message.Conflict, "the document %s does not exist, and the change requires that it does; nothing was done", message.Quote(x.name))
 	case is == NoVersion:
 		return message.Errorf(message.Conflict, "the document %s is not there, and version %d was expected; nothing was done", message.Quote(x.name), when)
 	case when == NoVersion:
@@ -187,8 +190,9 @@ func (x *aDocument) conflict(is, when uint64) error {
 	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), is, when)
 }
 
-// PutDocument replaces a document, or makes it, if it has the version when: AnyVersion, NoVersion, or one that was read. Entries without
-// an id or a sig get one, and so do those whose body has changed under the old sig. A document that is as it should be keeps its version.
+// PutDocument replaces a document, or makes it, if it has the version when: AnyVersion, NoVersion, ExistingVersion, or one that was read.
+// Entries without an id or a sig get one, and so do those whose body has changed under the old sig. A document that is as it should
+// be keeps its version.
 func (h *Heap) PutDocument(ctx context.Context, name string, d *Document, when uint64) (e Edited, err error) {
 	err = h.onDocument(ctx, name, func(x *aDocument) error {
 		if d.ID != "" && d.ID != x.id {
@@ -202,8 +206,12 @@ func (h *Heap) PutDocument(ctx context.Context, name string, d *Document, when u
 		}
 		for {
 			e, err = h.replace(ctx, x, d, when)
-			if message.CodeOf(err) != message.Conflict || when != AnyVersion || txOf(ctx) != nil || ctx.Err() != nil {
+			retry := when == AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, errOvertaken)
+			if !retry || txOf(ctx) != nil {
 				return err
+			}
+			if ctx.Err() != nil { // not a conflict: the caller's condition holds
+				return expired(ctx, "other writers kept changing the document "+message.Quote(name), "nothing was changed")
 			}
 		}
 	})
@@ -216,7 +224,7 @@ func (h *Heap) replace(ctx context.Context, x *aDocument, d *Document, when uint
 		return Edited{}, err
 	}
 	again := h.mayRepeat(ctx)
-	if when != AnyVersion && (k.version != when || k.pending) && !again {
+	if !k.meets(when) && !again {
 		return Edited{Rev: k.version}, x.conflict(k.version, when)
 	}
 	var old *Document
@@ -249,8 +257,12 @@ func (h *Heap) replace(ctx context.Context, x *aDocument, d *Document, when uint
 	case when == AnyVersion:
 		when = k.version
 	}
-	e.Rev, err = h.put(ctx, x.shelf, x.key, value, 1, when)
-	if message.CodeOf(err) == message.Conflict && txOf(ctx) == nil {
+	if when == ExistingVersion { // value keeps the edit history of the version that was read
+		e.Rev, _, err = h.swapExisting(ctx, x.in, x.shelf, k.version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
+	} else {
+		e.Rev, err = h.put(ctx, x.shelf, x.key, value, 1, when)
+	}
+	if message.CodeOf(err) == message.Conflict && txOf(ctx) == nil && !errors.Is(err, errOvertaken) {
 		err = x.conflict(e.Rev, when)
 	}
 	if err == nil && was != nil && again && e.Rev <= k.version { // it was done before it was read
@@ -354,7 +366,7 @@ func (tx *Tx) edit(x *aDocument, e *DocumentEdit, edit []byte, when uint64) (Edi
 	if err != nil {
 		return Edited{}, err
 	}
-	if when != AnyVersion && (k.version != when || k.pending) {
+	if !k.meets(when) {
 		return Edited{Rev: k.version}, x.conflict(k.version, when)
 	}
 	if k.version == 0 && !k.pending {
@@ -382,6 +394,9 @@ func (tx *Tx) read(c message.CompanyID, key []byte) uint64 {
 
 // DropDocument removes a document, if it has the version when. Missing means that it is not there.
 func (h *Heap) DropDocument(ctx context.Context, name string, when uint64) error {
+	if when == ExistingVersion { // a removal always requires that
+		when = AnyVersion
+	}
 	return h.onDocument(ctx, name, func(x *aDocument) error {
 		if err := x.writable(); err != nil {
 			return err
