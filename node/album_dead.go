@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -23,32 +22,41 @@ type Albums struct {
 }
 
 // OpenAlbums opens the snapshots of all nodes that have files in these directories, each of which is what --data names: of a
-// cluster, or of a node that joined one. Those that cannot be read are passed over, and tell hears why.
+// cluster, or of a node that joined one. It writes nothing to them. It skips a store that cannot be read, and passes the
+// reason to tell.
 func OpenAlbums(dirs []string, tell func(error)) (*Albums, error) {
 	a := &Albums{records: map[image.Name]message.SnapshotRecord{}, bodies: map[image.Name][]byte{}}
 	var found []string
 	for _, dir := range dirs {
-		if _, err := os.Stat(dir); err != nil {
+		if _, err := os.ReadDir(dir); err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", dir, errors.Unwrap(err))
 		}
 		found = append(found, albumDirs(dir)...)
 	}
+	skipped := false
 	for _, dir := range found {
 		if err := a.open(dir); err != nil {
+			skipped = true
 			tell(err)
 		}
 	}
 	if len(a.records) == 0 {
 		defer a.Close()
+		if skipped {
+			return nil, message.Errorf(message.Missing, "no snapshot in %s could be read; the warnings say why", strings.Join(dirs, ", "))
+		}
 		return nil, message.Errorf(message.Missing, "there are no snapshots in %s; name the directory that `dmalloc up --data` had", strings.Join(dirs, ", "))
 	}
 	return a, nil
 }
 
 func (a *Albums) open(dir string) error {
-	s, err := store.Open(store.Config{Dir: dir})
-	if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) {
-		return fmt.Errorf("%s is in use: its node runs; ask the cluster instead: dmalloc shell --connect HOST:PORT -c 'snap ls': %w", dir, err)
+	if store.InUse(dir) {
+		return fmt.Errorf("%s is in use by a running node; ask the cluster instead: dmalloc shell --connect HOST:PORT -c 'snap ls'", dir)
+	}
+	s, err := store.Open(store.Config{Dir: dir, ReadOnly: true})
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w; run this command as the user who ran the cluster", err)
 	}
 	if err != nil {
 		return err

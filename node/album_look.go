@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -37,7 +36,7 @@ func LookAtAlbums(ctx context.Context, dir string) (all []AlbumState) {
 			a.Err, _, _ = strings.Cut(err.Error(), "\n")
 			a.Broken = message.CodeOf(err) == message.Corrupt
 		}
-		if running(d) { // or began meanwhile
+		if store.InUse(d) { // or began meanwhile
 			a = AlbumState{Dir: d, Bytes: a.Bytes, Busy: true}
 		}
 		all = append(all, a)
@@ -45,25 +44,39 @@ func LookAtAlbums(ctx context.Context, dir string) (all []AlbumState) {
 	return all
 }
 
-// albumDirs finds the snapshots below what --data names: of a cluster, or of a node that joined one.
+// albumDirs finds the snapshot stores in the data directory of a cluster, or of a node that joined one. It includes
+// those that it is not allowed to look for, so that opening them reports the reason.
 func albumDirs(dir string) (found []string) {
-	for _, pattern := range []string{albumDir, filepath.Join("node-*", albumDir)} {
-		all, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is good
-		found = append(found, all...)
+	homes := []string{dir}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "node-") {
+			homes = append(homes, filepath.Join(dir, e.Name()))
+		}
+	}
+	for _, home := range homes {
+		path := filepath.Join(home, albumDir)
+		if _, err := os.Stat(path); err == nil || errors.Is(err, fs.ErrPermission) {
+			found = append(found, path)
+		}
 	}
 	return found
 }
 
 func (a *AlbumState) look(ctx context.Context) error {
-	copied, err := a.mirror()
+	files, err := os.ReadDir(a.Dir)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(copied)
-	if running(a.Dir) {
+	for _, f := range files {
+		if info, err := f.Info(); err == nil {
+			a.Bytes += uint64(info.Size())
+		}
+	}
+	if store.InUse(a.Dir) {
 		return nil
 	}
-	s, err := store.Open(store.Config{Dir: copied})
+	s, err := store.Open(store.Config{Dir: a.Dir, ReadOnly: true})
 	if err != nil {
 		return err
 	}
@@ -95,49 +108,4 @@ func taken(l store.Label) int64 {
 		return 0
 	}
 	return r.TakenMS
-}
-
-// mirror makes a directory that looks like the store: Pebble writes when it opens one. Its tables never change, so links to them do.
-func (a *AlbumState) mirror() (dir string, err error) {
-	files, err := os.ReadDir(a.Dir)
-	if err != nil {
-		return "", err
-	}
-	from, err := filepath.Abs(a.Dir)
-	if err != nil {
-		return "", err
-	}
-	if dir, err = os.MkdirTemp("", "dmalloc-snapshots-*"); err != nil {
-		return "", err
-	}
-	for _, f := range files {
-		if info, e := f.Info(); e == nil {
-			a.Bytes += uint64(info.Size())
-		}
-		old, made := filepath.Join(from, f.Name()), filepath.Join(dir, f.Name())
-		switch filepath.Ext(f.Name()) {
-		case ".sst", ".blob":
-			err = os.Symlink(old, made)
-		default:
-			var b []byte
-			if b, err = os.ReadFile(old); err == nil {
-				err = os.WriteFile(made, b, 0o600)
-			}
-		}
-		if err != nil {
-			return "", errors.Join(err, os.RemoveAll(dir))
-		}
-	}
-	return dir, nil
-}
-
-// running says whether a process has the store open.
-func running(dir string) bool {
-	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR, 0)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission)
-	}
-	defer f.Close()
-	l := syscall.Flock_t{Type: syscall.F_WRLCK}
-	return syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &l) == nil && l.Type != syscall.F_UNLCK
 }

@@ -8,8 +8,8 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// machineFiles is Pebble's own file system, with its changes tracked for simulated power failures.
-var machineFiles vfs.FS = trackedFS{vfs.Default}
+// machineFiles is Pebble's own file system, with private modes, and with its changes tracked for simulated power failures.
+var machineFiles vfs.FS = privateFS{trackedFS{vfs.Default}}
 
 type trackedFS struct{ vfs.FS }
 

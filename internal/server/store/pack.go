@@ -53,8 +53,8 @@ func (p *packs) path(number uint64) string {
 	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packHead, number, packTail))
 }
 
-// open opens the packs that Pebble knows, and removes the others: a crash has left them.
-func (p *packs) open(live map[uint64]uint64) error {
+// open opens the packs that Pebble knows. The others are leftovers of a crash, which it removes unless readOnly is set.
+func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 	p.all = map[uint64]*pack{}
 	names, err := p.files.List(p.dir)
 	if err != nil {
@@ -68,6 +68,9 @@ func (p *packs) open(live map[uint64]uint64) error {
 		}
 		p.last = max(p.last, number)
 		bytes, known := live[number]
+		if !known && readOnly {
+			continue
+		}
 		if !known {
 			if err := p.files.Remove(p.path(number)); err != nil {
 				return err

@@ -32,6 +32,9 @@ type Config struct {
 	// Free says how many bytes the disk has left, and Least how many of them are not for the store (STORE4). nil: enough.
 	Free  func() uint64
 	Least uint64
+	// ReadOnly opens the store without writing to Dir, which may be on a read-only mount. Only methods that read may be
+	// called. It takes no lock: see InUse.
+	ReadOnly bool
 
 	pack, room uint64 // for tests, in the place of packBytes and leastRoom
 }
@@ -84,15 +87,18 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 	return e, len(b) == 0 && e.count > 0
 }
 
-// Open opens a store and deletes what no label needs.
+// Open opens a store. Unless it is read-only, Open deletes the pieces that no label needs.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Files == nil {
 		cfg.Files = machineFiles
 	}
+	if cfg.ReadOnly {
+		cfg.Files = unlockedFS{cfg.Files}
+	}
 	cfg.pack, cfg.room = cmp.Or(cfg.pack, packBytes), cmp.Or(cfg.room, leastRoom)
 	s := &Store{cfg: cfg, entries: map[image.Name]entry{}, loose: map[image.Name]uint64{}, marked: map[image.Name]bool{}, noted: map[image.Name]bool{}, trouble: make(chan error, 1)}
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: tableBytes, Logger: silent{}, FormatMajorVersion: pebble.FormatValueSeparation,
-		L0CompactionThreshold: mostTables, L0StopWritesThreshold: 4 * mostTables}
+		L0CompactionThreshold: mostTables, L0StopWritesThreshold: 4 * mostTables, ReadOnly: cfg.ReadOnly}
 	o.EventListener = &pebble.EventListener{BackgroundError: s.worry, DataCorruption: func(pebble.DataCorruptionInfo) {}} // who reads hears of it
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -148,8 +154,11 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.packs.files, s.packs.dir, s.packs.most = s.cfg.Files, s.cfg.Dir, s.cfg.pack
-	if err := s.packs.open(live); err != nil {
+	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
 		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
+	}
+	if s.cfg.ReadOnly {
+		return nil
 	}
 	var held []image.Name
 	err = s.each('t', func(key, value []byte) error {
