@@ -322,7 +322,7 @@ func roomFor(d *message.Directory, heap *past.Heap, all []message.Restored) erro
 			return err
 		}
 		if room := next.Company(x.Company).Capacity; need > room {
-			return message.Errorf(message.OutOfMemory, "company %s of it takes %s, and nodes %s have %s for it; nothing was done, start the nodes with more --memory or add some with `grow`",
+			return message.Errorf(message.OutOfMemory, "company %s of it takes %s, and nodes %s have %s for it; nothing was done, start the nodes with more --memory or add nodes with `node add`",
 				x.Company, message.SizeText(need), list(x.Founders), message.SizeText(room))
 		}
 	}

@@ -25,6 +25,9 @@ type console struct {
 	failure error  // why out takes no more
 	page    *pager // what a command prints goes there first; nil: to out
 
+	written  bool // something has been written to out
+	reserved bool // out is reserved for a snapshot file, so results go to err
+
 	outTerm bool
 	errTerm bool       // and lines can be drawn over
 	width   func() int // columns of the terminal, 0 where there is none
@@ -80,7 +83,17 @@ func (c *console) Write(p []byte) (int, error) {
 		return page.write(c, p)
 	}
 	defer c.mu.Unlock()
+	if c.reserved {
+		c.wipe()
+		return c.err.Write(p)
+	}
+	return c.writeOut(p)
+}
+
+// writeOut writes to out. The lock is held.
+func (c *console) writeOut(p []byte) (int, error) {
 	c.wipe()
+	c.written = c.written || len(p) > 0
 	n, err := c.out.Write(p)
 	c.note(err)
 	return n, err

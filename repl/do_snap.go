@@ -109,7 +109,7 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 		c.args = c.args[1:]
 	}
 	if !c.has {
-		if err := c.mistyped(); err != nil {
+		if err := s.checkNote(c, c.args); err != nil {
 			return result{}, err
 		}
 		var words []string
@@ -137,24 +137,6 @@ func companies(n int) string {
 		return "1 company"
 	}
 	return fmt.Sprintf("%d companies", n)
-}
-
-// mistyped refuses a note that was meant as a command: a word that is nearly one of snap's, before a snapshot or a time.
-func (c *call) mistyped() error {
-	if len(c.args) < 2 || c.args[0].quoted {
-		return nil
-	}
-	next := c.args[1].text
-	_, notTime := time.ParseDuration(next)
-	if next != message.LastSnapshot && next != "off" && notTime != nil && (len(next) < 4 || strings.Trim(next, "0123456789abcdef") != "") {
-		return nil
-	}
-	for _, f := range snapForms() {
-		if own := ownWord(f.form); len(own) > 3 && distance(own, c.args[0].text) == 1 {
-			return c.usage("no snapshot was taken: did you mean `snap %s`? `snap as %s ...` takes one with this note", own, c.args[0].text)
-		}
-	}
-	return nil
 }
 
 func (s *Shell) listSnapshots(c *call) (result, error) {

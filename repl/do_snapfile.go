@@ -21,6 +21,9 @@ type SnapshotFiles interface {
 // thePipe stands for standard output, or standard input, in the place of a file.
 const thePipe = "-"
 
+// SnapshotExcludes tells somebody who saves a backup, or starts a cluster from one, what the backup lacks.
+const SnapshotExcludes = "note: a snapshot does not include registers or job modules"
+
 // saveSnapshot is `snap save SNAPSHOT FILE [--since SNAPSHOT]`.
 func (s *Shell) saveSnapshot(c *call) (result, error) {
 	if c.flags["--since"] != (len(c.args) > 3) {
@@ -44,33 +47,35 @@ func (s *Shell) saveSnapshot(c *call) (result, error) {
 		return s.pipeSnapshot(c, x.ID, since, say)
 	}
 	var f client.SnapFile
-	err = replaceFile(name, 0o666, func(file *os.File) error {
-		if f, err = s.heap.SaveSnapshot(c.ctx, file, x.ID, since, say); err != nil {
-			return err
-		}
-		if err := file.Sync(); err != nil { // or a power cut could leave an empty file under its name
-			return fileError("write", name, err)
-		}
-		return nil
+	err = ReplacePrivateFile(name, func(file io.Writer) (err error) {
+		f, err = s.heap.SaveSnapshot(c.ctx, file, x.ID, since, say)
+		return err
 	})
 	if err != nil {
 		return result{}, err
 	}
 	r := result{text: fmt.Sprintf("saved %s in %s: %s\n", shortID(f.ID), escape(name, false), message.RoughSize(f.Bytes)),
-		fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
+		note: SnapshotExcludes, fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
 	if since != "" {
 		r.fields = append(r.fields, field{"since", since})
-		r.note = "the file is of use only where " + shortID(since) + " is: it lacks what that has"
+		r.note += "\nnote: the file holds only the changes since " + shortID(since) + ", so a cluster needs that snapshot to load it"
+	}
+	if s.output == "json" { // which prints no notes
+		r.fields = append(r.fields, field{"excludes", []string{"registers", "job modules"}})
 	}
 	return r, nil
 }
 
 // pipeSnapshot writes a snapshot to standard output, and nothing else.
 func (s *Shell) pipeSnapshot(c *call, id, since string, say func(string)) (result, error) {
-	if s.con.outTerm {
-		return result{}, message.Errorf(message.InvalidArgument, "a snapshot is not text, and a terminal cannot show it; name a file, or use a pipe: dmalloc shell -c 'snap save %s -' | …", shortID(id))
+	if err := CheckSnapshotOutput(s.opt.Out, s.opt.Err); err != nil {
+		return result{}, err
 	}
-	f, err := s.heap.SaveSnapshot(c.ctx, s.con, id, since, say)
+	out, err := s.con.binary()
+	if err != nil {
+		return result{}, err
+	}
+	f, err := s.heap.SaveSnapshot(c.ctx, out, id, since, say)
 	s.con.flush()
 	if err == nil {
 		err = s.con.broken()
@@ -78,7 +83,8 @@ func (s *Shell) pipeSnapshot(c *call, id, since string, say func(string)) (resul
 	if err != nil {
 		return result{}, err
 	}
-	return result{printed: true, apart: true, note: fmt.Sprintf("saved %s: %s", shortID(f.ID), message.RoughSize(f.Bytes))}, nil
+	s.con.say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes))
+	return result{printed: true, apart: true}, nil
 }
 
 // loadSnapshot is `snap load FILE`.

@@ -12,7 +12,7 @@ import (
 func (s *Shell) sysdump(c *call) (result, error) {
 	name := c.args[0].text
 	var sum sysdump.Summary
-	err := ReplaceFile(name, func(w io.Writer) (err error) {
+	err := ReplacePrivateFile(name, func(w io.Writer) (err error) {
 		sum, err = sysdump.Write(c.ctx, s.heap, w, sysdump.Options{Now: s.opt.now(), Version: s.opt.Version, Progress: func(text string) { c.meter.set("%s", text) }})
 		return err
 	})

@@ -13,6 +13,9 @@ import (
 // piece is how much is printed at once: memory stays bounded and progress is seen (REPL6).
 const piece = 4 << 20
 
+// privateMode is the mode of a file that other Unix users must not read.
+const privateMode = 0o600
+
 // fileError says what is wrong with a file that the user named.
 func fileError(doing, name string, err error) error {
 	var p *os.PathError
@@ -80,7 +83,7 @@ func regular(doing, name string, info os.FileInfo) error {
 }
 
 // replaceFile writes a file so that its name shows the old content or all of the new (REPL5): it is written beside
-// the old one and renamed. An existing file keeps its permissions; a link is followed.
+// the old one and renamed. An existing file keeps its permissions, unless mode is privateMode; a link is followed.
 func replaceFile(name string, mode os.FileMode, write func(*os.File) error) error {
 	keep := false
 	if info, err := os.Stat(name); err == nil {
@@ -90,7 +93,9 @@ func replaceFile(name string, mode os.FileMode, write func(*os.File) error) erro
 		if real, err := filepath.EvalSymlinks(name); err == nil {
 			name = real
 		}
-		mode, keep = info.Mode().Perm(), true
+		if keep = mode != privateMode; keep {
+			mode = info.Mode().Perm()
+		}
 	}
 	f, err := createBeside(name, mode)
 	if err != nil {
@@ -128,6 +133,20 @@ func WriteFile(name string, data []byte) error {
 // ReplaceFile has write make a file's content: those who read it see the old one or all of the new.
 func ReplaceFile(name string, write func(io.Writer) error) error {
 	return replaceFile(name, 0o666, func(f *os.File) error { return write(f) })
+}
+
+// ReplacePrivateFile is ReplaceFile for backups and diagnostic archives. Only the owner can read the file, whatever the
+// mode of the file that it replaces, and its content is on the disk before it gets its name.
+func ReplacePrivateFile(name string, write func(io.Writer) error) error {
+	return replaceFile(name, privateMode, func(f *os.File) error {
+		if err := write(f); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return fileError("write", name, err)
+		}
+		return nil
+	})
 }
 
 // createBeside makes a new file in the directory of name, with the permissions that a new file gets.

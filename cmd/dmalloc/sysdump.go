@@ -28,6 +28,9 @@ the heap and no secrets.`,
 			if address == "" {
 				return usage("sysdump needs --connect HOST:PORT or DMALLOC_CONNECT; nodes shows the addresses")
 			}
+			if args[0] == "-" {
+				return usage("sysdump cannot write to standard output; name a file, such as sysdump.tar.gz")
+			}
 			own, err := as(dir, certs.Client)
 			if err != nil {
 				return exit{exitUsage, err}
@@ -40,7 +43,7 @@ the heap and no secrets.`,
 			}
 			defer c.Close()
 			var sum sysdump.Summary
-			err = repl.ReplaceFile(args[0], func(w io.Writer) (err error) {
+			err = repl.ReplacePrivateFile(args[0], func(w io.Writer) (err error) {
 				sum, err = sysdump.Write(cmd.Context(), c, w, sysdump.Options{Now: time.Now(), Version: version()})
 				return err
 			})

@@ -23,13 +23,13 @@ func snapCommand() *cobra.Command {
 		Short: "take snapshots out of the directories of a cluster that is down",
 		Long: `snap reads the snapshots that nodes have on their disks, without starting them: after a disaster they may be all
 that is left. DIR is what ` + "`dmalloc up --data`" + ` had. If the nodes were on several hosts, copy their directories to one, and
-give --data once for each.
+give --data once for each. Nothing is written to DIR, so it may be mounted read-only.
 
 Of a cluster that is up, the shell's command snap does this and more:
   dmalloc shell --connect HOST:PORT -c 'snap save last heap.snap'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("dmalloc snap has ls and save, not %s; the shell has the others: dmalloc shell -c 'snap %s'", message.Quote(args[0]), args[0])
+				return fmt.Errorf("dmalloc snap has ls and save, not %s; the shell has more subcommands, which this lists: dmalloc shell -c 'h snap'", message.Quote(args[0]))
 			}
 			return nil
 		},
@@ -109,6 +109,7 @@ func snapSaveCommand() *cobra.Command {
 			if err := saveDead(a, args[0], since, args[1]); err != nil {
 				return exit{exitFailed, err}
 			}
+			tell("%s", repl.SnapshotExcludes)
 			return nil
 		},
 	}
@@ -155,18 +156,12 @@ func saveDead(a *node.Albums, id, since, file string) error {
 		return err
 	}
 	if file == "-" {
-		if columns(os.Stdout) > 0 {
-			return message.Errorf(message.InvalidArgument, "a snapshot is not text, and a terminal cannot show it; name a file, or use a pipe")
+		if err := repl.CheckSnapshotOutput(os.Stdout, os.Stderr); err != nil {
+			return err
 		}
 		return write(os.Stdout)
 	}
-	err = repl.ReplaceFile(file, func(w io.Writer) error {
-		err := write(w)
-		if f, is := w.(interface{ Sync() error }); is && err == nil { // or a power cut could leave an empty file under its name
-			err = f.Sync()
-		}
-		return err
-	})
+	err = repl.ReplacePrivateFile(file, write)
 	if err == nil {
 		fmt.Printf("saved %.8s in %s: %s\n", n, file, message.RoughSize(size))
 	}

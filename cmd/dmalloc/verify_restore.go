@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 // openRestore opens the file of --restore and looks at its beginning, before any node is started. nil: there is none.
@@ -52,7 +53,7 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	x, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
 	if err == nil {
 		show.say("restoring: the companies begin anew")
-		_, err = c.heap.Restore(ctx, x.ID)
+		err = c.restoreInitial(ctx, x.ID)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -64,6 +65,24 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	if !quiet {
 		tell("the heap is that of snapshot %.8s, taken %s: %s, %s, restored in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
 			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), time.Since(begin).Seconds())
+	}
+	tell("%s", repl.SnapshotExcludes) // also with --quiet: this is not progress
+	return nil
+}
+
+// restoreInitial restores a snapshot into a new cluster. It removes the undo snapshot of the empty heap, so that `last`
+// is the restored snapshot. It keeps the undo snapshot if a client has already stored something.
+func (c *running) restoreInitial(ctx context.Context, id string) error {
+	r, err := c.heap.Restore(ctx, id)
+	if err != nil {
+		return err
+	}
+	before, err := c.heap.Past(ctx, r.Undo.ID)
+	if err == nil && r.Undo.Allocations == 0 && len(before.Record.Tables) == 0 {
+		err = c.heap.DropSnapshot(ctx, r.Undo.ID)
+	}
+	if err != nil { // the restore itself has succeeded
+		tell("dmalloc: warning: `last` is the empty heap from before the restore; remove it with `snap rm %.8s`: %v", r.Undo.ID, err)
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func (a *archive) part(p *part) error {
 }
 
 func (a *archive) file(name string, data []byte) error {
-	h := &tar.Header{Typeflag: tar.TypeReg, Name: a.root + name, Mode: 0o644, Size: int64(len(data)), ModTime: a.now, Format: tar.FormatPAX}
+	h := &tar.Header{Typeflag: tar.TypeReg, Name: a.root + name, Mode: 0o600, Size: int64(len(data)), ModTime: a.now, Format: tar.FormatPAX}
 	if err := a.tar.WriteHeader(h); err != nil {
 		return fmt.Errorf("write %s into the archive: %w", name, err)
 	}

@@ -1,0 +1,99 @@
+package repl
+
+import (
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// `snap save SNAPSHOT -` turns standard output into a file, which any other byte would damage. The shell looks ahead for
+// that command where it can, and then prints all other results to standard error. Where it cannot, as with commands
+// from a pipe, it refuses the command if something has been printed.
+
+// reserveOutputForRun looks ahead through the commands of -c, and through a script that is a regular file.
+func (s *Shell) reserveOutputForRun() {
+	for _, c := range s.opt.Commands {
+		for _, line := range Split(c) {
+			s.reserveOutput(line)
+		}
+	}
+	if s.opt.Script == "" || s.opt.Script == thePipe || s.con.outTerm {
+		return
+	}
+	f, err := openRegular(s.opt.Script)
+	if err != nil {
+		return // a pipe can be read only once
+	}
+	defer f.Close()
+	for lines := newLines(text.NewReader(f)); ; {
+		line, err := lines.next()
+		if errors.Is(err, io.EOF) || errors.As(err, new(unreadable)) {
+			return
+		}
+		s.reserveOutput(line)
+	}
+}
+
+// reserveOutput keeps text out of standard output if a command in line will write a snapshot there.
+func (s *Shell) reserveOutput(line string) {
+	if s.con.outTerm || !strings.Contains(line, "save") {
+		return
+	}
+	for c := (command{next: line, more: true}); c.more; {
+		var err error
+		c, err = parseNext(c.next)
+		if err == nil && c.verb != nil && c.verb.name == "snap" && slices.Contains(c.args, word{text: thePipe}) && c.args[0].text == "save" {
+			s.con.reserve()
+		}
+	}
+}
+
+// reserve sends all later results to standard error, unless standard output has been written to.
+func (c *console) reserve() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reserved = c.reserved || !c.written
+}
+
+// binary returns standard output as a writer for one file, and keeps everything else out of it.
+func (c *console) binary() (io.Writer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.written {
+		return nil, message.Errorf(message.InvalidArgument, "standard output already holds the output of an earlier command, so the snapshot would be unreadable there and was not written; name a file, or give the commands with -c: dmalloc shell -c 'snap; snap save last -'")
+	}
+	c.reserved = true
+	return binaryWriter{c}, nil
+}
+
+type binaryWriter struct{ c *console }
+
+func (w binaryWriter) Write(p []byte) (int, error) {
+	w.c.mu.Lock()
+	defer w.c.mu.Unlock()
+	return w.c.writeOut(p)
+}
+
+// CheckSnapshotOutput refuses a standard output that cannot take a snapshot: a terminal, or the pipe or file that
+// standard error also writes to.
+func CheckSnapshotOutput(stdout, stderr io.Writer) error {
+	if isTerminal(stdout) {
+		return message.Errorf(message.InvalidArgument, "a snapshot is not text, and a terminal cannot show it; name a file, or redirect standard output to a file or a pipe")
+	}
+	out, outIsFile := stdout.(*os.File)
+	diagnostics, errIsFile := stderr.(*os.File)
+	if !outIsFile || !errIsFile {
+		return nil
+	}
+	a, errA := out.Stat()
+	b, errB := diagnostics.Stat()
+	if errA == nil && errB == nil && os.SameFile(a, b) && a.Mode()&os.ModeCharDevice == 0 { // /dev/null may take both
+		return message.Errorf(message.InvalidArgument, "standard output and standard error go to the same place, so messages would damage the snapshot and it was not written; remove 2>&1, or name a file")
+	}
+	return nil
+}
