@@ -57,6 +57,7 @@ func (c *liveCompany) hasRoom(space uint64) bool {
 	demand := c.s.demand[c.r.ID] // before the room: a request that ends in between must count in one of them
 	c.s.mu.Unlock()
 	var room uint64
-	source{c.r}.view(func(x *company.Company) { room = x.Status().Room })
+	format := c.s.n.directory.Load().Format()
+	source{c.r}.view(func(x *company.Company) { room = x.StatusIn(format).Room })
 	return space+demand <= room
 }

@@ -14,22 +14,42 @@ const inPage = message.PageSize - 1
 // pagesHeld is how many bytes the pages have that something backed here is in. No other page can exist (COMPANY3).
 func (c *Company) pagesHeld() uint64 { return c.cfg.window() - c.space.Whole() - c.unbacked }
 
-// pagesLeft is how many bytes of pages may still come into use. A capacity that is no multiple of a page may end within one.
-func (c *Company) pagesLeft() uint64 {
-	budget := (c.cfg.Capacity + inPage) &^ inPage
-	return budget - min(budget, c.pagesHeld())
+// pageBudget is the capacity in whole pages. A capacity that is no multiple of a page may end within one.
+func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + inPage) &^ inPage }
+
+// remaining is what is left of a limit, which may be exceeded.
+func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
+
+// pagesLeft is how many bytes of pages may still come into use, if keys are ignored.
+func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pagesHeld()) }
+
+// bytesLeft is how much of the capacity is not allocated, if keys are ignored.
+func (c *Company) bytesLeft() uint64 { return remaining(c.cfg.Capacity, c.charged) }
+
+// fitsPages reports whether an extent fits into the capacity, if keys are ignored.
+func (c *Company) fitsPages(size uint64) bool {
+	f := block.Footprint(size)
+	return f <= c.bytesLeft() && c.space.Opens(f) <= c.pagesLeft()/message.PageSize
 }
 
-// fits refuses what would go over the budget.
-func (c *Company) fits(size uint64) bool {
-	f := block.Footprint(size)
-	return f <= c.cfg.Capacity-c.charged && c.space.Opens(f) <= c.pagesLeft()/message.PageSize
+// fits reports whether an allocation fits into the capacity.
+func (c *Company) fits(e *entry, size uint64) bool {
+	if !c.fitsPages(size) {
+		return false
+	}
+	if c.tables.keyBytes == 0 {
+		return true
+	}
+	return !c.overCapacity(e.format) && c.space.Opens(block.Footprint(size)) <= c.leftByKeys(e.format)/message.PageSize
 }
 
 // room is the largest size that a MALLOC would get now; whatever is smaller would get its place, too.
-func (c *Company) room() uint64 {
-	room := min(c.cfg.Capacity-c.charged, c.space.Largest())
-	left := c.pagesLeft()
+func (c *Company) room(format int) uint64 {
+	if c.overCapacity(format) {
+		return 0
+	}
+	room := min(c.bytesLeft(), c.space.Largest())
+	left := min(c.pagesLeft(), c.leftByKeys(format)&^inPage)
 	if left == 0 {
 		return min(room, c.space.Between()) &^ (message.Alignment - 1)
 	}
@@ -39,13 +59,19 @@ func (c *Company) room() uint64 {
 	return room &^ (message.Alignment - 1)
 }
 
-// Sized is the capacity that CAPACITY would set now.
-func (c *Company) Sized(to uint64) uint64 { return max(min(to, c.cfg.window()), c.pagesHeld()) }
+// Sized is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
+func (c *Company) Sized(to uint64, format int) uint64 {
+	least := c.pagesHeld()
+	if format >= withKeyCosts {
+		least = min(least, c.pageBudget())
+	}
+	return max(min(to, c.cfg.window()), least)
+}
 
 // capacity sets how many bytes may be backed here. What is allocated stays: below the pages that it is in, it does not
 // go. The answer's Value is what it is now.
 func (c *Company) capacity(e *entry, m *message.Message) Result {
-	to := c.Sized(m.Value)
+	to := c.Sized(m.Value, e.format)
 	if to != c.cfg.Capacity {
 		c.cfg.Capacity = to
 		c.log(e, m, 0, to)

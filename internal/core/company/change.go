@@ -32,11 +32,16 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		if c.ended.has(m.Txn) || c.begunBefore(e, m) {
 			return gone(m)
 		}
+		// The locks of a pledge do not hold against its own transaction, which could remove a value that it is to overwrite.
+		if p, is := c.pledges.Get(&pledge{txn: m.Txn}); is && slices.Contains(p.places, inPlace) {
+			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s", m.Txn, c.cfg.ID, p.home)
+		}
 		if c.decided.Len() >= maxPledges {
 			return refuse(message.Busy, "company %s has decided %d transactions that other companies have not done yet, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
 		}
 	}
 	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	c.resolveExisting(e, items)
 	if editOf(items) >= 0 {
 		return c.edit(e, m, items)
 	}
@@ -44,7 +49,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	places, refused := c.placeNow(items)
+	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return *refused
 	}
@@ -306,7 +311,7 @@ type pledge struct {
 	txn    message.Txn
 	home   message.CompanyID
 	data   []byte         // its items
-	places []message.Addr // where the values of its keys will lie
+	places []message.Addr // where the values of its keys will lie, or inPlace
 	spans  []byteRange    // the bytes that its items check or change; set by lock
 }
 
@@ -342,7 +347,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 			return *refused
 		}
 	}
-	places, refused := c.place(items)
+	places, refused := c.place(e, items, nil)
 	if refused != nil {
 		return *refused
 	}
@@ -482,8 +487,10 @@ func (c *Company) loadChanges(r *reader) {
 		for i := range items {
 			if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 && r.err == nil {
 				at := message.Addr(r.num(math.MaxUint64, "place of a value"))
-				if err := c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}); err != nil {
-					r.fail("%v", err)
+				if at != inPlace {
+					if err := c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}); err != nil {
+						r.fail("%v", err)
+					}
 				}
 				p.places = append(p.places, at)
 			}

@@ -121,18 +121,23 @@ func New(cfg Config) *Company {
 
 // Status sums a company up.
 type Status struct {
-	Used     uint64 // bytes asked for that are backed here: allocated, reserved, parts, home blocks
+	Used     uint64 // bytes asked for that are backed here, the pages of tables that hold values, and the cost of keys
 	Capacity uint64
 	Room     uint64 // the largest size that a MALLOC would get now
 	Count    uint64 // allocations whose home is here
 	Resident uint64 // bytes of pages that exist
-	Held     uint64 // bytes of pages that something backed here is in, and that may exist: what the budget counts
+	Held     uint64 // bytes of pages that something backed here is in, and that may exist, up to the capacity
 	Index    uint64 // of the last entry applied
 	Leases   uint64 // that stand
 }
 
-func (c *Company) Status() Status {
-	return Status{Used: c.used, Capacity: c.cfg.Capacity, Room: c.room(), Count: c.count, Resident: c.pages.Resident(), Held: c.pagesHeld(), Index: c.index, Leases: uint64(c.leases.Len())}
+// Status is StatusIn for the latest format.
+func (c *Company) Status() Status { return c.StatusIn(withKeyCosts) }
+
+// StatusIn sums the company up. Only Room depends on the cluster's format.
+func (c *Company) StatusIn(format int) Status {
+	return Status{Used: c.used - c.tables.space.Whole() + c.tables.keyBytes, Capacity: c.cfg.Capacity, Room: c.room(format), Count: c.count,
+		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
 }
 
 // Lead is who led in the greatest term that an entry has told of, and that entry's index.

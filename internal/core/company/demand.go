@@ -5,13 +5,21 @@ import (
 	"dmalloc/message"
 )
 
-// SpaceForValues is an upper bound of the room that storing values takes, whose footprints add up to n. A value that fits into no
-// stretch opens a new one, so stretches may stay half empty, and values of a page or more are aligned.
+// valueSlack is how many times its footprint a value may take. One that fits into no stretch opens a new one, so stretches may stay
+// half empty, and values of a page or more are aligned.
+const valueSlack = 3
+
+// Demand is what a key with a value of this size adds to the argument of SpaceForValues. It allows for the longest key.
+func Demand(size int) uint64 {
+	return block.Footprint(uint64(size)) + (keyOverhead+message.MaxKey+valueSlack-1)/valueSlack
+}
+
+// SpaceForValues is an upper bound of the room that storing keys and values takes, whose demands add up to n.
 func SpaceForValues(n uint64) uint64 {
 	if n == 0 {
 		return 0
 	}
-	return 3*n + 2*stretchSize
+	return valueSlack*n + 2*stretchSize
 }
 
 // SpaceFor is an upper bound of how much a request lowers its company's room. The request has passed Precheck.
@@ -29,9 +37,9 @@ func SpaceFor(m *message.Message) uint64 {
 		for i := range items {
 			switch x := &items[i]; x.Kind {
 			case message.SetKey:
-				values += block.Footprint(uint64(len(x.Data)))
+				values += Demand(len(x.Data))
 			case message.EditKey:
-				values += block.Footprint(message.MaxValue)
+				values += Demand(message.MaxValue)
 			}
 		}
 		return SpaceForValues(values)

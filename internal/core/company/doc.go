@@ -28,7 +28,7 @@
 //
 //	COMPANY1  Records and free extents fill the window but for its first page, and do not overlap.
 //	COMPANY2  The footprints of the extents whose bytes are here sum to at most the capacity. The pages that they touch sum to
-//	    at most the capacity rounded up to pages. So a write never lacks room.
+//	    at most the capacity rounded up to pages. So a write never lacks room. Only the values of tables may exceed both, by the reserve.
 //	COMPANY3  A byte outside all live blocks is zero: freed memory is zeroed, and new memory reads as zero.
 //	COMPANY4  Each reserved, part and home extent has one tie to its transaction, and a transaction has one tie.
 //	COMPANY5  A transaction that has a tie has not ended. One that has ended gets no tie: a late RESERVE or COMMIT is refused.
@@ -36,7 +36,7 @@
 //	    RUN1 to RUN8.
 //	COMPANY6  A client's kept answers lie in [low, low+MaxWindow). A request with a kept answer changes nothing.
 //
-// tag.go has the rules for the tags of named allocations.
+// tag.go has the rules for the tags of named allocations, and keyspace.go those for the memory of keys and for a full company.
 //
 // Verify checks them all. Apply and Snapshot need the company for themselves. Read, Status, Extent, Extents, Pending, Lead and
 // String may run beside each other.

@@ -72,7 +72,9 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	}
 	edit := x.Data
 	x.Kind, x.Data = message.SetKey, next
-	places, refused := c.placeNow(items) // EDIT2
+	// Each edit adds to the document's history, so even a removal can make the stored document larger.
+	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
+	places, refused := c.placeNow(e, items, noNewContent) // EDIT2
 	if refused != nil {
 		return *refused
 	}

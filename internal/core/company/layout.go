@@ -10,16 +10,17 @@ import (
 // Layout is where the allocations lie at one moment.
 type Layout struct {
 	cfg     Config
-	charged uint64
+	left    uint64 // of the capacity
 	records *btree.BTreeG[record]
 }
 
 // Layout keeps the records as they are now, at the cost of a few words. Like Snapshot, it needs the company for itself.
-func (c *Company) Layout() *Layout { return &Layout{c.cfg, c.charged, c.records.Clone()} }
+func (c *Company) Layout() *Layout {
+	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(withKeyCosts)), c.records.Clone()}
+}
 
 // Space sums the layout up. It walks all records, and may run beside the company's Apply.
 func (l *Layout) Space() message.Layout {
-	room := l.cfg.Capacity - min(l.cfg.Capacity, l.charged)
 	span := message.PageSize + l.cfg.Capacity // the first page is never allocated
 	if last, ok := l.records.Max(); ok {
 		span = max(span, uint64(last.at)*message.Alignment+block.Footprint(last.size))
@@ -47,7 +48,7 @@ func (l *Layout) Space() message.Layout {
 		return true
 	})
 	widest = max(widest, uint64(l.cfg.Limit-l.cfg.Base)-min(end, uint64(l.cfg.Limit-l.cfg.Base)))
-	s.Free = min(widest, room)
+	s.Free = min(widest, l.left)
 	digits := make([]byte, last+1)
 	for i := range digits {
 		switch used := cells[i]; {

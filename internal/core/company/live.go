@@ -63,7 +63,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	if is != r.Before || r.Version != 0 && r.Version <= is || r.Version > c.tables.newest || c.pledgedKeys(m, &items[0]) != nil {
 		return PageChanged
 	}
-	places, refused := c.placeNow(items)
+	// The leader has acknowledged the document already, perhaps before an upgrade made the keys count.
+	places, refused := c.placeNow(e, items, func() bool { return true })
 	if refused != nil {
 		return PageNoRoom
 	}

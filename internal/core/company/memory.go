@@ -9,10 +9,10 @@ import (
 
 // noRoom is the refusal that sends a client to another company: it tells how much there is here. A user sees it only
 // where a company is asked directly; the client says where else there is room.
-func (c *Company) noRoom(size uint64) Result {
+func (c *Company) noRoom(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
-		message.SizeText(size), c.cfg.ID, message.SizeText(c.room()))
-	r.Value = c.room()
+		message.SizeText(size), c.cfg.ID, message.SizeText(c.room(e.format)))
+	r.Value = c.room(e.format)
 	return r
 }
 
@@ -27,12 +27,12 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 			return *answer
 		}
 	}
-	if !c.fits(m.Size) {
-		return c.noRoom(m.Size)
+	if !c.fits(e, m.Size) {
+		return c.noRoom(e, m.Size)
 	}
 	a, ok := c.take(m.Size)
 	if !ok {
-		return c.noRoom(m.Size)
+		return c.noRoom(e, m.Size)
 	}
 	r := record{at: c.at(a), state: message.Allocated, acks: c.choose(m), size: m.Size}
 	if named(e, m) {

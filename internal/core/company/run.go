@@ -131,9 +131,9 @@ func (c *Company) setAside(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "node %s has %d runs in company %s, as many as it can have; nothing was done", m.Final, message.MaxRuns, c.cfg.ID)
 	}
 	f := block.Footprint(m.Size)
-	most := min(m.Length, (c.cfg.Capacity-c.charged)/f/4) // RUN8
+	most := min(m.Length, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
 	x := &run{node: m.Final, session: m.Value, size: m.Size, heard: c.clock}
-	for uint64(len(x.blocks)) < most && c.fits(m.Size) {
+	for uint64(len(x.blocks)) < most && c.fits(e, m.Size) {
 		a, ok := c.take(m.Size)
 		if !ok {
 			break
@@ -149,7 +149,7 @@ func (c *Company) setAside(e *entry, m *message.Message) Result {
 		x.blocks = x.blocks[:n-1]
 	}
 	if len(x.blocks) == 0 {
-		return c.noRoom(m.Size)
+		return c.noRoom(e, m.Size)
 	}
 	c.lastRun = max(c.lastRun+1, e.index)
 	x.number = c.lastRun

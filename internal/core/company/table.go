@@ -61,6 +61,9 @@ type tables struct {
 	read    []byte // memory of valueOf
 	merged  []byte // and of what an edit makes of it
 	usage   usage  // of the entry that is being applied
+
+	// keyBytes is the sum of keyCost over the cells, and over every SetKey of a prepared transaction.
+	keyBytes uint64
 }
 
 func newTables(cfg Config) tables {
@@ -71,14 +74,17 @@ func newTables(cfg Config) tables {
 	return t
 }
 
-// shelve finds room for a value of n bytes.
-func (c *Company) shelve(n uint64) (message.Addr, bool) {
+// wholeStretches rounds a size up to a multiple of stretchSize.
+func wholeStretches(n uint64) uint64 { return (n + stretchSize - 1) / stretchSize * stretchSize }
+
+// shelve finds room for a value of n bytes. fits says whether it may open a new stretch of some size.
+func (c *Company) shelve(n uint64, fits func(size uint64) bool) (message.Addr, bool) {
 	f := block.Footprint(n)
 	if a, ok := c.tables.space.Take(f); ok {
 		return a, true
 	}
-	size := (f + stretchSize - 1) / stretchSize * stretchSize
-	if !c.fits(size) {
+	size := wholeStretches(f)
+	if !fits(size) {
 		return 0, false
 	}
 	a, ok := c.take(size)
@@ -121,29 +127,38 @@ func (c *Company) unshelve(x block.Extent) {
 	}
 }
 
-// place finds room for all values that a transaction sets, or for none.
-func (c *Company) place(items []message.Item) (places []message.Addr, refused *Result) {
+// needsPlace reports whether an item stores bytes in a stretch.
+func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x.Data) > 0 }
+
+// placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
+// may be nil, selects the values that take the place of the present ones.
+func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool, overwrite func(*message.Item) bool) (places []message.Addr, failed *message.Item) {
 	for i := range items {
-		if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 {
-			a, ok := c.shelve(uint64(len(x.Data)))
-			if !ok {
-				c.unplace(items, places)
-				r := c.noRoom(uint64(len(x.Data)))
-				return nil, &r
-			}
-			places = append(places, a)
+		x := &items[i]
+		if !needsPlace(x) {
+			continue
 		}
+		if overwrite != nil && overwrite(x) {
+			places = append(places, inPlace)
+			continue
+		}
+		a, ok := c.shelve(uint64(len(x.Data)), fits)
+		if !ok {
+			c.unplace(items, places)
+			return nil, x
+		}
+		places = append(places, a)
 	}
 	return places, nil
 }
 
 // placeNow is place for changes that are made at once. A value that is changed alone stays where it is, if it takes as much room as before.
-func (c *Company) placeNow(items []message.Item) (places []message.Addr, refused *Result) {
+func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
 	var one *message.Item
 	for i := range items {
 		if x := &items[i]; x.Changes() {
 			if one != nil || x.Kind != message.SetKey || len(x.Data) == 0 {
-				return c.place(items)
+				return c.place(e, items, exempt)
 			}
 			one = x
 		}
@@ -154,14 +169,16 @@ func (c *Company) placeNow(items []message.Item) (places []message.Addr, refused
 			return []message.Addr{old.at}, nil
 		}
 	}
-	return c.place(items)
+	return c.place(e, items, exempt)
 }
 
 // unplace gives back what place found.
 func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	for i := range items {
-		if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 && len(places) > 0 {
-			c.unshelve(block.Extent{Addr: places[0], Size: block.Footprint(uint64(len(x.Data)))})
+		if x := &items[i]; needsPlace(x) && len(places) > 0 {
+			if places[0] != inPlace {
+				c.unshelve(block.Extent{Addr: places[0], Size: block.Footprint(uint64(len(x.Data)))})
+			}
 			places = places[1:]
 		}
 	}
@@ -193,6 +210,18 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 	r := refuse(message.Conflict, "a key that the transaction has read %s; nothing was done, read it again", is)
 	r.Value = uint64(i + 1)
 	return &r
+}
+
+// resolveExisting turns each check for message.ExistingVersion into a check for the key's present version. The check of an absent
+// key stays as it is, and fails. Before format 6 the number had no special meaning.
+func (c *Company) resolveExisting(e *entry, items []message.Item) {
+	for i := range items {
+		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= 6 {
+			if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
+				x.Value = old.version
+			}
+		}
+	}
 }
 
 // digest sums up the keys of a CheckKeys.
@@ -247,7 +276,11 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		c.tables.cells.Delete(k)
 		c.tables.dropped.note(x.Key, e.index)
 	} else {
+		c.tables.keyBytes += keyCost(x.Key)
 		if len(x.Data) > 0 {
+			if at == inPlace {
+				at = old.at
+			}
 			if err := c.pages.WriteAt(c.off(at), x.Data); err != nil {
 				c.broken("TABLE1: %v", err)
 			}
@@ -258,9 +291,13 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	change := KeyChange{Key: k.key, Version: k.version}
 	if found {
 		change.Before = old.version
+		c.tables.keyBytes -= keyCost(x.Key)
 		switch {
 		case old.at == k.at && k.size < old.size:
 			c.pages.Zero(c.off(k.at)+k.size, old.size-k.size)
+			if k.extent() != old.extent() {
+				c.shrinkValue(old.extent(), k.extent())
+			}
 		case old.at != k.at && old.size > 0:
 			c.unshelve(old.extent())
 		}
@@ -276,6 +313,9 @@ func locksOf(p *pledge, x *message.Item) (l keyLock, several bool) {
 }
 
 func (c *Company) lockKey(p *pledge, x *message.Item) {
+	if x.Kind == message.SetKey {
+		c.tables.keyBytes += keyCost(x.Key)
+	}
 	if l, several := locksOf(p, x); several {
 		c.tables.ranges.ReplaceOrInsert(l)
 	} else if old, had := c.tables.locks.Get(l); !had || !old.changes {
@@ -284,6 +324,9 @@ func (c *Company) lockKey(p *pledge, x *message.Item) {
 }
 
 func (c *Company) unlockKey(p *pledge, x *message.Item) {
+	if x.Kind == message.SetKey {
+		c.tables.keyBytes -= keyCost(x.Key)
+	}
 	if l, several := locksOf(p, x); several {
 		c.tables.ranges.Delete(l)
 	} else {
@@ -426,6 +469,7 @@ func (c *Company) loadCells(r *reader) {
 			}
 		}
 		c.tables.cells.ReplaceOrInsert(k)
+		c.tables.keyBytes += keyCost(key)
 	}
 }
 
@@ -455,9 +499,13 @@ func (c *Company) verifyTables() (err error) {
 	})
 	c.pledges.Ascend(func(p *pledge) bool {
 		items, _ := message.ParseItems(p.data)
+		places := p.places
 		for i := range items {
-			if items[i].Kind == message.SetKey {
-				values += block.Footprint(uint64(len(items[i].Data)))
+			if needsPlace(&items[i]) {
+				if places[0] != inPlace {
+					values += block.Footprint(uint64(len(items[i].Data)))
+				}
+				places = places[1:]
 			}
 		}
 		return true

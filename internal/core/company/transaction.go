@@ -24,12 +24,12 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 		}
 		return Result{Address: c.addr(t.at), Size: r.size, Txn: m.Txn, Acks: r.acks}
 	}
-	if !c.fits(m.Size) {
-		return c.noRoom(m.Size)
+	if !c.fits(e, m.Size) {
+		return c.noRoom(e, m.Size)
 	}
 	a, ok := c.take(m.Size)
 	if !ok {
-		return c.noRoom(m.Size)
+		return c.noRoom(e, m.Size)
 	}
 	at := c.at(a)
 	r := record{at: at, state: message.Reserved, acks: c.choose(m), size: m.Size}
@@ -60,12 +60,12 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 			return *answer
 		}
 	}
-	if !c.fits(m.Value) {
-		return c.noRoom(m.Value)
+	if !c.fits(e, m.Value) {
+		return c.noRoom(e, m.Value)
 	}
 	a, ok := c.take(m.Size)
 	if !ok {
-		return c.noRoom(m.Size)
+		return c.noRoom(e, m.Size)
 	}
 	blocks := make([]message.Block, 0, 1+len(m.Blocks))
 	blocks = append(blocks, message.Block{Address: a, Size: m.Value, Company: c.cfg.ID, Behind: a})

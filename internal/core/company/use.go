@@ -4,7 +4,7 @@ package company
 type Memory struct {
 	Pages  uint64 // that exist
 	Left   uint64 // pages left to snapshots, ever: see page.Store.Left
-	Tables uint64 // about what else is kept: allocations, free space, transactions, clients and their answers, leases
+	Tables uint64 // about what else is kept: keys, allocations, free space, transactions, clients and their answers, leases
 }
 
 // What an item of each table takes, by the sizes of its types. Trees have room for twice as many as they must have.
@@ -25,6 +25,7 @@ func (c *Company) Memory() Memory {
 	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Left()}
 	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + tieBytes*uint64(c.ties.Len()) +
 		clientBytes*uint64(len(c.clients.byID)) + answerBytes*uint64(c.clients.answers) + endBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
+	m.Tables += c.tables.keyBytes + freeBytes*uint64(c.tables.space.Len())
 	c.runs.Ascend(func(x *run) bool {
 		m.Tables += 4 * uint64(len(x.blocks))
 		return true

@@ -21,7 +21,7 @@ func (c *Company) Verify() error {
 	if err := c.pages.Check(); err != nil {
 		return err
 	}
-	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyMaps, c.verifyTags} {
+	for _, check := range []func() error{c.verifyRecords, c.verifyTies, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyKeyCosts, c.verifyMaps, c.verifyTags} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func (c *Company) verifyRecords() (err error) {
 		err = defect("COMPANY1: the last record ends at %s, behind the high-water mark %s", last, c.space.High())
 	case taken+c.space.Free() != c.cfg.window():
 		err = defect("COMPANY1: %d bytes taken and %d free are not the window's %d", taken, c.space.Free(), c.cfg.window())
-	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity:
+	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.pledges.Len() == 0 || !c.fitsReserve(0)):
 		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)", c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
 	case held != c.pagesHeld() || c.pages.Resident() > held:
 		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pagesHeld(), held, c.pages.Resident())
@@ -190,7 +190,7 @@ func (c *Company) verifyLeases() error {
 func (c *Company) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n", c.cfg.ID, c.cfg.Base, c.cfg.Limit,
-		c.used, c.charged, c.cfg.Capacity, c.room(), c.count)
+		c.used, c.charged, c.cfg.Capacity, c.room(0), c.count)
 	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n", c.index, c.clock, c.lead.node, c.lead.term, c.lead.index)
 	c.records.Ascend(func(r record) bool {
 		fmt.Fprintf(&b, "  %s %s %d", c.addr(r.at), r.state, r.size)

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/block"
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -50,7 +49,13 @@ const overhead = 256 // bytes that a document takes beside its key and value
 
 func (d *doc) size() int { return overhead + len(d.key) + len(d.value) }
 
-func footprint(value []byte) uint64 { return block.Footprint(uint64(len(value))) }
+// footprint is the space that a document and its key need in the company. A removed document needs none.
+func footprint(value []byte) uint64 {
+	if len(value) == 0 {
+		return 0
+	}
+	return company.Demand(len(value))
+}
 
 // Space is an upper bound of the room that the company needs to store what the log lacks.
 func (s *Set) Space() uint64 { return company.SpaceForValues(s.waiting + s.sending) }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
@@ -167,7 +168,7 @@ func (w *world) next(d *message.Directory, dead uint64) ring.Change {
 // sizes brings a company's capacity to what the directory says.
 func (o *owner) sizes() {
 	c := o.n.dir.Company(o.g.id)
-	if !o.g.w.growing() || c == nil || o.heap.Sized(c.Capacity) == o.heap.Status().Capacity {
+	if !o.g.w.growing() || c == nil || o.heap.Sized(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
 		return
 	}
 	m := message.New(message.CAPACITY)

@@ -137,7 +137,7 @@ func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint
 func (r *Replica) Charge(to uint64) (can bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
-			can = h.Company.Sized(to) != h.Company.Status().Capacity
+			can = h.Company.Sized(to, r.host.cfg.Format()) != h.Company.Status().Capacity
 		}
 	})
 	return can

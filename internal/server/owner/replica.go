@@ -415,7 +415,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 	}
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
-			c := h.Company.Status()
+			c := h.Company.StatusIn(r.host.cfg.Format())
 			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.Room, c.Count, c.Resident
 		}
 	})

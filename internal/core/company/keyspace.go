@@ -1,0 +1,218 @@
+package company
+
+import (
+	"math"
+
+	"dmalloc/block"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// From format 6 on, keys count against the capacity, and a full company still accepts the changes that do not grow its data.
+// docs/design/memory.md explains the rules.
+//
+//	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterwards.
+//	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
+//	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve.
+//
+// All figures derive from the keys, the stretches and the prepared transactions, so a replica that loads a snapshot has the same.
+
+const (
+	// withKeyCosts is the first format with these rules.
+	withKeyCosts = 6
+	// keyOverhead is the memory that a key takes in addition to its bytes: a cell and its slot in the tree.
+	keyOverhead = 80
+	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
+	minReserve = 4 << 20
+	// reserveShare is the fraction of a large capacity that is its reserve: one sixteenth.
+	reserveShare = 16
+)
+
+// inPlace is the place of a new value that overwrites the key's present one.
+const inPlace message.Addr = 0
+
+// keyCost is what a key counts against the capacity. A table's marker is free, because dropping the table sets it, and that must
+// work in a full company.
+func keyCost[K string | []byte](key K) uint64 {
+	if len(key) == message.TableID+1 && key[message.TableID] == 0 {
+		return 0
+	}
+	return keyOverhead + block.Footprint(uint64(len(key)))
+}
+
+// reserveSize is how far the pages may exceed the capacity: KEYS3.
+func (c *Company) reserveSize() uint64 { return max(c.cfg.Capacity/reserveShare, minReserve) }
+
+// inUse is the memory of the keys and of the pages that hold something. Free pages inside stretches are zero, so they take none.
+func (c *Company) inUse() uint64 { return c.pagesHeld() - c.tables.space.Whole() + c.tables.keyBytes }
+
+// leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
+func (c *Company) leftByKeys(format int) uint64 {
+	if format < withKeyCosts || c.tables.keyBytes == 0 {
+		return math.MaxUint64
+	}
+	return remaining(c.pageBudget(), c.inUse())
+}
+
+// overCapacity reports whether keys and pages together exceed the capacity, as they can after an upgrade or a restore.
+func (c *Company) overCapacity(format int) bool {
+	return format >= withKeyCosts && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
+}
+
+// growth is the net effect of a change on the data of a company, in bytes. Negative means that the change frees them.
+type growth struct{ keys, values int64 }
+
+func (g growth) total() int64 { return g.keys + g.values }
+
+// growthOf compares what items leave behind with what is there now. It also counts how many of the items change each key.
+func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]int) {
+	changes = map[string]int{}
+	for i := len(items) - 1; i >= 0; i-- { // the last change of a key is the one that stays
+		x := &items[i]
+		if x.Kind == message.FreeBlock {
+			g.values -= int64(block.Footprint(x.Size))
+		}
+		if x.Kind != message.SetKey && x.Kind != message.DropKey {
+			continue
+		}
+		key := string(x.Key)
+		if changes[key]++; changes[key] > 1 {
+			continue
+		}
+		if x.Kind == message.SetKey {
+			g.keys += int64(keyCost(key))
+			g.values += int64(block.Footprint(uint64(len(x.Data))))
+		}
+		if old, found := c.tables.cells.Get(&cell{key: key}); found {
+			g.keys -= int64(keyCost(key))
+			g.values -= int64(block.Footprint(old.size))
+		}
+	}
+	return g, changes
+}
+
+// place finds space for all values that items set, or for none. exempt, which may be nil, reports whether the change is to be
+// accepted although it grows the data. It is called only if the change does not fit.
+func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
+	places, failed := c.placeValues(items, c.fitsPages, nil)
+	if e.format < withKeyCosts {
+		if failed != nil {
+			r := c.noRoom(e, uint64(len(failed.Data)))
+			return nil, &r
+		}
+		return places, nil
+	}
+	var keys uint64 // as if all were new, which saves looking them up while there is plenty of space
+	for i := range items {
+		if items[i].Kind == message.SetKey {
+			keys += keyCost(items[i].Key)
+		}
+	}
+	if failed == nil && c.inUse()+keys <= c.pageBudget() {
+		return places, nil
+	}
+	g, changes := c.growthOf(items)
+	if failed == nil && c.inUse()+uint64(max(g.keys, 0)) <= c.pageBudget() {
+		return places, nil
+	}
+	c.unplace(items, places)
+	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
+	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
+	if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
+		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
+	}
+	places, failed = c.placeValues(items, c.fitsReserve, func(x *message.Item) bool { // KEYS2
+		return changes[string(x.Key)] == 1 && c.fitsInPlace(x)
+	})
+	if failed != nil {
+		return nil, c.full(e, "has to move", uint64(len(failed.Data)))
+	}
+	return places, nil
+}
+
+// fitsReserve reports whether a new stretch stays within the capacity and the reserve together.
+func (c *Company) fitsReserve(size uint64) bool {
+	return c.pagesHeld()+size <= c.pageBudget()+c.reserveSize()
+}
+
+// fitsInPlace reports whether the value of a SetKey fits where the key's present value is.
+func (c *Company) fitsInPlace(x *message.Item) bool {
+	old, found := c.tables.cells.Get(&cell{key: string(x.Key)})
+	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.size)
+}
+
+// full refuses a change of keys. Unlike an allocation, it cannot be sent to another company.
+func (c *Company) full(e *entry, does string, size uint64) *Result {
+	r := refuse(message.OutOfMemory, "the change %s %s in company %s, which is full (capacity %s); nothing was done, delete keys or free allocations in that company",
+		does, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
+	r.Value = c.room(e.format)
+	return &r
+}
+
+// contentSize is the size of a stored document without its edit history; 0 if there is no document.
+func contentSize(stored []byte) int {
+	s, err := document.ParseStored(stored)
+	if err != nil {
+		return 0
+	}
+	return len((&document.Stored{Document: s.Document}).Append(nil))
+}
+
+// shrinkValue frees the end of a value that a smaller one has overwritten. If that leaves the end of its stretch unused, the stretch
+// shrinks too, so that allocations can use the space.
+func (c *Company) shrinkValue(from, to block.Extent) {
+	c.unshelve(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
+	r, ok := c.holder(to.End())
+	free, isFree := c.tables.space.Contains(to.End())
+	stretch := c.extentOf(r)
+	if !ok || !isFree || free.End() < stretch.End() {
+		return
+	}
+	size := wholeStretches(uint64(free.Addr - stretch.Addr))
+	if size >= stretch.Size {
+		return
+	}
+	tail := block.Extent{Addr: stretch.Addr + message.Addr(size), Size: stretch.Size - size}
+	if err := c.tables.space.TakeAt(tail); err != nil {
+		c.broken("TABLE2: %v", err)
+	}
+	if err := c.space.Give(tail); err != nil {
+		c.broken("COMPANY1: %v", err)
+	}
+	r.size = size
+	c.records.ReplaceOrInsert(r)
+	c.used -= tail.Size
+	c.charged -= tail.Size
+}
+
+// verifyKeyCosts checks the sum of the keys' costs, and that prepared transactions can overwrite the values that they plan to.
+func (c *Company) verifyKeyCosts() (err error) {
+	var sum uint64
+	c.tables.cells.Ascend(func(k *cell) bool {
+		sum += keyCost(k.key)
+		return true
+	})
+	c.pledges.Ascend(func(p *pledge) bool {
+		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
+		_, changes := c.growthOf(items)
+		places := p.places
+		for i := range items {
+			x := &items[i]
+			if x.Kind == message.SetKey {
+				sum += keyCost(x.Key)
+			}
+			if !needsPlace(x) {
+				continue
+			}
+			if places[0] == inPlace && (changes[string(x.Key)] > 1 || !c.fitsInPlace(x)) {
+				err = defect("KEYS2: transaction %s cannot overwrite the value of item %d", p.txn, i+1)
+			}
+			places = places[1:]
+		}
+		return err == nil
+	})
+	if err == nil && sum != c.tables.keyBytes {
+		err = defect("KEYS1: the keys cost %d bytes, but %d are counted", sum, c.tables.keyBytes)
+	}
+	return err
+}

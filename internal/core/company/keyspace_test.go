@@ -1,0 +1,356 @@
+package company
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"dmalloc/block"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+func setValue(key string, size int) message.Item {
+	return message.Item{Kind: message.SetKey, Key: []byte(key), Value: 1, Data: bytes.Repeat([]byte{byte(size%255 + 1)}, size)}
+}
+
+func dropValue(key string) message.Item { return message.Item{Kind: message.DropKey, Key: []byte(key)} }
+
+func pledgeOf(seq uint64, all ...message.Item) *message.Message {
+	m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
+	m.Value, m.Data = 2, items(all...)
+	return m
+}
+
+// doIn applies one message under the rules of a format.
+func (d *driver) doIn(format int, m *message.Message) Result { return d.applyFormat(format, m)[0] }
+
+// fillUp stores values, and then allocates, until nothing fits.
+func (d *driver) fillUp() {
+	n := 0
+	for _, size := range []int{60_000, 4096, 1000, 16, 0} {
+		for n++; n < 50_000 && d.doIn(6, changeOf(setValue(fmt.Sprint("filler", n), size))).Code == message.Done; {
+			n++
+		}
+	}
+	for room := d.Status().Room; room > 0; room = d.Status().Room {
+		d.doIn(6, malloc(room))
+	}
+}
+
+// addLongKeys sets n keys of 1000 bytes without values, and returns how many were accepted.
+func (d *driver) addLongKeys(format, n int) (accepted int) {
+	for i := range n {
+		if d.doIn(format, changeOf(setValue(fmt.Sprintf("%01000d", i), 0))).Code == message.Done {
+			accepted++
+		}
+	}
+	return accepted
+}
+
+// reload replaces the company by what its snapshot loads, which must report the same. Load verifies the state.
+func (d *driver) reload(t fataler) {
+	t.Helper()
+	loaded, err := Load(bytes.NewReader(saved(t, d.Snapshot())), Config{ID: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Verify(); err != nil || loaded.Status() != d.Status() {
+		t.Fatal("after loading:", loaded.Status(), "before:", d.Status(), err)
+	}
+	d.Company = loaded
+}
+
+func (d *driver) value(key string) []byte {
+	r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte(key) }))
+	return r.Data[:r.Size]
+}
+
+// KEYS1
+func TestKeysCountAgainstTheCapacity(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	accepted := d.addLongKeys(6, 2000)
+	if s := d.Status(); accepted < 900 || accepted*1000 > testCapacity || s.Used < testCapacity*99/100 || s.Used > testCapacity || s.Room != 0 {
+		t.Fatalf("%d keys of 1000 bytes were accepted: %+v", accepted, s)
+	}
+	for name, m := range map[string]*message.Message{"an allocation": malloc(1), "a prepared key": pledgeOf(1, setValue(strings.Repeat("k", 1000), 0))} {
+		if r := d.doIn(6, m); r.Code != message.OutOfMemory {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+	for i := range accepted {
+		d.doIn(6, changeOf(dropValue(fmt.Sprintf("%01000d", i))))
+	}
+	if s := d.Status(); s.Used != 0 || s.Room != testCapacity {
+		t.Errorf("after deleting all keys: %+v", s)
+	}
+}
+
+func TestKeyCostIsCloseToRealMemory(t *testing.T) {
+	heapInUse := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	for _, length := range []int{12, 45, 200, 1000} {
+		d, before := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}, heapInUse()
+		for i := range 20_000 {
+			d.doIn(6, changeOf(setValue(fmt.Sprintf("%0*d", length, i), 0)))
+		}
+		ratio := float64(d.Status().Used) / (heapInUse() - before)
+		t.Logf("keys of %d bytes are charged %.2f times their memory", length, ratio)
+		if ratio < 0.8 || ratio > 1.3 || d.Memory().Tables < d.Status().Used {
+			t.Errorf("keys of %d bytes are charged %.2f times their memory; Memory reports %+v", length, ratio, d.Memory())
+		}
+	}
+}
+
+// KEYS2 and KEYS3, in a full company and in one that an upgrade has left far over its capacity.
+func TestFullCompanyAcceptsWhatDoesNotGrow(t *testing.T) {
+	for _, oldKeys := range []int{0, 6000} {
+		start := &driver{Company: newTest(1)}
+		allocation := start.do(malloc(9000)).Address
+		start.do(changeOf(setValue("large", 200_000), setValue("a", 3000), setValue("b", 3000), setValue("empty", 0)))
+		start.fillUp()
+		if accepted := start.addLongKeys(0, oldKeys); accepted != oldKeys {
+			t.Fatalf("the old format accepted %d of %d keys", accepted, oldKeys)
+		}
+		full := saved(t, start.Snapshot())
+		for name, c := range map[string]struct {
+			items []message.Item
+			want  message.Code
+		}{
+			"shrink":             {items: []message.Item{setValue("large", 5000)}},
+			"shrink to a byte":   {items: []message.Item{setValue("large", 1)}},
+			"shrink to nothing":  {items: []message.Item{setValue("a", 0)}},
+			"same sizes":         {items: []message.Item{setValue("large", 199_999), setValue("a", 2999), setValue("empty", 0)}},
+			"delete":             {items: []message.Item{dropValue("a"), dropValue("absent")}},
+			"rename":             {items: []message.Item{setValue("moved", 200_000), dropValue("large")}},
+			"join two values":    {items: []message.Item{setValue("a", 4096), setValue("b", 1000)}},
+			"set a key twice":    {items: []message.Item{setValue("a", 100), dropValue("a"), setValue("a", 2000)}},
+			"free an allocation": {items: []message.Item{{Kind: message.FreeBlock, Address: allocation, Size: 9000}, setValue("a", 8000)}},
+			"mark a table":       {items: []message.Item{setValue("table-id\x00", 0)}},
+			"add a key":          {[]message.Item{setValue("new", 0)}, message.OutOfMemory},
+			"grow":               {[]message.Item{setValue("a", 9000)}, message.OutOfMemory},
+			"grow on balance":    {[]message.Item{setValue("a", 9000), dropValue("b")}, message.OutOfMemory},
+		} {
+			for _, prepared := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%s, prepared %v, %d old keys", name, prepared, oldKeys), func(t *testing.T) {
+					loaded, err := Load(bytes.NewReader(full), Config{ID: 1})
+					if err != nil {
+						t.Fatal(err)
+					}
+					d, m := &driver{Company: loaded, next: start.next}, changeOf(c.items...)
+					want := map[string][]byte{"large": d.value("large"), "a": d.value("a"), "b": d.value("b")}
+					if prepared {
+						m = pledgeOf(1, c.items...)
+					}
+					m.Client[0], m.Seq = 7, 1
+					for range 2 { // the first reply is lost
+						if r := d.doIn(6, m); r.Code != c.want {
+							t.Fatalf("%s: %s", r.Code, r.Text)
+						}
+						d.reload(t)
+					}
+					if prepared {
+						d.doIn(0, txnOp(message.FULFIL, m.Txn)) // from a leader that has not heard of the upgrade
+					}
+					for _, x := range c.items {
+						if c.want == message.Done && x.Key != nil {
+							want[string(x.Key)] = x.Data
+						}
+					}
+					for key, value := range want {
+						if got := d.value(key); !bytes.Equal(got, value) {
+							t.Errorf("%s has %d bytes, want %d", key, len(got), len(value))
+						}
+					}
+					if err := d.Verify(); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestOldFormatRefusesAsBefore(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	d.do(changeOf(setValue("large", 196_608)))
+	d.addLongKeys(0, 2000)
+	if r := d.do(malloc(d.StatusIn(5).Room)); r.Size != testCapacity-196_608 {
+		t.Fatalf("keys took space from an allocation: %+v", r)
+	}
+	r := d.do(changeOf(setValue("large", 5000)))
+	if want := "an allocation of " + message.SizeText(5000) + " was asked for, company 1 has room for " + message.SizeText(0) + "; free something, or ask a company with more room"; r.Text != want {
+		t.Errorf("%s: %s", r.Code, r.Text)
+	}
+}
+
+// What a smaller value frees is available to values, to keys and to allocations.
+func TestShrinkingFreesSpace(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	d.do(changeOf(setValue("large", 4*stretchSize)))
+	d.fillUp()
+	before := d.Status().Used
+	d.doIn(6, changeOf(setValue("large", message.PageSize)))
+	if freed := before - d.Status().Used; freed != 4*stretchSize-message.PageSize {
+		t.Errorf("%d bytes were freed", freed)
+	}
+	if r := d.doIn(6, malloc(3*stretchSize)); r.Code != message.Done {
+		t.Errorf("an allocation: %s", r.Text)
+	}
+	if accepted := d.addLongKeys(6, 100); accepted < 50 || accepted > 62 {
+		t.Errorf("15 free pages took %d keys of 1000 bytes", accepted)
+	}
+	d.reload(t)
+}
+
+// A removal is accepted although the edit's ID takes more space in the history than the entry did.
+func TestFullCompanyAcceptsRemovalsFromDocuments(t *testing.T) {
+	d, doc := &driver{Company: newTest(1)}, &document.Document{ID: "d"}
+	for i := range 60 {
+		doc.Entries = append(doc.Entries, document.Entry{ID: fmt.Sprint(i), Sig: "s", Body: json.RawMessage(`{}`)})
+	}
+	stored, err := document.Put(nil, doc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte("d"), Value: 1, Data: stored}))
+	d.fillUp()
+	edit := func(n int, kind document.Kind, entry document.Entry) Result {
+		return d.doIn(6, editing("d", &document.Edit{ID: fmt.Sprintf("%064d", n), Changes: []document.Change{{Kind: kind, Entry: entry}}}))
+	}
+	for i, x := range doc.Entries {
+		if r := edit(i, document.Remove, document.Entry{ID: x.ID}); r.Code != message.Done {
+			t.Fatalf("removal %d: %s", i, r.Text)
+		}
+	}
+	if s, _ := documentOf(t, d.Company, "d"); len(s.Entries) != 0 {
+		t.Errorf("%d entries are left", len(s.Entries))
+	}
+	large := document.Entry{ID: "new", Sig: "s", Body: json.RawMessage(`{"t":"` + strings.Repeat("x", 9000) + `"}`)}
+	if r := edit(100, document.Insert, large); r.Code != message.OutOfMemory {
+		t.Errorf("an insertion: %s", r.Code)
+	}
+	d.reload(t)
+}
+
+// KEYS3: the reserve is bounded and does not raise the capacity. KEYS2 holds when it is used up.
+func TestReserveIsBounded(t *testing.T) {
+	const size, capacity = 8 * stretchSize, 8 << 20
+	d := &driver{Company: New(Config{ID: 1, Capacity: capacity})}
+	for i := range 12 {
+		d.do(changeOf(setValue(fmt.Sprint("old", i), size)))
+	}
+	d.fillUp()
+	rename := func(i int) *message.Message {
+		return pledgeOf(uint64(i+1), dropValue(fmt.Sprint("old", i)), setValue(fmt.Sprint("new", i), size))
+	}
+	prepared := 0
+	for prepared < 11 && d.doIn(6, rename(prepared)).Code == message.Done {
+		prepared++
+	}
+	if prepared != minReserve/size {
+		t.Fatalf("the reserve took %d values of %d bytes", prepared, size)
+	}
+	d.reload(t)
+	if r := d.doIn(6, msg(message.CAPACITY, func(m *message.Message) { m.Value = capacity })); r.Value != capacity || d.Status().Held > capacity {
+		t.Errorf("the capacity is now %d: %+v", r.Value, d.Status())
+	}
+	if r := d.doIn(6, pledgeOf(100, setValue("old11", size-9000))); r.Code != message.Done {
+		t.Errorf("a smaller value: %s", r.Text)
+	}
+	own := changeOf(dropValue("old11"))
+	own.Txn, own.Blocks = pledgeOf(100).Txn, []message.Block{{Company: 2}}
+	if r := d.doIn(6, own); r.Code != message.InvalidArgument || !strings.Contains(r.Text, "is prepared") {
+		t.Errorf("a transaction that is decided where it is prepared: %+v", r)
+	}
+	d.doIn(6, txnOp(message.FULFIL, rename(0).Txn))
+	if r := d.doIn(6, rename(prepared)); r.Code != message.Done {
+		t.Errorf("after a commit: %s", r.Text)
+	}
+	d.reload(t)
+}
+
+// A live document that was acknowledged before an upgrade is written back after it, even if the keys now exceed the capacity.
+func TestWriteBackAfterUpgrade(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	d.addLongKeys(0, 2000)
+	version := d.do(msg(message.PAGEOUT, func(m *message.Message) { m.Size = 10 })).Length
+	r := d.doIn(6, msg(message.PAGEOUT, func(m *message.Message) {
+		m.Data = AppendWriteBack(nil, message.FeedRow{Key: []byte("table-id\x01doc"), Version: version, Edit: []byte("content")}, nil)
+	}))
+	if !bytes.Equal(r.Data, []byte{PagedOut}) || string(d.value("table-id\x01doc")) != "content" {
+		t.Errorf("%+v", r)
+	}
+}
+
+// Random changes of a small company: only growth is refused, Room is exact, and a replica that keeps loading snapshots agrees with
+// one that never does.
+func TestNearlyFullCompanyAgainstModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		cfg := Config{ID: 1, Capacity: 2*stretchSize + uint64(rapid.IntRange(0, 6000).Draw(t, "spare"))}
+		d, replica := &driver{Company: New(cfg)}, &driver{Company: New(cfg)}
+		do := func(format int, m *message.Message) Result {
+			r, other := d.doIn(format, m), replica.doIn(format, m)
+			if r.Code != other.Code || r.Text != other.Text || !bytes.Equal(saved(t, d.Snapshot()), saved(t, replica.Snapshot())) {
+				t.Fatalf("the replicas differ: %+v, %+v", r, other)
+			}
+			replica.reload(t)
+			return r
+		}
+		cost := func(values map[string][]byte) (sum uint64) {
+			for key, value := range values {
+				sum += keyCost(key) + block.Footprint(uint64(len(value)))
+			}
+			return sum
+		}
+		values, keys := map[string][]byte{}, []string{"a", "b", "c", strings.Repeat("d", 1000), strings.Repeat("e", 1000)}
+		for step := range uint64(20) {
+			format, next := rapid.SampledFrom([]int{6, 6, 6, 0}).Draw(t, "format"), maps.Clone(values)
+			var list []message.Item
+			for range rapid.IntRange(1, 3).Draw(t, "items") {
+				key := rapid.SampledFrom(keys).Draw(t, "key")
+				x := dropValue(key)
+				delete(next, key)
+				if size := rapid.SampledFrom([]int{-1, 0, 20, 3000, 5000, 30_000, 61_000, 70_000}).Draw(t, "size"); size >= 0 {
+					x = setValue(key, size)
+					next[key] = x.Data
+				}
+				list = append(list, x)
+			}
+			m := changeOf(list...)
+			end := rapid.SampledFrom([]message.Op{message.CHANGE, message.FULFIL, message.ABORT}).Draw(t, "end")
+			if end != message.CHANGE {
+				m = pledgeOf(step+1, list...)
+			}
+			r, grows := do(format, m), cost(next) > cost(values)
+			if r.Code != message.Done && (r.Code != message.OutOfMemory || format == 6 && !grows) {
+				t.Fatalf("%s: %s", r.Code, r.Text)
+			}
+			if r.Code == message.Done && end != message.CHANGE {
+				do(format, txnOp(end, m.Txn))
+			}
+			if r.Code == message.Done && end != message.ABORT {
+				if values = next; format == 6 && grows && cost(values) > d.pageBudget() {
+					t.Fatalf("the data grew to %d bytes", cost(values))
+				}
+			}
+			if slices.ContainsFunc(keys, func(key string) bool { return !bytes.Equal(d.value(key), values[key]) }) {
+				t.Fatal("a value is wrong")
+			}
+			if room := d.Status().Room; d.fits(&entry{format: 6}, room+1) || room > 0 && !d.fits(&entry{format: 6}, room) {
+				t.Fatalf("Room is not exact: %+v", d.Status())
+			}
+		}
+	})
+}
