@@ -88,8 +88,8 @@ func (h *Heap) surviving(ctx context.Context, company message.CompanyID) (Recove
 		return Recovery{}, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 1 to %d", company, len(d.Companies)-1)
 	}
 	if company == 0 {
-		return Recovery{}, nil, message.Errorf(message.Unsupported, "company 0, the directory, cannot begin anew, because it would have to log that itself, which needs a majority of nodes %s; "+
-			"revive as many of them as it lacks, from a copy of their files if need be", list(c.OwnerNodes()))
+		return Recovery{}, nil, message.Errorf(message.Unsupported, "`recover` does not apply to the directory (company 0), because the directory records each recovery; "+
+			"if `status` says that it has no majority, revive a majority of nodes %s, from copies of their files if necessary", list(c.OwnerNodes()))
 	}
 	r := Recovery{Company: company, Generation: c.Generation + 1, Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -19,16 +20,17 @@ const maxDot = 32 << 20
 // ReadTopology reads the network of a cluster of n nodes from a file; 0: of as many as the file names. doubts are what its
 // author may have meant otherwise, also where the network is refused.
 func ReadTopology(path string, n int) (edges []message.Edge, doubts []string, err error) {
-	info, err := os.Stat(path)
+	f, err := os.Open(path)
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "the network cannot be read: %v", err)
 	}
-	if info.Size() > maxDot {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s has %s, too much for a network; at most %s are read", path, message.SizeText(uint64(info.Size())), message.SizeText(maxDot))
-	}
-	b, err := os.ReadFile(path)
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxDot+1)) // a pipe or a device has no size to check
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "the network cannot be read: %v", err)
+	}
+	if len(b) > maxDot {
+		return nil, nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for a network; check that it is the right file", path, message.SizeText(maxDot))
 	}
 	if b, err = text.Decode(b); err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
@@ -129,7 +131,7 @@ type place struct {
 
 // block reads "{ statements }" and gives the nodes in it.
 func (p *dotParser) block() ([]place, error) {
-	if p.depth++; p.depth > maxDepth {
+	if p.depth++; p.depth > maxDepth+1 { // the graph itself is a block too
 		return nil, p.at(p.next, "subgraphs are nested more than %d deep", maxDepth)
 	}
 	latency := p.latency

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -66,11 +67,13 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	rooms := map[string]*room{}
 	at := map[string]int{} // index in hosts
 	lines := bufio.NewScanner(text.NewReader(r))
-	lines.Buffer(make([]byte, 0, maxHostLine), maxHostLine)
+	lines.Buffer(nil, maxHostLine+len("\r\n"))
 	lines.Split(anyLine)
 	n := 0
 	for lines.Scan() {
-		n++
+		if n++; len(lines.Bytes()) > maxHostLine {
+			return nil, longHostLine(name, n)
+		}
 		host, here, err := parseHost(lines.Text())
 		if err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n, err)
@@ -99,13 +102,19 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 			h.Slots = all.most
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return nil, longHostLine(name, n+1)
+	} else if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n+1, err)
 	}
 	if len(hosts) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "%s names no host; write one \"host slots=K\" a line", name)
 	}
 	return hosts, nil
+}
+
+func longHostLine(name string, line int) error {
+	return message.Errorf(message.InvalidArgument, "%s:%d: the line is longer than %s; a hostfile has one \"host slots=K\" on each line", name, line, message.SizeText(maxHostLine))
 }
 
 // anyLine splits at line ends of every system: "\n", "\r\n" and "\r".

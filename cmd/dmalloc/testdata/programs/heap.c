@@ -93,6 +93,8 @@ static void child(FILE *open) {
 int main(void) {
 	volatile size_t huge = SIZE_MAX / 2;
 	assert(!malloc(huge) && errno == ENOMEM && !calloc(huge, 4));
+	huge = ((size_t)256 << 30) + 1; // one byte more than a heap may have
+	assert(!malloc(huge) && errno == ENOMEM);
 	churn_all();
 	puts("ready");
 	fflush(stdout);
