@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"time"
 
 	"dmalloc/internal/core/table"
@@ -63,9 +64,27 @@ func (s *shelf) piece(m *manifest, i int) []byte {
 // mostPieces is how many fit into a manifest.
 const mostPieces = (message.MaxValue - uploadSize - 8) / sha256.Size
 
+// MaxContentSize is the size limit of a value of type bytes in a table with keys by content.
+const MaxContentSize = mostPieces * message.MaxValue
+
+var errContentSize = message.Errorf(message.InvalidArgument, "the value has more than %s, which is the limit; nothing was stored; split it", message.SizeText(MaxContentSize))
+
+// checkFileSize refuses a file that is too large before any of it is uploaded. Other readers do not know their size.
+func checkFileSize(from io.Reader) error {
+	if f, ok := from.(fs.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > MaxContentSize {
+			return errContentSize
+		}
+	}
+	return nil
+}
+
 // TableLoad is TablePut for a value as a file has it: bytes as they are if that is the type of the values, otherwise JSON. With keys
 // by content and values of type bytes it may have up to 31 GB.
 func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (row TableRow, err error) {
+	if err := checkFileSize(from); err != nil {
+		return row, err
+	}
 	first, err := io.ReadAll(io.LimitReader(from, message.MaxValue+1))
 	if err != nil {
 		return row, err
@@ -81,10 +100,9 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 		}
 		t, kind := s.newest()
 		switch {
+		case len(first) > message.MaxValue && !(t.IsBytes() && s.key.Content):
+			return message.Errorf(message.InvalidArgument, "the value has more than %d bytes, the most that is possible; only a table with keys by content and values of type bytes takes larger ones", message.MaxValue)
 		case !t.IsBytes():
-			if len(first) > message.MaxValue {
-				return message.Errorf(message.InvalidArgument, "the value has more than %d bytes, the most that is possible; only a table with keys by content and values of type bytes takes larger ones", message.MaxValue)
-			}
 			plain, err := text.Decode(first)
 			if err != nil {
 				return message.Errorf(message.InvalidArgument, "the value is no text: %v", err)
@@ -95,7 +113,7 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 			}
 			row, err = h.putValue(ctx, s, key, v, kind, when)
 			return err
-		case s.key.Content && len(first) > message.MaxValue:
+		case len(first) > message.MaxValue:
 			if begun {
 				return message.Errorf(message.Conflict, "the table %s has changed while the value was read; send it again", name)
 			}
@@ -143,7 +161,7 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 			break
 		}
 		if len(m.sums) == mostPieces {
-			return row, message.Errorf(message.InvalidArgument, "the value has more than %s, the most that is possible", message.SizeText(mostPieces*message.MaxValue))
+			return row, errContentSize
 		}
 		whole.Write(piece[:n])
 		m.size += uint64(n)

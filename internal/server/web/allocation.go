@@ -202,7 +202,7 @@ func (c *call) list() error {
 	}
 	var from message.Addr
 	if v := c.query.Get("from"); v != "" {
-		if from, err = message.ParseAddr(v); err != nil {
+		if from, err = c.named(v); err != nil {
 			return err
 		}
 	}

@@ -1,13 +1,11 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/json"
 	"fmt"
-	"math"
 	"net/http"
 	"strings"
 
@@ -172,66 +170,28 @@ func (c *call) getDocument() error {
 	if err != nil {
 		return err
 	}
-	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
-	if match != "" && !matchesDocument(match, d, rev) {
-		return &failure{http.StatusPreconditionFailed, conflict, "the document is not as the request expects it: " + mismatch(match, d, rev) + ", and the request says " + header("If-Match", match)}
-	}
-	c.tells(rev, client.DocumentHash(d))
-	if none != "" && matchesDocument(strings.ReplaceAll(none, "W/", ""), d, rev) {
-		c.answer.WriteHeader(http.StatusNotModified)
-		return nil
+	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
+	if ok, err := c.readAllowed(documentResource(d, rev)); !ok {
+		return err
 	}
 	return writeWhole(c.answer, http.StatusOK, "application/json", append(d.AppendJSON(nil, true), '\n'))
 }
 
-// never is a version that no document has.
-const never = math.MaxUint64 - 1
-
-// condition is the version that the document has to have, by the headers of a change. If it is not as they say, stale is why. Then a
-// request with an Idempotency-Key, and an edit, is still asked for: it may be a repetition, and the first one has changed the document.
-func (c *call) condition(ctx context.Context) (when uint64, stale, err error) {
-	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
-	switch {
-	case match == "" && none == "":
-		return client.AnyVersion, nil, nil
-	case match == "" && strings.TrimSpace(none) == "*":
-		return client.NoVersion, nil, nil
-	case match == "" || none != "":
-		return 0, nil, message.Errorf(message.InvalidArgument, "a change takes If-Match with an ETag, or If-None-Match: *; nothing was done")
-	}
-	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
-	is := "it is not there"
-	if err == nil {
-		if matchesDocument(match, d, rev) {
-			return rev, nil, nil
-		}
-		is = mismatch(match, d, rev)
-	} else if message.CodeOf(err) != message.Missing {
-		return 0, nil, err
-	}
-	stale = &failure{http.StatusPreconditionFailed, conflict, "the document is not as the request expects it: " + is + ", and the request says " + header("If-Match", match) + "; nothing was done; read it again"}
-	if key, err := c.key(); err != nil || key == "" && c.route.method != http.MethodPatch {
-		return 0, nil, cmp.Or(err, stale)
-	}
-	return never, stale, nil
-}
-
-// outdated is why a change was refused, in words about ETags if it was asked for with one.
-func outdated(err, stale error) error {
-	if code := message.CodeOf(err); stale != nil && (code == message.Conflict || code == message.Missing) {
-		return stale
-	}
-	return err
-}
-
-// names says whether a tag is among those of a header.
-func names(header, tag string) bool {
-	for t := range strings.SplitSeq(header, ",") {
-		if t = strings.TrimSpace(t); t == "*" || t == tag {
-			return true
-		}
-	}
-	return false
+// changeDocument changes the document in the path under the request's preconditions.
+func (c *call) changeDocument(apply func(ctx context.Context, when uint64) error) error {
+	ctx, cancel := c.context()
+	defer cancel()
+	return c.change(ctx, conditionalChange{
+		kind:  "document",
+		apply: func(when uint64) error { return apply(ctx, when) },
+		read: func() (resource, error) {
+			d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
+			if err != nil {
+				return resource{}, err
+			}
+			return documentResource(d, rev), nil
+		},
+	})
 }
 
 // draws gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
@@ -281,15 +241,14 @@ func (c *call) putDocument() error {
 		return err
 	}
 	defer d.release()
-	ctx, cancel := c.context()
-	defer cancel()
-	when, stale, err := c.condition(ctx)
+	signed := document.Sign(d.Document, nil, d.draw)
+	var done client.Edited
+	err = c.changeDocument(func(ctx context.Context, when uint64) (err error) {
+		done, err = d.heap.PutDocument(ctx, c.documentName(), signed, when)
+		return err
+	})
 	if err != nil {
 		return err
-	}
-	done, err := d.heap.PutDocument(ctx, c.documentName(), document.Sign(d.Document, nil, d.draw), when)
-	if err != nil {
-		return outdated(err, stale)
 	}
 	c.tells(done.Rev, done.Hash)
 	return c.json(http.StatusOK, done)
@@ -337,15 +296,13 @@ func (c *call) patchDocument() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	when, stale, err := c.condition(ctx)
+	var done client.Edited
+	err = c.changeDocument(func(ctx context.Context, when uint64) (err error) {
+		done, err = h.EditDocument(ctx, c.documentName(), e, when)
+		return err
+	})
 	if err != nil {
 		return err
-	}
-	done, err := h.EditDocument(ctx, c.documentName(), e, when)
-	if err != nil {
-		return outdated(err, stale)
 	}
 	c.tells(done.Rev, done.Hash)
 	return c.json(http.StatusOK, done)
@@ -359,14 +316,9 @@ func (c *call) dropDocument() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	when, stale, err := c.condition(ctx)
+	err = c.changeDocument(func(ctx context.Context, when uint64) error { return h.DropDocument(ctx, c.documentName(), when) })
 	if err != nil {
 		return err
-	}
-	if err := h.DropDocument(ctx, c.documentName(), when); err != nil {
-		return outdated(err, stale)
 	}
 	c.answer.WriteHeader(http.StatusNoContent)
 	return nil

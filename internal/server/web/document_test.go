@@ -53,7 +53,7 @@ func (f *fakeDocuments) Document(_ context.Context, name string) (*client.Docume
 }
 
 func (f *fakeDocuments) judge(name string, when uint64) error {
-	if is := f.stored[name].rev; when != client.AnyVersion && when != is {
+	if is := f.stored[name].rev; !fakeMeets(is, when) {
 		return message.Errorf(message.Conflict, "it is at version %d", is)
 	}
 	return nil
@@ -170,7 +170,7 @@ func TestDocumentConditions(t *testing.T) {
 		{"PUT", old, `If-Match: "3629729099-1"`, 412},
 		{"PUT", old, `If-Match: W/"3629729099-1"`, 412},
 		{"PUT", old, `If-Match: *`, 200},
-		{"PUT", old, `If-None-Match: "3629729099-1"`, 400},
+		{"PUT", old, `If-None-Match: "3629729099-3"`, 412},
 		{"PUT", old, `If-Unmodified-Since: Thu, 01 Jan 1970 00:00:00 GMT`, 412},
 		{"DELETE", "", `If-Match: "7"`, 412},
 		{"DELETE", "", `If-Match: "3629729099-1"`, 412},

@@ -2,7 +2,6 @@ package web
 
 import (
 	"fmt"
-	"strings"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
@@ -12,19 +11,14 @@ import (
 // version.
 func documentETag(rev uint64, hash string) string { return fmt.Sprintf(`"%s-%d"`, hash, rev) }
 
-// matchesDocument reports whether the value of If-Match or If-None-Match names a document. A bare hash counts only where it covers
-// the whole content.
-func matchesDocument(header string, d *client.Document, rev uint64) bool {
+// documentResource returns what preconditions see of a document. Its bare hash counts as a tag only if it covers the whole content.
+func documentResource(d *client.Document, rev uint64) resource {
 	hash := client.DocumentHash(d)
-	return names(header, documentETag(rev, hash)) || names(header, `"`+hash+`"`) && document.HashCovers(d)
-}
-
-// mismatch explains why If-Match does not name a document.
-func mismatch(match string, d *client.Document, rev uint64) string {
-	hash := client.DocumentHash(d)
-	why := "it has the ETag " + documentETag(rev, hash)
-	if strings.Contains(match, `"`+hash+`"`) {
-		why += " (its hash alone does not identify its content, so send the ETag)"
+	r := resource{kind: "document", version: rev, tags: []string{documentETag(rev, hash)}}
+	if bare := `"` + hash + `"`; document.HashCovers(d) {
+		r.tags = append(r.tags, bare)
+	} else {
+		r.ambiguous = bare
 	}
-	return why
+	return r
 }

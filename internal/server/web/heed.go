@@ -13,7 +13,7 @@ var conflict = message.Conflict.String() // a condition does not hold, or cannot
 // A header that asks for something is obeyed or refused (WEB8). These are refused on every route that changes
 // something.
 var (
-	// conditions make a request depend on a version that its sender has seen. What is here has neither ETags nor dates.
+	// conditions make a request depend on a version that its sender has seen. Only versioned routes evaluate the first two.
 	conditions = []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since", "If-Range"}
 	// overrides ask for another method than the one in the request line.
 	overrides = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
@@ -29,11 +29,8 @@ func (c *call) heed() error {
 		return c.heedRead()
 	}
 	h, where := c.r.Header, c.route.method+" "+c.route.path
-	for _, name := range conditions {
-		if v := h.Get(name); v != "" && !(c.route.versioned && strings.HasSuffix(name, "-Match")) {
-			return &failure{http.StatusPreconditionFailed, conflict, "this node cannot judge the condition " + header(name, v) +
-				", because memory and registers have no ETags and no dates; nothing was done; send the request without it, or use POST /v1/memory/{addr}/cas to change 8 bytes only if they are as you expect"}
-		}
+	if err := c.heedConditions(); err != nil {
+		return err
 	}
 	for _, name := range overrides {
 		if v := h.Get(name); v != "" && !strings.EqualFold(v, c.r.Method) {
@@ -52,10 +49,33 @@ func (c *call) heed() error {
 	return c.heedBody()
 }
 
+// superseded maps the conditions on dates to the headers that take precedence over them (RFC 9110, section 13.2.2).
+var superseded = map[string]string{"If-Unmodified-Since": "If-Match", "If-Modified-Since": "If-None-Match"}
+
+// heedConditions refuses a change with a condition that its route cannot evaluate, even if the header is empty.
+func (c *call) heedConditions() error {
+	h := c.r.Header
+	for _, name := range conditions {
+		if len(h[name]) == 0 {
+			continue
+		}
+		why := "only values and documents have versions; other resources have no ETags and no dates; nothing was done; " +
+			"send the request without it, or use POST /v1/memory/{addr}/cas to change 8 bytes only if they are as you expect"
+		if c.route.versioned {
+			if strings.HasSuffix(name, "-Match") || len(h[superseded[name]]) > 0 {
+				continue
+			}
+			why = "values and documents have no dates and are written whole; nothing was done; use If-Match with the ETag"
+		}
+		return preconditionFailed("this node cannot evaluate the condition " + header(name, strings.Join(h[name], ", ")) + ", because " + why)
+	}
+	return parsePreconditions(h).checkForChange()
+}
+
 // heedRead refuses what would give a reader something else than it asked for.
 func (c *call) heedRead() error {
-	if v := c.r.Header.Get("If-Match"); v != "" && !c.route.versioned {
-		return &failure{http.StatusPreconditionFailed, conflict, header("If-Match", v) + " matches nothing: what this node serves has no ETags; send the request without it"}
+	if match := parseTagList(c.r.Header["If-Match"]); match.present && !match.any && !c.route.versioned {
+		return preconditionFailed(header("If-Match", match.text) + " matches nothing, because this resource has no ETag; send the request without it")
 	}
 	if c.r.ContentLength != 0 {
 		return message.Errorf(message.InvalidArgument, "GET %s reads no body; put what you ask for into the query: it takes %s", c.route.path, c.route.parameters())

@@ -87,3 +87,13 @@ func TestTrailersAreRefused(t *testing.T) {
 		t.Errorf("%d, %d writes", a.StatusCode, len(h.writes))
 	}
 }
+
+func TestHeaderSizeLimit(t *testing.T) {
+	_, _, address := listen(t, nil)
+	const request = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n"
+	for size, want := range map[int]string{maxHeader: " 200 ", maxHeader + 1: " 431 "} {
+		if line := raw(t, address, fmt.Sprintf(request, strings.Repeat("x", size-len(request)+len("%s")))); !strings.Contains(line, want) {
+			t.Errorf("%d bytes: %s", size, line)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"dmalloc/message"
 )
@@ -96,7 +97,7 @@ func (c *call) lookups() Heap {
 
 // conditions returns the conditional headers as an argument of heap.
 func (c *call) conditions() string {
-	return fmt.Sprintf("%q %q", c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match"))
+	return fmt.Sprintf("%q %q", strings.Join(c.r.Header["If-Match"], ", "), strings.Join(c.r.Header["If-None-Match"], ", "))
 }
 
 // pin calls f. In a keyed request it returns the first result that f had in any attempt.

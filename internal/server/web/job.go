@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"net/http"
@@ -88,7 +89,7 @@ func (c *call) jobRequest() (q message.JobRequest, err error) {
 		return q, err
 	}
 	q.Job, q.Args = string(name), slices.Clone(got["args"])
-	q.Addresses, err = c.route.body[1].addresses(got)
+	q.Addresses, err = c.route.body[1].addresses(got, c.named)
 	return q, err
 }
 
@@ -117,6 +118,15 @@ func (c *call) addJob() error {
 	heap, err := c.heap(sha256.Sum256(b))
 	if err != nil {
 		return err
+	}
+	// The route's long default is for storing and compiling a large module, not for waiting on a directory without a majority.
+	if c.query.Get("timeout") == "" {
+		soon, cancel := context.WithTimeout(c.r.Context(), defaultTimeout)
+		_, err := c.s.cfg.Heap.Jobs(soon)
+		cancel()
+		if message.CodeOf(err) == message.Unavailable {
+			return fmt.Errorf("the job %s was not added: %w", name, err)
+		}
 	}
 	ctx, cancel := c.context()
 	defer cancel()

@@ -35,8 +35,7 @@ func (c *call) leaseAsked() (a message.Addr, mode string, length time.Duration, 
 	}
 	defer release()
 	fields := c.route.body
-	bits, err := fields[0].bits(got)
-	if err != nil {
+	if a, err = c.addressIn(&fields[0], got); err != nil {
 		return 0, "", 0, err
 	}
 	word, err := fields[1].string(got)
@@ -56,7 +55,7 @@ func (c *call) leaseAsked() (a message.Addr, mode string, length time.Duration, 
 		}
 		length = time.Duration(ms) * time.Millisecond
 	}
-	return message.Addr(bits), mode, length, nil
+	return a, mode, length, nil
 }
 
 func (c *call) lease() error {
@@ -119,9 +118,9 @@ func (c *call) syncAsked() (message.Addr, error) {
 	if got[f.name] == nil {
 		return 0, nil
 	}
-	bits, err := f.bits(got)
-	if err == nil && bits == 0 {
+	a, err := c.addressIn(&f, got)
+	if err == nil && a == 0 {
 		err = message.Errorf(message.InvalidArgument, "0x0 is in no allocation; leave out the address to write back everything")
 	}
-	return message.Addr(bits), err
+	return a, err
 }

@@ -14,6 +14,16 @@ type nameList struct {
 // address is what the path names: an address in the heap, or an allocation's name.
 func (c *call) address() (message.Addr, error) { return c.named(c.vars[0]) }
 
+// addressIn returns the address in a member of the body, which is a number or a string.
+func (c *call) addressIn(f *field, got members) (message.Addr, error) {
+	word, err := f.spot(got)
+	if err != nil {
+		return 0, err
+	}
+	return c.named(word)
+}
+
+// named resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
 func (c *call) named(word string) (message.Addr, error) {
 	a, err := message.ParseAddr(word)
 	if err == nil || !message.IsName(word) {
@@ -43,18 +53,26 @@ func (c *call) setName() error {
 	if err != nil {
 		return err
 	}
-	bits, err := c.route.body[0].bits(got)
+	word, err := c.route.body[0].spot(got)
 	release()
 	if err != nil {
 		return err
 	}
-	heap, err := c.heap(bits)
+	argument := any(word)
+	if a, err := message.ParseAddr(word); err == nil { // every notation of an address is the same request
+		argument = uint64(a)
+	}
+	heap, err := c.heap(argument)
+	if err != nil {
+		return err
+	}
+	a, err := c.named(word)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	n := message.Name{Name: c.vars[0], Address: message.Addr(bits)}
+	n := message.Name{Name: c.vars[0], Address: a}
 	if err := heap.Name(ctx, n.Name, n.Address); err != nil {
 		return err
 	}

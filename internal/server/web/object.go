@@ -147,6 +147,18 @@ func (f *field) string(got members) ([]byte, error) {
 	return unquote(v), nil
 }
 
+// spot is the value of a spot as text: a number, or the content of a string. It is asked for once.
+func (f *field) spot(got members) (string, error) {
+	v := got[f.name]
+	if v[0] == '"' {
+		return string(unquote(v)), nil
+	}
+	if _, err := message.ParseNumber(string(v)); err != nil {
+		return "", f.wrong(v)
+	}
+	return string(v), nil
+}
+
 // bytes is the value of a coded field. It is asked for once.
 func (f *field) bytes(got members) ([]byte, error) {
 	s, err := f.string(got)
@@ -188,9 +200,12 @@ func (f *field) nodes(got members) ([]message.NodeID, error) {
 	return out, nil
 }
 
-// addresses is the value of addresses.
-func (f *field) addresses(got members) ([]message.JobAddress, error) {
+// addresses is the value of addresses. named resolves the names of allocations among them.
+func (f *field) addresses(got members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
 	all, ok := elements(got[f.name], message.MaxJobAddresses)
+	if !ok && got[f.name][0] == '[' {
+		return nil, message.Errorf(message.InvalidArgument, "%q must be %s, and it has more; run the job on fewer at a time", f.name, kinds[f.kind].name)
+	}
 	if !ok {
 		return nil, f.wrong(got[f.name])
 	}
@@ -199,6 +214,13 @@ func (f *field) addresses(got members) ([]message.JobAddress, error) {
 		s := string(e)
 		if e[0] == '"' {
 			s = string(unquote(e))
+		}
+		if name := strings.TrimPrefix(s, "heap:"); e[0] == '"' && message.IsName(name) {
+			a, err := named(name)
+			if err != nil {
+				return nil, err
+			}
+			s = "heap:" + a.String()
 		}
 		var err error
 		if out[i], err = message.ParseJobAddress(s); err != nil {
@@ -214,6 +236,9 @@ func (f *field) of() []field { return parts[f.name] }
 // objects is the value of several: the members of each.
 func (f *field) objects(got members) ([]members, error) {
 	all, ok := elements(got[f.name], mostSteps)
+	if !ok && got[f.name][0] == '[' {
+		return nil, message.Errorf(message.InvalidArgument, "%q has more than %d elements, which is the limit; nothing was done; split the transaction", f.name, mostSteps)
+	}
 	if !ok {
 		return nil, f.wrong(got[f.name])
 	}

@@ -138,8 +138,8 @@ func parameters(rt *route) []object {
 			"description": "have the change be provable; the answer's header Receipt then names its receipts, for GET /v1/receipts/{receipt}"})
 	}
 	if rt.versioned {
-		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "the ETag that the value has to have"},
-			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "for a change: *, if there must be no value; for a read: ETags that need not be sent again"})
+		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "a list of ETags of which the resource must have one, or * if it must exist"},
+			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "a list of ETags of which the resource must have none, or * if it must not exist; otherwise a read gets 304 and a change 412"})
 	}
 	if rt.ranged {
 		p := object{"name": "Content-Range", "in": "header", "schema": object{"type": "string", "pattern": "^bytes [0-9]+-[0-9]+/([0-9]+|\\*)$"},

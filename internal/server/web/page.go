@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 )
@@ -93,12 +92,8 @@ func (c *call) page() error {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Add("Vary", "Accept-Encoding")
-	h.Set("ETag", f.tag)
-	if slices.ContainsFunc(strings.Split(c.r.Header.Get("If-None-Match"), ","), func(t string) bool {
-		return strings.TrimPrefix(strings.TrimSpace(t), "W/") == f.tag
-	}) {
-		c.answer.WriteHeader(http.StatusNotModified)
-		return nil
+	if ok, err := c.readAllowed(resource{kind: "file", tags: []string{f.tag}}); !ok {
+		return err
 	}
 	b := f.plain
 	if strings.Contains(c.r.Header.Get("Accept-Encoding"), "gzip") {

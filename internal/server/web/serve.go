@@ -52,6 +52,9 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 	if err := s.sameSite(a, r, rt); err != nil {
 		return nil, err
 	}
+	if err := checkHeaderSize(r); err != nil {
+		return nil, err
+	}
 	if asks {
 		return nil, s.permit(a, method)
 	}
@@ -83,6 +86,21 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 		return rt, err
 	}
 	return rt, s.run(c)
+}
+
+// checkHeaderSize refuses a request whose request line and header fields, as HTTP/1.1 writes them, exceed maxHeader.
+func checkHeaderSize(r *http.Request) error {
+	size := len(r.Method) + len(r.RequestURI) + len(r.Host) + len("  HTTP/1.1\r\nHost: \r\n\r\n")
+	for name, values := range r.Header {
+		for _, v := range values {
+			size += len(name) + len(v) + len(": \r\n")
+		}
+	}
+	if size <= maxHeader {
+		return nil
+	}
+	return &failure{http.StatusRequestHeaderFieldsTooLarge, "too_large",
+		fmt.Sprintf("the request's URL and headers have %d bytes, and the limit is %d; nothing was done; send fewer or shorter headers", size, maxHeader)}
 }
 
 // run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.

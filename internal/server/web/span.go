@@ -76,7 +76,7 @@ func parseRange(s string, size uint64) (part span, whole bool, err error) {
 // rangeAsked is the Range of a read, "" if all of it is asked for. If-Range names a version that its sender has a part
 // of, and what is here has no versions to compare: it gets the whole.
 func (c *call) rangeAsked() string {
-	if c.r.Method != http.MethodGet || c.r.Header.Get("If-Range") != "" {
+	if c.r.Method != http.MethodGet || len(c.r.Header["If-Range"]) > 0 {
 		return ""
 	}
 	return c.r.Header.Get("Range")

@@ -1,8 +1,10 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -103,39 +105,25 @@ func (c *call) listKeys() error {
 // The ETag of a value is its version.
 func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
 
-// valueWriter sends the header with the first bytes, or at the end if there are none.
-type valueWriter struct {
-	c   *call
-	row client.TableRow
+// versionOfTag is the inverse of etag. It returns never for a tag that no value has.
+func versionOfTag(tag string) uint64 {
+	version, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
+	if err != nil || version == client.NoVersion || version >= client.ExistingVersion || etag(version) != tag {
+		return never
+	}
+	return version
 }
 
-func (w *valueWriter) begin(row client.TableRow) { w.row = row }
-
-func (w *valueWriter) header() {
-	h := w.c.answer.Header()
-	h.Set("ETag", etag(w.row.Version))
-	if h.Set("Content-Type", "application/json"); w.row.Bytes != nil {
-		h.Set("Content-Type", "application/octet-stream")
-		h.Set("Content-Length", strconv.FormatUint(w.row.Size, 10))
-	}
+func valueResource(row client.TableRow) resource {
+	return resource{kind: "value", version: row.Version, tags: []string{etag(row.Version)}}
 }
 
-func (w *valueWriter) Write(p []byte) (int, error) {
-	if w.c.answer.status == 0 {
-		if w.header(); w.row.Bytes == nil { // it comes at once
-			w.c.answer.Header().Set("Content-Length", strconv.Itoa(len(p)))
-		}
-	}
-	if w.c.r.Method == http.MethodHead {
-		return len(p), nil
-	}
-	return w.c.answer.Write(p)
-}
+// errSkipValue stops TableSend when the value's bytes are not needed.
+var errSkipValue = errors.New("the value is not needed")
 
-// errKnown ends the reading of a value that the client has.
-type errKnown struct{ status int }
+type writerFunc func(p []byte) (int, error)
 
-func (errKnown) Error() string { return "the condition of the request says not to send the value" }
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func (c *call) getValue() error {
 	release, err := c.slot(message.MaxData)
@@ -145,86 +133,64 @@ func (c *call) getValue() error {
 	defer release()
 	ctx, cancel := c.context()
 	defer cancel()
-	w := &valueWriter{c: c}
-	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
-	var skip *errKnown
-	_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(row client.TableRow) {
-		w.begin(row)
-		switch {
-		case match != "" && !matches(match, row.Version):
-			skip = &errKnown{http.StatusPreconditionFailed}
-		case none != "" && matches(none, row.Version):
-			skip = &errKnown{http.StatusNotModified}
-		}
+	var row client.TableRow
+	var refused error
+	send := true
+	_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(found client.TableRow) {
+		row = found
+		send, refused = c.readAllowed(valueResource(row))
 	}, writerFunc(func(p []byte) (int, error) {
-		if skip != nil {
-			return 0, *skip
+		if send && c.answer.status == 0 {
+			c.beginValue(row, len(p))
 		}
-		return w.Write(p)
+		if send = send && c.r.Method != http.MethodHead; !send {
+			return 0, errSkipValue
+		}
+		return c.answer.Write(p)
 	}))
 	switch {
-	case skip != nil && skip.status == http.StatusNotModified:
-		c.answer.Header().Set("ETag", etag(w.row.Version))
-		c.answer.WriteHeader(http.StatusNotModified)
-		return nil
-	case skip != nil:
-		return &failure{skip.status, conflict, "the value has the ETag " + etag(w.row.Version) + ", and the request says " + header("If-Match", match)}
-	case err != nil:
-		return err
+	case !send:
+		return refused
+	case err == nil && c.answer.status == 0:
+		c.beginValue(row, 0)
 	}
-	if c.answer.status == 0 { // an empty value, or HEAD
-		w.header()
-		c.answer.WriteHeader(http.StatusOK)
-	}
-	return nil
+	return err
 }
 
-type writerFunc func(p []byte) (int, error)
-
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
-
-// matches says whether a version is among the ETags of a header.
-func matches(header string, version uint64) bool {
-	for tag := range strings.SplitSeq(header, ",") {
-		if tag = strings.TrimSpace(tag); tag == "*" || tag == etag(version) {
-			return true
-		}
+// beginValue sends the header of a value. JSON arrives in one piece of n bytes.
+func (c *call) beginValue(row client.TableRow, n int) {
+	kind, size := "application/json", uint64(n)
+	if row.Bytes != nil {
+		kind, size = "application/octet-stream", row.Size
 	}
-	return false
+	c.answer.Header().Set("Content-Type", kind)
+	c.answer.Header().Set("Content-Length", strconv.FormatUint(size, 10))
+	c.answer.WriteHeader(http.StatusOK)
 }
 
-// expected is the version that a change relies on, by the headers of its request.
-func (c *call) expected(ctx context.Context) (uint64, error) {
-	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
-	switch {
-	case match == "" && none == "":
-		return client.AnyVersion, nil
-	case match == "" && strings.TrimSpace(none) == "*":
-		return client.NoVersion, nil
-	case match == "" || none != "":
-		return 0, message.Errorf(message.InvalidArgument, "a change takes If-Match with an ETag, or If-None-Match: *; nothing was done")
-	case strings.TrimSpace(match) == "*":
-		row, err := c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(client.TableRow) {}, io.Discard)
-		if message.CodeOf(err) == message.Missing && c.keyed != nil { // the first attempt may have found it: the company knows
-			return never, nil
-		}
-		if message.CodeOf(err) == message.Missing {
-			return 0, message.Errorf(message.Conflict, "the key is not there, and the request says If-Match: *; nothing was done")
-		}
-		return row.Version, err
-	}
-	text := strings.Trim(strings.TrimSpace(match), `"`)
-	version, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || version == client.NoVersion || version == client.AnyVersion {
-		return 0, &failure{http.StatusPreconditionFailed, conflict, header("If-Match", match) + ` is not one ETag as this node gives them, such as "812"; nothing was done`}
-	}
-	return version, nil
+// changeValue changes the value in the path under the request's preconditions.
+func (c *call) changeValue(apply func(ctx context.Context, when uint64) error) error {
+	ctx, cancel := c.context()
+	defer cancel()
+	return c.change(ctx, conditionalChange{
+		kind:      "value",
+		apply:     func(when uint64) error { return apply(ctx, when) },
+		versionOf: versionOfTag,
+		read: func() (r resource, err error) {
+			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
+			_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(row client.TableRow) { r = valueResource(row) }, skip)
+			if errors.Is(err, errSkipValue) {
+				err = nil
+			}
+			return r, err
+		},
+	})
 }
 
 // putValue is PUT with a key, and POST where the key follows from the content.
 func (c *call) putValue() error {
-	if c.r.ContentLength > mostFile {
-		return tooLarge(mostFile)
+	if c.r.ContentLength > client.MaxContentSize {
+		return tooLarge(client.MaxContentSize)
 	}
 	key, status := "", http.StatusCreated
 	if len(c.vars) > 1 {
@@ -239,16 +205,24 @@ func (c *call) putValue() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	when := uint64(client.AnyVersion)
-	if key != "" {
-		if when, err = c.expected(ctx); err != nil {
-			return err
-		}
+	body := &fileReader{upload: c.upload(client.MaxContentSize)}
+	start, err := io.ReadAll(io.LimitReader(body, message.MaxValue+1))
+	if err != nil {
+		return err
 	}
-	body := &fileReader{upload: c.upload(mostFile)}
-	row, err := heap.TableLoad(ctx, c.vars[0], key, body, when)
+	var row client.TableRow
+	streamed := false
+	err = c.changeValue(func(ctx context.Context, when uint64) (err error) {
+		if streamed {
+			return message.Errorf(message.Busy, "the key was changed while its value was uploaded; nothing was done; send it again")
+		}
+		value := io.Reader(bytes.NewReader(start))
+		if streamed = len(start) > message.MaxValue; streamed { // the rest cannot be read twice
+			value, start = io.MultiReader(value, body), nil
+		}
+		row, err = heap.TableLoad(ctx, c.vars[0], key, value, when)
+		return err
+	})
 	if body.err != nil {
 		return body.err
 	}
@@ -267,13 +241,8 @@ func (c *call) removeKey() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	when, err := c.expected(ctx)
+	err = c.changeValue(func(ctx context.Context, when uint64) error { return heap.TableRemove(ctx, c.vars[0], c.vars[1], when) })
 	if err != nil {
-		return err
-	}
-	if err := heap.TableRemove(ctx, c.vars[0], c.vars[1], when); err != nil {
 		return err
 	}
 	c.answer.WriteHeader(http.StatusNoContent)

@@ -53,10 +53,12 @@ func (f *fakeKeys) TableLoad(_ context.Context, _, key string, from io.Reader, w
 		key = "00"
 	}
 	if at := f.find(key); at >= 0 {
-		if when != client.AnyVersion && when != f.rows[at].Version {
+		if !fakeMeets(f.rows[at].Version, when) {
 			return client.TableRow{}, message.Errorf(message.Conflict, "it has another version")
 		}
 		f.rows = slices.Delete(f.rows, at, at+1)
+	} else if !fakeMeets(client.NoVersion, when) {
+		return client.TableRow{}, message.Errorf(message.Conflict, "it does not exist")
 	}
 	f.version++
 	row := client.TableRow{Key: key, Value: b, Version: f.version, Type: 1, Size: uint64(len(b))}
@@ -64,6 +66,10 @@ func (f *fakeKeys) TableLoad(_ context.Context, _, key string, from io.Reader, w
 	slices.SortFunc(f.rows, func(a, b client.TableRow) int { return strings.Compare(a.Key, b.Key) })
 	row.Value = nil
 	return row, nil
+}
+
+func fakeMeets(version, when uint64) bool {
+	return when == client.AnyVersion || when == version || when == client.ExistingVersion && version != client.NoVersion
 }
 
 func (f *fakeKeys) find(key string) int {
@@ -85,7 +91,7 @@ func (f *fakeKeys) TableRemove(_ context.Context, _, key string, when uint64) er
 	if at < 0 {
 		return message.Errorf(message.Missing, "there is no key %s", message.Quote(key))
 	}
-	if when != client.AnyVersion && when != f.rows[at].Version {
+	if !fakeMeets(f.rows[at].Version, when) {
 		return message.Errorf(message.Conflict, "it has another version")
 	}
 	f.rows = slices.Delete(f.rows, at, at+1)
@@ -122,8 +128,8 @@ func TestValueConditions(t *testing.T) {
 		{"PUT", "3", `If-Match: "1"`, 412},
 		{"PUT", "3", `If-Match: *`, 200},
 		{"PUT", "3", `If-Match: "1", "2"`, 412},
-		{"PUT", "3", `If-Match: W/"3"`, 412},
-		{"PUT", "3", `If-None-Match: "3"`, 400},
+		{"PUT", "3", `If-Match: W/"2"`, 412},
+		{"PUT", "3", `If-None-Match: "3"`, 412},
 		{"PUT", "3", `If-Unmodified-Since: Thu, 01 Jan 1970 00:00:00 GMT`, 412},
 		{"DELETE", "", `If-Match: "1"`, 412},
 		{"DELETE", "", `If-Match: "3"`, 204},

@@ -200,15 +200,9 @@ func (l *txList) bytes(got members) ([]byte, error) {
 
 // address reads where a check or a change is. of is the change that allocates there, 0 for an address of the heap.
 func (l *txList) address(got members, change bool) (a message.Addr, of int, err error) {
-	word := string(got["address"])
-	if word[0] == '"' {
-		b, err := place.string(got)
-		if err != nil {
-			return 0, 0, err
-		}
-		word = string(b)
-	} else if _, err := message.ParseNumber(word); err != nil {
-		return 0, 0, place.wrong(got["address"])
+	word, err := place.spot(got)
+	if err != nil {
+		return 0, 0, err
 	}
 	base, offset, plus := strings.Cut(word, "+")
 	var n uint64

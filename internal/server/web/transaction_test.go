@@ -61,7 +61,7 @@ func TestTransact(t *testing.T) {
 		{`{"if":[{"address":"config"}]}`, 400, `a check has "address" and one of`},
 		{`{"if":[{"table":"x","key":"y"}]}`, 400, `a check has "address" and one of`},
 		{`{"if":[{"address":"config","value":"x"}]}`, 412, "if[0]: it is not so"},
-		{`{"do":[` + strings.Repeat(`{},`, mostSteps) + `{}]}`, 400, "an array of up to 4096 objects"},
+		{`{"do":[` + strings.Repeat(`{},`, mostSteps) + `{}]}`, 400, "more than 4096 elements"},
 		{`{"do":` + strings.Repeat(`[`, 20000) + strings.Repeat(`]`, 20000) + `}`, 400, "exceeded max depth"},
 	} {
 		w := ask(s, "POST", "/v1/transactions", row.body)

@@ -149,7 +149,7 @@ func New(cfg Config) (*Server, error) {
 		// A handler that reads a body moves this deadline with its progress. It stands for bodies that nobody reads.
 		ReadTimeout:    cfg.Limits.Stall,
 		IdleTimeout:    time.Minute,
-		MaxHeaderBytes: maxHeader,
+		MaxHeaderBytes: 2 * maxHeader, // a backstop: checkHeaderSize gives the better answer
 		BaseContext:    func(net.Listener) context.Context { return base },
 		ConnContext:    known,
 		ErrorLog:       log.New(io.Discard, "", 0), // strangers' bad handshakes are not the node's news
