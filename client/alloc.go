@@ -76,7 +76,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			switch message.CodeOf(err) {
 			case message.OutOfMemory:
 				continue
-			case message.Unavailable:
+			case message.Unavailable, message.Timeout:
 				// A keyed request stays: repeated when the company leads again, it would be done twice.
 				if isDefinite(err) && ctx.Err() == nil && !h.seqs.pinned {
 					continue
@@ -174,7 +174,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	o.setName(m, h.directory())
 	h.number(m)
 	got := h.run(short, c, m)
-	if message.CodeOf(got.err) == message.Unavailable && !got.sent {
+	if code := message.CodeOf(got.err); !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
 		h.ended(c, m, false)
 		h.mu.Lock()
 		r := h.rooms[c]

@@ -169,7 +169,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				}
 				timer = r.alarm(wait - wait/2)
 			case heard.After(start) && time.Since(heard) < wait:
-				r.alive = true
+				r.alive, r.declined, r.blocked = true, obstacle{}, obstacle{} // only a leader keeps a request this long
 				if r.lost(t, wait) && gap.Waited(ctx) {
 					t = r.send(to, true)
 				}
@@ -277,7 +277,7 @@ func (r *request) failed(t *attempt, err error) {
 	}
 	r.last = err
 	if message.CodeOf(err) == message.Busy { // our own side is full: it says nothing of the node
-		r.refused = message.Busy
+		r.decline(message.Busy, err.Error())
 		return
 	}
 	r.silence(t.to, err)
@@ -311,7 +311,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		}
 		return nil, message.NoNode
 	case message.NotLeader:
-		r.refused = a.Status
+		r.decline(a.Status, a.Text)
 		if r.only != message.NoNode { // it will find the leader
 			return nil, message.NoNode
 		}
@@ -322,10 +322,11 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		return nil, message.NoNode
 	case message.Retry:
 		if (r.m.Op == message.READ || r.m.Op == message.GET || r.m.Op == message.SCAN) && len(a.Data) > 0 {
-			r.refused = a.Status
+			r.decline(message.Busy, "a transaction is committing the same data")
 			return r.certain(ctx, a), message.NoNode
 		}
-		r.sent, r.refused = true, a.Status
+		r.sent = true
+		r.decline(a.Status, a.Text)
 		r.lacking(a)
 		return nil, message.NoNode
 	case message.Fenced:
@@ -333,7 +334,8 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 			return a, message.NoNode
 		}
 		// Who was asked has done it under a lease of its own, which was over. Nothing was done.
-		r.refused, r.last = a.Status, a.Err()
+		r.last = a.Err()
+		r.decline(a.Status, a.Text)
 		return nil, message.NoNode
 	case message.Busy, message.Unavailable, message.Unsupported, message.Stale:
 		if a.Status == message.Unsupported && a.Final == message.NoNode && (r.company != 0 || r.only != message.NoNode) {
@@ -343,7 +345,8 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		if a.Index != 0 && (a.Status == message.Stale || a.Status == message.Unsupported) {
 			return a, message.NoNode
 		}
-		r.refused, r.last = a.Status, a.Err()
+		r.last = a.Err()
+		r.decline(a.Status, a.Text)
 		if a.Status == message.Stale {
 			r.h.refresh(ctx)
 		}

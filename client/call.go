@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -21,8 +22,22 @@ type outcome struct {
 	err error
 }
 
+// refuseOversized returns the refusal of a request that does not fit into a message, or nil if it fits. The transport would report
+// a failed link instead, and the client would retry on other nodes until its deadline.
+func refuseOversized(m *message.Message) *message.Message {
+	if len(m.Data) <= message.MaxData {
+		return nil
+	}
+	return m.Answer(message.InvalidArgument, fmt.Sprintf("the request is too large: it has %d bytes, and the limit is %d (%s); nothing was done; split it into smaller requests",
+		len(m.Data), message.MaxData, message.SizeText(message.MaxData)))
+}
+
 // start sends the request to a node and calls done with the reply.
 func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
+	if a := refuseOversized(m); a != nil {
+		done(a, nil)
+		return func() {}
+	}
 	id := h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, done), 0)
 	return func() { h.cfg.Carrier.Forget(id) }
 }

@@ -44,7 +44,7 @@
 // Any call that needs the cluster can fail with these:
 //
 //	Unavailable  too few nodes answer: a company has no majority or no leader, or no node answers at all
-//	Timeout      a node works on the request, but had not answered when ctx ended
+//	Timeout      ctx ended before the answer came, and nothing suggests that a leader or a majority is missing
 //	Leased       another node holds a lease that forbids the request, and did not give it back in time; nothing was done
 //	Canceled     the caller has canceled ctx
 //

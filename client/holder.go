@@ -130,13 +130,13 @@ func (r *request) judgeHolder(l held, a *message.Message) *message.Message {
 }
 
 // giveUpHolder is giveUp for what only one node could be asked.
-func (r *request) giveUpHolder(ctx context.Context, known string, waited time.Duration) error {
+func (r *request) giveUpHolder(ctx context.Context, known string) error {
 	switch {
 	case len(r.silent) > 0:
 		return message.Errorf(message.Unavailable, "node %s, which would hold the lease, does not answer; %s; %s", r.only, known,
 			r.h.remedy(ctx, []message.NodeID{r.only}, "revive it, or connect to another node"))
-	case r.alive && r.refused == message.Done:
-		return message.Errorf(message.Timeout, "node %s is working on the request, but has not answered within %v; %s", r.only, waited, known)
+	case r.refused == message.Done:
+		return expired(ctx, "waiting for node "+r.only.String(), known)
 	}
 	why := "it was busy"
 	if r.last != nil {

@@ -52,7 +52,7 @@ func (h *Heap) addJob(ctx context.Context, name string, module []byte) (message.
 	for i := range jobPieces(job.Size) {
 		piece := module[i*jobPiece : min((i+1)*jobPiece, len(module))]
 		if _, err := h.writeRegister(ctx, jobRegister(sum, job.Generation, i), piece); err != nil {
-			return message.Job{}, fmt.Errorf("keep piece %d of the module: %w", i, err)
+			return message.Job{}, fmt.Errorf("the job %s was not added: %w", name, err)
 		}
 	}
 	h.refresh(ctx)
@@ -154,7 +154,7 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 	for i := range jobPieces(job.Size) {
 		r, err := f.h.readRegister(ctx, jobRegister(sum, job.Generation, i))
 		if err != nil {
-			return nil, fmt.Errorf("read piece %d of the job %s: %w", i, job.Name, err)
+			return nil, fmt.Errorf("cannot load the module of the job %s: %w", job.Name, err)
 		}
 		module = append(module, r.Value...)
 	}
@@ -197,12 +197,12 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 		if deadline, ok := ctx.Deadline(); ok {
 			m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
 		}
-		a, err := h.call(ctx, n, m, jobWait)
+		a, err := h.callJob(ctx, n, m)
 		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
 		if writes { // it has stopped before its first write, and waits for this
 			n, m = a.Final, message.New(message.JOB)
 			m.Token = a.Token
-			a, err = h.call(ctx, n, m, jobWait)
+			a, err = h.callJob(ctx, n, m)
 		}
 		var link interface{ MaybeSent() bool }
 		sent := !errors.As(err, &link) || link.MaybeSent()
@@ -218,9 +218,9 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 			err = json.Unmarshal(a.Data, &out)
 			return out, err
 		case ctx.Err() != nil && writes:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come", q.Job)
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, allowMoreTime)
 		case ctx.Err() != nil:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing", q.Job)
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, allowMoreTime)
 		case writes && sent:
 			return out, message.Errorf(message.Unavailable, "node %s stopped answering while the job %s was writing (%v); some of what it wrote may be there", n, q.Job, err)
 		}
@@ -233,4 +233,28 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 		}
 	}
 	return out, message.Errorf(message.Unavailable, "no node answers: %v", last)
+}
+
+// jobGrace is how long callJob waits for an answer after its caller's deadline.
+const jobGrace = 500 * time.Millisecond
+
+// callJob sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether the job was
+// waiting for unavailable data. callJob therefore waits a little longer for that answer, and ignores any other that is late.
+func (h *Heap) callJob(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			pause(longer, jobGrace)
+		}
+		cancel()
+	})()
+	a, err := h.call(longer, to, m, jobWait)
+	if ctx.Err() != nil && (err != nil || a.Status != message.Unavailable) {
+		return nil, ctx.Err()
+	}
+	return a, err
 }

@@ -171,7 +171,7 @@ func (h *Heap) awaitPrepared(ctx context.Context, c message.CompanyID, next func
 			return err
 		}
 		if !pause(ctx, rand.N(2*txFirstPause)) {
-			return gaveUp(ctx, "the listing waited for transactions in company %s to finish; nothing was changed, try again", c)
+			return expired(ctx, "the listing waited for transactions in company "+c.String()+" to finish", "nothing was changed")
 		}
 	}
 }

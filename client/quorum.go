@@ -334,11 +334,17 @@ func (r *quorumRun) giveUp(ctx context.Context) error {
 		return message.Errorf(message.Canceled, "canceled; %s", known)
 	}
 	if r.sick != nil {
-		return message.Errorf(message.CodeOf(r.sick), "%s: %v; %s", r.id, r.sick, known)
+		return message.Errorf(message.CodeOf(r.sick), "%s: %v; %s", registerName(r.id), r.sick, known)
 	}
 	var silent, all []message.NodeID
-	for _, m := range r.op.Waiting() {
-		silent = append(silent, m.Node)
+	waiting := r.op.Waiting()
+	for _, m := range waiting {
+		if r.failed[m.Node] != nil || time.Since(r.round) > r.h.patience(m.Node) {
+			silent = append(silent, m.Node)
+		}
+	}
+	if len(silent) == 0 || len(waiting)-len(silent) >= r.op.Missing() { // the others could still have made a quorum
+		return expired(ctx, "waiting for the replicas of "+registerName(r.id), known)
 	}
 	for _, g := range r.groups() {
 		for _, m := range g {
@@ -348,7 +354,15 @@ func (r *quorumRun) giveUp(ctx context.Context) error {
 		}
 	}
 	return message.Errorf(message.Unavailable, "%s has no quorum: of its replicas %s, %s do not answer; %s; %s",
-		r.id, list(all), list(silent), known, r.h.remedy(ctx, all, "revive a dead node or resume a frozen one"))
+		registerName(r.id), list(all), list(silent), known, r.h.remedy(ctx, all, "revive a dead node or resume a frozen one"))
+}
+
+// registerName names a register in an error. The registers that store job modules mean nothing to users.
+func registerName(id message.RegisterID) string {
+	if id.Space == message.JobSpace {
+		return "the storage of job modules"
+	}
+	return id.String()
 }
 
 func (r *quorumRun) event(m *message.Message) {

@@ -213,12 +213,13 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 			}
 		}
 		k.set(down, true, 2)
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		const long = 500 * time.Millisecond // enough to tell a frozen replica from a slow one
+		ctx, cancel := context.WithTimeout(t.Context(), long)
 		if _, err := h.ReadRegister(ctx, 5); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was read") {
 			t.Error(what, err)
 		}
 		cancel()
-		ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
+		ctx, cancel = context.WithTimeout(t.Context(), long)
 		if _, err := h.WriteRegister(ctx, 5, nil); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was written") {
 			t.Error(what, err)
 		}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sort"
@@ -39,6 +38,8 @@ type request struct {
 	gaveUp   bool
 	last     error
 	refused  message.Code     // of the last refusal that led elsewhere
+	declined obstacle         // the most telling refusal of this round
+	blocked  obstacle         // the same of the last complete round, unless an owner has worked on the request since
 	leased   bool             // the last answer was that a lease forbids it
 	standing []message.Lease  // those that do
 	behind   []message.NodeID // the change is made, and the owners there had not applied it when the leader said so last
@@ -140,6 +141,9 @@ func (r *request) run(ctx context.Context) result {
 	if err := scope.Refuse(ctx); err != nil { // SCOPE1: methods that take part in a scope remove it first
 		return result{err: err}
 	}
+	if a := refuseOversized(r.m); a != nil {
+		return result{m: a}
+	}
 	for round := 0; ; round++ {
 		first, known := r.leader()
 		if known { // as it nearly always is, and does it: the list of all is not made then
@@ -161,6 +165,7 @@ func (r *request) run(ctx context.Context) result {
 				break // it is the leader who says so: the others have nothing to add
 			}
 		}
+		r.endRound()
 		a, over := r.rest(ctx, round)
 		if a != nil {
 			return result{a, nil, true}
@@ -321,79 +326,6 @@ func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) 
 func (h *Heap) normal() time.Duration {
 	s := h.directory().Settings
 	return max(time.Second, 3*time.Duration(s.Election*s.Tick)*time.Millisecond)
-}
-
-// giveUp says what is known at the end: whether anything may have happened, and who does not answer.
-func (r *request) giveUp(ctx context.Context) error {
-	r.gaveUp = true
-	if errors.Is(ctx.Err(), context.Canceled) {
-		text := "canceled"
-		switch {
-		case len(r.behind) > 0:
-			text = "canceled; " + r.fate()
-		case r.sent:
-			text = "canceled; whether it happened is not known"
-		}
-		return message.Errorf(message.Canceled, "%s", text)
-	}
-	known := "nothing was changed"
-	switch {
-	case r.m.Op == message.SYNC:
-		known = "bytes that are not written back yet stay on the node"
-	case r.m.Op == message.READ:
-		known = "nothing was read"
-	case !r.m.Op.Logged(): // others may be the beginning of a write
-	case r.sent:
-		known = "whether it happened cannot be known yet"
-	}
-	if len(r.behind) > 0 {
-		return r.giveUpBehind(ctx)
-	}
-	silent := r.silentList()
-	waited := time.Since(r.begin).Round(time.Millisecond)
-	switch {
-	case r.leased && r.sent:
-		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.standing, known))
-	case r.leased: // which says that nothing was done
-		return message.Errorf(message.Leased, "%s", leasedText(r.company, r.m, r.standing, known))
-	case r.only != message.NoNode:
-		return r.giveUpHolder(ctx, known, waited)
-	}
-	var owners []message.NodeID
-	if c := r.h.directory().Company(r.company); c != nil {
-		owners = c.OwnerNodes()
-	}
-	if len(owners) > 0 && 2*len(silent) >= len(owners) {
-		return message.Errorf(message.Unavailable, "company %s has no majority: of its owners %s, %s do not answer; %s; %s",
-			r.company, list(owners), list(silent), known, r.h.remedy(ctx, owners, "revive a dead node or resume a frozen one"))
-	}
-	if r.alive && r.refused == message.Done {
-		return message.Errorf(message.Timeout, "company %s is working on the request, but has not answered within %v; %s%s", r.company, waited, known, after("; ", r.h.remedy(ctx, owners, "")))
-	}
-	why := "had no leader"
-	if r.sent {
-		why += ", or its leader did not reply"
-	}
-	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or see `status`"))
-}
-
-// after is text behind what separates it, if there is any text.
-func after(separator, text string) string {
-	if text == "" {
-		return ""
-	}
-	return separator + text
-}
-
-func (r *request) silentList() []message.NodeID {
-	var nodes []message.NodeID
-	for n, silent := range r.silent {
-		if silent {
-			nodes = append(nodes, n)
-		}
-	}
-	sort.Slice(nodes, func(i, j int) bool { return nodes[i] < nodes[j] })
-	return nodes
 }
 
 func list(nodes []message.NodeID) string {

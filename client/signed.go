@@ -147,7 +147,7 @@ func (h *Heap) inTurn(ctx context.Context, id message.RegisterID, do func()) err
 	case t.taken <- struct{}{}:
 		defer func() { <-t.taken }()
 	case <-ctx.Done():
-		return gaveUp(ctx, "%s is still busy with this client's earlier writes, which go one by one", id)
+		return expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was written")
 	}
 	s.mu.Lock()
 	left := s.left[id]

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ type signedRun struct {
 	op     *signed.Operation
 	writes bool
 	begin  time.Time
+	round  time.Time // when the current round began
 	trace  func(Event)
 
 	answers chan signedAnswer // what does not fit is lost, and asked for again
@@ -89,7 +91,7 @@ func (r *signedRun) forget(keep int) {
 }
 
 func (r *signedRun) newRound() {
-	r.pause = refusedLeast
+	r.pause, r.round = refusedLeast, time.Now()
 	clear(r.said)
 	r.send()
 }
@@ -182,17 +184,21 @@ func (r *signedRun) giveUp(ctx context.Context) error {
 	for _, m := range r.h.trust().Groups(q.Register).Members() {
 		all = append(all, m.Node)
 	}
-	why := ""
+	why, overdue := "", false
 	for _, m := range r.op.Waiting() {
+		overdue = overdue || time.Since(r.round) > r.h.patience(m.Node)
 		silent = append(silent, m.Node)
 		if a := r.said[m.Node]; a != nil && why == "" {
 			why = " (node " + m.Node.String() + " says " + message.Quote(a.Text) + ")"
 		}
 	}
+	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
+		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), allowMoreTime)
+	}
 	slices.Sort(all)
 	slices.Sort(silent)
 	return gaveUp(ctx, "%s has no quorum: it needs %d of its replicas %s, and %s do not answer or lie%s; revive a dead node, resume a frozen one, or heal a liar",
-		q.Register, signed.Quorum(r.h.trust().Registers.Replicas), list(slices.Compact(all)), list(slices.Compact(silent)), why)
+		registerName(q.Register), signed.Quorum(r.h.trust().Registers.Replicas), list(slices.Compact(all)), list(slices.Compact(silent)), why)
 }
 
 func (r *signedRun) event(m *message.Message) {

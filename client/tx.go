@@ -400,6 +400,10 @@ func (r *request) certain(ctx context.Context, a *message.Message) *message.Mess
 		m := message.New(message.LOOK)
 		m.Txn = d.Txn
 		said, err := r.h.do(ctx, d.Home, m)
+		if message.CodeOf(err) == message.Unavailable {
+			r.declined = obstacle{message.Unavailable, "a transaction holds the data, and its coordinator, company " + d.Home.String() + ", is unavailable"}
+			r.endRound()
+		}
 		if err != nil || said.Status != message.Done {
 			return nil
 		}

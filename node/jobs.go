@@ -191,6 +191,9 @@ func (n *Node) sendJob(ctx context.Context, to message.NodeID, q message.JobRequ
 		a, err = asker{carrier{n}}.Ask(ctx, to, m)
 		wrote = "some of what the job wrote may be there"
 	}
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return out, true, message.Errorf(message.Timeout, "node %s did not finish the job in time; %s", to, wrote)
+	}
 	if err != nil {
 		var link interface{ MaybeSent() bool }
 		begun = !errors.As(err, &link) || link.MaybeSent()

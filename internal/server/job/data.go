@@ -43,12 +43,13 @@ type task struct {
 	data    Data
 	read    Bytes
 	stopped func(cause error) // ends the job's context
+	outage  error             // why the data was unavailable when the job's time ended, if it was
 }
 
 // size is what Data says, with the address in the error.
 func (t *task) size(ctx context.Context, i int) (uint64, error) {
 	n, err := t.data.Size(ctx, t.request.Addresses[i])
-	return n, t.name(i, err)
+	return n, t.outcome(ctx, i, err)
 }
 
 // readAt reads and counts. At the end of the data it returns 0 and no error.
@@ -59,7 +60,7 @@ func (t *task) readAt(ctx context.Context, i int, p []byte, offset uint64) (int,
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	return n, t.name(i, err)
+	return n, t.outcome(ctx, i, err)
 }
 
 // writeAt hands a copy on, for Data may keep what it gets longer than the job's memory exists.
@@ -68,7 +69,16 @@ func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) erro
 	if !a.Heap && offset != 0 {
 		return message.Errorf(message.OutOfBounds, "a register is only written as a whole, from offset 0, not from offset %d; write all of register %s", offset, a)
 	}
-	return t.name(i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
+	return t.outcome(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
+}
+
+// outcome is name for the result of a call of Data, and notes an outage that has used up the job's time.
+func (t *task) outcome(ctx context.Context, i int, err error) error {
+	err = t.name(i, err)
+	if code := message.CodeOf(err); ctx.Err() != nil && (code == message.Unavailable || code == message.Leased) {
+		t.outage = err
+	}
+	return err
 }
 
 // name says in an error which address it is about.

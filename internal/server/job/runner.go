@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -142,11 +143,11 @@ func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error)
 		run = func(ctx context.Context) ([]byte, error) { return m.run(ctx, t, r.config.Memory) }
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, r.config.Time,
-		message.Errorf(message.JobFailed, "it ran longer than %v, the limit for a job; give it fewer addresses or less to do, or check with `status` that its data is available", r.config.Time))
+		message.Errorf(message.JobFailed, "it ran longer than %v, the limit for a job; give it fewer addresses or less to do", r.config.Time))
 	defer cancel()
 	out, err := run(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
-		return nil, cause // whatever it says, this is why
+		return nil, cmp.Or(t.outage, cause) // whatever the job says, this is why
 	}
 	return out, err
 }

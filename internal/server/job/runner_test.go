@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dmalloc/message"
 )
@@ -152,6 +153,26 @@ func TestDataFails(t *testing.T) {
 	s.fail = message.Errorf(message.Unavailable, "no majority")
 	_, _, err := newRunner(t, Config{}).Run(t.Context(), request("count", "", reg(1)), nil, s)
 	failed(t, err, message.Unavailable, "register 1: no majority")
+}
+
+// stalled is Data that answers only when its caller's time is over.
+type stalled struct {
+	Data
+	err error
+}
+
+func (s stalled) Size(ctx context.Context, _ message.JobAddress) (uint64, error) {
+	<-ctx.Done()
+	return 0, s.err
+}
+
+// A job that waits for unavailable data reports that, and not its own time limit.
+func TestTimeLimitNamesUnavailableData(t *testing.T) {
+	r := newRunner(t, Config{Time: 50 * time.Millisecond})
+	_, _, err := r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Unavailable, "no majority")})
+	failed(t, err, message.Unavailable, "register 1: no majority")
+	_, _, err = r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Timeout, "timed out")})
+	failed(t, err, message.JobFailed, "longer than 50ms")
 }
 
 // What a module left in its memory and globals, the next run of it does not see.
