@@ -35,6 +35,8 @@ type begun struct {
 	tx     Transaction
 	later  bool   // the command that runs has asked for a change that waits for commit
 	failed string // the first command that did; "": none
+
+	crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
 }
 
 func (b *begun) do(change bool, f func(Transaction) error) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -230,46 +231,19 @@ func (c *completer) candidates(before, prefix string) []string {
 			}
 		}
 	}
-	for _, form := range cmd.verb.fitting(cmd.args) {
-		t, ok := next(form, cmd.args)
-		switch {
-		case !ok:
-		case t.text == "FILE":
-			offer(files(prefix)...)
-		case t.text == "OPTION":
-			offer(drillWords(before, prefix)...)
-		case t.text == "LIE":
-			offer(fault.Lies()...)
-		case t.text == "HOW":
-			offer(monkeyWords(before)...)
-		case t.text == "COMMAND":
-			all := verbs()
-			for i := range all {
-				offer(all[i].name)
-			}
-			offer(errorsTopic, keysTopic)
-			for _, e := range message.Explanations() {
-				offer(e.Code)
-			}
-		case t.text == "NAME":
-			for _, x := range allSettings() {
-				offer(x.name + " ")
-			}
-		case t.text == "VALUE":
-			offer(settingValues(cmd.args[0].text)...)
-		case t.text == "DOCUMENT" || t.text == "TARGET" || t.text == "ENTRY":
-			offer(c.live.document(t.text, cmd.args, prefix)...)
-		case t.words() != nil:
-			for _, w := range t.words() {
-				offer(w + " ")
-			}
-		default:
-			for _, name := range c.live.of(t.text) {
-				offer(name + " ")
-			}
+	if name, value, ok := cmd.awaitedValue(); ok {
+		if cmd.verb.name == "drill" && name == "--faults" {
+			return drillKindLists(prefix)
 		}
-		for _, t := range tokens(form) {
-			if t.isFlag() && strings.HasPrefix(prefix, "-") {
+		return c.values(value, &cmd, prefix)
+	}
+	for _, f := range cmd.candidates() {
+		if t, ok := f.next(cmd.args); ok {
+			offer(c.values(t, &cmd, prefix)...)
+		}
+		onlyOptions := len(f.words) == len(cmd.args) && slices.ContainsFunc(tokens(f.text), func(t token) bool { return t.optionSet() != nil })
+		for _, t := range f.options {
+			if !cmd.flag(t.text) && (onlyOptions || strings.HasPrefix(prefix, "-")) {
 				offer(t.text + " ")
 			}
 		}
@@ -277,25 +251,35 @@ func (c *completer) candidates(before, prefix string) []string {
 	return out
 }
 
-// next is the token that comes behind the words of a form; none if they do not fit it.
-func next(form string, args []word) (token, bool) {
-	i := 0
-	for _, t := range tokens(form) {
-		if t.isFlag() {
-			continue
+// values lists what a token can stand for in a command.
+func (c *completer) values(t token, cmd *command, prefix string) []string {
+	spaced := func(name string) string { return name + " " }
+	switch t.text {
+	case "FILE":
+		return files(prefix)
+	case "LIE":
+		return fault.Lies()
+	case "COMMAND":
+		names := append(named(verbs(), func(v verb) string { return v.name }), errorsTopic, keysTopic)
+		for _, e := range message.Explanations() {
+			names = append(names, e.Code)
 		}
-		for i < len(args) && strings.HasPrefix(args[i].text, "--") {
-			args = append(append([]word{}, args[:i]...), args[i+1:]...)
+		return names
+	case "NAME":
+		var names []string
+		for _, x := range allSettings() {
+			names = append(names, spaced(x.name))
 		}
-		if i == len(args) || t.many {
-			return t, true
-		}
-		if w := t.words(); len(w) == 1 && args[i].text != w[0] {
-			return token{}, false
-		}
-		i++
+		return names
+	case "VALUE":
+		return settingValues(cmd.args[0].text)
+	case "DOCUMENT", "TARGET", "ENTRY":
+		return c.live.document(t.text, cmd.args, prefix)
 	}
-	return token{}, false
+	if words := t.words(); words != nil {
+		return named(words, spaced)
+	}
+	return named(c.live.of(t.text), spaced)
 }
 
 // files lists the files that begin with what was typed, in quotes if that is how it begins.
@@ -344,39 +328,40 @@ func hintFor(line string) string {
 	if err != nil || cmd.verb == nil || cmd.has && (cmd.tail != "" || cmd.verb.name == "w") {
 		return ""
 	}
+	if _, value, ok := cmd.awaitedValue(); ok {
+		return value.text
+	}
 	var hints []string
-	for _, form := range cmd.verb.fitting(cmd.args) {
-		if rest := remaining(form, cmd.args); rest != "" {
+	for _, f := range cmd.candidates() {
+		if rest := cmd.remaining(f); rest != "" && !slices.Contains(hints, rest) {
 			hints = append(hints, rest)
 		}
 	}
 	return strings.Join(hints, " | ")
 }
 
-// remaining is the part of a form that is still to come.
-func remaining(form string, args []word) string {
-	fields := strings.Fields(form)
-	for i, t := range tokens(form) {
+// remaining returns the part of a form that can still be typed; "" if the command does not fit the form.
+func (c *command) remaining(f form) string {
+	if _, foreign := c.foreignOption([]form{f}); foreign || f.takes(c.args) < len(c.args) {
+		return ""
+	}
+	var rest []string
+	i := 0 // of the positional argument that the token takes
+	for _, t := range tokens(f.text) {
 		switch {
-		case len(args) == 0 && !t.optional || len(args) == 0 && fields[i][0] == '[':
-			return strings.Join(fields[i:], " ")
-		case len(args) == 0: // the value of an optional flag that stands there
-			return t.text
-		case t.isFlag() && args[0].text != t.text:
-			return strings.Join(fields[i:], " ")
-		case t.many:
-			for len(args) > 0 && (args[0].quoted || !strings.HasPrefix(args[0].text, "--")) {
-				args = args[1:]
-			}
-			if len(args) == 0 {
-				return strings.Join(append([]string{"[" + t.text + "...]"}, fields[i+1:]...), " ")
+		case t.isOption():
+			if !c.flag(t.text) {
+				rest = append(rest, t.source)
 			}
 			continue
-		}
-		if w := t.words(); len(w) == 1 && args[0].text != w[0] || t.text == "FILE" && args[0].isNumber() || t.text == "SIZE" && !args[0].isNumber() {
+		case i >= len(c.args):
+			rest = append(rest, t.source)
+		case t.many:
+			rest = append(rest, "["+t.text+"...]")
+		case t.text == "FILE" && c.args[i].isNumber() || t.text == "SIZE" && !c.args[i].isNumber() || t.text == "AT" && !looksLike(t.text, c.args[i]):
 			return ""
 		}
-		args = args[1:]
+		i++
 	}
-	return ""
+	return strings.Join(rest, " ")
 }

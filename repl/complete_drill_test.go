@@ -13,10 +13,10 @@ func TestDrillWords(t *testing.T) {
 		{"drill --seed 7 ", "--", "--faults ", "--seed "},
 		{"drill --faults ", "", "kill", "--pace "},
 		{"drill --faults ", "kill:3,pa", "kill:3,pause", "pause"},
-		{"drill --heap ", "", "full", "--pace "},
+		{"drill --heap ", "", "full ", "--pace "},
 		{"drill --seed ", "", "", "--pace "},
 	} {
-		got := (&completer{}).candidates(c.before, c.prefix)
+		got := (&completer{live: newLive(t.Context(), newFake())}).candidates(c.before, c.prefix)
 		if c.has != "" && !slices.Contains(got, c.has) || slices.Contains(got, c.lacks) {
 			t.Errorf("%q %q: %q", c.before, c.prefix, got)
 		}

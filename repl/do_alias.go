@@ -11,7 +11,7 @@ import (
 // aliasVerbs are the commands about names for command lines.
 func aliasVerbs() []verb {
 	return []verb{
-		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias, tail: afterEquals,
+		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias,
 			does: "gives a command line a name of your own",
 			each: []string{
 				"lists the aliases",
@@ -24,9 +24,6 @@ func aliasVerbs() []verb {
 			examples: []string{"unalias big"}},
 	}
 }
-
-// afterEquals makes what follows `alias WORD =` its tail.
-func afterEquals(args []word) bool { return len(args) == 2 && args[1] == word{text: "="} }
 
 // isAlias says why a word cannot be an alias, nil if it can: it is a name, and no command begins with it.
 func isAlias(w string) error {

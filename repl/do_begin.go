@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -71,7 +72,7 @@ func (s *Shell) commit(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	if b.failed != "" && s.ask == nil {
+	if b.crashed || b.failed != "" && s.ask == nil {
 		err := b.tx.Abort(c.ctx)
 		s.ended()
 		if err == nil {
@@ -111,12 +112,15 @@ func (s *Shell) abort(c *call) (result, error) {
 }
 
 // spoil notes that a command failed within a transaction: what follows may have relied on it.
-func (s *Shell) spoil(cmd string) {
-	if s.begun == nil || s.begun.failed != "" || cmd == "commit" || cmd == "begin" {
+func (s *Shell) spoil(cmd string, err error) {
+	b := s.begun
+	if b == nil || cmd == "commit" || cmd == "begin" {
 		return
 	}
-	if s.begun.failed = cmd; cmd == "" {
-		s.begun.failed = "a line that cannot be read"
+	b.waits() // or the next command would be reported as pending
+	b.crashed = b.crashed || message.CodeOf(err) == message.Internal
+	if b.failed == "" {
+		b.failed = cmp.Or(cmd, "a line that cannot be read")
 	}
 }
 

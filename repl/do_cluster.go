@@ -36,8 +36,8 @@ func (s *Shell) kill(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	if c.flags["--power"] {
-		return s.failPower(ctx, id, lasts, c.flags["--machine"])
+	if c.flag("--power") {
+		return s.failPower(ctx, id, lasts, c.flag("--machine"))
 	}
 	return s.takeDown(ctx, id, "killed", lasts, s.downer(c, s.opt.Control.Kill, machines.KillMachine))
 }
@@ -102,7 +102,7 @@ func (s *Shell) loses(c *call, id message.NodeID) string {
 
 // costs has a report say what an act would cost, where somebody can be asked.
 func (s *Shell) costs(c *call, of func(health.Report) string) string {
-	if s.ask == nil || s.yes || c.flags["--yes"] {
+	if s.ask == nil || s.yes || c.flag("--yes") {
 		return ""
 	}
 	ctx, cancel := c.once()
@@ -126,7 +126,7 @@ func (s *Shell) revive(c *call) (result, error) {
 	if s.opt.Control == nil {
 		return result{}, noControl("revive")
 	}
-	if c.flags["--wipe"] {
+	if c.flag("--wipe") {
 		if err := s.confirm(c, "This deletes everything that node "+id.String()+" keeps on its disk."); err != nil {
 			return result{}, err
 		}
@@ -134,7 +134,7 @@ func (s *Shell) revive(c *call) (result, error) {
 	begin := s.opt.now()
 	c.meter.set("waiting for node %s", id)
 	told := s.reportWaiting(c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
-	err = s.opt.Control.Revive(c.ctx, id, c.flags["--wipe"], c.meter.step)
+	err = s.opt.Control.Revive(c.ctx, id, c.flag("--wipe"), c.meter.step)
 	told()
 	if err != nil {
 		return result{}, err
@@ -161,7 +161,8 @@ func (s *Shell) reportWaiting(c *call, who string, delay time.Duration, starting
 			case <-ctx.Done():
 				return
 			}
-			r, err := s.heap.Status(ctx)
+			var r health.Report
+			err := catchPanic(func() (err error) { r, err = s.heap.Status(ctx); return err })
 			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
 				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
 			})
@@ -208,9 +209,9 @@ func (s *Shell) back(c *call) {
 
 // ofNode reads the words of a command that acts on a node's process.
 func (s *Shell) ofNode(c *call, what string) (id message.NodeID, lasts time.Duration, err error) {
-	words, lasts, err := c.lasting()
+	lasts, err = c.lasting()
 	if err == nil {
-		id, err = parseID(words[0])
+		id, err = parseID(c.args[0].text)
 	}
 	if err == nil && s.opt.Control == nil {
 		err = noControl(what)
@@ -301,7 +302,7 @@ func lacking(x client.Company) string {
 	if x.Missing == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s is under-replicated: %d of %d owners are alive; ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
+	return fmt.Sprintf("%s is under-replicated: it should have %d live owners and has %d; ", x.ID.Name(), x.Alive+x.Missing, x.Alive)
 }
 
 // moving says what a change of a company's owners is about.

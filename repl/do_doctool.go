@@ -2,6 +2,7 @@ package repl
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -23,7 +24,7 @@ func (s *Shell) documentTool(c *call) (result, error) {
 	for i := range words {
 		words[i] = c.args[i+1].text
 	}
-	return documentTool(words, func(name string) ([]byte, error) { return readWhole(name, "a file with a document", MostDocumentText) })
+	return documentTool(c.ctx, words, func(name string) ([]byte, error) { return readWhole(name, "a file with a document", MostDocumentText) })
 }
 
 // toolForms says which tools there are, and what each takes.
@@ -36,12 +37,12 @@ func toolForms() string {
 }
 
 // documentTool does what words ask for, the first of them being the name of a tool.
-func documentTool(words []string, read func(name string) ([]byte, error)) (result, error) {
+func documentTool(ctx context.Context, words []string, read func(name string) ([]byte, error)) (result, error) {
 	t, err := findTool(words[0])
 	if err != nil {
 		return result{}, err
 	}
-	b, err := runTool(t, words[1:], read)
+	b, err := runTool(ctx, t, words[1:], read)
 	if err != nil {
 		return result{}, err
 	}
@@ -62,7 +63,7 @@ func findTool(name string) (*document.Tool, error) {
 }
 
 // runTool feeds a tool with files and an id.
-func runTool(t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
+func runTool(ctx context.Context, t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
 	in := map[string]document.Input{}
 	for i, name := range t.Takes {
 		id, isID := strings.CutPrefix(name, "id")
@@ -83,7 +84,7 @@ func runTool(t *document.Tool, words []string, read func(name string) ([]byte, e
 	if len(words) > len(t.Takes) {
 		return nil, message.Errorf(message.InvalidArgument, "%s is too much; write doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
 	}
-	return t.Run(in, func() string { return strings.ToLower(rand.Text()[:16]) })
+	return t.RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
 }
 
 // toolText is an answer for people, which is JSON for programs, too: an entry and a change have a line each.
@@ -136,7 +137,7 @@ func jsonLines(b []byte) []byte {
 // shell prints for scripts, of errors, too.
 func DocumentTool(w io.Writer, words []string, read func(name string) ([]byte, error), asJSON bool) error {
 	begun := time.Now()
-	r, err := documentTool(words, read)
+	r, err := documentTool(context.Background(), words, read)
 	if err == nil && asJSON {
 		return writeJSON(w, "doc", r, time.Since(begun))
 	}

@@ -3,7 +3,6 @@ package repl
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math"
@@ -34,7 +33,6 @@ type DocumentStore interface {
 // docVerb is a row of `doc`: a form, what it does, and what does it.
 type docVerb struct {
 	form, does string
-	tail       int      // how many words the row has, its own included, before the rest of the line is taken as it is; 0: it has none
 	examples   []string // which work one after another, behind those of the rows before, as they stand after ./run.sh 5
 	run        func(*Shell, *call) (result, error)
 }
@@ -42,32 +40,27 @@ type docVerb struct {
 // docVerbs are the subcommands of `doc`.
 func docVerbs() []docVerb {
 	return []docVerb{
-		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", 2,
+		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place",
 			[]string{`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`}, (*Shell).addEntry},
-		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", 0, []string{"doc r todo/groceries", "doc r todo/groceries groceries.json"}, (*Shell).readDocument},
-		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", 3, []string{`doc set todo/groceries @1 {"text":"oat milk"}`}, (*Shell).setEntry},
-		{"mv DOCUMENT ENTRY AT", "moves an entry", 0, []string{"doc mv todo/groceries @1 0"}, (*Shell).moveEntry},
-		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", 0, []string{"doc rm todo/groceries @0"}, (*Shell).removeEntry},
-		{"edit DOCUMENT", "opens a document in your editor", 0, []string{"doc edit todo/groceries"}, (*Shell).editDocument},
-		{"w DOCUMENT JSON", "replaces a document, or makes it", 2, []string{`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`}, (*Shell).writeDocument},
-		{"load DOCUMENT FILE", "does the same with a file", 0, []string{"doc load todo/groceries groceries.json"}, (*Shell).loadDocument},
-		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", 0, []string{"doc ls", "doc ls todo h 10"}, (*Shell).listDocuments},
-		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", 0, []string{"doc link todo/groceries next hardware"}, (*Shell).linkDocument},
-		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", 0, []string{"doc watch todo/groceries --for 1s"}, (*Shell).watchDocuments},
-		{"unwatch [DOCUMENT...]", "ends that", 0, []string{"doc unwatch"}, (*Shell).unwatchDocuments},
-		{"who DOCUMENT", "shows how many watch a document, and through which nodes", 0, []string{"doc who todo/groceries"}, (*Shell).whoWatches},
-		{"walk DOCUMENT", "prints a document and those that its list goes on with", 0, []string{"doc walk todo/groceries", "doc rm todo/groceries"}, (*Shell).walkDocuments},
-		{"tool TOOL FILE...", "compares, changes or hashes documents in files", 0, []string{"doc tool hash groceries.json", "doc tool index groceries.json"}, (*Shell).documentTool},
+		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", []string{"doc r todo/groceries", "doc r todo/groceries groceries.json"}, (*Shell).readDocument},
+		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", []string{`doc set todo/groceries @1 {"text":"oat milk"}`}, (*Shell).setEntry},
+		{"mv DOCUMENT ENTRY AT", "moves an entry", []string{"doc mv todo/groceries @1 0"}, (*Shell).moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", []string{"doc rm todo/groceries @0"}, (*Shell).removeEntry},
+		{"edit DOCUMENT", "opens a document in your editor", []string{"doc edit todo/groceries"}, (*Shell).editDocument},
+		{"w DOCUMENT JSON", "replaces a document, or makes it", []string{`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`}, (*Shell).writeDocument},
+		{"load DOCUMENT FILE", "does the same with a file", []string{"doc load todo/groceries groceries.json"}, (*Shell).loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", []string{"doc ls", "doc ls todo h 10"}, (*Shell).listDocuments},
+		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", []string{"doc link todo/groceries next hardware"}, (*Shell).linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", []string{"doc watch todo/groceries --for 1s"}, (*Shell).watchDocuments},
+		{"unwatch [DOCUMENT...]", "ends that", []string{"doc unwatch"}, (*Shell).unwatchDocuments},
+		{"who DOCUMENT", "shows how many watch a document, and through which nodes", []string{"doc who todo/groceries"}, (*Shell).whoWatches},
+		{"walk DOCUMENT", "prints a document and those that its list goes on with", []string{"doc walk todo/groceries", "doc rm todo/groceries"}, (*Shell).walkDocuments},
+		{"tool TOOL FILE...", "compares, changes or hashes documents in files", []string{"doc tool hash groceries.json", "doc tool index groceries.json"}, (*Shell).documentTool},
 	}
 }
 
-// docTail is where the rest of a line begins that `doc` takes as it is.
-func docTail(args []word) bool {
-	return len(args) > 0 && slices.ContainsFunc(docVerbs(), func(d docVerb) bool { return d.tail == len(args) && ownWord(d.form) == args[0].text })
-}
-
 func documentVerbs() []verb {
-	v := verb{name: "doc", run: (*Shell).documents, whole: true, long: true, tail: docTail,
+	v := verb{name: "doc", run: (*Shell).documents, whole: true, long: true,
 		does: "documents: lists that several people edit at once",
 		more: "A document is a list of entries, each a JSON object. The first `doc add` makes it. All edits go through the log of its company, so everybody sees the same. Of two who change one entry, the later wins, and is told what was there. `doc r` shows how each entry can be named. `doc edit` runs the program in VISUAL or EDITOR, and merges what you change there. " +
 			"With `begin`, several changes are made at one instant. `ns add` makes a namespace.",
@@ -87,26 +80,7 @@ func (s *Shell) documents(c *call) (result, error) {
 	return result{}, c.usage("doc does not take %s", message.Quote(c.args[0].text))
 }
 
-// json is the rest of the line.
-func (c *call) json() string { return typedJSON(c.tail) }
-
-// typographic are the quotes that word processors make of ".
-var typographic = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`)
-
-// typedJSON is JSON as people type and paste it. Single quotes around it, which JSON never begins with, are dropped, and a word processor's
-// quotes count as those that were typed if only they keep it from being JSON.
-func typedJSON(text string) string {
-	text = strings.Trim(text, blanks)
-	if len(text) > 1 && text[0] == '\'' && text[len(text)-1] == '\'' {
-		text = text[1 : len(text)-1]
-	}
-	if plain := typographic.Replace(text); !json.Valid([]byte(text)) && json.Valid([]byte(plain)) {
-		return plain
-	}
-	return text
-}
-
-// entry reads an entry from the rest of the line.
+// entry parses the JSON of an entry.
 func (c *call) entry(text string) (e client.DocumentEntry, err error) {
 	if text == "" {
 		return e, c.usage("the entry is missing")
@@ -122,33 +96,6 @@ func (c *call) entry(text string) (e client.DocumentEntry, err error) {
 func parsePlace(w string) (int, bool) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
 	return int(n), err == nil
-}
-
-// findEntry is the place of the entry that a word means: its id, how that begins, or @ and a place.
-func findEntry(name string, d *client.Document, w string) (int, error) {
-	if i := d.Index(w); i >= 0 {
-		return i, nil
-	}
-	if i, ok := parsePlace(w); ok && w[0] == '@' {
-		if i >= len(d.Entries) {
-			return 0, message.Errorf(message.Missing, "there is no entry %s in %s, which has %s; the first is @0", w, name, entries(len(d.Entries)))
-		}
-		return i, nil
-	}
-	found := -1
-	for i, e := range d.Entries {
-		switch {
-		case !strings.HasPrefix(e.ID, w):
-		case found >= 0:
-			return 0, message.Errorf(message.InvalidArgument, "several entries of %s begin with %s, such as %s and %s; type more of the id, or @%d", name, message.Quote(w), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
-		default:
-			found = i
-		}
-	}
-	if found < 0 {
-		return 0, message.Errorf(message.Missing, "no entry of %s has an id that begins with %s; `doc r %s` shows them", name, message.Quote(w), name)
-	}
-	return found, nil
 }
 
 func entries(n int) string {
@@ -232,13 +179,14 @@ func met(m client.DocumentMet) string {
 
 func (s *Shell) addEntry(c *call) (result, error) {
 	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32}
-	text := c.json()
-	if first, rest, _ := strings.Cut(text, " "); rest != "" {
-		if at, ok := parsePlace(first); ok {
-			x.Index, text = at, typedJSON(rest)
-			if at == 0 {
-				x.After = new(string)
-			}
+	text := c.args[len(c.args)-1].json()
+	if len(c.args) > 3 {
+		at, ok := parsePlace(c.args[2].text)
+		if !ok {
+			return result{}, c.usage("%s is not a place", message.Quote(c.args[2].text))
+		}
+		if x.Index = at; at == 0 {
+			x.After = new(string)
 		}
 	}
 	var err error
@@ -259,7 +207,7 @@ func (s *Shell) onEntry(c *call, f func(d *client.Document, at int) (client.Docu
 	if err != nil {
 		return result{}, err
 	}
-	at, err := findEntry(name, d, c.args[2].text)
+	at, note, err := findEntry(name, d, c.args[2])
 	if err != nil {
 		return result{}, err
 	}
@@ -267,11 +215,13 @@ func (s *Shell) onEntry(c *call, f func(d *client.Document, at int) (client.Docu
 	if err != nil {
 		return result{}, err
 	}
-	return s.change(ctx, name, rev, x)
+	r, err := s.change(ctx, name, rev, x)
+	r.note = strings.TrimSpace(note + "\n" + r.note)
+	return r, err
 }
 
 func (s *Shell) setEntry(c *call) (result, error) {
-	e, err := c.entry(c.json())
+	e, err := c.entry(c.args[3].json())
 	if err != nil {
 		return result{}, err
 	}
@@ -359,11 +309,7 @@ var place = regexp.MustCompile(`^#[0-9]+$`)
 const mostUndone = 2000
 
 func (s *Shell) writeDocument(c *call) (result, error) {
-	text := c.json()
-	if text == "" {
-		return result{}, c.usage("the document is missing")
-	}
-	return s.putDocument(c, []byte(text))
+	return s.putDocument(c, []byte(c.args[2].json()))
 }
 
 // mostDocumentFile is more than any document has as JSON that people lay out.
@@ -379,10 +325,7 @@ func (s *Shell) loadDocument(c *call) (result, error) {
 		return result{}, err
 	}
 	r, err := s.putDocument(c, b)
-	if message.CodeOf(err) == message.InvalidArgument {
-		err = fmt.Errorf("%s: %w", file, err)
-	}
-	return r, err
+	return r, inFile(file, err)
 }
 
 func (s *Shell) putDocument(c *call, b []byte) (result, error) {

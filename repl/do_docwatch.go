@@ -19,22 +19,20 @@ const maxWatched = 64
 
 // watchDocuments is `doc watch`: with --for it waits and prints what happens, and otherwise it is told between prompts.
 func (s *Shell) watchDocuments(c *call) (result, error) {
-	words, length := c.args[1:], time.Duration(0)
-	if c.flags["--for"] {
-		last := words[len(words)-1].text
-		var err error
-		if length, err = time.ParseDuration(last); err != nil || length <= 0 || len(words) == 1 {
-			return result{}, c.usage("--for needs a duration after it, at the end of the line, as in doc watch todo/groceries --for 5s")
-		}
-		words = words[:len(words)-1]
+	length, err := c.lasting()
+	if err != nil {
+		return result{}, err
 	}
 	var names []string
-	for _, w := range words {
+	for _, w := range c.args[1:] {
+		if w.isPattern() {
+			return result{}, c.noPatterns(w, "name each document")
+		}
 		if !slices.Contains(names, w.text) {
 			names = append(names, w.text)
 		}
 	}
-	if c.flags["--for"] {
+	if length > 0 {
 		return s.watchFor(c, names, length)
 	}
 	if s.interrupts == nil {
@@ -72,19 +70,24 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 	first, done := make(chan struct{}), make(chan error, 1)
 	v := &documentViewer{}
 	begun := false
+	tell := func(e client.DocumentEvent) error {
+		if text := v.words(&e); s.output == "json" {
+			s.con.say("", string(documentLine(&e)))
+		} else if text != "" {
+			s.con.say(grey, text)
+		}
+		if !begun {
+			begun = true
+			close(first)
+		}
+		return nil
+	}
 	go func() {
-		done <- s.heap.WatchDocuments(ctx, []client.Seen{{Name: name}}, func(e client.DocumentEvent) error {
-			if text := v.words(&e); s.output == "json" {
-				s.con.say("", string(documentLine(&e)))
-			} else if text != "" {
-				s.con.say(grey, text)
-			}
-			if !begun {
-				begun = true
-				close(first)
-			}
-			return nil
-		})
+		err := catchPanic(func() error { return s.heap.WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
+		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
+			s.con.say(red, fmt.Sprintf("error: the watch on %s has ended: %v", name, err))
+		}
+		done <- err
 	}()
 	stop = func() {
 		cancel()

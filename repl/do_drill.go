@@ -58,6 +58,9 @@ func DrillOptions() []DrillOption {
 // CheckDrill says what is wrong with a drill command, before a cluster is started for it.
 func CheckDrill(line string) error {
 	cmd, err := parse(line)
+	if err == nil && cmd.verb != nil {
+		err = cmd.check()
+	}
 	if err != nil {
 		return err
 	}
@@ -169,63 +172,23 @@ func allDrillOptions() []drillOption {
 
 var heapStates = []string{"normal", "full"}
 
-// drillWords are what a word of `drill` can be, behind what stands before it: an option that is not given yet, or a
-// value of the one before.
-func drillWords(before, prefix string) []string {
-	words := strings.Fields(before)
-	last := words[len(words)-1]
-	var out []string
-	all := allDrillOptions()
-	if at := slices.IndexFunc(all, func(o drillOption) bool { return o.name == last }); at >= 0 {
-		switch {
-		case all[at].value == "FILE":
-			return files(prefix)
-		case last == "--leases":
-			out = append(out, "on", "off")
-		case last == "--heap":
-			out = append(out, heapStates...)
-		case last == "--faults":
-			done := prefix[:strings.LastIndexByte(prefix, ',')+1] // kinds before the one that is typed
-			for _, k := range drill.Kinds() {
-				out = append(out, done+string(k))
-			}
-		}
-		return out
-	}
-	for _, o := range all {
-		if !slices.Contains(words, o.name) {
-			out = append(out, o.name+" ")
-		}
-	}
-	return out
+// drillKindLists completes the last kind in a value of --faults.
+func drillKindLists(prefix string) []string {
+	done := prefix[:strings.LastIndexByte(prefix, ',')+1]
+	return named(drill.Kinds(), func(k drill.Kind) string { return done + string(k) })
 }
 
-// parseDrill reads what stands behind `drill`: pairs of an option and its value, or --option=value.
+// parseDrill converts the options of `drill` into a request.
 func parseDrill(c *call) (drillRequest, error) {
 	q := drillRequest{cfg: drill.Config{Seed: rand.Uint64N(1 << 32)}}
-	all := allDrillOptions()
-	given := map[string]bool{}
-	for i := 0; i < len(c.args); i++ {
-		name, value, joined := strings.Cut(c.args[i].text, "=")
-		at := slices.IndexFunc(all, func(o drillOption) bool { return o.name == name })
-		if at < 0 {
-			return q, c.usage("drill has no option %s", message.Quote(name))
-		}
-		if given[name] {
-			return q, c.usage("%s is given twice", name)
-		}
-		given[name] = true
-		if !joined {
-			if i++; i == len(c.args) {
-				return q, c.usage("%s needs a value after it", name)
+	for _, o := range allDrillOptions() {
+		if w, ok := c.option(o.name); ok {
+			if err := o.set(&q, w.text); err != nil {
+				return q, err
 			}
-			value = c.args[i].text
-		}
-		if err := all[at].set(&q, value); err != nil {
-			return q, err
 		}
 	}
-	if q.replay != "" && (given["--faults"] || given["--for"] || given["--pace"]) {
+	if q.replay != "" && (c.flag("--faults") || c.flag("--for") || c.flag("--pace")) {
 		return q, c.usage("--replay takes the faults and their times from its file; leave out --faults, --for and --pace")
 	}
 	return q, nil
@@ -350,12 +313,11 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 	if cmd.verb == nil || cmd.verb.name != cmd.name {
 		return message.Errorf(message.InvalidArgument, "%s is not a command of this shell", message.Quote(line))
 	}
-	flags, err := cmd.check()
-	if err != nil {
+	if err := cmd.check(); err != nil {
 		return err
 	}
-	flags["--yes"] = true // the seed is not asked
-	_, err = cmd.verb.run(f.s, &call{command: cmd, ctx: ctx, flags: flags, sh: f.s, meter: f.c.meter})
+	cmd.options = append(cmd.options, option{name: yesOption}) // nobody can be asked
+	_, err = (&call{command: cmd, ctx: ctx, sh: f.s, meter: f.c.meter}).run()
 	return err
 }
 

@@ -27,7 +27,10 @@ func (s *Shell) dump(c *call) (result, error) {
 	}
 	s.printed(x.Address)
 	if len(c.args) > 1 {
-		name := c.args[1].text
+		name, err := c.fileWord(1)
+		if err != nil {
+			return result{}, err
+		}
 		if err := replaceFile(name, 0o666, func(f *os.File) error { return s.dumpText(c, f, x) }); err != nil {
 			return result{}, err
 		}

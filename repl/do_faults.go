@@ -69,7 +69,8 @@ const (
 
 // fault begins what the verb and its words describe.
 func (s *Shell) fault(c *call) (result, error) {
-	words, lasts, err := c.lasting()
+	words := named(c.args, func(w word) string { return w.text })
+	lasts, err := c.lasting()
 	if err != nil {
 		return result{}, err
 	}
@@ -103,33 +104,17 @@ func (s *Shell) fault(c *call) (result, error) {
 	return r, nil
 }
 
-// lasting takes the value of --for, which is the last word, from the words.
-func (c *call) lasting() (words []string, lasts time.Duration, err error) {
-	need := 0
-	for _, t := range tokens(c.verb.fitting(c.args)[0]) {
-		if !t.isFlag() && !t.optional {
-			need++
-		}
+// lasting returns the value of --for, or 0 without it.
+func (c *call) lasting() (time.Duration, error) {
+	w, ok := c.option("--for")
+	if !ok {
+		return 0, nil
 	}
-	for _, w := range c.args {
-		words = append(words, w.text)
+	lasts, err := time.ParseDuration(w.text)
+	if err != nil || lasts <= 0 {
+		return 0, message.Errorf(message.InvalidArgument, "%s is not a length for --for: use a number above 0 with a unit, such as 5s", message.Quote(w.text))
 	}
-	if !c.flags["--for"] && len(words) > need {
-		if _, err := time.ParseDuration(words[need]); err == nil {
-			return nil, 0, c.usage("%s is one argument too many; to limit the fault's duration, write --for %s", message.Quote(words[need]), words[need])
-		}
-		return nil, 0, c.usage("%s is one argument too many", message.Quote(words[need]))
-	}
-	if c.flags["--for"] && len(words) <= need {
-		return nil, 0, c.usage("--for needs a duration after it, at the end of the line, as in %s ... --for 5s", c.verb.name)
-	}
-	if !c.flags["--for"] {
-		return words, 0, nil
-	}
-	if lasts, err = time.ParseDuration(words[need]); err != nil || lasts <= 0 {
-		return nil, 0, message.Errorf(message.InvalidArgument, "%s is not a length for a fault: use a number above 0 with a unit, such as 5s", message.Quote(words[need]))
-	}
-	return words[:need], lasts, nil
+	return lasts, nil
 }
 
 // until says when a fault ends by itself.
@@ -200,13 +185,10 @@ func (s *Shell) corrupt(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	if c.flags["--seed"] != (len(c.args) > 1) {
-		return result{}, c.usage("--seed needs a number after it")
-	}
 	seed := uint64(0)
-	if c.flags["--seed"] {
-		if seed, err = message.ParseNumber(c.args[1].text); err != nil || seed == 0 {
-			return result{}, message.Errorf(message.InvalidArgument, "%s is not a seed: use a whole number from 1", message.Quote(c.args[1].text))
+	if w, ok := c.option("--seed"); ok {
+		if seed, err = message.ParseNumber(w.text); err != nil || seed == 0 {
+			return result{}, message.Errorf(message.InvalidArgument, "%s is not a seed: use a whole number from 1", message.Quote(w.text))
 		}
 	}
 	if s.opt.Control == nil {

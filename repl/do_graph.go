@@ -28,7 +28,7 @@ func (s *Shell) graph(c *call) (result, error) {
 		delete(s.followed, name)
 	}
 	fields := []field{{"file", name}, {"what", what}}
-	if !c.flags["--follow"] {
+	if !c.flag("--follow") {
 		dot, err := s.opt.Grapher(c.ctx, what)
 		if err != nil {
 			return result{}, err
@@ -86,7 +86,7 @@ func KeepCurrent(ctx context.Context, draw Grapher, watch GraphWatcher, file, wh
 	done := make(chan struct{})
 	go func() { // the only one that writes, until done
 		defer close(done)
-		if err := watch(ctx, what, write); err != nil && ctx.Err() == nil {
+		if err := catchPanic(func() error { return watch(ctx, what, write) }); err != nil && ctx.Err() == nil {
 			cancel()
 			lost(fmt.Errorf("%s does not follow the changes any longer: %w", file, err))
 		}

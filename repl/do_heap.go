@@ -40,19 +40,13 @@ func (s *Shell) malloc(c *call) (result, error) {
 	return r, nil
 }
 
-// mallocOptions reads what stands behind the size.
+// mallocOptions returns the name and the acks that `m` was given.
 func (c *call) mallocOptions() (o client.MallocOptions, err error) {
-	rest := c.args[1:]
-	if len(rest) > 1 && rest[0].text == "as" {
-		o.Name, rest = rest[1].text, rest[2:]
+	if len(c.args) > 2 {
+		o.Name = c.args[2].text
 	}
-	switch {
-	case !c.flags["--acks"] && len(rest) > 0:
-		return o, c.usage("m does not take %s after %s", message.Quote(rest[0].text), message.Quote(c.args[len(c.args)-len(rest)-1].text))
-	case c.flags["--acks"] != (len(rest) == 1):
-		return o, c.usage("--acks needs majority or all after it, at the end of the line, as in m 100 --acks all")
-	case len(rest) == 1:
-		o.Acks, err = message.ParseAcks(rest[0].text)
+	if acks, ok := c.option("--acks"); ok {
+		o.Acks, err = message.ParseAcks(acks.text)
 	}
 	return o, err
 }

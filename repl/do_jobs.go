@@ -54,21 +54,12 @@ func (s *Shell) parseInput(c *call, w word) (message.JobAddress, error) {
 	return message.JobAddress{Heap: true, Number: uint64(at)}, err
 }
 
-// parseJobArgs reads what stands behind --args. Single quotes around it, which JSON never begins with, are dropped.
-func parseJobArgs(c *call) (json.RawMessage, error) {
-	text := strings.Trim(c.tail, blanks)
-	if len(text) > 1 && text[0] == '\'' && text[len(text)-1] == '\'' {
-		text = text[1 : len(text)-1]
+// parseJobArgs parses the value of --args.
+func parseJobArgs(w word) (json.RawMessage, error) {
+	if size := len(w.json()); size > message.MaxJobArgs {
+		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args has %s; the limit is %s", message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
 	}
-	switch {
-	case text == "":
-		return nil, c.usage("--args needs JSON after it")
-	case len(text) > message.MaxJobArgs:
-		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args has %s; the limit is %s", message.SizeText(uint64(len(text))), message.SizeText(message.MaxJobArgs))
-	case !json.Valid([]byte(text)):
-		return nil, message.Errorf(message.InvalidArgument, `%s is not JSON; --args takes the rest of the line, as in --args {"pattern":"x"}`, message.Quote(text))
-	}
-	return json.RawMessage(text), nil
+	return w.validJSON("--args")
 }
 
 // runJob is `job JOB INPUT... [--args JSON]`.
@@ -88,9 +79,9 @@ func (s *Shell) runJob(c *call) (result, error) {
 		}
 		q.Addresses = append(q.Addresses, a)
 	}
-	if c.flags["--args"] {
+	if args, ok := c.option("--args"); ok {
 		var err error
-		if q.Args, err = parseJobArgs(c); err != nil {
+		if q.Args, err = parseJobArgs(args); err != nil {
 			return result{}, err
 		}
 	}

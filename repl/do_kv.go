@@ -5,11 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"strings"
-	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
@@ -51,16 +50,12 @@ func kvForms() []kvForm {
 	}
 }
 
-// kvTail is where the rest of a line begins that `kv` takes as it is.
-func kvTail(args []word) bool {
-	return len(args) == 3 && (args[0] == word{text: "put"} || args[0] == word{text: "table"})
-}
-
 func kvVerb() verb {
-	v := verb{name: "kv", run: (*Shell).kv, whole: true, long: true, tail: kvTail,
+	v := verb{name: "kv", run: (*Shell).kv, whole: true, long: true,
 		does: "tables of keys with values",
 		more: "The nodes keep tables as they keep the heap, in as many copies, and snapshots have them. Each value has the type that its table names. A put prints the key's new version; with --if it is done only if nobody has changed the key since. " +
-			"A value has up to 1000000 bytes. A table with keys by content and values of type bytes takes files of any size.",
+			"A value has up to 1000000 bytes. A table with keys by content and values of type bytes takes files of any size. " +
+			"A value in double quotes is a JSON string, unless it names an existing file and either has spaces or the table holds no strings. '\"text\"' is always a string, and 'name' in single quotes is a file if one has that name.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
 			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}
 	for _, f := range kvForms() {
@@ -86,11 +81,14 @@ func (s *Shell) makeTable(c *call) (result, error) {
 	}
 	ctx, cancel := c.once()
 	defer cancel()
-	text := strings.TrimSpace(c.tail)
-	if !json.Valid([]byte(text)) { // a word needs no quotes; what is wrong with anything else is for the directory to say
-		text = string(encode(text))
+	typed := typedJSON(c.tail)
+	if !strings.ContainsAny(firstRune(typed), `{["`) && !json.Valid([]byte(typed)) { // a plain type such as int needs no quotes
+		typed = string(encode(typed))
 	}
-	t, err := s.heap.MakeTable(ctx, message.Table{Name: c.args[1].text, Key: c.args[2].text, Types: []json.RawMessage{json.RawMessage(text)}})
+	if err := text.CheckJSON([]byte(typed)); err != nil {
+		return result{}, fmt.Errorf("the type: %w", err)
+	}
+	t, err := s.heap.MakeTable(ctx, message.Table{Name: c.args[1].text, Key: c.args[2].text, Types: []json.RawMessage{json.RawMessage(typed)}})
 	if err != nil {
 		return result{}, err
 	}
@@ -125,46 +123,17 @@ func (s *Shell) keyWord(ctx context.Context, c *call) (string, error) {
 	return rows[0].Key, nil
 }
 
-// given is the condition and the value of a put, as they stand behind the key.
-func (c *call) given() (when uint64, value string, err error) {
-	when, value = client.AnyVersion, strings.Trim(c.tail, blanks)
-	if rest, is := strings.CutPrefix(straight(value), "--if "); is {
-		version, rest, _ := strings.Cut(strings.TrimLeft(rest, blanks), " ")
-		if when, err = message.ParseNumber(version); err != nil {
-			return 0, "", c.usage("%s is not a version", message.Quote(version))
-		}
-		value = strings.Trim(rest, blanks)
+// version returns the value of --if, or AnyVersion without it.
+func (c *call) version() (uint64, error) {
+	w, ok := c.option("--if")
+	if !ok {
+		return client.AnyVersion, nil
 	}
-	return when, value, nil
-}
-
-func (s *Shell) putKey(c *call) (result, error) {
-	name, key := c.args[1].text, c.args[2].text
-	when, value, err := c.given()
+	when, err := message.ParseNumber(w.text)
 	if err != nil {
-		return result{}, err
+		return 0, c.usage("%s is not a version", message.Quote(w.text))
 	}
-	if t := s.tableNow(c, name); t != nil && t.Key == "content" { // the value stands in place of the key
-		behind := strings.Trim(c.words, blanks)
-		for range 2 {
-			_, behind, _ = nextWord(behind)
-			behind = strings.TrimLeft(behind, blanks)
-		}
-		key, value, when = "", strings.TrimRight(behind, blanks), client.AnyVersion
-	}
-	if value == "" {
-		return result{}, c.usage("the value is missing")
-	}
-	row, err := s.putValue(c, name, key, value, when)
-	if err != nil {
-		return result{}, inKey(err, name, key)
-	}
-	text := name + "/" + row.Key
-	if row.Version != 0 {
-		text += fmt.Sprintf(" @%d", row.Version)
-	}
-	return result{text: escape(text, false) + "\n", fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
-		rows: [][]string{{name, row.Key, plain(row.Version), plain(row.Size)}}}, nil
+	return when, nil
 }
 
 // inKey says which key a conflict is about.
@@ -177,30 +146,6 @@ func inKey(err error, name, key string) error {
 
 func rowFields(name string, row client.TableRow) []field {
 	return []field{{"table", name}, {"key", row.Key}, {"version", row.Version}, {"type", row.Type}, {"size", row.Size}}
-}
-
-// putValue puts JSON, or what a file has if that is what was given.
-func (s *Shell) putValue(c *call, name, key, value string, when uint64) (client.TableRow, error) {
-	if !json.Valid([]byte(value)) {
-		w, rest, err := nextWord(value)
-		if info, missing := os.Stat(w.text); err == nil && strings.Trim(rest, blanks) == "" && missing == nil && !info.IsDir() {
-			f, err := openRegular(w.text)
-			if err != nil {
-				return client.TableRow{}, err
-			}
-			defer f.Close()
-			ctx, cancel := context.WithTimeout(c.ctx, time.Duration(1+info.Size()/message.MaxValue)*s.timeout)
-			defer cancel()
-			return s.heap.TableLoad(ctx, name, key, f, when)
-		}
-		if strings.HasPrefix(value, "./") || strings.HasPrefix(value, "/") || strings.HasPrefix(value, "../") {
-			_, err := openRegular(w.text)
-			return client.TableRow{}, err
-		}
-	}
-	ctx, cancel := c.once()
-	defer cancel()
-	return s.heap.TablePut(ctx, name, key, []byte(value), when)
 }
 
 func (s *Shell) getKey(c *call) (result, error) {
@@ -260,6 +205,9 @@ const listedKeys = 100
 func (c *call) fromAndCount() (from string, most int, err error) {
 	most = listedKeys
 	if len(c.args) > 2 {
+		if c.args[2].isPattern() {
+			return "", 0, c.noPatterns(c.args[2], "it lists in order, starting at FROM, so leave out the *")
+		}
 		from = c.args[2].text
 	}
 	if len(c.args) > 3 {
@@ -293,25 +241,20 @@ func (s *Shell) listKeys(c *call) (result, error) {
 
 // quoted is a word as it has to be typed.
 func quoted(s string) string {
-	if strings.ContainsAny(s, blanks+`;"'`) || s == "" {
+	if strings.ContainsAny(s, blanks+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 	}
 	return s
 }
 
 func (s *Shell) removeKey(c *call) (result, error) {
-	name, when := c.args[1].text, uint64(client.AnyVersion)
+	name := c.args[1].text
+	when, err := c.version()
+	if err != nil {
+		return result{}, err
+	}
 	ctx, cancel := c.once()
 	defer cancel()
-	if c.flags["--if"] != (len(c.args) > 3) {
-		return result{}, c.usage("--if needs a version behind it, and a version needs --if before it")
-	}
-	if len(c.args) > 3 {
-		var err error
-		if when, err = message.ParseNumber(c.args[3].text); err != nil {
-			return result{}, c.usage("%s is not a version", message.Quote(c.args[3].text))
-		}
-	}
 	key, err := s.keyWord(ctx, c)
 	if err != nil {
 		return result{}, err

@@ -181,7 +181,7 @@ type machines interface {
 
 // downer is node, or with --machine the same for the node's machine.
 func (s *Shell) downer(c *call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
-	if !c.flags["--machine"] {
+	if !c.flag("--machine") {
 		return node
 	}
 	return func(ctx context.Context, id message.NodeID) error {

@@ -3,7 +3,6 @@ package repl
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -84,24 +83,11 @@ func monkeyAsked(c *call) (q message.MonkeyRequest, err error) {
 		return q, nil
 	}
 	q.Do = message.MonkeyDeed(c.args[0].text)
-	all, given := allMonkeyOptions(), map[string]bool{}
-	for i := 1; i < len(c.args); i++ {
-		name, value, joined := strings.Cut(c.args[i].text, "=")
-		at := slices.IndexFunc(all, func(o monkeyOption) bool { return o.name == name })
-		switch {
-		case at < 0:
-			return q, c.usage("monkey has no option %s", message.Quote(name))
-		case given[name]:
-			return q, c.usage("%s is given twice", name)
-		case !joined:
-			if i++; i == len(c.args) {
-				return q, c.usage("%s needs a value after it", name)
+	for _, o := range allMonkeyOptions() {
+		if w, ok := c.option(o.name); ok {
+			if err := o.set(&q, w.text); err != nil {
+				return q, err
 			}
-			value = c.args[i].text
-		}
-		given[name] = true
-		if err := all[at].set(&q, value); err != nil {
-			return q, err
 		}
 	}
 	return q, nil
@@ -137,22 +123,4 @@ func (s *Shell) monkey(c *call) (result, error) {
 		r.bad = message.Errorf(message.Broken, "%s", is.Wrong)
 	}
 	return r, nil
-}
-
-// monkeyWords are the options that may follow what is typed, or the values of the last one.
-func monkeyWords(before string) (out []string) {
-	words := strings.Fields(before)
-	all := allMonkeyOptions()
-	if at := slices.IndexFunc(all, func(o monkeyOption) bool { return o.name == words[len(words)-1] }); at >= 0 {
-		if all[at].name == "--at" {
-			return []string{message.MonkeyLeaders, message.MonkeyBackups}
-		}
-		return nil
-	}
-	for _, o := range all {
-		if !slices.Contains(words, o.name) {
-			out = append(out, o.name+" ")
-		}
-	}
-	return out
 }

@@ -24,13 +24,8 @@ func namespaceForms() []namespaceForm {
 	}
 }
 
-// afterOptions makes what follows --options its tail.
-func afterOptions(args []word) bool {
-	return len(args) > 0 && args[len(args)-1] == word{text: "--options"}
-}
-
 func namespaceVerb() verb {
-	v := verb{name: "ns", run: (*Shell).namespaces, whole: true, tail: afterOptions, long: true,
+	v := verb{name: "ns", run: (*Shell).namespaces, whole: true, long: true,
 		does:     "namespaces, which documents are in",
 		more:     "The PAGER of a namespace says what changes of its documents mean. With `cluster`, which is the usual one, a change is acknowledged when a majority has it on disk. With `live` it is answered from memory, and on disks a second later: for cursors, presence and sensors. With `readonly` it is refused. `doc` works with documents.",
 		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}
@@ -72,18 +67,14 @@ func (s *Shell) makeNamespace(c *call) (result, error) {
 	if len(c.args) > 2 {
 		p.Kind = c.args[2].text
 	}
-	switch {
-	case c.flags["--url"] != (len(c.args) > 3):
-		return result{}, c.usage("--url needs an address behind it, and an address needs --url before it")
-	case c.flags["--url"]:
-		p.Options = message.JSON(map[string]string{"url": c.args[3].text})
+	if url, ok := c.option("--url"); ok {
+		p.Options = message.JSON(map[string]string{"url": url.text})
 	}
-	if c.flags["--options"] {
-		text := c.json()
-		if text == "" {
-			return result{}, c.usage("--options needs JSON after it")
+	if options, ok := c.option("--options"); ok {
+		var err error
+		if p.Options, err = options.validJSON("--options"); err != nil {
+			return result{}, err
 		}
-		p.Options = json.RawMessage(text)
 	}
 	ctx, cancel := c.once()
 	defer cancel()

@@ -26,10 +26,7 @@ func (s *Shell) failPower(ctx context.Context, id message.NodeID, lasts time.Dur
 
 // failAllPower is `kill all --power`.
 func (s *Shell) failAllPower(c *call) (result, error) {
-	if !c.flags["--power"] || c.flags["--machine"] {
-		return result{}, c.usage("`kill all` needs --power and does not take --machine; `exit` stops the cluster")
-	}
-	_, off, err := c.lasting()
+	off, err := c.lasting()
 	if err != nil {
 		return result{}, err
 	}

@@ -46,6 +46,11 @@ func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, end func()
 
 // receipt is `receipt [FILE]`.
 func (s *Shell) receipt(c *call) (result, error) {
+	if len(c.args) > 0 {
+		if _, err := c.fileWord(0); err != nil {
+			return result{}, err
+		}
+	}
 	if len(s.proved) == 0 {
 		return result{}, message.Errorf(message.Missing, "no change of this session has a receipt; type `set receipts on`, and make the change then")
 	}
@@ -92,7 +97,10 @@ func (s *Shell) publicKeys(c *call) (result, error) {
 	if len(c.args) == 0 {
 		return result{text: string(keys), fields: []field{{keysVerb, string(keys)}}}, nil
 	}
-	name := c.args[0].text
+	name, err := c.fileWord(0)
+	if err != nil {
+		return result{}, err
+	}
 	if err := writeText(name, keys); err != nil {
 		return result{}, err
 	}

@@ -20,7 +20,7 @@ func (s *Shell) recover(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	yes := s.yes || c.flags["--yes"]
+	yes := s.yes || c.flag("--yes")
 	c.meter.set("looking for what survives of company %s", company)
 	if !yes && s.ask != nil {
 		ctx, cancel := c.once()

@@ -46,15 +46,6 @@ func parseRegister(w word) (uint64, error) {
 	return uint64(a), nil
 }
 
-// fileWord is the word of a command that names a file.
-func (c *call) fileWord(i int) (string, error) {
-	w := c.args[i]
-	if w.isNumber() {
-		return "", c.usage("%s is a number; write ./%s if it is a file", message.Quote(w.text), w.text)
-	}
-	return w.text, nil
-}
-
 // readRegister is `reg r REGISTER [FILE]`.
 func (s *Shell) readRegister(c *call) (result, error) {
 	number, err := parseRegister(c.args[1])

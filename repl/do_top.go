@@ -25,7 +25,7 @@ func topVerb() verb {
 
 // top fills the screen of a terminal until its user leaves. Elsewhere it prints one picture.
 func (s *Shell) top(c *call) (result, error) {
-	if c.flags["--once"] || s.interrupts == nil || s.output != "table" {
+	if c.flag("--once") || s.interrupts == nil || s.output != "table" {
 		p, err := s.heap.Picture(c.ctx)
 		if err != nil {
 			return result{}, err

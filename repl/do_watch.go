@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -25,39 +24,35 @@ type rounds struct {
 	line  string
 }
 
-// parseRounds reads what follows `watch`: a pace, how many times, and the command with all its words.
-func parseRounds(c *call) (rounds, error) {
-	w := rounds{pace: usualPace, line: strings.TrimLeft(c.tail, blanks)}
-	for first := true; w.line != ""; first = false {
-		word, rest, err := nextWord(w.line)
-		if err != nil {
+// parseRounds converts the arguments of `watch`.
+func parseRounds(c *call) (w rounds, err error) {
+	w = rounds{pace: usualPace, line: strings.TrimLeft(c.tail, blanks)}
+	if len(c.args) > 0 {
+		pace, ok := parsePace(c.args[0].text)
+		if !ok || pace < fastestPace || pace > maxTimeout {
+			return w, message.Errorf(message.InvalidArgument, "watch cannot repeat every %s; use %v to %v", message.Quote(c.args[0].text), fastestPace, maxTimeout)
+		}
+		w.pace = pace
+	}
+	if times, ok := c.option("--times"); ok {
+		if w.times, err = parseCount(times.text); err != nil {
 			return w, err
 		}
-		rest = strings.TrimLeft(rest, blanks)
-		switch pace, ok := parsePace(word.text); {
-		case word.quoted:
-			return w, nil
-		case word.text == "--times":
-			times, after, _ := strings.Cut(rest, " ")
-			if w.times, err = parseCount(times); err != nil {
-				return w, err
-			}
-			rest = after
-		case first && ok:
-			if pace < fastestPace || pace > maxTimeout {
-				return w, message.Errorf(message.InvalidArgument, "watch cannot go every %v; use %v to %v", pace, fastestPace, maxTimeout)
-			}
-			w.pace = pace
-		default:
-			return w, nil
-		}
-		w.line = strings.TrimLeft(rest, blanks)
 	}
-	return w, c.usage("watch needs a command")
+	if w.line == "" {
+		return w, c.usage("watch needs a command")
+	}
+	return w, nil
 }
 
-// watched finds what stands before the command that is to be repeated.
-var watched = regexp.MustCompile(`^[ \t]*watch[ \t]+([0-9.]+[a-zµ]*[ \t]+)?(--times[ \t]+[^ \t]+[ \t]+)?`)
+// watchedLine returns the command that a line beginning with `watch` repeats, and any other line unchanged.
+func watchedLine(line string) string {
+	c, err := parseNext(line)
+	if err != nil || c.verb == nil || c.verb.name != "watch" || !c.has || c.more || c.tail == "" && !strings.HasSuffix(line, " ") {
+		return line
+	}
+	return c.tail
+}
 
 // parsePace reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
 func parsePace(w string) (time.Duration, bool) {

@@ -3,8 +3,11 @@ package repl
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -94,16 +97,39 @@ this shell         1       perhaps not
 	}
 	for line, says := range map[string]string{
 		"doc watch todo/a":           "in a script doc watch needs --for",
-		"doc watch --for 5s":         "--for needs a duration after it",
-		"doc watch todo/a --for":     "--for needs a duration after it",
+		"doc watch --for 5s":         "doc watch needs DOCUMENT",
+		"doc watch todo/a --for":     "--for needs a value after it",
 		"doc watch none/a --for 5s":  "there is no namespace none",
 		"doc unwatch todo/a":         "does not watch",
 		"doc unwatch":                "no document was watched",
-		"doc watch todo/a --for 0s":  "--for needs a duration after it",
+		"doc watch todo/a --for 0s":  "use a number above 0",
 		"doc watch todo/a --forever": message.InvalidArgument.String(),
 	} {
 		if got := transcript(t, f, "json", line) + transcript(t, f, "table", line); !strings.Contains(got, says) {
 			t.Errorf("%s: %s\nwant: %s", line, got, says)
 		}
+	}
+}
+
+func TestTooManyWatchesAtThePrompt(t *testing.T) {
+	f := newFake()
+	transcript(t, f, "table", "ns add todo")
+	s := newShell(Options{Heap: f, Output: "table", Timeout: time.Minute}, newConsole(io.Discard, io.Discard, nil, nil))
+	s.interrupts = &interrupts{}
+	defer s.unfollow()
+	watch := func(n int) error {
+		cmd, err := parse(fmt.Sprintf("doc watch todo/d%d", n))
+		if err == nil {
+			_, err = (&call{command: cmd, ctx: t.Context(), sh: s}).run()
+		}
+		return err
+	}
+	for n := range maxWatched {
+		if err := watch(n); err != nil {
+			t.Fatalf("watch %d: %v", n+1, err)
+		}
+	}
+	if err := watch(maxWatched); message.CodeOf(err) != message.Busy || len(s.watches) != maxWatched {
+		t.Errorf("one watch too many: %v, with %d watches", err, len(s.watches))
 	}
 }

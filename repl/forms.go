@@ -1,38 +1,46 @@
 package repl
 
 import (
-	"math"
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"dmalloc/message"
 )
 
 // token is one part of a form.
 type token struct {
+	source   string // as the form has it: [--for DURATION]
 	text     string // ADDRESS, on|off, net, --yes
+	value    string // what an option takes, such as DURATION; "" if it takes nothing
 	optional bool
-	many     bool // one or more of them, as NODE...; no word but flags and a tail can follow
+	many     bool // one or more of them, as NODE...; only options can follow
 }
 
-// tokens reads a form.
-func tokens(form string) []token {
+// tokens splits a form. An option and its value are one token.
+func tokens(form string) (out []token) {
 	fields := strings.Fields(form)
-	out := make([]token, len(fields))
-	for i, f := range fields {
-		bare := strings.TrimSuffix(strings.TrimPrefix(f, "["), "]")
-		text := strings.TrimSuffix(bare, "...")
-		out[i] = token{text: text, optional: bare != f, many: text != bare}
+	for i := 0; i < len(fields); i++ {
+		source := fields[i]
+		open := strings.HasPrefix(strings.TrimPrefix(source, "["), "--") && !strings.HasSuffix(source, "]")
+		if open && i+1 < len(fields) && fields[i+1][0] != '[' && fields[i+1][0] != '-' {
+			i++
+			source += " " + fields[i]
+		}
+		bare := strings.Trim(source, "[]")
+		name, value, _ := strings.Cut(bare, " ")
+		text := strings.TrimSuffix(name, "...")
+		out = append(out, token{source: source, text: text, value: value, optional: bare != source, many: text != name})
 	}
 	return out
 }
 
-func (t token) isFlag() bool { return strings.HasPrefix(t.text, "--") }
+func (t token) isOption() bool { return strings.HasPrefix(t.text, "--") }
 
 // isTail says whether the token is the rest of the line.
 func (t token) isTail() bool {
-	return t.text == "DATA" || t.text == "QUERY" || t.text == "TEXT" || t.text == "JSON" || t.text == "TYPE" || t.text == "LINE"
+	return t.text == "DATA" || t.text == "QUERY" || t.text == "TEXT" || t.text == "TYPE" || t.text == "LINE"
 }
 
 // words lists what the token stands for if that is a word itself: net, or on and off.
@@ -43,33 +51,124 @@ func (t token) words() []string {
 	return strings.Split(t.text, "|")
 }
 
-// accepts says whether so many words can fill the form. Literal tokens must match; a choice is judged by
-// the verb, which can say what it allows.
-func accepts(form string, args []word, tail bool) bool {
-	least, most := 0, 0
-	mayTail, mustTail := false, false
-	for _, t := range tokens(form) {
-		switch {
-		case t.isFlag():
-			continue
-		case t.isTail():
-			mayTail, mustTail = true, !t.optional
-			continue
-		}
-		if w := t.words(); len(w) == 1 && (most >= len(args) || args[most].text != w[0]) {
-			return false
-		}
-		if most < math.MaxInt {
-			most++
-		}
-		if !t.optional {
-			least++
-		}
-		if t.many {
-			most = math.MaxInt
+// rejects reports whether the token is a literal and the word is another one. A choice rejects nothing, because the
+// command can say better what it allows.
+func (t token) rejects(w word) bool {
+	words := t.words()
+	return len(words) == 1 && w.text != words[0]
+}
+
+// optionSet returns the options that a token stands for in commands that have too many to list in a form.
+func (t token) optionSet() []token {
+	one := func(name, value string) token { return token{text: name, value: value, optional: true} }
+	switch t.text {
+	case "OPTION":
+		return named(allDrillOptions(), func(o drillOption) token { return one(o.name, o.value) })
+	case "HOW":
+		return named(allMonkeyOptions(), func(o monkeyOption) token { return one(o.name, o.value) })
+	}
+	return nil
+}
+
+// looksLike reports whether a word has the shape of a kind of value. It is false for kinds without a telling shape.
+func looksLike(kind string, w word) (ok bool) {
+	switch kind {
+	case "SIZE", "COUNT", "NUMBER", "VERSION":
+		return w.isNumber()
+	case "AT":
+		_, ok = parsePlace(w.text)
+	case "DURATION":
+		_, err := time.ParseDuration(w.text)
+		ok = err == nil
+	case "URL":
+		ok = strings.Contains(w.text, "://")
+	default:
+		ok = strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), w.text)
+	}
+	return ok
+}
+
+// form is one way to call a command, parsed.
+type form struct {
+	text    string
+	words   []token // the positional arguments, in order; a tail is the last
+	options []token
+}
+
+func parseForm(text string) form {
+	f := form{text: text}
+	for _, t := range tokens(text) {
+		switch set := t.optionSet(); {
+		case set != nil:
+			f.options = append(f.options, set...)
+		case t.isOption():
+			f.options = append(f.options, t)
+		default:
+			f.words = append(f.words, t)
 		}
 	}
-	return least <= len(args) && len(args) <= most && (tail && mayTail || !tail && !mustTail)
+	return f
+}
+
+func (f form) hasTail() bool { return len(f.words) > 0 && f.words[len(f.words)-1].isTail() }
+
+// at returns the token for the positional argument i.
+func (f form) at(i int) (token, bool) {
+	switch n := len(f.words); {
+	case i < n:
+		return f.words[i], true
+	case n > 0 && f.words[n-1].many:
+		return f.words[n-1], true
+	}
+	return token{}, false
+}
+
+// takes counts how many of the leading arguments fit the form.
+func (f form) takes(args []word) int {
+	for i, t := range f.words {
+		switch {
+		case i == len(args) || t.isTail() || t.rejects(args[i]):
+			return i
+		case t.text == "SIZE" && f.hasTail() && !args[i].isNumber(): // `w ADDRESS FILE` has no tail
+			return i
+		case t.many:
+			return len(args)
+		}
+	}
+	return len(f.words)
+}
+
+// next returns the token that follows args; none if they do not fit the form, or complete it.
+func (f form) next(args []word) (token, bool) {
+	if f.takes(args) < len(args) {
+		return token{}, false
+	}
+	return f.at(len(args))
+}
+
+// expects is next for a known word. It skips an optional token before a required one, as in [AT] JSON, if the word does
+// not look like a value of it.
+func (f form) expects(args []word, w word) (token, bool) {
+	t, ok := f.next(args)
+	after, more := f.at(len(args) + 1)
+	if !ok || !t.optional || !more || after.optional {
+		return t, ok
+	}
+	if !w.quoted && (w.isNumber() || looksLike(t.text, w)) {
+		return t, true
+	}
+	return after, true
+}
+
+// accepts reports whether the positional arguments, with a tail or without, fill the form.
+func (f form) accepts(args []word, tail bool) bool {
+	required := 0
+	for _, t := range f.words {
+		if !t.optional && !t.isTail() {
+			required++
+		}
+	}
+	return tail == f.hasTail() && len(args) >= required && f.takes(args) == len(args)
 }
 
 // fitting are the forms that the words may be meant for: those that begin with the first word itself, or else
@@ -99,100 +198,11 @@ func (v *verb) fitting(args []word) []string {
 // ownWord is the word of its own that a form begins with, "" if it begins with a value or a choice.
 func ownWord(form string) string {
 	if ts := tokens(form); len(ts) > 0 {
-		if words := ts[0].words(); len(words) == 1 && !ts[0].isFlag() {
+		if words := ts[0].words(); len(words) == 1 && !ts[0].isOption() {
 			return words[0]
 		}
 	}
 	return ""
-}
-
-// check takes the flags out of a command's words and says whether the rest fits one of the verb's forms.
-func (c *command) check() (flags map[string]bool, err error) {
-	known := map[string]bool{}
-	for _, form := range c.verb.forms {
-		for _, t := range tokens(form) {
-			if t.isFlag() {
-				known[t.text] = true
-			}
-		}
-	}
-	flags = map[string]bool{}
-	var rest []word
-	for _, w := range c.args {
-		if len(known) > 0 && !w.quoted && strings.HasPrefix(w.text, "--") {
-			if !known[w.text] {
-				return nil, c.usage("%s has no option %s", c.verb.name, message.Quote(w.text))
-			}
-			flags[w.text] = true
-			continue
-		}
-		rest = append(rest, w)
-	}
-	c.args = rest
-	c.joinSizes()
-	for _, form := range c.verb.fitting(c.args) {
-		if accepts(form, c.args, c.has) {
-			return flags, nil
-		}
-	}
-	return nil, c.misfit()
-}
-
-// joinSizes makes one word of a size that was copied from an answer, as in `m 4 KiB`.
-func (c *command) joinSizes() {
-	for _, form := range c.verb.forms {
-		at := slices.IndexFunc(tokens(form), func(t token) bool { return t.text == "SIZE" })
-		if at < 0 || len(c.args) < at+2 || !c.args[at].isNumber() || c.args[at+1].quoted {
-			continue
-		}
-		both := word{text: c.args[at].text + " " + c.args[at+1].text}
-		if _, err := message.ParseSize(both.text); err == nil {
-			c.args = slices.Concat(c.args[:at], []word{both}, c.args[at+2:])
-		}
-	}
-}
-
-// misfit says what is wrong with the number of words.
-func (c *command) misfit() error {
-	n, most, name := len(c.args), 0, c.verb.name
-	forms := c.verb.fitting(c.args)
-	if len(forms) == 0 {
-		return c.usage("%s does not take %s%s", name, message.Quote(c.args[0].text), c.slip())
-	}
-	if own := ownWord(forms[0]); own != "" && n > 0 {
-		name += " " + own
-	}
-	for _, form := range forms {
-		k := 0
-		for _, t := range tokens(form) {
-			if !t.isFlag() {
-				k++
-			}
-		}
-		most = max(most, k)
-	}
-	switch {
-	case most == 0:
-		return c.usage("%s takes no arguments", name)
-	case n > most:
-		return c.usage("%s does not take %s after %s%s", name, message.Quote(c.args[most].text), message.Quote(c.args[most-1].text), c.sized())
-	case n == most:
-		return c.usage("too many arguments for %s", name)
-	}
-	var missing []string
-	for _, form := range forms {
-		t, ok := next(form, c.args)
-		if word := strings.ReplaceAll(t.text, "|", " or "); ok && !t.optional && !slices.Contains(missing, word) {
-			missing = append(missing, word)
-		}
-	}
-	if len(missing) == 0 && n > 1 { // a word that stands for itself was expected there
-		return c.usage("%s does not take %s after %s", name, message.Quote(c.args[n-1].text), message.Quote(c.args[n-2].text))
-	}
-	if len(missing) == 0 {
-		return c.usage("an argument is missing for %s", name)
-	}
-	return c.usage("%s needs %s", name, strings.Join(missing, " or "))
 }
 
 // usage is an error that ends with the forms that may be meant and what their tokens may be, on lines of their own.
@@ -224,9 +234,11 @@ func allowed(forms []string) []string {
 	seen := map[string]bool{}
 	for _, f := range forms {
 		for _, t := range tokens(f) {
-			if about := values[t.text]; about != "" && !seen[t.text] {
-				seen[t.text] = true
-				out = append(out, t.text+": "+about)
+			for _, name := range []string{t.text, t.value} {
+				if about := values[name]; about != "" && !seen[name] {
+					seen[name] = true
+					out = append(out, name+": "+about)
+				}
 			}
 		}
 	}

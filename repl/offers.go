@@ -2,7 +2,6 @@ package repl
 
 import (
 	"strings"
-	"unicode/utf8"
 
 	tty "dmalloc/internal/core/terminal"
 )
@@ -15,8 +14,16 @@ type offers struct {
 
 // Do answers the library, which never gets a choice: it would draw one.
 func (o *offers) Do(line []rune, pos int) ([][]rune, int) {
-	from := utf8.RuneCountInString(watched.FindString(string(line[:pos]))) // behind it stands another command
-	rests, typed := o.of.Do(line[from:], pos-from)
+	var rests [][]rune
+	var typed int
+	if err := catchPanic(func() error {
+		before := []rune(watchedLine(string(line[:pos])))
+		rests, typed = o.of.Do(before, len(before))
+		return nil
+	}); err != nil {
+		o.view.above("completion failed: " + escape(err.Error(), false) + "\n")
+		return nil, 0
+	}
 	if len(rests) < 2 {
 		return rests, typed
 	}

@@ -18,19 +18,22 @@ const maxLine = 8 << 20
 type word struct {
 	text   string
 	quoted bool
+	raw    string // the word as typed, with its quotes; set only where JSON may appear
 }
 
 // command is one that was understood as far as its words go.
 type command struct {
-	name  string // as typed
-	verb  *verb  // nil: an empty line or a comment
-	args  []word
-	words string // what follows the name, verbatim; all of it behind a word that is no command
-	tail  string // the rest of the line, verbatim, for forms that end in DATA, QUERY or TEXT
-	has   bool   // whether the form ends in such a tail, empty or not
-	next  string // what follows the ';' that ended the command
-	more  bool   // whether a ';' did
-	aside string // the comment that ended the command
+	name    string   // as typed
+	verb    *verb    // nil: an empty line or a comment
+	forms   []form   // of the verb
+	args    []word   // the positional arguments
+	options []option // in the order typed
+	words   string   // what follows the name, verbatim; all of it behind a word that is no command
+	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY or TEXT
+	has     bool     // whether the form ends in such a tail, empty or not
+	next    string   // what follows the ';' that ended the command
+	more    bool     // whether a ';' did
+	aside   string   // the comment that ended the command
 }
 
 // checkLine refuses bytes that cannot be part of a command.
@@ -81,25 +84,8 @@ func parseNext(line string) (c command, err error) {
 		}
 		return c, err
 	}
-	after := rest
-	for {
-		if c.verb.tailNow(c.args) {
-			c.has = true
-			if rest != "" && rest[0] != ';' {
-				_, n := utf8.DecodeRuneInString(rest) // what separates it is one blank
-				c.tail, c.words = rest[n:], after
-				return c, nil
-			}
-		}
-		if c.words = after[:len(after)-len(rest)]; c.ends(rest) {
-			return c, nil
-		}
-		var w word
-		if w, rest, err = nextWord(strings.TrimLeft(rest, blanks)); err != nil {
-			return c, err
-		}
-		c.args = append(c.args, w)
-	}
+	err = c.read(rest)
+	return c, err
 }
 
 // ends says whether a command ends where the rest of its line begins.
@@ -110,8 +96,14 @@ func (c *command) ends(rest string) bool {
 	} else {
 		c.aside = rest
 	}
-	return rest == "" || rest[0] == ';' || rest[0] == '#'
+	return endsCommand(rest)
 }
+
+// endsCommand reports whether s, which does not begin with a space, holds no further word of the command.
+func endsCommand(s string) bool { return s == "" || s[0] == ';' || s[0] == '#' }
+
+// endsWord reports whether a word can end just before s.
+func endsWord(s string) bool { return s == "" || strings.ContainsAny(firstRune(s), blanks+";") }
 
 // copied is the prompt of a shell, of this one or of another, that was copied together with its line.
 var copied = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
@@ -150,7 +142,7 @@ func nextWord(s string) (word, string, error) {
 	}
 	_, n := utf8.DecodeRuneInString(s[end:])
 	text, rest := s[open:end], s[end+n:]
-	if rest != "" && !strings.ContainsAny(firstRune(rest), blanks+";") {
+	if !endsWord(rest) {
 		return word{}, "", message.Errorf(message.InvalidArgument, "a space is missing after the quoted %s", message.Quote(text))
 	}
 	if first == '"' {

@@ -207,7 +207,7 @@ func FuzzParse(f *testing.F) {
 		}
 		c, err := parse(line)
 		if err == nil && c.verb != nil {
-			_, err = c.check()
+			err = c.check()
 			s := &Shell{heap: newFake(), timeout: time.Second}
 			for _, w := range c.args {
 				_, _ = s.parseAddress(callOf(s), w)

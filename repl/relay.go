@@ -34,7 +34,7 @@ func relay(size uint64, fill, drain func(at uint64, p []byte) error) error {
 				return
 			}
 			p = p[:min(size-at, relayed)]
-			if failed = fill(at, p); failed != nil {
+			if failed = catchPanic(func() error { return fill(at, p) }); failed != nil {
 				return
 			}
 			full <- part{at, p}
@@ -42,7 +42,7 @@ func relay(size uint64, fill, drain func(at uint64, p []byte) error) error {
 		}
 	}()
 	for x := range full {
-		if err := drain(x.at, x.p); err != nil {
+		if err := catchPanic(func() error { return drain(x.at, x.p) }); err != nil {
 			close(quit)
 			for range full { // until the other side has ended
 			}

@@ -93,7 +93,7 @@ func prompt(home message.NodeID, leaderless, begun bool, con *console) string {
 
 // confirm asks before something that is hard to undo. A script, --yes and `set yes on` are never asked.
 func (s *Shell) confirm(c *call, what string) error {
-	if s.ask == nil || s.yes || c.flags["--yes"] {
+	if s.ask == nil || s.yes || c.flag("--yes") {
 		return nil
 	}
 	c.meter.pause()

@@ -73,6 +73,7 @@ func Run(ctx context.Context, o Options) int {
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.unfollow()
 	s.startUp(ctx, false)
+	s.reserveOutputForRun()
 	for _, c := range o.Commands {
 		for _, line := range Split(c) {
 			if s.over(ctx) {
@@ -160,9 +161,34 @@ func (s *Shell) status(ctx context.Context) int {
 type call struct {
 	command
 	ctx   context.Context
-	flags map[string]bool
+	flags map[string]bool // only for snap; see snapArguments
 	sh    *Shell
 	meter *meter
+}
+
+// run calls the command's function. A panic in it is returned as its error.
+func (c *call) run() (r result, err error) {
+	c.snapArguments()
+	err = catchPanic(func() (err error) {
+		r, err = c.verb.run(c.sh, c)
+		return err
+	})
+	return r, err
+}
+
+// snapArguments puts the values of options where the subcommands of snap still look for them.
+func (c *call) snapArguments() {
+	if c.verb.name != "snap" {
+		return
+	}
+	c.flags = map[string]bool{}
+	for _, o := range c.options {
+		if c.flags[o.name] = true; o.name == "--without" {
+			c.args = append([]word{o.value}, c.args...)
+		} else if o.hasValue {
+			c.args = append(c.args, o.value)
+		}
+	}
 }
 
 // step is the context of one piece of a transfer of size bytes. There is no bound for the whole, but a piece that
@@ -182,12 +208,20 @@ func (c *call) once() (context.Context, context.CancelFunc) {
 // errCanceled is the cause of a context that Ctrl-C ended.
 var errCanceled = errors.New("canceled")
 
-// runLine runs the commands of a line, one after another.
+// runLine runs the commands of a line, one after another. A panic outside of a command's own function, as in parsing or
+// printing, fails the rest of the line.
 func (s *Shell) runLine(ctx context.Context, line string) {
+	if err := catchPanic(func() error { s.runCommands(ctx, line); return nil }); err != nil {
+		s.fail("", err, 0)
+	}
+}
+
+func (s *Shell) runCommands(ctx context.Context, line string) {
 	if err := checkLine(line); err != nil {
 		s.fail("", err, 0)
 		return
 	}
+	s.reserveOutput(line)
 	behind := len(line) // an alias is read only this far from the line's end: none stands in another one
 	dropped := s.interrupts.since()
 	for c, rest, first := (command{more: true}), line, true; c.more && !s.over(ctx) && !dropped(); rest = c.next {
@@ -230,7 +264,7 @@ func (s *Shell) swallowed(c command) {
 	}
 	for _, part := range Split(c.tail)[1:] {
 		if next, err := parse(part); err == nil && next.verb != nil {
-			if _, err := next.check(); err == nil && next.verb.isNamed(next.name) {
+			if err := next.check(); err == nil && next.verb.isNamed(next.name) {
 				s.con.say(grey, fmt.Sprintf("note: %s did not run: %s takes the rest of its line as text; type it on a line of its own", message.Quote(strings.TrimSpace(part)), c.verb.name))
 				return
 			}
@@ -240,8 +274,7 @@ func (s *Shell) swallowed(c command) {
 
 // runCommand runs one command and prints what comes of it (REPL1, REPL2).
 func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time) {
-	flags, err := cmd.check()
-	if err != nil {
+	if err := cmd.check(); err != nil {
 		s.fail(cmd.verb.name, err, s.opt.now().Sub(start))
 		return
 	}
@@ -256,7 +289,7 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 	defer s.rest()()
 	defer s.paged(parent, cancel)()
 	before := s.heap.InDoubt()
-	r, err := s.supervise(&call{command: cmd, ctx: ctx, flags: flags, sh: s})
+	r, err := s.supervise(&call{command: cmd, ctx: ctx, sh: s})
 	took := s.opt.now().Sub(start)
 	if err != nil {
 		s.fail(cmd.verb.name, s.doubted(cmd.verb, before, s.explain(ctx, err)), took)
@@ -291,7 +324,7 @@ func (s *Shell) supervise(c *call) (result, error) {
 	ctx, end := s.withReceipts(c.ctx)
 	defer end()
 	c.ctx = ctx
-	return c.verb.run(s, c)
+	return c.run()
 }
 
 // explain gives an error its class: what ended the context comes first.
@@ -313,7 +346,7 @@ func (s *Shell) explain(ctx context.Context, err error) error {
 // fail reports a command that failed.
 func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	s.failed = true
-	s.spoil(cmd)
+	s.spoil(cmd, err)
 	e, ok := err.(*message.Error)
 	if !ok {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}

@@ -41,7 +41,7 @@ func spread(size uint64, do func(at uint64, p []byte) error) error {
 				if n == 0 {
 					return
 				}
-				end(at, do(at, p[:n]))
+				end(at, catchPanic(func() error { return do(at, p[:n]) }))
 			}
 		})
 	}

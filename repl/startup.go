@@ -80,11 +80,10 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 	if !slices.Contains(startUpVerbs, cmd.verb.name) {
 		return message.Errorf(message.InvalidArgument, "%s cannot stand in a start-up file; it holds settings and aliases", cmd.verb.name)
 	}
-	flags, err := cmd.check()
-	if err != nil {
+	if err := cmd.check(); err != nil {
 		return err
 	}
-	_, err = cmd.verb.run(s, &call{command: cmd, ctx: ctx, flags: flags, sh: s})
+	_, err = (&call{command: cmd, ctx: ctx, sh: s}).run()
 	return err
 }
 

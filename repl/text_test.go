@@ -246,7 +246,7 @@ func TestHints(t *testing.T) {
 		"reg ":   "r REGISTER [FILE] | w REGISTER TEXT | load REGISTER FILE | ls [NODE] | at NODE REGISTER | who REGISTER | members | spread NODE... | evidence NODE FILE | forgive NODE | keys | shut WRITER | admit WRITER",
 		"reg r ": "REGISTER [FILE]", "reg w 7 ": "TEXT", "reg w 7 x ": "", "reg members ": "", "reg spread ": "NODE...", "reg spread 0 1 ": "[NODE...]", "reg x ": "",
 		"job ": "JOB INPUT... [--args JSON] | add MODULE FILE | rm MODULE | ls", "job sum ": "INPUT... [--args JSON]", "job sum 1 2 ": "[INPUT...] [--args JSON]",
-		"job sum 1 --args ": "JSON", "job sum 1 --args {} ": "", "job ls ": "", "job add x ": "FILE", "nosuch ": "", "echo ": "TEXT", "lease ": "ADDRESS r|w [LENGTH]", "lease _ w ": "[LENGTH]", "sync ": "[ADDRESS]",
+		"job sum 1 --args ": "JSON", "job sum 1 --args {} ": "[INPUT...]", "job ls ": "", "job add x ": "FILE", "nosuch ": "", "echo ": "TEXT", "lease ": "ADDRESS r|w [LENGTH]", "lease _ w ": "[LENGTH]", "sync ": "[ADDRESS]",
 	} {
 		if got := hintFor(line); got != want {
 			t.Errorf("%q: hint %q, want %q", line, got, want)

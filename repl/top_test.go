@@ -197,7 +197,7 @@ func TestTopEnds(t *testing.T) {
 			if v.screen.IsAltScreen() || v.screen.CursorHidden() {
 				t.Error("the screen was not given back")
 			}
-			if strings.Contains(name, "panic") != strings.Contains(v.text(), "panic") {
+			if strings.Contains(name, "panic") != strings.Contains(v.text(), "error: internal error in the view of the cluster: planted") {
 				t.Errorf("the screen:\n%s", v.text())
 			}
 		})

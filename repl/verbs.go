@@ -6,8 +6,9 @@ import "slices"
 // manual are all made from.
 //
 // A form lists what follows the name. A token in capitals stands for a value (see values), one in lower case for
-// itself, a|b for either; [brackets] make it optional, dots behind it allow several, and --flags may stand
-// anywhere. DATA, QUERY, TEXT and JSON are the rest of the line.
+// itself, a|b for either; [brackets] make it optional, and dots after it allow several. An option is written --name or
+// --name VALUE; users may type it anywhere before a tail. DATA, QUERY, TEXT, TYPE and LINE are tails: the rest of the line,
+// verbatim. arguments.go parses every command by its forms.
 //
 // Where the first word typed is one that a form begins with, only such forms count: `reg ls` is no `reg r`.
 type verb struct {
@@ -19,35 +20,17 @@ type verb struct {
 	more     string   // what else help says, and the manual
 	examples []string
 	run      func(s *Shell, c *call) (result, error)
-	tail     func(args []word) bool // whether the rest of the line, after these words, is verbatim; nil: never
+	tail     func(args []word) bool // unused: the forms determine the tail
 	long     bool                   // takes the time it needs; its pieces have deadlines of their own
 	whole    bool                   // is only known by its whole name: what a shortened word means, it means for ever
 }
-
-// atOnce makes everything after the verb its tail.
-func atOnce(args []word) bool { return len(args) == 0 }
-
-// afterSize makes what follows `w ADDRESS SIZE` its tail.
-func afterSize(args []word) bool { return len(args) == 2 && args[1].isNumber() }
-
-// afterRegister makes what follows `reg w REGISTER` its tail.
-func afterRegister(args []word) bool {
-	return len(args) == 2 && args[0] == word{text: "w"}
-}
-
-// afterArgs makes what follows --args its tail.
-func afterArgs(args []word) bool {
-	return len(args) > 0 && args[len(args)-1] == word{text: "--args"}
-}
-
-func (v *verb) tailNow(args []word) bool { return v.tail != nil && v.tail(args) }
 
 // values says what each token of a form may be.
 var values = map[string]string{
 	"ADDRESS":   "0x and hexadecimal digits, or decimal. _ is the last address that m, t or d printed; _+16 is 16 bytes further. Or a name: see `name`",
 	"SIZE":      "a number of bytes: 100, 4k, 1MiB",
 	"DATA":      "the rest of the line after one space, with all its spaces",
-	"FILE":      "a file name; put it \"in quotes\" if it has spaces, and write ./123 if it looks like a number",
+	"FILE":      "a file name; put it \"in quotes\" if it has spaces, * or ?, and write ./123 if it looks like a number",
 	"ID":        "a node's number; `nodes` lists them",
 	"NODE":      "a node's number; `nodes` lists them",
 	"COMPANY":   "a company's number; `companies` lists them",
@@ -59,13 +42,13 @@ var values = map[string]string{
 	"KEY":       "a key as its table has them: alice, or op,3 for several columns; of one by content the first digits are enough",
 	"VERSION":   "the version that the key is to have, or 0 if it is not to be there",
 	"--if":      "only if the key has VERSION; 0: only if it is not there",
-	"FROM":      "a key, or how it begins",
+	"FROM":      "where the list starts: a key or its first characters, not a pattern",
 	"NOTE":      "words that say what the snapshot is for",
 	"COUNT":     "a whole number from 1",
 	"TOOL":      toolForms(),
 	"DOCUMENT":  "a document's name, NAMESPACE/ID; `doc ls` lists them",
 	"TARGET":    "another document of the same namespace, or - for none",
-	"ENTRY":     "an entry's id, or how it begins; or its place: @0 is the first. `doc r` shows both",
+	"ENTRY":     "an entry's id or its first characters, or @ and its place: @0 is the first. `doc r` shows both",
 	"AT":        "a place in the document, which counts from 0",
 	"PAGER":     "cluster, which is the default: the log of a company has each edit; live: edits are answered from memory and logged each second; readonly: nothing can be changed; remote, which mirrors another cluster; or sim, which mirrors another namespace over a bad line",
 	"remote":    "the pager of a namespace that is edited here and there, and becomes equal whenever the other cluster can be reached",
@@ -81,7 +64,7 @@ var values = map[string]string{
 	"TEXT":      "the rest of the line",
 	"LINE":      "a command with all its words",
 	"WORD":      "a name for a command line: a letter, then letters, digits, - and _",
-	"=":         "stands between blanks",
+	"=":         "needs a space on each side",
 	"--times":   "stop after COUNT times",
 	"OLD":       "a 64-bit number: decimal or 0x…",
 	"NEW":       "a 64-bit number: decimal or 0x…",
@@ -92,7 +75,7 @@ var values = map[string]string{
 	"JOB":       "sum, count, grep, sha256, or one of your own; `job ls` lists them",
 	"MODULE":    "a name for the job: up to 64 letters, digits, - _ and .; the first is a letter or digit",
 	"INPUT":     "an address in the heap, _, or a register's number; heap:A and reg:N remove any doubt",
-	"JSON":      "the rest of the line; put it in 'single quotes' if it contains a ';' and stands in -c",
+	"JSON":      "one JSON value, which may contain spaces; in -c, put it in 'single quotes' if it contains a ';'",
 	"--args":    "passes the JSON after it to the job",
 	"OPTION":    drillOptions(),
 	"HOW":       monkeyOptions(),
@@ -170,7 +153,7 @@ func heapVerbs() []verb {
 			does:     "frees the allocation that starts at ADDRESS",
 			more:     "If it is free already, the shell prints a warning, changes nothing, and counts the command as failed.",
 			examples: []string{"f 0x500000001000", "f _"}},
-		{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, tail: afterSize, long: true,
+		{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, long: true,
 			does: "writes text or a file into the heap",
 			each: []string{
 				"writes the first SIZE bytes of DATA",
@@ -214,7 +197,7 @@ func heapVerbs() []verb {
 
 func registerVerbs() []verb {
 	return []verb{
-		{name: "reg", run: (*Shell).registers, tail: afterRegister, long: true,
+		{name: "reg", run: (*Shell).registers, long: true,
 			forms: []string{"r REGISTER [FILE]", "w REGISTER TEXT", "load REGISTER FILE", "ls [NODE]", "at NODE REGISTER",
 				"who REGISTER", "members", "spread NODE...", "evidence NODE FILE", "forgive NODE", "keys", "shut WRITER", "admit WRITER"},
 			does: "registers: numbered values that need no leader",
@@ -235,7 +218,7 @@ func registerVerbs() []verb {
 			},
 			more:     "A quorum of replicas answers each read and write. A value has up to 1 MiB, a signed one 1023 KiB; text is printed as text, other data as a hex dump. TEXT begins after one space and may contain spaces. Use a file for an empty or binary value. In -c, a ';' outside quotes ends TEXT. A tag is the value's version: the time stamp, the first digits of the writer's id, and the writer's operation number. JSON and CSV show it in full.",
 			examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}},
-		{name: "job", run: (*Shell).jobs, tail: afterArgs, long: true,
+		{name: "job", run: (*Shell).jobs, long: true,
 			forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
 			does:  "jobs: programs that run where their data is",
 			each: []string{
@@ -257,7 +240,7 @@ func clusterVerbs() []verb {
 				"kills a node's process, or cuts its power",
 				"cuts the power of all nodes at once, and restarts them",
 			},
-			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up.",
+			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up. To stop the cluster, use `exit`.",
 			examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
 		{name: "revive", forms: []string{"ID [--wipe] [--yes]"}, run: (*Shell).revive, long: true,
 			does:     "starts a dead node; returns when it has caught up",
@@ -296,7 +279,7 @@ func clusterVerbs() []verb {
 			does:     "draws the heap, cluster or elections into a DOT file",
 			more:     "xdot shows the file, and reloads it by itself. With --follow, the shell goes on, and writes the file anew whenever the picture changes, until the shell ends or the same FILE is drawn without --follow. Up to 30 allocations are boxes with an id each, such as block_0x500000001000; more are drawn in lines, one a company, with neighbours folded.",
 			examples: []string{"graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}},
-		{name: "sql", forms: []string{"QUERY"}, run: (*Shell).sql, tail: atOnce,
+		{name: "sql", forms: []string{"QUERY"}, run: (*Shell).sql,
 			does:     "queries this node's page table, read-only",
 			more:     "The page table shows what is or was on this node; `t` shows everything. It has the tables allocations, blocks, leases and log, and what select * from sqlite_master lists.",
 			examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
@@ -329,7 +312,7 @@ func shellVerbs() []verb {
 			does:     "lists the last lines that you typed",
 			more:     "An interactive shell keeps them between runs in DMALLOC_HISTORY or $XDG_STATE_HOME/dmalloc/history.",
 			examples: []string{"history", "history 10"}},
-		{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, tail: atOnce, long: true,
+		{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, long: true,
 			does:     "repeats a command and shows what changed",
 			more:     "It runs every 2 seconds, or every DURATION, until Ctrl-C. In a script it needs --times. Only a terminal shows the answers in one place with the changes marked; elsewhere they follow one another, with -o json one object for each.",
 			examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}},
@@ -339,7 +322,7 @@ func shellVerbs() []verb {
 		{name: "sleep", forms: []string{"SECONDS"}, run: (*Shell).sleep, long: true,
 			does:     "waits; for scripts",
 			examples: []string{"sleep 0.1"}},
-		{name: "echo", forms: []string{"TEXT"}, run: (*Shell).echo, tail: atOnce,
+		{name: "echo", forms: []string{"TEXT"}, run: (*Shell).echo,
 			does:     "prints TEXT; for scripts",
 			examples: []string{"echo the heap before the kill"}},
 		{name: "exit", aliases: []string{"quit", `\q`}, forms: []string{""}, run: (*Shell).exit,

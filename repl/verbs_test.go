@@ -25,6 +25,9 @@ func TestVerbsAreComplete(t *testing.T) {
 		}
 		for _, form := range v.forms {
 			for _, tok := range tokens(form) {
+				if tok.value != "" && values[tok.value] == "" {
+					t.Errorf("%s: nothing is said about %s", v.name, tok.value)
+				}
 				if values[tok.text] == "" && (v.each == nil || tok.text != ownWord(form)) {
 					t.Errorf("%s: nothing is said about %s", v.name, tok.text)
 				}
@@ -37,7 +40,7 @@ func TestVerbsAreComplete(t *testing.T) {
 		for _, e := range v.examples {
 			c, err := parse(e)
 			if err == nil {
-				_, err = c.check()
+				err = c.check()
 			}
 			if err != nil || c.verb.name != v.name {
 				t.Errorf("example %q of %s: %v", e, v.name, err)

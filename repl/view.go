@@ -2,6 +2,7 @@ package repl
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"strings"
 	"sync"
@@ -63,11 +64,11 @@ func (v *view) Write(p []byte) (int, error) {
 func (v *view) shown() tty.Line {
 	l := v.line
 	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= pastLength {
-		line := tty.String(l.Text)
-		if repeated := line[len(watched.FindString(line)):]; repeated != "" {
-			line = repeated
-		}
-		l.Hint = hintFor(line)
+		_ = catchPanic(func() error { // the line can be edited without a hint
+			line := tty.String(l.Text)
+			l.Hint = hintFor(cmp.Or(watchedLine(line), line))
+			return nil
+		})
 	}
 	return l
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"dmalloc/client"
 )
 
 const (
@@ -56,7 +58,8 @@ func (w *watch) once(ctx context.Context, heap Heap) (leaderless, ok bool) {
 	if resting {
 		return false, false
 	}
-	companies, err := heap.Companies(ctx)
+	var companies []client.Company
+	err := catchPanic(func() (err error) { companies, err = heap.Companies(ctx); return err })
 	if ctx.Err() != nil || err != nil {
 		return false, false
 	}

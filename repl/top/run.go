@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	tea "charm.land/bubbletea/v2"
@@ -36,12 +37,14 @@ func Run(ctx context.Context, o Options) error {
 	defer cancel()
 	var wait sync.WaitGroup
 	var p *tea.Program
+	var panicked atomic.Pointer[any]
 	run := func(work func()) {
 		wait.Go(func() {
 			defer func() {
 				if r := recover(); r != nil {
-					p.Kill() // the terminal is given back before the program ends of it
-					panic(r)
+					// The process may be the launcher's, so only the view ends. Kill restores the terminal.
+					panicked.CompareAndSwap(nil, &r)
+					p.Kill()
 				}
 			}()
 			work()
@@ -72,6 +75,8 @@ func Run(ctx context.Context, o Options) error {
 	defer time.AfterFunc(grace, cancel).Stop()
 	wait.Wait()
 	switch {
+	case panicked.Load() != nil:
+		return fmt.Errorf("internal error in the view of the cluster: %v. This is a bug in dmalloc; please report it", *panicked.Load())
 	case errors.Is(err, tea.ErrProgramPanic):
 		return errors.New("the view of the cluster failed; the terminal is as it was")
 	case err != nil && !errors.Is(err, tea.ErrInterrupted):

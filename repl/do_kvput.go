@@ -1,0 +1,117 @@
+package repl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// putKey is `kv put`.
+func (s *Shell) putKey(c *call) (result, error) {
+	name, key, value := c.args[1].text, "", c.args[len(c.args)-1]
+	when, err := c.version()
+	if err != nil {
+		return result{}, err
+	}
+	t := s.tableNow(c, name)
+	switch hasKey := len(c.args) > 3; {
+	case t == nil && !hasKey: // the cluster reports what is wrong
+	case t != nil && t.Key == "content" && hasKey:
+		if first := c.args[2].raw; first[0] == '{' || first[0] == '[' { // invalid JSON was split like a key and a value
+			if err := text.CheckJSON([]byte(first + " " + value.raw)); err != nil {
+				return result{}, err
+			}
+		}
+		return result{}, c.usage("table %s computes each key from its value, so `kv put` takes only the value", name)
+	case hasKey:
+		key = c.args[2].text
+	case t.Key != "content":
+		return result{}, c.usage("the value is missing")
+	}
+	file, note, err := valueSource(value, holdsStrings(t))
+	if err != nil {
+		return result{}, err
+	}
+	var row client.TableRow
+	if file != "" {
+		row, err = s.putFile(c, name, key, file, when)
+	} else {
+		ctx, cancel := c.once()
+		defer cancel()
+		row, err = s.heap.TablePut(ctx, name, key, []byte(value.json()), when)
+	}
+	if err != nil {
+		return result{}, inKey(err, name, key)
+	}
+	line := name + "/" + row.Key
+	if row.Version != 0 {
+		line += fmt.Sprintf(" @%d", row.Version)
+	}
+	return result{text: escape(line, false) + "\n", note: note, fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
+		rows: [][]string{{name, row.Key, plain(row.Version), plain(row.Size)}}}, nil
+}
+
+// holdsStrings reports whether a table's values may be arbitrary JSON strings. It assumes so of an unknown table.
+func holdsStrings(t *message.Table) bool {
+	if t == nil || len(t.Types) == 0 {
+		return true
+	}
+	kind := strings.Trim(string(t.Types[len(t.Types)-1]), `"?`)
+	return kind == "text" || kind == "any"
+}
+
+// valueSource decides whether the value of a put is a file or JSON; file is "" for JSON. A word in double quotes could be
+// either, so note tells the user which was chosen wherever the other may have been meant.
+func valueSource(w word, stringsFit bool) (file, note string, err error) {
+	name := w.path()
+	info, missing := os.Stat(name)
+	exists := missing == nil && !info.IsDir()
+	isJSON, isString := json.Valid([]byte(w.json())), w.quoted && w.raw[0] == '"'
+	isPath := strings.HasPrefix(name, "./") || strings.HasPrefix(name, "../") || strings.HasSuffix(name, ".json")
+	switch {
+	case isString && isJSON && stringsFit:
+		needsQuotes := strings.ContainsAny(name, blanks+";")
+		switch {
+		case exists && needsQuotes:
+			return name, fmt.Sprintf("note: stored the contents of the file %s; to store its name as a string, write '%s'", w.raw, w.raw), nil
+		case exists:
+			note = fmt.Sprintf("note: stored the string %s; to store the contents of that file, leave out the quotes", w.raw)
+		case isPath:
+			note = fmt.Sprintf("note: stored the string %s, because no file has that name", w.raw)
+		}
+		return "", note, nil
+	case exists && (!isJSON || w.quoted && !strings.ContainsAny(name[:1], `{["`)):
+		return name, "", nil
+	case isJSON && !(isString && isPath), strings.ContainsAny(firstRune(w.json()), "{["): // the table reports mistakes in JSON
+		return "", "", nil
+	case isPath || missing == nil || strings.HasPrefix(name, "/"):
+		return name, "", nil // opening it reports the cause
+	case isString:
+		return "", "", nil
+	}
+	return "", "", message.Errorf(message.InvalidArgument, "%s is neither valid JSON nor the name of a file; a JSON string needs double quotes, such as \"hello\"", message.Quote(name))
+}
+
+// putFile stores the contents of a file.
+func (s *Shell) putFile(c *call, table, key, file string, when uint64) (client.TableRow, error) {
+	f, err := openRegular(file)
+	if err != nil {
+		return client.TableRow{}, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return client.TableRow{}, fileError("read", file, err)
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, time.Duration(1+info.Size()/message.MaxValue)*s.timeout)
+	defer cancel()
+	row, err := s.heap.TableLoad(ctx, table, key, f, when)
+	return row, inFile(file, err)
+}
