@@ -178,7 +178,7 @@ func (c *call) run() (r result, err error) {
 
 // snapArguments puts the values of options where the subcommands of snap still look for them.
 func (c *call) snapArguments() {
-	if c.verb.name != "snap" {
+	if c.verb.tail == nil {
 		return
 	}
 	c.flags = map[string]bool{}
