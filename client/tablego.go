@@ -120,7 +120,12 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 					if err != nil {
 						return err
 					}
-					if listed = true; !yield(keyOf[K](columns), nil) {
+					key, fits := keyOf[K](columns)
+					if !fits {
+						broken = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.called(r.Key), key)
+						return nil
+					}
+					if listed = true; !yield(key, nil) {
 						return nil
 					}
 				}
@@ -203,20 +208,23 @@ func columnOf(v reflect.Value) (any, bool) {
 	return nil, false
 }
 
-// keyOf makes a key of its columns. They are of K's kinds, for a key of K has said where the list begins.
-func keyOf[K any](columns []any) (key K) {
+// keyOf makes a key of its columns. They are of K's kinds, for a key of K has said where the list begins. fits is false if a
+// number is too large for its Go type.
+func keyOf[K any](columns []any) (key K, fits bool) {
 	v := reflect.ValueOf(&key).Elem()
 	if v.Kind() != reflect.Struct {
-		setColumn(v, columns[0])
-		return key
+		fits = setColumn(v, columns[0])
+		return key, fits
 	}
 	for i, x := range columns {
-		setColumn(v.Field(i), x)
+		if !setColumn(v.Field(i), x) {
+			return key, false
+		}
 	}
-	return key
+	return key, true
 }
 
-func setColumn(v reflect.Value, x any) {
+func setColumn(v reflect.Value, x any) (fits bool) {
 	switch x := x.(type) {
 	case string:
 		v.SetString(x)
@@ -225,8 +233,10 @@ func setColumn(v reflect.Value, x any) {
 	case int64:
 		if v.CanInt() {
 			v.SetInt(x)
-		} else {
-			v.SetUint(uint64(x))
+			return v.Int() == x
 		}
+		v.SetUint(uint64(x))
+		return x >= 0 && v.Uint() == uint64(x)
 	}
+	return true
 }

@@ -114,7 +114,8 @@ func TestLoggedTypesParseAsBefore(t *testing.T) {
 	for _, x := range []struct{ text, logged, checked string }{
 		{`{"a":"int","a":"int"}`, `the value has the field "a" twice`, "appears twice"},
 		{"{\"\xff\":\"int\"}", "the value is no JSON: it is not in UTF-8", "not valid UTF-8"},
-		{strings.Repeat("[", 65) + strings.Repeat("]", 65), "the value has more than 64 lists and objects within each other", "nested"},
+		{strings.Repeat("[", 65) + strings.Repeat("]", 65), "the value has more than 64 lists and objects within each other", "the type has lists and objects nested more than 15"},
+		{strings.Repeat("[", 16) + `"int"` + strings.Repeat("]", 16), "a type has at most 16 lists and objects within each other", "more than 15"},
 		{`{"c":3,"a":1,"d":4,"b":2}`, "a type is a text, a list or an object, not 1", "not 1"},
 		{`{"\ud800":"int"}`, `{"�":"int"}`, "surrogate"},
 		{`{"a??":"int"}`, `{"a?":"int?"}`, "cannot end in ?"},
@@ -130,6 +131,9 @@ func TestLoggedTypesParseAsBefore(t *testing.T) {
 		if err := CheckType([]byte(x.text)); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), x.checked) {
 			t.Errorf("%s: %v", x.text, err)
 		}
+	}
+	if err := CheckType([]byte(strings.Repeat("[", maxDepth) + `{}` + strings.Repeat("]", maxDepth))); err != nil {
+		t.Errorf("the deepest type: %v", err)
 	}
 }
 

@@ -25,7 +25,7 @@ type Type struct {
 var words = []string{"null", "bool", "int", "float", "text", "bytes", "any"}
 
 const (
-	maxDepth = 16 // of types
+	maxDepth = 15 // of lists and objects within each other in a type
 	maxNest  = 64 // of lists and objects within each other in a value
 )
 
@@ -49,11 +49,14 @@ func ParseType(text []byte) (*Type, error) {
 	if err != nil { // a syntax error, which cannot be in a log: the entry as a whole is JSON
 		return nil, err
 	}
-	return parseType(v, maxDepth)
+	return parseType(v, maxDepth+1)
 }
 
 // CheckType refuses the JSON of a new type if the directory would store something other than what it says.
 func CheckType(text []byte) error {
+	if nesting(text) > maxDepth {
+		return invalid("the type has lists and objects nested more than %d deep; flatten it, or use the type any for its inner parts", maxDepth)
+	}
 	if _, err := parseJSON(text); err != nil {
 		return fmt.Errorf("the type of the values: %w", err)
 	}
@@ -71,6 +74,26 @@ func CheckType(text []byte) error {
 	return err
 }
 
+// nesting returns how many lists and objects enclose the deepest token of a type, up to maxDepth+1.
+func nesting(text []byte) (deepest int) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	for depth := 0; deepest <= maxDepth; {
+		t, err := d.Token()
+		if err != nil {
+			break
+		}
+		if t == json.Delim(']') || t == json.Delim('}') {
+			depth--
+			continue
+		}
+		deepest = max(deepest, depth)
+		if _, opens := t.(json.Delim); opens {
+			depth++
+		}
+	}
+	return deepest
+}
+
 func parseWord(s string) (*Type, error) {
 	word, absent := strings.CutSuffix(s, "?")
 	if to, ref := strings.CutPrefix(word, "ref "); ref && message.IsName(to) {
@@ -84,7 +107,7 @@ func parseWord(s string) (*Type, error) {
 
 func parseType(v any, depth int) (t *Type, err error) {
 	if depth == 0 {
-		return nil, invalid("a type has at most %d lists and objects within each other", maxDepth)
+		return nil, invalid("a type has at most %d lists and objects within each other", maxDepth+1) // one too many, but logged; CheckType refuses first
 	}
 	switch v := v.(type) {
 	case string:
