@@ -96,7 +96,7 @@ func (s *Shell) help(c *call) (result, error) {
 	if s.output == "table" {
 		var b strings.Builder
 		err := writeTable(&b, r.columns, overview(all), nil, s.con.width(), s.paint)
-		r.text = b.String()
+		r.text, r.styled = b.String(), true
 		return r, err
 	}
 	return r, nil

@@ -2,7 +2,6 @@ package repl
 
 import (
 	"bytes"
-	"encoding/csv"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,7 +23,8 @@ type field struct {
 // result is what a command found, in the three forms it can be printed in.
 type result struct {
 	fields  []field                          // JSON: what stands between "ok" and "ms"
-	text    string                           // table: printed as it is; "" where the columns are the table
+	text    string                           // table: printed instead of the columns; see shownText
+	styled  bool                             // text has colours of its own, so the command has escaped all that users wrote
 	columns []string                         // CSV, and the table without a text; none: made from the fields
 	right   []bool                           // columns of numbers
 	rows    [][]string                       // of plain text; what a terminal must not see is escaped on the way out
@@ -35,6 +35,17 @@ type result struct {
 	apart   bool                             // it did so in JSON, too: each of several answers is an object of its own
 	bad     *message.Error                   // the command did its work, and what it found makes it a failed one
 }
+
+// shownText is the text as a terminal may see it (REPL4).
+func (r result) shownText() string {
+	if r.styled {
+		return r.text
+	}
+	return escape(r.text, true)
+}
+
+// Escape makes text harmless to a terminal, as the shell does with its own messages (REPL4). Newlines and tabs stay.
+func Escape(text string) string { return escape(text, true) }
 
 // encode is JSON without HTML's escapes and without a newline.
 func encode(v any) []byte {
@@ -116,29 +127,6 @@ func writeErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duratio
 	_, err := fmt.Fprintf(w, "{\"cmd\":%s,\"ok\":false,\"error\":%s,\"ms\":%s}\n",
 		encode(cmd), encode(failureOf(e)), encode(milliseconds(took)))
 	return err
-}
-
-// writeCSV prints a header and the rows.
-func writeCSV(w io.Writer, r result) error {
-	columns, rows := r.columns, r.rows
-	if len(columns) == 0 {
-		var row []string
-		for _, f := range r.fields {
-			columns, row = append(columns, f.name), append(row, plain(f.value))
-		}
-		rows = [][]string{row}
-	}
-	if len(columns) == 0 {
-		return nil
-	}
-	c := csv.NewWriter(w)
-	if err := c.Write(columns); err != nil {
-		return err
-	}
-	if err := c.WriteAll(rows); err != nil {
-		return err
-	}
-	return c.Error()
 }
 
 // plain shows a value without quotes: as a cell of a table, or one of CSV.

@@ -190,7 +190,7 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 			break
 		}
 	}
-	r.text, r.fields = text.String(), []field{{"documents", all}}
+	r.text, r.styled, r.fields = text.String(), true, []field{{"documents", all}}
 	return r, nil
 }
 

@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"encoding/csv"
 	"io"
 	"slices"
 	"strconv"
@@ -46,13 +45,13 @@ func stream[T any](s *Shell, l listing[T], each func(do func(T) error) error) (r
 		}
 		end = func() error { _, err := io.WriteString(sp, "]"); return err }
 	case "csv":
-		w := csv.NewWriter(s.con)
-		if err := w.Write(l.columns); err != nil {
+		w := newCSVWriter(s.con)
+		if err := w.row(l.columns...); err != nil {
 			return result{}, 0, err
 		}
 		r.printed = true
-		add = func(x T) error { return w.Write(l.row(x)) }
-		end = func() error { w.Flush(); return w.Error() }
+		add = func(x T) error { return w.row(l.row(x)...) }
+		end = w.Flush
 	default:
 		t := &growing{columns: l.columns, right: l.right, show: l.show, sh: s}
 		r.printed = true

@@ -3,6 +3,8 @@ package repl
 import (
 	"bytes"
 	"io"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/mattn/go-runewidth"
@@ -17,6 +19,8 @@ const (
 	least  = 16 // columns that a column may be made as narrow as, to fit a terminal
 	whole  = 40 // a word up to this length is never broken, for it may be an address or a path
 	indent = 4  // of what goes on below a row
+
+	maxAligned = 256 // columns are padded to this width at most, so that one huge cell does not make every row huge
 )
 
 // writeTable prints rows below their header, in columns two blanks apart and no wider than width (0: any).
@@ -48,6 +52,12 @@ func writeTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 	}
 	if overhang(ws, width) > 0 && len(columns) > 1 {
 		return storeys(w, header, safe, ws, right, width)
+	}
+	if slices.Max(ws) > max(maxAligned, width) {
+		for j := range ws {
+			ws[j] = min(ws[j], maxAligned)
+		}
+		return storeys(w, header, safe, ws, right, math.MaxInt)
 	}
 	align := make(tw.Alignment, len(columns))
 	for i := range align {
@@ -191,7 +201,7 @@ func storeys(w io.Writer, header []string, rows [][]string, ws []int, right []bo
 // wrap breaks a line after blanks, commas or semicolons where it can, anywhere where it must.
 func wrap(s string, width int) string {
 	var lines []string
-	for runewidth.StringWidth(s) > width {
+	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
 		cut, at, used := 0, 0, 0
 		for i, r := range s {
 			used += runewidth.RuneWidth(r)
@@ -202,6 +212,9 @@ func wrap(s string, width int) string {
 			if isGap(r) {
 				cut = at
 			}
+		}
+		if used <= width || len(lines) == 0 && runewidth.StringWidth(s) <= width {
+			break
 		}
 		if cut == 0 {
 			cut = max(at, 1)
@@ -217,7 +230,7 @@ func pad(w io.Writer, row []string, ws []int, right []bool) error {
 	var b strings.Builder
 	for j, cell := range row {
 		cell = escape(cell, false)
-		gap := strings.Repeat(" ", max(0, ws[j]-runewidth.StringWidth(cell)))
+		gap := strings.Repeat(" ", max(0, min(ws[j], maxAligned)-runewidth.StringWidth(cell)))
 		if j < len(right) && right[j] {
 			b.WriteString(gap + cell)
 		} else {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/term"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/repl"
 )
 
 // notices print what the launcher says of its own accord: through the shell, once there is one, for the shell knows what
@@ -31,7 +32,7 @@ func (n *notices) print(text string) {
 // tell prints a line for people, without a shell. A terminal gets it broken between words, in the place of a progress that
 // stands there.
 func tell(format string, args ...any) {
-	text := fmt.Sprintf(format, args...) + "\n"
+	text := repl.Escape(fmt.Sprintf(format, args...)) + "\n"
 	if width := columns(os.Stderr); width > 0 {
 		text = "\r\x1b[K" + tty.Fold(text, width)
 	}

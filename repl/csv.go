@@ -1,0 +1,149 @@
+package repl
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// csvWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
+// sequence in a terminal (REPL4). It does its own quoting, because encoding/csv cannot be told to quote a cell.
+type csvWriter struct{ *bufio.Writer }
+
+func newCSVWriter(w io.Writer) csvWriter { return csvWriter{bufio.NewWriter(w)} }
+
+// row writes one record.
+func (w csvWriter) row(cells ...string) error {
+	w.cells(cells)
+	return w.WriteByte('\n') // a bufio.Writer keeps its first error
+}
+
+func (w csvWriter) cells(cells []string) {
+	for i, cell := range cells {
+		if i > 0 {
+			_ = w.WriteByte(',')
+		}
+		_, _ = w.WriteString(csvCell(cell))
+	}
+}
+
+// spooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
+func (w csvWriter) spooledRow(cells []string, last *spool) error {
+	w.cells(append(cells, ""))
+	if err := last.writeTo(&base64Cell{w: w.Writer}); err != nil {
+		return err
+	}
+	return w.WriteByte('\n')
+}
+
+// base64Cell marks quoted base64 as text if it begins with +.
+type base64Cell struct {
+	w       *bufio.Writer
+	written int // counted up to the first digit
+}
+
+func (c *base64Cell) Write(p []byte) (int, error) {
+	n := 0
+	for ; c.written < 2 && n < len(p); c.written, n = c.written+1, n+1 {
+		if p[n] == '+' {
+			_ = c.w.WriteByte('\'')
+		}
+		_ = c.w.WriteByte(p[n])
+	}
+	rest, err := c.w.Write(p[n:])
+	return n + rest, err
+}
+
+// csvCell encodes one cell. docs/output.md describes the rules.
+func csvCell(s string) string {
+	if s = escapeControls(s); looksLikeFormula(s) {
+		s = "'" + s
+	}
+	if first, _ := utf8.DecodeRuneInString(s); unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") || innerFormula.MatchString(s) {
+		return `"` + strings.ReplaceAll(s, `"`, `""`) + `"`
+	}
+	return s
+}
+
+const formulaStarts = "-=+@－＝＋＠"
+
+var (
+	negativeNumber = regexp.MustCompile(`^-[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$`)
+	// Spreadsheets may also split unquoted text at semicolons and tabs.
+	innerFormula = regexp.MustCompile(`[;\t] *[` + formulaStarts + `]`)
+)
+
+// looksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
+// apostrophe from the user's own.
+func looksLikeFormula(s string) bool {
+	if s == "-" {
+		return false
+	}
+	first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(s, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) }))
+	return strings.HasPrefix(s, "\t") || strings.ContainsRune(formulaStarts, first) && !negativeNumber.MatchString(s)
+}
+
+// escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible
+// characters, such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
+func escapeControls(s string) string {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, isControl) {
+		return s
+	}
+	var b strings.Builder
+	for s != "" {
+		r, n := utf8.DecodeRuneInString(s)
+		switch {
+		case r == utf8.RuneError && n == 1:
+			b.WriteString(hexEscape(s[:1]))
+		case isControl(r):
+			fmt.Fprintf(&b, `\u%04x`, r)
+		default:
+			b.WriteString(s[:n])
+		}
+		s = s[n:]
+	}
+	return b.String()
+}
+
+// isControl reports C0 and C1 controls except newline and tab, line separators, and bidirectional overrides and isolates.
+func isControl(r rune) bool {
+	return unicode.IsControl(r) && r != '\n' && r != '\t' || r >= 0x2028 && r <= 0x202e || r >= 0x2066 && r <= 0x2069
+}
+
+// writeCSV prints a result as a header and rows. Without columns, its fields make one row.
+func writeCSV(out io.Writer, r result) error {
+	columns, rows := r.columns, r.rows
+	var data *spool
+	if len(columns) == 0 {
+		var row []string
+		for i, f := range r.fields {
+			columns = append(columns, f.name)
+			if sp, ok := f.value.(*spool); ok && i == len(r.fields)-1 {
+				data = sp
+			} else {
+				row = append(row, plain(f.value))
+			}
+		}
+		rows = [][]string{row}
+	}
+	if len(columns) == 0 {
+		return nil
+	}
+	w := newCSVWriter(out)
+	err := w.row(columns...)
+	for i := 0; err == nil && i < len(rows); i++ {
+		if data != nil {
+			err = w.spooledRow(rows[i], data)
+		} else {
+			err = w.row(rows[i]...)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return w.Flush()
+}
