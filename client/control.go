@@ -128,7 +128,7 @@ func (c *Control) Pass(ctx context.Context, m *message.Message) (*message.Messag
 func (c *Control) dial(ctx context.Context, m *message.Message) (*message.Message, error) {
 	c.mu.Lock()
 	if c.link == nil {
-		link, err := transport.New(transport.Config{Self: message.NoNode, TLS: c.options.LauncherTLS()})
+		link, err := transport.New(transport.Config{Self: message.NoNode, TLS: c.options.LauncherTLS(), Keys: c.options.keys(), Realm: transport.LauncherRealm})
 		if err != nil {
 			c.mu.Unlock()
 			return nil, err

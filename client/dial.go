@@ -19,6 +19,7 @@ type Conn struct {
 	*Heap
 	Control *Control // reaches the launcher; nil for a Conn that Connect made
 	carrier *wire
+	options Options
 }
 
 // Close ends the connections.
@@ -36,12 +37,12 @@ func Dial(ctx context.Context, address string) (*Conn, error) {
 	return DialWith(ctx, address, Options{})
 }
 
-// DialWith is Dial for a cluster whose nodes have certificates.
+// DialWith is Dial for a cluster that requires certificates or a token.
 func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS()})
+	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys()})
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +85,8 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if here(address) { // the launcher listens on loopback, for its own machine
 		port = s.Control
 	}
+	o.learned = t.Keys()
+	given := o
 	control := NewControl(port, o)
 	control.cluster = who.Cluster
 	o.Chronicle = control.Chronicle
@@ -91,6 +94,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if err != nil {
 		return nil, err
 	}
+	c.options = given
 	control.SetNodes(c.Heap)
 	return c, nil
 }
@@ -114,7 +118,7 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 	if o.Launcher {
 		cluster, _ = strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0, if it is none: then this side is a client
 	}
-	t, err := transport.New(transport.Config{Self: message.NoNode, Cluster: cluster, TLS: o.TLS()})
+	t, err := transport.New(transport.Config{Self: message.NoNode, Cluster: cluster, TLS: o.TLS(), Keys: o.keys()})
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +132,7 @@ func connect(t *transport.Transport, d *message.Directory, home message.NodeID, 
 		_ = t.Close()
 		return nil, err
 	}
-	return &Conn{Heap: h, Control: control, carrier: w}, nil
+	return &Conn{Heap: h, Control: control, carrier: w, options: o}, nil
 }
 
 // SetPeers tells the client the present addresses of the nodes. Only the launcher needs it.

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dmalloc/certs"
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
 )
 
 // Options are how a client connects. The zero value is plain TCP, for nodes that have no certificates.
@@ -17,7 +19,24 @@ type Options struct {
 	Confirm  bool // a majority confirms each read: Config.Confirm
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]Happening, error)
+	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user
+	// needs none to dial a node on the same machine.
+	Token string
+
+	learned []auth.Key // from a node of the same Unix user; see Conn.Options
 }
+
+// keys returns what answers the challenges of nodes.
+func (o Options) keys() []auth.Key {
+	if o.Token == "" || slices.Contains(o.learned, auth.KeyOf(o.Token)) {
+		return o.learned
+	}
+	return append([]auth.Key{auth.KeyOf(o.Token)}, o.learned...)
+}
+
+// Options returns options for further connections to the same cluster. They include the credentials that a node on this
+// machine gave the Conn for nodes on other hosts.
+func (c *Conn) Options() Options { return c.options }
 
 // TLS returns the settings for connections to nodes and between them; nil without certificates.
 func (o Options) TLS() *transport.TLS {

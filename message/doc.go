@@ -359,6 +359,12 @@
 // refuse frame (u8 code, then the reason as text), after which it closes the connection. In a cluster with
 // certificates all of this is inside TLS 1.3, and the client shows a certificate of the cluster's authority.
 //
+// In a cluster with tokens and no certificates, a node answers so only to its own Unix user on its own machine. To any other
+// client it sends a refuse frame whose id is not 0. That id is a challenge, which package internal/transport/auth explains
+// how to answer; the binding is the client's hello frame. After a correct answer the node sends its hello. If bit 7 of the
+// class in a node's hello is set, a u32 length and that many bytes follow the frame. This happens only for a hello to
+// destination 0xffffffff from the node's own Unix user, and a client may skip them.
+//
 // From format 6 on, the hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
 // Older programs refuse such a hello, so they never receive an entry that they cannot apply.
 //

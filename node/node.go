@@ -30,6 +30,7 @@ import (
 	"dmalloc/internal/server/spill"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -60,6 +61,7 @@ type Config struct {
 	Spill   string
 	Certs   *certs.Config       // for everything that listens or dials; nil: no TLS
 	Tokens  [][]byte            // what HTTP requests must show one of, as web.ReadTokens has it; empty: they need none
+	Guard   *auth.Guard         // who may use Listener if there are no certificates; nil: anybody
 	Origins []string            // sites whose pages may use documents
 	Pagers  []message.PagerHost // that namespaces with the pager remote may call
 	Version string

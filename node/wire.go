@@ -30,6 +30,7 @@ func (n *Node) openTransport() (err error) {
 		Gap:    n.gap,
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
+		Guard:  n.cfg.Guard,
 	})
 	if err != nil {
 		return err

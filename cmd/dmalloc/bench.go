@@ -131,7 +131,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		if err != nil {
 			return nil, unreached(err, f.up.certs)
 		}
-		f.address = at
+		f.address, own = at, c.Options()
 		_ = c.Close()
 	}
 	cfg := rig.Config{Mix: mix, Size: uint64(f.size), Sizes: []uint64{16, 4096}, Clients: f.clients, Conns: f.conns, Warmup: f.warmup, Length: f.length,
@@ -153,7 +153,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		if err != nil {
 			return nil, err
 		}
-		started = measured{r.launcher, r}
+		started, cfg.Options.Token = measured{r.launcher, r}, c.Token
 	}
 	s, err := rig.Open(ctx, cfg, started)
 	if err != nil {

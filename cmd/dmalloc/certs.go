@@ -99,13 +99,14 @@ func certsExit(err error) error {
 const certsUsage = "use the certificates in this directory, which dmalloc certs makes, for all connections"
 
 // as returns the options to connect in a role, with its certificate from a directory; "" means no certificate.
+// The options include the token from the environment.
 func as(dir string, role certs.Role) (client.Options, error) {
 	if dir == "" {
-		return client.Options{}, nil
+		return client.Options{Token: environmentToken()}, nil
 	}
 	c, err := certs.Load(dir, role)
 	if err != nil {
 		return client.Options{}, exit{exitUsage, fmt.Errorf("--certs: %w", err)}
 	}
-	return client.Options{Certs: c}, nil
+	return client.Options{Certs: c, Token: environmentToken()}, nil
 }

@@ -43,8 +43,8 @@ func find(ctx context.Context, address string, own client.Options) (c *client.Co
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
 		address = net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.UsualPort))
 	}
-	if c, err = client.DialWith(ctx, address, own); err == nil {
-		return c, address, nil
+	if c, err = client.DialWith(ctx, address, own); err == nil || needsToken(err) {
+		return c, address, err
 	}
 	scheme := "http"
 	if own.Certs != nil {
@@ -74,11 +74,17 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 	if err != nil {
 		return "", message.Errorf(message.Unavailable, "%v", err)
 	}
+	if own.Token != "" {
+		r.Header.Set("Authorization", "Bearer "+own.Token)
+	}
 	a, err := web.RoundTrip(r) // no redirections: only the address that was given is asked
 	if err != nil {
 		return "", message.Errorf(message.Unavailable, "no node of a cluster answers at %s://%s: %v", scheme, host, err)
 	}
 	defer a.Body.Close()
+	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
+		return "", message.Errorf(message.InvalidArgument, "%s is an address for HTTP, which needs a token without scopes; set %s to one, or give the address for messages, such as 127.0.0.1:%d; `nodes` shows both", host, tokenVariable, cluster.UsualPort)
+	}
 	var said struct{ Nodes []client.Node }
 	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&said) == nil {
 		_, port, _ := net.SplitHostPort(host)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -51,6 +52,9 @@ func (m machines) dial(i int) func(ctx context.Context, network, address string)
 	}
 }
 
+// networks numbers the calls of newMachines, because parallel tests need different names.
+var networks atomic.Int32
+
 // newMachines makes so many machines, for the time of a test. It takes root and iproute2.
 func newMachines(t *testing.T, n int) machines {
 	t.Helper()
@@ -60,7 +64,7 @@ func newMachines(t *testing.T, n int) machines {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("iproute2 is not installed")
 	}
-	m := machines{fmt.Sprintf("dmalloc%d", os.Getpid())}
+	m := machines{fmt.Sprintf("dmalloc%d_%d", os.Getpid(), networks.Add(1))}
 	hub := m.name(0)
 	if out, err := exec.Command("ip", "netns", "add", hub).CombinedOutput(); err != nil {
 		t.Skipf("no network namespaces here: %s", out)

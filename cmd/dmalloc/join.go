@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ import (
 	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/text"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -38,6 +41,8 @@ type joinFlags struct {
 	spill    string
 	certs    string
 	tokens   [][]byte
+	token    string      // the first one without scopes, if there is one
+	guard    *auth.Guard // set by admit
 	origins  []string
 	public   []string
 	pagers   []message.PagerHost
@@ -71,6 +76,7 @@ func runJoin(ctx context.Context, f joinFlags, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	own.Token = cmp.Or(f.token, own.Token)
 	if err := f.places(); err != nil {
 		return notStarted(err)
 	}
@@ -85,6 +91,9 @@ func runJoin(ctx context.Context, f joinFlags, out io.Writer) error {
 	if err != nil {
 		if message.CodeOf(err) == message.InvalidArgument {
 			return exit{exitUsage, err}
+		}
+		if needsToken(err) {
+			err = fmt.Errorf("%w. A joining node takes its token from --token-file: give it a copy of the cluster's file", err)
 		}
 		return unreached(err, f.certs)
 	}
@@ -170,11 +179,14 @@ func (f *joinFlags) admit(ctx context.Context, own client.Options) (me joined, d
 	if me, err = f.read(); err != nil {
 		return me, nil, err
 	}
-	c, err := f.dial(ctx, me.Known, own)
+	c, at, err := f.dial(ctx, me.Known, own)
 	if err != nil {
 		return me, nil, err
 	}
 	defer c.Close()
+	if err := f.followGuard(ctx, at, own); err != nil {
+		return me, nil, err
+	}
 	if d, err = c.Directory(ctx); err != nil {
 		return me, nil, err
 	}
@@ -214,17 +226,17 @@ func (f *joinFlags) admit(ctx context.Context, own client.Options) (me joined, d
 }
 
 // dial tries the address that was given, and then those that were known at the last start.
-func (f *joinFlags) dial(ctx context.Context, known []string, own client.Options) (*client.Conn, error) {
-	c, first := connect(ctx, f.address, own)
+func (f *joinFlags) dial(ctx context.Context, known []string, own client.Options) (c *client.Conn, at string, err error) {
+	c, at, first := find(ctx, f.address, own)
 	if first == nil {
-		return c, nil
+		return c, at, nil
 	}
 	for _, address := range known {
 		if c, err := client.DialWith(ctx, address, own); err == nil {
-			return c, nil
+			return c, address, nil
 		}
 	}
-	return nil, first
+	return nil, "", first
 }
 
 // read gives who this directory's node is, or a new one with a key of its own.
@@ -237,7 +249,7 @@ func (f *joinFlags) read() (me joined, err error) {
 	case err != nil:
 		return me, message.Errorf(message.InvalidArgument, "%s cannot be read: %v", path, err)
 	}
-	if err := json.Unmarshal(b, &me); err != nil || me.Key == 0 {
+	if err := text.UnmarshalJSON(b, &me); err != nil || me.Key == 0 {
 		return me, message.Errorf(message.InvalidArgument, "%s is damaged (%v); bring it back from a copy, or give another directory", path, err)
 	}
 	return me, nil
@@ -323,13 +335,13 @@ func (f *joinFlags) serve(ctx context.Context, me joined, d *message.Directory, 
 	}
 	kept := &journal{}
 	n, err := node.Start(node.Config{Collect: collectWithin, OnGrid: true, ID: me.ID, Settings: me.Settings, Hosts: me.Hosts, Host: f.host, Dir: f.data, Listener: messages, HTTP: pages, Incarnation: incarnation,
-		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens, Origins: f.origins, PublicURLs: f.public, Pagers: f.pagers,
+		Join: true, Found: d, Version: version(), Debug: f.debug, Spill: f.spill, Certs: own.Certs, Tokens: f.tokens, Guard: f.guard, Origins: f.origins, PublicURLs: f.public, Pagers: f.pagers,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(onlyErrors{os.Stderr}, kept), &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	if err != nil {
 		return exit{exitFailed, err}
 	}
 	defer n.Close()
-	defer openDoor(me.Settings.Cluster, me.ID, messages, f.certs).Close()
+	defer openDoor(me.Settings.Cluster, me.ID, messages, f.certs, f.guard).Close()
 	n.SetLauncher(nil)
 	scheme := "http"
 	if own.Certs != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +22,9 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/text"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -45,6 +48,7 @@ addresses, and serves until SIGTERM. Started again with the same --data it is th
 shell with a launcher, or being away for longer than --replace-after, moves what it holds to others.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
 			origins, err := readOrigins("allow-origin", sites)
 			if err != nil {
 				return err
@@ -64,8 +68,8 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 				join.certs, join.insecure, join.debug, join.origins, join.pagers = dir, insecure, debug, origins, pagers
 				join.public = public
 				if tokens != "" {
-					if join.tokens, err = web.ReadTokens(tokens); err != nil {
-						return exit{exitUsage, err}
+					if join.tokens, join.token, err = readTokens(tokens); err != nil {
+						return err
 					}
 				}
 				return runJoin(cmd.Context(), join, os.Stdout)
@@ -89,8 +93,8 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 				return usage("read the node's configuration: %v", err)
 			}
 			var cfg cluster.NodeConfig
-			if err := json.Unmarshal(first, &cfg); err != nil {
-				return usage("the node's configuration is not JSON: %v", err)
+			if err := text.UnmarshalJSON(first, &cfg); err != nil {
+				return usage("the node's configuration in %s: %v", cmp.Or(file, "standard input"), err)
 			}
 			cfg.Debug, cfg.Insecure = cfg.Debug || debug, cfg.Insecure || insecure
 			if dir != "" {
@@ -185,10 +189,10 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	if err != nil {
 		return fail(fmt.Errorf("wait for the peers' addresses: %w", err))
 	}
-	kept := &journal{}
+	kept, guard := &journal{}, auth.NewGuard(cfg.Tokens)
 	n, err := node.Start(node.Config{
 		ID: cfg.ID, Settings: cfg.Settings, Hosts: cfg.Hosts, Dir: cfg.Dir, Listener: messages, HTTP: pages, Incarnation: cfg.Incarnation,
-		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Origins: cfg.Origins, Pagers: cfg.Pagers,
+		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Guard: guard, Origins: cfg.Origins, Pagers: cfg.Pagers,
 		PublicURLs: cfg.PublicURLs, Collect: collectWithin, OnGrid: true, Spill: cfg.Spill,
 		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(os.Stderr, kept), &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
@@ -209,7 +213,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 		n.SetLauncher(nil)
 	}
 	if cfg.Control == "" && !cfg.Orders {
-		defer openDoor(cfg.Settings.Cluster, cfg.ID, messages, cfg.Certs).Close()
+		defer openDoor(cfg.Settings.Cluster, cfg.ID, messages, cfg.Certs, guard).Close()
 	}
 	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, Turn: p.Turn}) }
 	took(first.Peers)

@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/door"
 	"dmalloc/internal/preload"
 	"dmalloc/internal/server/mapd"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/internal/uffd"
 	"dmalloc/message"
 )
@@ -229,9 +230,9 @@ func mapdCommand() *cobra.Command {
 }
 
 // openDoor lets programs in at a node that no warden has started. A node without a door, which is nil, serves all but programs.
-func openDoor(id string, node message.NodeID, messages net.Listener, certs string) *door.Porter {
+func openDoor(id string, node message.NodeID, messages net.Listener, certs string, guard *auth.Guard) *door.Porter {
 	address := messages.Addr().String()
-	b := door.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
+	b := door.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Tokens: guard.Tokens(), Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
 	if n, ok := messages.(named); ok {
 		b.Listen = n.Listener.Addr().String()
 		b.Called, _, _ = net.SplitHostPort(address)

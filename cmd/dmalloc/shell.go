@@ -63,14 +63,14 @@ func attach(ctx context.Context, address, dir string, patience time.Duration) (*
 		return nil, nil, own, unreached(err, dir)
 	}
 	if c.Control == nil {
-		return c, nil, own, nil
+		return c, nil, c.Options(), nil
 	}
-	return c, c.Control, own, nil
+	return c, c.Control, c.Options(), nil
 }
 
 // unreached says why there is no cluster, and what to do where certificates are wanted.
 func unreached(err error, dir string) error {
-	if dir == "" && message.CodeOf(err) == message.Forbidden {
+	if dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err) {
 		err = fmt.Errorf("%w; --certs DIR gives the certificates", err)
 	}
 	if message.CodeOf(err) == message.InvalidArgument {

@@ -224,9 +224,10 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 		return cfg, err
 	}
 	if f.tokens != "" {
-		if cfg.Tokens, err = web.ReadTokens(f.tokens); err != nil {
-			return cfg, exit{exitUsage, err}
+		if cfg.Tokens, cfg.Token, err = readTokens(f.tokens); err != nil {
+			return cfg, err
 		}
+		ensureFullToken(&cfg)
 	}
 	if dot != "" {
 		if err := f.network(&cfg, dot); err != nil {
@@ -291,7 +292,7 @@ func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 
 const (
 	spillUsage    = "keep the heap's pages in scratch files in this directory, on every host, so that the heap may be larger than memory (default: in memory)"
-	tokensUsage   = "a file with one token a line; HTTP requests must send one of them, as Authorization: Bearer TOKEN. Behind a token may stand what it is limited to, such as documents:todo"
+	tokensUsage   = "a file with one token per line, optionally followed by scopes such as documents:todo; # begins a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
 	originsUsage  = "let web pages of this site, such as https://app.example, use documents over HTTP; may be given again for other sites"
 	publicUsage   = "the address at which a reverse proxy serves this cluster, such as https://heap.example; requests may then name that host and come from its pages. Repeat it for several addresses"
 	insecureUsage = "listen where other machines can connect, without certificates: anybody who connects can read and change everything"
@@ -356,6 +357,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	if err != nil {
 		return nil, err
 	}
+	own.Token = cfg.Token
 	scheme := "http"
 	if own.Certs != nil {
 		scheme = "https"
@@ -363,7 +365,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 			cfg.Notice(fmt.Sprintf("the certificates expire on %s: dmalloc certs %s --renew makes new ones", until.Format(time.DateOnly), cfg.Certs))
 		}
 	}
-	if c.control, err = cluster.Listen(own); err != nil {
+	if c.control, err = cluster.Listen(own, cfg.Tokens); err != nil {
 		return nil, err
 	}
 	c.own = own

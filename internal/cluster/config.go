@@ -79,7 +79,8 @@ type Config struct {
 	Spill    string              // directory on every host for the heap's pages, which then need not fit into memory; empty: they are in memory
 	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS
 	Insecure bool                // listen where others can connect, without certificates
-	Tokens   [][]byte            // what HTTP requests must show one of, as web.ReadTokens has it; empty: they need none
+	Tokens   [][]byte            // from web.ReadTokens; they guard HTTP and, without Certs, every other port. Empty: no token is needed
+	Token    string              // the launcher's own token, which Tokens lists without scopes
 	Origins  []string            // sites whose pages may use documents
 	Pagers   []message.PagerHost // what namespaces with the pager remote may call
 

@@ -22,7 +22,7 @@ func (d doors) open(node message.NodeID, config string) {
 		return
 	}
 	// Without a door the node serves all but programs, and `dmalloc run` says what is wrong.
-	d[node], _ = door.Listen(door.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs})
+	d[node], _ = door.Listen(door.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs, Tokens: c.Tokens})
 }
 
 // tell passes a line of Peers on.

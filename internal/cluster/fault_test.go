@@ -298,7 +298,7 @@ func TestFilled(t *testing.T) {
 // The same through the control port, as a shell that connects later and HTTP ask.
 func TestFaultsThroughControl(t *testing.T) {
 	play(t)
-	port, err := Listen(client.Options{})
+	port, err := Listen(client.Options{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -227,7 +227,7 @@ func TestRoom(t *testing.T) {
 
 func TestControlCarriesMembers(t *testing.T) {
 	play(t)
-	control, err := Listen(client.Options{})
+	control, err := Listen(client.Options{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

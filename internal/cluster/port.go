@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -19,14 +20,16 @@ type Port struct {
 	launcher  atomic.Pointer[Launcher]
 }
 
-// Listen opens the port on loopback, before there is a launcher: nodes are told of it when they start.
-func Listen(o client.Options) (*Port, error) {
+// Listen opens the port on loopback, before there is a launcher: nodes are told of it when they start. tokens
+// is Config.Tokens.
+func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "the launcher cannot listen on loopback: %v", err)
 	}
 	p := &Port{listener: l}
 	p.transport, err = transport.New(transport.Config{Self: client.LauncherID, Listener: l, TLS: o.LauncherTLS(),
+		Guard: auth.NewGuard(tokens), Realm: transport.LauncherRealm,
 		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 			if l := p.launcher.Load(); l != nil {
 				l.take(m, message.NoNode, reply)

@@ -34,7 +34,7 @@ type NodeConfig struct {
 	Spill       string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
 	Certs       string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
 	Insecure    bool     `json:"insecure,omitempty"` // take addresses that others reach, without certificates
-	Tokens      [][]byte `json:"tokens,omitempty"`   // what HTTP requests may show, as web.ReadTokens has it; empty: they need none
+	Tokens      [][]byte `json:"tokens,omitempty"`   // as in Config
 	Origins     []string `json:"origins,omitempty"`  // sites whose pages may use documents
 
 	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // what namespaces with the pager remote may call

@@ -25,10 +25,11 @@ type Brief struct {
 	Listen  string // where the node listens; mapd takes a free port at the same host
 	Called  string // this machine to others, where that is all of its addresses
 	Certs   string
-	Told    string // the node's last line of peers and faults, which only a mapd that runs has to parse
-	Frozen  bool   // the machine plays dead for a while
-	Dead    bool   // and for good: all pages go, and nothing is saved
-	Leave   bool   // save shared pages, bring private ones back, and then print a line
+	Tokens  [][]byte // guard the port of mapd if there are no certificates; see package auth
+	Told    string   // the node's last line of peers and faults, which only a mapd that runs has to parse
+	Frozen  bool     // the machine plays dead for a while
+	Dead    bool     // and for good: all pages go, and nothing is saved
+	Leave   bool     // save shared pages, bring private ones back, and then print a line
 }
 
 // LeaveTime is how long a mapd takes at most to save and bring back pages.

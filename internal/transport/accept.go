@@ -5,43 +5,10 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"time"
 
 	"dmalloc/message"
 )
-
-// strangers are connections that have not said hello, oldest first. There is room for a few; when more
-// come the oldest goes, because an honest hello takes a moment and a silent one for ever.
-type strangers struct {
-	most int
-
-	mu   sync.Mutex // guards what follows
-	list []net.Conn
-}
-
-// enter takes a newcomer in and returns who has to go for it.
-func (s *strangers) enter(nc net.Conn) (oldest net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.list) >= s.most {
-		oldest = s.list[0]
-		s.list = append(s.list[:0], s.list[1:]...)
-	}
-	s.list = append(s.list, nc)
-	return oldest
-}
-
-func (s *strangers) leave(nc net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i, have := range s.list {
-		if have == nc {
-			s.list = append(s.list[:i], s.list[i+1:]...)
-			return
-		}
-	}
-}
 
 // accept takes connections until the listener is closed. A full table of descriptors, or whatever else the
 // kernel has to say, ends nothing: it waits a little and goes on (TRANSPORT3).
@@ -63,12 +30,11 @@ func (t *Transport) accept() {
 			continue
 		}
 		pause = 0
-		if oldest := t.strangers.enter(nc); oldest != nil {
+		if t.strangers.Add(nc) {
 			t.count(strangersDropped)
-			_ = oldest.Close()
 		}
 		if !t.spawn(func() { t.receive(nc) }) {
-			t.strangers.leave(nc)
+			t.strangers.Remove(nc)
 			_ = nc.Close()
 		}
 	}
@@ -106,7 +72,7 @@ func (t *Transport) receive(raw net.Conn) {
 // greet reads the hello and answers it, within Limits.Hello, with TLS after the handshake. Of a stranger nothing
 // is kept but a few bytes, and what the handshake needs.
 func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
-	defer t.strangers.leave(raw)
+	defer t.strangers.Remove(raw)
 	closed := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() { defer close(closed); _ = raw.Close() })
 	defer func() {
@@ -125,6 +91,7 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	h, err := readHello(nc)
 	var why *message.Error
 	var bad *FrameError
+	sameUser := false
 	switch {
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port is for dmalloc's nodes and clients", bad.Why)
@@ -132,6 +99,10 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 		t.count(hellosRefused)
 		return nil, hello{}, false
 	default:
+		if sameUser, err = t.authenticate(nc, h); err != nil { // the peer has been told why
+			t.count(hellosRefused)
+			return nil, hello{}, false
+		}
 		if why = t.judge(h); why == nil {
 			why = t.entitled(nc, h)
 		}
@@ -146,7 +117,12 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 		return nil, hello{}, false
 	}
 	own := hello{from: t.cfg.Self, to: h.from, version: Version, class: h.class, cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation}
-	_, err = nc.Write(own.frame().append(nil))
+	var tokens []byte
+	if sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
+		own.class |= tokensFollow
+		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
+	}
+	_, err = nc.Write(append(own.frame().append(nil), tokens...))
 	if err == nil {
 		err = nc.SetDeadline(time.Time{})
 	}

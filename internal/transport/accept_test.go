@@ -109,10 +109,7 @@ func TestStrangersDoNotKeepOthersOut(t *testing.T) {
 		t.Errorf("%d strangers were dropped", got)
 	}
 	eventually(t, "at most 8 strangers are left", func() bool {
-		s := &w.nodes[0].strangers
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return len(s.list) <= 8
+		return w.nodes[0].strangers.Len() <= 8
 	})
 }
 
@@ -139,9 +136,7 @@ func TestStrangersAreCheap(t *testing.T) {
 		dialRaw(t, w.peers[0].Address).say(clientHello().frame().append(nil)[:30])
 	}
 	eventually(t, "all are in", func() bool {
-		w.nodes[0].strangers.mu.Lock()
-		defer w.nodes[0].strangers.mu.Unlock()
-		return len(w.nodes[0].strangers.list) == n
+		return w.nodes[0].strangers.Len() == n
 	})
 	runtime.GC()
 	runtime.ReadMemStats(&after)

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -141,19 +143,19 @@ func (o *outlet) reset(moved bool) {
 }
 
 // dial connects, with TLS shakes hands, and exchanges hellos.
-func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn, hello, error) {
+func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn, welcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Limits.Dial)
 	defer cancel()
 	raw, err := t.cfg.Dial(ctx, address)
 	if err != nil {
-		return nil, hello{}, err
+		return nil, welcome{}, err
 	}
 	keep(raw)
 	// The deadline ends a silent handshake, and so does the end of ctx.
 	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello))
 	closed := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { defer close(closed); _ = raw.Close() })
-	var got hello
+	var got welcome
 	nc, err := t.wrap(raw, address)
 	if err == nil {
 		got, err = t.introduce(nc, h)
@@ -167,27 +169,30 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 	}
 	if err != nil {
 		_ = raw.Close()
-		return nil, hello{}, err
+		return nil, welcome{}, err
 	}
 	return nc, got, nil
 }
 
-func (t *Transport) introduce(nc net.Conn, h hello) (hello, error) {
+func (t *Transport) introduce(nc net.Conn, h hello) (welcome, error) {
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {
-		return hello{}, fmt.Errorf("say hello: %w", err)
+		return welcome{}, fmt.Errorf("say hello: %w", err)
 	}
-	got, err := readHello(nc)
+	got, err := t.awaitHello(nc, h)
+	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
+		return welcome{}, refusal
+	}
 	if err != nil {
-		return hello{}, fmt.Errorf("read the hello: %w", rejected(err))
+		return welcome{}, fmt.Errorf("read the hello: %w", rejected(err))
 	}
-	if err := t.genuine(nc, got); err != nil {
-		return hello{}, err
+	if err := t.genuine(nc, got.hello); err != nil {
+		return welcome{}, err
 	}
 	if h.to != message.NoNode && got.from != h.to {
-		return hello{}, message.Errorf(message.NoSuchNode, "node %s listens there, not node %s", got.from, h.to)
+		return welcome{}, message.Errorf(message.NoSuchNode, "node %s listens there, not node %s", got.from, h.to)
 	}
 	if got.version != Version || (h.cluster != 0 && got.cluster != h.cluster) {
-		return hello{}, message.Errorf(message.Forbidden, "another cluster or version answered")
+		return welcome{}, message.Errorf(message.Forbidden, "another cluster or version answered")
 	}
 	return got, nil
 }
@@ -204,11 +209,17 @@ type Greeting struct {
 	Node        message.NodeID
 	Cluster     uint64
 	Incarnation uint64
+	Guarded     bool        // the node admits only its own Unix user and callers with a token
+	Guard       *auth.Guard // a copy of the node's, which it shares only with its own Unix user
 }
 
 // Identify asks who listens at an address, as a client, with TLS if the Transport has it. It ends with ctx, not with Close.
+// If the node shares its tokens, the Transport uses them from then on to reach nodes on other hosts.
 func (t *Transport) Identify(ctx context.Context, address string) (Greeting, error) {
 	nc, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
+	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
+		return Greeting{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
+	}
 	if err != nil {
 		e := &message.Error{Op: "transport.Identify", Code: message.Unavailable, Text: "no node answers at " + address, Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
@@ -217,5 +228,7 @@ func (t *Transport) Identify(ctx context.Context, address string) (Greeting, err
 		return Greeting{}, e
 	}
 	_ = nc.Close()
-	return Greeting{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation}, nil
+	guard := auth.NewGuard(h.tokens)
+	t.keys.Store(new(slices.Concat(t.cfg.Keys, t.cfg.Guard.Keys(), guard.Keys())))
+	return Greeting{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
 }

@@ -52,6 +52,8 @@
 //	    If the machine slept, the connection ends.
 //	TRANSPORT10 From cluster format 6 on, the hello of a Raft or bulk connection carries the format in place of the version.
 //	    A program that does not know that format refuses the connection, so it receives no log entries and no votes.
+//	TRANSPORT11 With Config.Guard, frames are exchanged only with this Unix user's processes on this machine and with peers
+//	    that prove a key (package auth), whichever side dialled. Until then a connection counts under TRANSPORT3.
 //
 // Relaying: with a topology, frames go along a shortest path (route.go, pure); of equal ones, along the one with the lower
 // node. A node passes on a frame for another node, with its own id added. Relays keep nothing of what nodes send. They

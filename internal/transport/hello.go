@@ -74,7 +74,9 @@ func readHello(nc net.Conn) (hello, error) {
 		return parseHello(b)
 	}
 	f, err := parseFrame(b)
-	if err == nil {
+	if err == nil && f.id != 0 {
+		err = challenge(f.id)
+	} else if err == nil {
 		err = refusal(&f)
 	}
 	return hello{}, err

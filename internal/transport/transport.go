@@ -3,11 +3,13 @@ package transport
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/gap"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -43,6 +45,10 @@ type Config struct {
 	Limits Limits
 	// Format returns the cluster's format. It must not block. nil: any program may receive Raft's traffic (TRANSPORT10).
 	Format func() int
+	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). nil: anybody. TLS replaces it.
+	Guard *auth.Guard
+	Keys  []auth.Key // answer the challenges of listeners, together with the keys of Guard
+	Realm string     // distinguishes a listener from a node with the same id; both sides must agree on it
 }
 
 // Limits bound what a Transport holds and waits for. Zeros mean what stands here.
@@ -96,7 +102,8 @@ type Transport struct {
 	ctx       context.Context
 	cancel    context.CancelFunc
 	pending   *pending
-	strangers strangers
+	strangers auth.Pending // connections before their hello
+	keys      atomic.Pointer[[]auth.Key]
 	together  together
 	open      atomic.Int32 // accepted connections
 	tally     tally
@@ -125,6 +132,9 @@ func New(cfg Config) (*Transport, error) {
 	if err := cfg.TLS.check(cfg.Listener != nil); err != nil {
 		return nil, err
 	}
+	if cfg.TLS != nil {
+		cfg.Guard = nil
+	}
 	cfg.Limits = cfg.Limits.withDefaults()
 	if cfg.Dial == nil {
 		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -133,7 +143,8 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, begin: time.Now(), pending: newPending(cfg.Limits.Pending), asked: map[*conn]struct{}{}}
 	t.begin = t.begin.Add(-1) // so that no moment is 0, which means never
-	t.strangers.most = cfg.Limits.Strangers
+	t.strangers.Max = cfg.Limits.Strangers
+	t.keys.Store(new(slices.Concat(cfg.Keys, cfg.Guard.Keys())))
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))
 	if cfg.Listener != nil {

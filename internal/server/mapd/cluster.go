@@ -23,7 +23,7 @@ type cluster struct {
 }
 
 func newCluster(w *worker) (*cluster, error) {
-	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: client.Options{Certs: w.certs}.TLS()})
+	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: client.Options{Certs: w.certs}.TLS(), Guard: w.guard})
 	return &cluster{Transport: t, w: w}, err
 }
 

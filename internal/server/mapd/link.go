@@ -20,6 +20,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -45,28 +46,78 @@ const (
 	resend    = 20 * time.Millisecond // that a dropped packet costs
 )
 
+var (
+	helloMagic = [4]byte{'M', 'A', 'P', 1}
+	// challengeMagic marks a hello whose Session is a challenge of package auth. The real hello follows a correct answer.
+	challengeMagic = [4]byte{'M', 'A', 'P', '?'}
+)
+
 var errStranger = errors.New("another mapd has answered")
 
 func (w *worker) hello(to message.NodeID, stash bool) hello {
-	h := hello{Magic: [4]byte{'M', 'A', 'P', 1}, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
+	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
 	copy(h.Cluster[:], w.brief.Load().Cluster)
 	return h
 }
 
-// greeted reads a hello, which must be for this node and, with certificates, from the node that it names.
-func (w *worker) greeted(c net.Conn) (h hello, err error) {
-	if err := binary.Read(c, order, &h); err != nil {
-		return h, err
-	}
+// binding ties a proof of package auth to the dialer's hello.
+func (h hello) binding() []byte {
+	b, _ := binary.Append(nil, order, h) // a hello has a fixed size
+	return b
+}
+
+// checkHello checks that a hello is for this node and, with certificates, from the node that it names.
+func (w *worker) checkHello(c net.Conn, h hello) error {
 	if own := w.hello(0, false); h.Magic != own.Magic || h.Cluster != own.Cluster || h.To != own.From || h.From >= message.MaxNodes {
-		return h, errStranger
+		return errStranger
 	}
 	if s, ok := c.(*tls.Conn); ok {
 		if n, err := certs.Whose(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
-			return h, errStranger
+			return errStranger
 		}
 	}
-	return h, c.SetDeadline(time.Time{})
+	return nil
+}
+
+// greet is the dialer's side of the handshake. It returns the listener's hello.
+func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Write(c, order, own)); err != nil {
+		return h, err
+	}
+	err = binary.Read(c, order, &h)
+	switch {
+	case err != nil:
+	case h.Magic == challengeMagic:
+		if err = auth.Prove(c, w.guard.Keys(), h.Session, own.binding()); err == nil {
+			err = binary.Read(c, order, &h)
+		}
+	case w.guard != nil && !auth.SameUser(c):
+		err = auth.ErrImpostor
+	}
+	if err != nil {
+		return h, err
+	}
+	return h, errors.Join(w.checkHello(c, h), c.SetDeadline(time.Time{}))
+}
+
+// admit is the listener's side of the handshake. It returns the dialer's hello.
+func (w *worker) admit(c net.Conn) (h hello, err error) {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Read(c, order, &h)); err != nil {
+		return h, err
+	}
+	if err := w.checkHello(c, h); err != nil {
+		return h, err
+	}
+	if w.guard != nil && !auth.SameUser(c) {
+		challenge := hello{Magic: challengeMagic, Session: auth.NewChallenge()}
+		if err := binary.Write(c, order, challenge); err != nil {
+			return h, err
+		}
+		if err := w.guard.Verify(c, challenge.Session, h.binding()); err != nil {
+			return h, err
+		}
+	}
+	return h, errors.Join(binary.Write(c, order, w.hello(h.From, h.Stash)), c.SetDeadline(time.Time{}))
 }
 
 // dial connects to the mapd of a node, and says its session.
@@ -80,10 +131,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 		config.ServerName, _, _ = net.SplitHostPort(address)
 		c = tls.Client(c, config)
 	}
-	var h hello
-	if err = errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Write(c, order, w.hello(to, stash))); err == nil {
-		h, err = w.greeted(c)
-	}
+	h, err := w.greet(c, w.hello(to, stash))
 	if err != nil || h.From != to {
 		_ = c.Close()
 		return nil, 0, cmp.Or(err, errStranger)
@@ -91,14 +139,16 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 	return c, h.Session, nil
 }
 
-func (w *worker) servePeer(c net.Conn) {
+func (w *worker) servePeer(raw net.Conn) {
+	c := raw
 	if w.certs != nil {
-		c = tls.Server(c, w.certs.Server())
+		c = tls.Server(raw, w.certs.Server())
 	}
-	_ = c.SetDeadline(time.Now().Add(helloTime))
-	h, err := w.greeted(c)
+	w.pending.Add(raw)
+	h, err := w.admit(c)
+	w.pending.Remove(raw)
 	switch {
-	case err != nil || binary.Write(c, order, w.hello(h.From, h.Stash)) != nil:
+	case err != nil:
 	case h.Stash:
 		w.stash.serve(c, h)
 	default:

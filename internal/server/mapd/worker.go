@@ -20,15 +20,17 @@ import (
 	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/door"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/internal/uffd"
 	"dmalloc/message"
 )
 
 const (
-	tickTime  = 50 * time.Millisecond
-	guardTime = 300 * time.Millisecond // by which a worker may be late with freezing
-	askTime   = 10 * time.Second       // for the cluster to answer
-	maxGuests = 4096                   // connections at one listener; more wait
+	tickTime   = 50 * time.Millisecond
+	guardTime  = 300 * time.Millisecond // by which a worker may be late with freezing
+	askTime    = 10 * time.Second       // for the cluster to answer
+	maxGuests  = 4096                   // connections at one listener; more wait
+	maxPending = 256                    // connections of peers before their hello; beyond them the oldest is closed
 )
 
 // worker is the process that does the work. Its goroutines end with it.
@@ -39,6 +41,8 @@ type worker struct {
 	leaving atomic.Bool
 	pulse   *pulse
 	certs   *certs.Config
+	guard   *auth.Guard // nil with certificates, and without tokens
+	pending auth.Pending
 	cluster *cluster
 	links   links
 	heaps   *heaps
@@ -56,11 +60,13 @@ type worker struct {
 func Work() (err error) {
 	briefs := readBriefs(os.Stdin)
 	b := <-briefs
-	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}}
+	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
 		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
 			return err
 		}
+	} else {
+		w.guard = auth.NewGuard(b.Tokens)
 	}
 	programs, programsErr := net.FileListener(os.NewFile(doorFD, "door"))
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))

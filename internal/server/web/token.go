@@ -8,9 +8,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
+	"unicode"
 
 	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -21,8 +24,8 @@ const (
 	unauthorized = "unauthorized"
 )
 
-// ReadTokens reads a file of tokens, one a line, each with its scopes if it has any. Of each it gives the SHA-256, and behind
-// that the scopes: what a Server compares with is no secret. Others must not be able to read the file.
+// ReadTokens reads a token file, which other users must not be able to read. For each token it returns the SHA-256 digest,
+// followed by the token's scopes. The digests are secrets, too: see package auth.
 func ReadTokens(path string) ([][]byte, error) {
 	b, err := readTokenFile(path)
 	if err != nil {
@@ -34,9 +37,10 @@ func ReadTokens(path string) ([][]byte, error) {
 // UnscopedToken returns the first token of a file that may do everything, or "" if all have scopes.
 func UnscopedToken(path string) (string, error) {
 	b, err := readTokenFile(path)
-	for line := range bytes.Lines(b) {
-		if words := bytes.Fields(line); len(words) == 1 {
-			return string(words[0]), nil
+	for _, line := range splitLines(b) {
+		token, scopes, err := parseTokenLine(line)
+		if err != nil || token != "" && len(scopes) == 0 {
+			return token, err
 		}
 	}
 	return "", err
@@ -58,57 +62,95 @@ func readTokenFile(path string) ([]byte, error) {
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return nil, message.Errorf(message.Forbidden, "the token file %s can be read by others (mode %04o): chmod 600 %s, and write new tokens if somebody may have read it", path, mode, path)
 	}
-	b, err := io.ReadAll(saved.NewReader(io.LimitReader(f, maxTokenFile+1)))
+	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "the token file cannot be read: %v", err)
+	}
+	if len(b) > maxTokenFile { // checked before decoding: a truncated line could lose its scopes
+		return nil, message.Errorf(message.InvalidArgument, "the token file %s is longer than %d bytes; remove unused tokens and comments", path, maxTokenFile)
+	}
+	if b, err = saved.Decode(b); err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "the token file %s cannot be read: %v", path, err)
 	}
 	return b, nil
 }
 
-// parseTokens reads lines of a token and its scopes, with blanks or commas between them. A token is visible ASCII, as a header
-// can carry it; empty lines are passed over.
+// splitLines accepts LF, CRLF and CR as line endings.
+func splitLines(b []byte) []string {
+	return strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(b)), "\n")
+}
+
+// parseTokens parses the text of a token file into the form that ReadTokens returns.
 func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
-	if len(b) > maxTokenFile {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s is longer than %d bytes", path, maxTokenFile)
-	}
-	n, lines := 0, map[string]int{}
-	for line := range bytes.SplitSeq(b, []byte("\n")) {
-		n++
-		token, rest, _ := strings.Cut(strings.ReplaceAll(string(bytes.Trim(line, " \t\r")), "\t", " "), " ")
+	seen := map[string][]byte{}
+	for i, line := range splitLines(b) {
+		token, scopes, err := parseTokenLine(line)
+		if err != nil {
+			return nil, fmt.Errorf("%s:%d: %w", path, i+1, err)
+		}
 		if token == "" {
 			continue
 		}
-		if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: a token must be visible ASCII", path, n)
-		}
-		scopes := strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == ',' })
-		for _, s := range scopes {
-			if err := parseScope(s); err != nil {
-				return nil, fmt.Errorf("%s:%d: %w", path, n, err)
-			}
-		}
-		if len(scopes) == 0 && rest != "" {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: behind the token stands a comma and no scope; write documents:NAMESPACE, or the token alone if it may do everything", path, n)
-		}
 		if len(tokens) == maxTokens {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: more than %d tokens", path, n, maxTokens)
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: more than %d tokens", path, i+1, maxTokens)
 		}
-		one := append(digest(token), strings.Join(scopes, " ")...)
-		if before := lines[token]; before != 0 && !bytes.Equal(one, tokens[before-1]) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token has other scopes further up; write all of them on one line", path, n)
+		entry := append(digest(token), strings.Join(scopes, " ")...)
+		if earlier := seen[token]; earlier != nil && !bytes.Equal(entry, earlier) {
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token has other scopes further up; write all of them on one line", path, i+1)
 		}
-		tokens = append(tokens, one)
-		lines[token] = len(tokens)
+		tokens, seen[token] = append(tokens, entry), entry
 	}
 	if len(tokens) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s contains no token: write one on each line", path)
+		return nil, message.Errorf(message.InvalidArgument, "the token file %s contains no token: write one on each line; lines that begin with # are comments", path)
 	}
 	return tokens, nil
 }
 
+var (
+	// commentStart matches a # that begins a word. Inside a word it is part of the token: cutting the line there would
+	// shorten the token and drop its scopes.
+	commentStart = regexp.MustCompile(`(^|[ \t])#`)
+	// scopeLike matches the beginning of a scope, and its likely misspellings.
+	scopeLike = regexp.MustCompile(`(?i)(^|[^a-z0-9])doc[a-z]*:\S|[cu]ments?:\S`)
+)
+
+// parseTokenLine parses a token, its scopes and a comment. The token is "" if the line has none. Because a word on its own
+// grants full access, every line that was probably meant as something else is refused. Errors never quote the token.
+func parseTokenLine(line string) (token string, scopes []string, err error) {
+	refuse := func(why string) (string, []string, error) {
+		return "", nil, message.Errorf(message.InvalidArgument, "%s", why)
+	}
+	line, comment := strings.TrimPrefix(line, "\ufeff"), "" // concatenated files have byte-order marks in the middle
+	if at := commentStart.FindStringIndex(line); at != nil {
+		line, comment = line[:at[0]], line[at[1]:]
+	}
+	token, rest, _ := strings.Cut(strings.Trim(strings.ReplaceAll(line, "\t", " "), " "), " ")
+	scopes = strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == ',' })
+	switch {
+	case token == "":
+		return "", nil, nil
+	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return refuse("a token must be visible ASCII")
+	case strings.HasPrefix(token, "//") || token[0] == ';' || !strings.ContainsFunc(token, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
+		return refuse("this line looks like a comment, but comments begin with #; a token needs a letter or digit, and cannot begin with // or ;")
+	case scopeLike.MatchString(token):
+		return refuse("the first word looks like a scope, not a token; write the token, a space and its scopes on one line")
+	case len(scopes) == 0 && rest != "":
+		return refuse("the token is followed by a comma but no scope; write documents:NAMESPACE, or the token alone if it may do everything")
+	case len(scopes) == 0 && scopeLike.MatchString(comment):
+		return refuse("the token's only scope is in a comment, so the token could do everything; remove the #, remove the comment, or begin the line with # to disable the token")
+	}
+	for _, s := range scopes {
+		if err := parseScope(s); err != nil {
+			return "", nil, err
+		}
+	}
+	return token, scopes, nil
+}
+
 func digest(token string) []byte {
-	sum := sha256.Sum256([]byte(token))
-	return sum[:]
+	key := auth.KeyOf(token)
+	return key[:]
 }
 
 // holders takes apart what parseTokens has put together.

@@ -1,10 +1,13 @@
 package web
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf16"
 
 	"dmalloc/message"
 )
@@ -39,7 +42,19 @@ func TestReadTokens(t *testing.T) {
 		{tokenFile(t, "one documents:to/do\n", 0o600), message.InvalidArgument, "is no scope"},
 		{tokenFile(t, "one documents:todo:write\n", 0o600), message.InvalidArgument, "is no scope"},
 		{tokenFile(t, "one documents:todo documents:*\n", 0o600), message.InvalidArgument, `"documents:*" is no scope`},
-		{tokenFile(t, "one ,\n", 0o600), message.InvalidArgument, ":1: behind the token stands a comma"},
+		{tokenFile(t, "one ,\n", 0o600), message.InvalidArgument, ":1: the token is followed by a comma"},
+		{tokenFile(t, "#\r\n# one\r\n  #two", 0o600), message.InvalidArgument, "contains no token"},
+		{tokenFile(t, "one # documents:todo\n", 0o600), message.InvalidArgument, ":1: the token's only scope is in a comment"},
+		{tokenFile(t, "one\r\n  documents:todo\r\n", 0o600), message.InvalidArgument, ":2: the first word looks like a scope"},
+		{tokenFile(t, "one\ndocumnets:todo\n", 0o600), message.InvalidArgument, ":2: the first word looks like a scope"},
+		{tokenFile(t, "one,documents:todo\n", 0o600), message.InvalidArgument, "looks like a scope"},
+		{tokenFile(t, "one#documents:todo\n", 0o600), message.InvalidArgument, "looks like a scope"},
+		{tokenFile(t, "one\u00a0documents:todo\n", 0o600), message.InvalidArgument, "visible ASCII"},
+		{tokenFile(t, "one\n//old\n", 0o600), message.InvalidArgument, ":2: this line looks like a comment"},
+		{tokenFile(t, ";old\n", 0o600), message.InvalidArgument, "looks like a comment"},
+		{tokenFile(t, "one\n-----\n", 0o600), message.InvalidArgument, "looks like a comment"},
+		// The limit falls between the token and its scope.
+		{tokenFile(t, utf16LE(strings.Repeat("\n", maxTokenFile/2-4)+"one documents:todo"), 0o600), message.InvalidArgument, "longer than"},
 		{tokenFile(t, "one documents:a\ntwo\none\n", 0o600), message.InvalidArgument, ":3: this token has other scopes further up"},
 		{tokenFile(t, "h\xc3\xa4", 0o600), message.InvalidArgument, "visible ASCII"},
 		{tokenFile(t, strings.Repeat("x\n", maxTokens+1), 0o600), message.InvalidArgument, ":1001: more than 1000"},
@@ -47,6 +62,32 @@ func TestReadTokens(t *testing.T) {
 	} {
 		if got, err := ReadTokens(c.path); got != nil || message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%x, %v; want %v that says %q", got, err, c.code, c.says)
+		}
+	}
+}
+
+func utf16LE(s string) string {
+	b := []byte{0xff, 0xfe}
+	for _, unit := range utf16.Encode([]rune(s)) {
+		b = append(b, byte(unit), byte(unit>>8))
+	}
+	return string(b)
+}
+
+func TestTokenFileComments(t *testing.T) {
+	const file = "#\n#revoked\n\t# für Zoë\npage#1 documents:todo # the web page\nadmin\t#Alice's laptop\n"
+	want := [][]byte{append(digest("page#1"), "documents:todo"...), digest("admin")}
+	crlf := strings.ReplaceAll(file, "\n", "\r\n")
+	for name, text := range map[string]string{
+		"LF": file, "CRLF": crlf, "CR": strings.ReplaceAll(file, "\n", "\r"), "byte-order mark": "\ufeff" + crlf,
+		"UTF-16": utf16LE(crlf), "concatenated": "# first file\n\ufeff" + file, "Latin-1": "# f\xfcr\n" + file,
+	} {
+		path := tokenFile(t, text, 0o600)
+		if got, err := ReadTokens(path); err != nil || !slices.EqualFunc(got, want, bytes.Equal) {
+			t.Errorf("%s: ReadTokens = %q, %v", name, got, err)
+		}
+		if got, err := UnscopedToken(path); got != "admin" {
+			t.Errorf("%s: UnscopedToken = %q, %v", name, got, err)
 		}
 	}
 }
@@ -108,6 +149,8 @@ func FuzzTokens(f *testing.F) {
 	f.Add([]byte("\r\n one\t\r\n"), "bearer one")
 	f.Add([]byte("one documents:a, documents:b:read\ntwo"), "bearer one")
 	f.Add([]byte("\xff\n"), "Bearer \xff")
+	f.Add([]byte("#one\ntwo # three"), "Bearer #one")
+	f.Add([]byte("#one\rtwo # three"), "Bearer two")
 	s, _ := newServer(f, nil)
 	f.Fuzz(func(t *testing.T, file []byte, header string) {
 		tokens, err := parseTokens("tokens", file)
@@ -124,8 +167,11 @@ func FuzzTokens(f *testing.F) {
 		scheme, token, _ := strings.Cut(header, " ")
 		token = strings.Trim(token, " ")
 		want := 401
-		for line := range strings.SplitSeq(string(file), "\n") {
-			words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' || r == '\r' })
+		for line := range strings.FieldsFuncSeq(string(file), func(r rune) bool { return r == '\n' || r == '\r' }) {
+			words := strings.FieldsFunc(strings.TrimPrefix(line, "\ufeff"), func(r rune) bool { return r == ' ' || r == '\t' })
+			if i := slices.IndexFunc(words, func(w string) bool { return w[0] == '#' }); i >= 0 {
+				words = words[:i]
+			}
 			if len(words) == 0 || words[0] != token || !strings.EqualFold(scheme, "bearer") {
 				continue
 			}

@@ -1,0 +1,22 @@
+// Package auth protects the TCP ports of a cluster that has tokens and no certificates: the nodes' message ports, the
+// launcher's port and mapd's ports. HTTP checks tokens itself, in package web.
+//
+// A peer is admitted if the kernel says that its socket belongs to this process's Unix user. Any other peer gets a
+// random challenge, which the calling protocol delivers, and must prove that it holds a key. A key is the SHA-256
+// digest of a token, so nodes can authenticate each other without knowing the tokens.
+//
+//	dialer                                           listener
+//	   ◀──────────────── u64 challenge ────────────────
+//	   ─── u64 nonce, u16 n, n × HMAC-SHA-256 ────────▶   one HMAC for each key of the dialer
+//	   ◀────────── u8 verdict, HMAC-SHA-256 ───────────   under the key that matched
+//
+// Integers are little endian. Each HMAC covers the sender's side (1 dialer, 2 listener), the challenge, the nonce and a
+// binding, which the caller chooses to name the listener that the dialer meant to reach.
+//
+//	AUTH1  Only the key of a token without scopes is accepted.
+//	AUTH2  No proof contains a token or a key, and none is valid for another challenge, side or binding.
+//	AUTH3  Only an open, established socket identifies a user. If the kernel cannot tell, the peer needs a key.
+//
+// The package neither encrypts a connection nor protects it after the handshake: that takes certificates. Callers set
+// the deadlines. Next: package transport.
+package auth

@@ -1,0 +1,192 @@
+package auth
+
+import (
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"io"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// maxKeys bounds the keys in one proof. It leaves space for two token files: a joined node's and its cluster's.
+const maxKeys = 2048
+
+// Key is the SHA-256 digest of a token. It grants the same access as the token, except over HTTP, so it is a secret.
+type Key [sha256.Size]byte
+
+// KeyOf returns the key of a token.
+func KeyOf(token string) Key { return sha256.Sum256([]byte(token)) }
+
+// Refusal explains why a listener did not admit this side, and what to do. Its code is message.Forbidden.
+type Refusal string
+
+// The reasons for a refusal.
+const (
+	ErrNoToken      Refusal = "the cluster was started with --token-file and admits only its own Unix user on the same machine, or a caller with a token; " + howToSend
+	ErrUnknownToken Refusal = "the token is not in the node's token file; " + howToSend
+	ErrScopedToken  Refusal = "the token has scopes, so it works only over HTTP; " + howToSend
+	ErrImpostor     Refusal = "the process at this address is not run by this Unix user and does not know the cluster's tokens; check the address, and start every node with the same --token-file"
+
+	howToSend = "set DMALLOC_TOKEN to a token without scopes (in Go: client.Options.Token)"
+)
+
+func (r Refusal) Error() string { return string(r) }
+func (r Refusal) Unwrap() error { return &message.Error{Code: message.Forbidden} }
+
+// Guard decides which peers a listener admits. A nil Guard stands for a port that is open to all.
+type Guard struct {
+	tokens       [][]byte
+	full, scoped []Key
+}
+
+// NewGuard returns the guard for a list of tokens, or nil if the list is empty. Each entry is a key followed by the
+// token's scopes, if it has any, as web.ReadTokens returns them.
+func NewGuard(tokens [][]byte) *Guard {
+	if len(tokens) == 0 {
+		return nil
+	}
+	g := &Guard{tokens: tokens}
+	for _, t := range tokens {
+		switch {
+		case len(t) > sha256.Size:
+			g.scoped = append(g.scoped, Key(t))
+		case len(t) == sha256.Size && !slices.Contains(g.full, Key(t)):
+			g.full = append(g.full, Key(t))
+		}
+	}
+	return g
+}
+
+// Tokens returns the list from which the guard was made.
+func (g *Guard) Tokens() [][]byte {
+	if g == nil {
+		return nil
+	}
+	return g.tokens
+}
+
+// Keys returns the keys that the guard accepts. Nodes present them to each other.
+func (g *Guard) Keys() []Key {
+	if g == nil {
+		return nil
+	}
+	return g.full
+}
+
+// NewChallenge returns a random number other than 0.
+func NewChallenge() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return max(binary.LittleEndian.Uint64(b[:]), 1)
+}
+
+const (
+	dialerSide = iota + 1
+	listenerSide
+)
+
+const (
+	verdictAccepted = iota + 1
+	verdictUnknown
+	verdictScoped
+)
+
+// exchange is what the proofs of one handshake cover (AUTH2).
+type exchange struct {
+	challenge, nonce uint64
+	binding          []byte
+}
+
+type proof [sha256.Size]byte
+
+func (e exchange) sign(k Key, side byte) proof {
+	h := hmac.New(sha256.New, k[:])
+	h.Write(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64([]byte{side}, e.challenge), e.nonce))
+	h.Write(e.binding)
+	return proof(h.Sum(nil))
+}
+
+type proofHeader struct {
+	Nonce uint64
+	Count uint16
+}
+
+type reply struct {
+	Verdict uint8
+	Proof   proof
+}
+
+// Verify reads the peer's answer to a challenge, and tells the peer the verdict. It returns nil if the peer is admitted.
+func (g *Guard) Verify(peer io.ReadWriter, challenge uint64, binding []byte) error {
+	var head proofHeader
+	if err := binary.Read(peer, binary.LittleEndian, &head); err != nil {
+		return err
+	}
+	if head.Count > maxKeys {
+		return ErrUnknownToken
+	}
+	// The timing of a lookup reveals nothing useful: the expected proofs differ with every challenge.
+	offered := map[proof]bool{}
+	for range head.Count {
+		var p proof
+		if _, err := io.ReadFull(peer, p[:]); err != nil {
+			return err
+		}
+		offered[p] = true
+	}
+	e := exchange{challenge, head.Nonce, binding}
+	matches := func(k Key) bool { return offered[e.sign(k, dialerSide)] }
+	r := reply{Verdict: verdictUnknown}
+	if i := slices.IndexFunc(g.full, matches); i >= 0 {
+		r = reply{verdictAccepted, e.sign(g.full[i], listenerSide)}
+	} else if slices.ContainsFunc(g.scoped, matches) {
+		r.Verdict = verdictScoped
+	}
+	if err := binary.Write(peer, binary.LittleEndian, r); err != nil {
+		return err
+	}
+	return r.err()
+}
+
+func (r reply) err() error {
+	switch r.Verdict {
+	case verdictAccepted:
+		return nil
+	case verdictScoped:
+		return ErrScopedToken
+	}
+	return ErrUnknownToken
+}
+
+// Prove answers a listener's challenge. It returns nil if the listener accepts one of the keys and holds that key, too.
+func Prove(peer io.ReadWriter, keys []Key, challenge uint64, binding []byte) error {
+	if len(keys) == 0 {
+		return ErrNoToken
+	}
+	keys = keys[:min(len(keys), maxKeys)]
+	e := exchange{challenge, NewChallenge(), binding}
+	b := binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint64(nil, e.nonce), uint16(len(keys)))
+	for _, k := range keys {
+		p := e.sign(k, dialerSide)
+		b = append(b, p[:]...)
+	}
+	if _, err := peer.Write(b); err != nil {
+		return err
+	}
+	var r reply
+	if err := binary.Read(peer, binary.LittleEndian, &r); err != nil {
+		return err
+	}
+	if err := r.err(); err != nil {
+		return err
+	}
+	for _, k := range keys {
+		if want := e.sign(k, listenerSide); hmac.Equal(want[:], r.Proof[:]) {
+			return nil
+		}
+	}
+	return ErrImpostor
+}

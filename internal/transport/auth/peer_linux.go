@@ -1,0 +1,125 @@
+package auth
+
+import (
+	"encoding/binary"
+	"net"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// SameUser reports whether the other end of a TCP connection is a socket on this machine that belongs to this
+// process's Unix user. A dialer must call it after the listener has spoken, because a socket has no owner before accept.
+func SameUser(c net.Conn) bool {
+	local, ok := c.LocalAddr().(*net.TCPAddr)
+	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
+	if !ok || !ok2 || ambiguousUID() {
+		return false
+	}
+	uid, ok := socketOwner(remote, local)
+	return ok && int(uid) == os.Geteuid()
+}
+
+// ambiguousUID reports whether this process has the uid that the kernel also reports for all users that are not mapped
+// into its user namespace.
+var ambiguousUID = sync.OnceValue(func() bool {
+	overflow := "65534"
+	if b, err := os.ReadFile("/proc/sys/kernel/overflowuid"); err == nil {
+		overflow = strings.TrimSpace(string(b))
+	}
+	if overflow != strconv.Itoa(os.Geteuid()) {
+		return false
+	}
+	mapping, _ := os.ReadFile("/proc/self/uid_map") // if it is unreadable, assume the worst
+	return strings.Join(strings.Fields(string(mapping)), " ") != "0 0 4294967295"
+})
+
+// socketID is struct inet_diag_sockid of sock_diag(7). Ports and addresses are in network byte order.
+type socketID struct {
+	SrcPort, DstPort [2]byte
+	Src, Dst         [16]byte
+	Interface        uint32
+	Cookie           [2]uint32
+}
+
+// diagRequest is a netlink message with a struct inet_diag_req_v2.
+type diagRequest struct {
+	Header                       unix.NlMsghdr
+	Family, Protocol, Extensions uint8
+	_                            uint8
+	States                       uint32
+	ID                           socketID
+}
+
+// diagReply is a netlink message with a struct inet_diag_msg.
+type diagReply struct {
+	Header                            unix.NlMsghdr
+	Family, State, Timer, Retransmits uint8
+	ID                                socketID
+	Expires, Received, Unsent         uint32
+	UID, Inode                        uint32
+}
+
+const (
+	noCookie       = ^uint32(0)
+	tcpEstablished = 1
+)
+
+// socketOwner asks the kernel for the owner of the socket that is bound to src and connected to dst.
+func socketOwner(src, dst *net.TCPAddr) (uid uint32, ok bool) {
+	q := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, States: 1 << tcpEstablished}
+	q.Header = unix.NlMsghdr{Len: uint32(binary.Size(q)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
+	from, to := src.AddrPort().Addr().Unmap(), dst.AddrPort().Addr().Unmap()
+	if from.Is4() {
+		q.Family = unix.AF_INET
+	}
+	q.ID.Cookie, q.ID.Interface = [2]uint32{noCookie, noCookie}, zoneIndex(from)
+	copy(q.ID.Src[:], from.AsSlice())
+	copy(q.ID.Dst[:], to.AsSlice())
+	binary.BigEndian.PutUint16(q.ID.SrcPort[:], uint16(src.Port))
+	binary.BigEndian.PutUint16(q.ID.DstPort[:], uint16(dst.Port))
+	r, err := query(q)
+	// AUTH3: if the connection is not found, the kernel returns any listener on src. For a socket that its process has
+	// closed, it may report uid 0.
+	return r.UID, err == nil && r.Header.Type == unix.SOCK_DIAG_BY_FAMILY && r.State == tcpEstablished && r.Inode != 0
+}
+
+// zoneIndex returns the interface of a link-local address, and 0 for other addresses.
+func zoneIndex(a netip.Addr) uint32 {
+	if a.Zone() != "" {
+		if i, err := net.InterfaceByName(a.Zone()); err == nil {
+			return uint32(i.Index)
+		}
+	}
+	return 0
+}
+
+func query(q diagRequest) (r diagReply, err error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return r, err
+	}
+	defer unix.Close(fd)
+	b, err := binary.Append(nil, binary.NativeEndian, q)
+	if err != nil {
+		return r, err
+	}
+	// A connected socket receives from the kernel only, and the kernel queues its reply before the write returns.
+	if err := unix.Connect(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return r, err
+	}
+	if _, err := unix.Write(fd, b); err != nil {
+		return r, err
+	}
+	b = make([]byte, 1024)
+	n, err := unix.Read(fd, b)
+	if err != nil {
+		return r, err
+	}
+	_, err = binary.Decode(b[:n], binary.NativeEndian, &r)
+	return r, err
+}

@@ -1,0 +1,110 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+// farConn hides its addresses, so that its peer counts as another machine.
+type farConn struct{ net.Conn }
+
+func (farConn) RemoteAddr() net.Addr { return &net.IPAddr{} }
+
+type farListener struct{ net.Listener }
+
+func (l farListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return farConn{c}, err
+}
+
+func dialFar(ctx context.Context, address string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	return farConn{c}, err
+}
+
+func testGuard() *auth.Guard {
+	full, scoped := auth.KeyOf("admin"), auth.KeyOf("page")
+	return auth.NewGuard([][]byte{append(scoped[:], "documents:todo"...), full[:]})
+}
+
+// guardedNetwork has node 0 on this machine and node 1 on another.
+func guardedNetwork(t *testing.T) *network {
+	return newNetwork(t, 2, nil, func(c *Config) {
+		c.Guard, c.Limits.Strangers, c.Limits.Connections, c.Limits.Hello, c.Limits.Dial = testGuard(), 8, 8, patience, patience
+		if c.Self == 1 {
+			c.Listener, c.Dial = farListener{c.Listener}, dialFar
+		}
+	})
+}
+
+// TRANSPORT11
+func TestGuardAdmitsFullTokens(t *testing.T) {
+	w := guardedNetwork(t)
+	for token, want := range map[string]error{"": auth.ErrNoToken, "wrong": auth.ErrUnknownToken, "page": auth.ErrScopedToken, "admin": nil} {
+		cfg := Config{Self: message.NoNode}
+		if token != "" {
+			cfg.Keys = []auth.Key{auth.KeyOf(token)}
+		}
+		c := start(t, cfg)
+		who, err := c.Identify(within(t), w.peers[1].Address)
+		if !errors.Is(err, want) || who.Guarded != (want == nil) || who.Guard != nil || err != nil && message.CodeOf(err) != message.Forbidden {
+			t.Errorf("token %q: Identify = %+v, %v", token, who, err)
+		}
+		c.SetPeers(w.peers)
+		if _, err := c.Call(within(t), 1, request(1, ""), nil); !errors.Is(err, want) {
+			t.Errorf("token %q: Call = %v", token, err)
+		}
+	}
+	ask(t, w.nodes[0], 1, request(1, "nodes prove their keys"))
+}
+
+func TestOwnUserReachesOtherHosts(t *testing.T) {
+	w := guardedNetwork(t)
+	c := start(t, Config{Self: message.NoNode})
+	if who, err := c.Identify(within(t), w.peers[0].Address); err != nil || !who.Guarded || len(who.Guard.Tokens()) != 2 {
+		t.Fatalf("Identify = %+v, %v", who, err)
+	}
+	c.SetPeers(w.peers)
+	ask(t, c, 0, request(1, ""))
+	ask(t, c, 1, request(1, ""))
+}
+
+// A node must not send its log to whoever has taken over the port of a dead peer.
+func TestNodeRefusesUnguardedListener(t *testing.T) {
+	w := newNetwork(t, 2, nil, func(c *Config) {
+		if c.Self == 0 {
+			c.Guard, c.Dial = testGuard(), dialFar
+		}
+	})
+	if _, err := w.nodes[0].Call(within(t), 1, request(1, ""), nil); !errors.Is(err, auth.ErrImpostor) {
+		t.Errorf("Call = %v", err)
+	}
+}
+
+func TestProofForANodeDoesNotOpenTheLauncher(t *testing.T) {
+	w := newNetwork(t, 1, nil, func(c *Config) { c.Guard, c.Realm, c.Listener = testGuard(), LauncherRealm, farListener{c.Listener} })
+	c := start(t, Config{Self: message.NoNode, Keys: testGuard().Keys()})
+	if _, err := c.Identify(within(t), w.peers[0].Address); !errors.Is(err, auth.ErrUnknownToken) {
+		t.Errorf("Identify = %v", err)
+	}
+}
+
+// TRANSPORT3, TRANSPORT11
+func TestUnauthenticatedConnectionsLockNobodyOut(t *testing.T) {
+	w := guardedNetwork(t)
+	for range 30 {
+		s := dialRaw(t, w.peers[1].Address)
+		s.say(clientHello().frame().append(nil))
+		if _, err := readHello(s); !errors.As(err, new(challenge)) {
+			t.Fatalf("a hello without a token got %v", err)
+		}
+	}
+	c := start(t, Config{Self: message.NoNode, Keys: testGuard().Keys()})
+	c.SetPeers(w.peers)
+	ask(t, c, 1, request(1, ""))
+}
