@@ -25,6 +25,7 @@ type request struct {
 	condition [2]string     // name and value of a header
 	key       string        // the Idempotency-Key, if any
 	timeout   time.Duration // 0 means Config.Timeout
+	sameSize  bool          // it replaces a value by one that is no larger
 }
 
 // to builds a request for a route. The arguments replace the route's {variables} in order.
@@ -38,6 +39,12 @@ func to(route string, args ...any) request {
 
 func (r request) with(format string, args ...any) request {
 	r.body = fmt.Sprintf(format, args...)
+	return r
+}
+
+// overwriting marks a request that needs no new space, and so must succeed on a full heap.
+func (r request) overwriting() request {
+	r.sameSize = true
 	return r
 }
 

@@ -182,7 +182,7 @@ func (s *session) change(r request, statuses ...int) *exchange {
 		return x
 	}
 	s.w.count(func(f *Figures) { f.Changes++ })
-	if x.status == http.StatusInsufficientStorage && r.method != http.MethodDelete { // removals must work on a full heap
+	if x.status == http.StatusInsufficientStorage && r.method != http.MethodDelete && !r.sameSize { // those must work on a full heap
 		if !slices.Contains(statuses, x.status) {
 			s.w.count(func(f *Figures) { f.OutOfMemory++ })
 			s.verify()

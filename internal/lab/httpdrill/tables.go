@@ -41,7 +41,7 @@ func table(s *session) {
 	created := s.change(put(1).ifAbsent(), http.StatusOK)
 	value = "1"
 	exists := s.change(put(2).ifAbsent(), http.StatusPreconditionFailed)
-	updated := s.change(put(3).ifMatch(created.etag), http.StatusOK)
+	updated := s.change(put(3).ifMatch(created.etag).overwriting(), http.StatusOK)
 	value = "3"
 	s.change(put(4).ifMatch(created.etag), http.StatusPreconditionFailed)
 	s.change(to(routeRemoveKey, name, "k").ifMatch(created.etag), http.StatusPreconditionFailed)
@@ -90,7 +90,7 @@ func counter(s *session) {
 		for range 2 {
 			var n int
 			read := c.get(to(routeGetValue, name, "n"), &n)
-			if c.change(to(routePutValue, name, "n").with("%d", n+1).ifMatch(read.etag), http.StatusOK, http.StatusPreconditionFailed).status == http.StatusOK {
+			if c.change(to(routePutValue, name, "n").with("%d", n+1).ifMatch(read.etag).overwriting(), http.StatusOK, http.StatusPreconditionFailed).status == http.StatusOK {
 				acknowledged.Add(1)
 			}
 		}
