@@ -47,8 +47,10 @@ func verifyCommand() *cobra.Command {
 		Long: `verify reads all of a file that ` + "`snap save`" + ` wrote, and compares every piece with its checksum. It says what is in the file,
 or what is wrong with it.
 
-Of a receipt it checks that the operation is in the log that a majority of its owners has signed. --keys names the file that
-` + "`keys FILE`" + ` wrote: keep it where the people who run the cluster cannot change it.
+For a receipt, it checks that the operation is in a log that enough nodes have signed. --keys names the file that
+` + "`keys FILE`" + ` wrote: keep it where the people who run the cluster cannot change it. That file lists the nodes and says how
+many must sign, which is 2 with three replicas. Any of the listed nodes count, whether or not they own the receipt's company.
+Signatures of unknown keys are ignored.
 
 Of evidence that ` + "`reg evidence`" + ` wrote it checks that a replica's signatures contradict each other. With --keys it also checks
 that they are those of the node that is accused.

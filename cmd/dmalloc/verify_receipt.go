@@ -36,6 +36,7 @@ type proved struct {
 	Cluster   string           `json:"cluster,omitempty"`
 	Nodes     []message.NodeID `json:"signed_by,omitempty"`
 	Needed    int              `json:"majority,omitempty"`
+	Listed    int              `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
 	Seen      []chain.Sight    `json:"seen,omitempty"`
 	Data      string           `json:"data,omitempty"` // the file that the data was compared with
 	Error     *refusal         `json:"error,omitempty"`
@@ -96,7 +97,7 @@ func readKeys(file string) (*chain.Keys, error) {
 func (p *proved) fill(r *chain.Receipt) {
 	p.OK, p.What = true, r.String()
 	p.Leaf, p.Tree, p.Root, p.Origin, p.Cluster = r.Index, r.Size, r.Root.String(), r.Origin.String(), r.Origin.Cluster
-	p.Company, p.Nodes, p.Needed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Seen
+	p.Company, p.Nodes, p.Needed, p.Listed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Listed, r.Seen
 	if l := r.Leaf; l != nil {
 		p.Operation, p.Address, p.Size, p.SHA256 = l.Op.String(), l.Address.String(), l.Size, hex.EncodeToString(l.Data[:])
 		p.Answer, p.Result, p.Client, p.Number, p.Entry = l.Answer.String(), l.Result, l.Client.String(), l.Number, l.Entry
@@ -143,7 +144,8 @@ func (p proved) text(r *chain.Receipt) string {
 		}
 		fmt.Fprintln(&b)
 	}
-	fmt.Fprintf(&b, "cluster %s, where %s\n", p.Cluster, count(p.Needed, "signature is enough", "signatures make a majority"))
+	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
+		p.Cluster, count(p.Listed, "node", "nodes"), p.Needed)
 	for _, s := range p.Seen {
 		fmt.Fprintf(&b, "seen by the witness %s on %s\n", s.Witness, s.At.Format("2006-01-02 15:04:05 MST"))
 	}

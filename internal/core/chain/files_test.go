@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -94,24 +95,18 @@ func TestRefusals(t *testing.T) {
 	file := string(l.receipt(t, 4, 0, 1))
 	stranger := keysOf(t, 0, 1, 2)
 	stranger.Cluster = "0000000000000000"
-	seen, err := newKey("witness.example/w1", cosigns, make([]byte, SeedSize))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sigs, _ := seen.Sign([]byte("x"))
 	for why, c := range map[string]struct {
 		file string
 		keys *Keys
 	}{
 		"only node 1 has signed it, and 2 have to": {file, keysOf(t, 1, 2)},
-		"none of the owners":                       {file, keysOf(t, 2, 3)},
+		"none of the nodes":                        {file, keysOf(t, 2, 3)},
 		"the keys are those of cluster 0000":       {file, stranger},
 		"begins with \"hello\"":                    {"hello", keysOf(t, 0, 1)},
 		"cut off":                                  {file[:200], keysOf(t, 0, 1)},
 		"not in the tree":                          {strings.Replace(file, "index 4", "index 5", 1), keysOf(t, 0, 1)},
 		"not written as receipts":                  {strings.Replace(file, "index 4", "index 04", 1), keysOf(t, 0, 1)},
 		"does not fit to the checkpoint":           {strings.Replace(file, "/1/0\n9\n", "/1/0\n8\n", 1), keysOf(t, 0, 1)},
-		"witness.example/w1":                       {file + "— witness.example/w1 " + sig64(seen.KeyHash(), sigs) + "\n", keysOf(t, 0, 1)},
 		"at most":                                  {strings.Repeat("x", 3*maxProof), keysOf(t, 0, 1)},
 	} {
 		if _, err := check([]byte(c.file), c.keys); err == nil || !strings.Contains(err.Error(), why) {
@@ -195,7 +190,7 @@ func sig64(id uint32, sig []byte) string {
 	return base64.StdEncoding.EncodeToString(append(binary.BigEndian.AppendUint32(nil, id), sig...))
 }
 
-// What was once handed out is read for ever: the files in testdata are of version 1, and are still written so.
+// What was once handed out is read for ever: the files in testdata are of version 1, and are still written so, apart from comments.
 func TestWrittenOnce(t *testing.T) {
 	for name, text := range map[string][]byte{
 		"keys.txt":         keysOf(t, 0, 1, 2).Text(),
@@ -208,7 +203,8 @@ func TestWrittenOnce(t *testing.T) {
 			}
 		}
 		was, err := os.ReadFile(file)
-		if err != nil || !bytes.Equal(was, text) {
+		comments := regexp.MustCompile(`(?m)^#.*\n`)
+		if err != nil || !bytes.Equal(comments.ReplaceAll(was, nil), comments.ReplaceAll(text, nil)) {
 			t.Errorf("%s is written otherwise than it was, %v:\n%s", file, err, text)
 		}
 	}

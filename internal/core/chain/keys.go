@@ -24,8 +24,8 @@ import (
 //	dmalloc/5f3a0123456789ab/node/0+7c1e90b2+AVRz…
 type Keys struct {
 	Cluster  string
-	Majority int                       // of the owners of each company,
-	Of       map[message.CompanyID]int // but for those that are here
+	Majority int                       // signatures that a receipt needs: the size of a majority of a company's owners
+	Of       map[message.CompanyID]int // the companies that need another number
 	Public   []string                  // of nodes and witnesses
 }
 
@@ -34,9 +34,14 @@ const maxKeys = 1 << 20
 
 // Text writes the file.
 func (k *Keys) Text() []byte {
-	b := fmt.Appendf(nil, "# Who signs for this cluster, and how many owners of a company have to. Keep this file where the people who run\n"+
-		"# the cluster cannot change it, and check receipts with it: dmalloc verify FILE --keys THIS-FILE\n"+
-		"cluster %s\nmajority %d\n", k.Cluster, k.Majority)
+	return k.appendText([]byte("# The keys of this cluster's nodes. A receipt is valid if as many of them have signed it as `majority` says. Any nodes\n" +
+		"# count, not only the owners of the receipt's company. Keep this file where the people who run the cluster cannot\n" +
+		"# change it, and check receipts with it: dmalloc verify FILE --keys THIS-FILE\n"))
+}
+
+// appendText appends the file without a comment.
+func (k *Keys) appendText(b []byte) []byte {
+	b = fmt.Appendf(b, "cluster %s\nmajority %d\n", k.Cluster, k.Majority)
 	for _, c := range slices.Sorted(maps.Keys(k.Of)) {
 		b = fmt.Appendf(b, "majority %d of company %s\n", k.Of[c], c)
 	}
@@ -117,7 +122,7 @@ func (k *Keys) readMajority(words []string) error {
 	return message.Errorf(message.InvalidArgument, "%s is not how many owners make a majority; write majority 2, or majority 3 of company 0", message.Quote(strings.Join(words, " ")))
 }
 
-// Needs is how many owners of a company have to sign.
+// Needs is how many nodes have to sign a checkpoint of a company.
 func (k *Keys) Needs(c message.CompanyID) int {
 	if n := k.Of[c]; n > 0 {
 		return n
@@ -125,13 +130,15 @@ func (k *Keys) Needs(c message.CompanyID) int {
 	return k.Majority
 }
 
-// Signed is a checkpoint that is valid: a majority of the company's owners has signed it.
+// Signed is a valid checkpoint: enough nodes of the key file have signed it.
 type Signed struct {
 	Checkpoint
-	Nodes   []message.NodeID // that signed, in order
-	Needed  int              // how many had to
-	Seen    []Sight          // by witnesses whose keys are known
-	unknown []note.Signature
+	Nodes  []message.NodeID // that signed, in order
+	Needed int              // how many had to
+	Listed int              // how many nodes have a key in the file; any of them can sign
+	Seen   []Sight          // by witnesses whose keys are known
+
+	verified, unknown []string // signature lines
 }
 
 // Sight is when a witness has seen a checkpoint.
@@ -144,6 +151,7 @@ type Sight struct {
 func (k *Keys) Check(signed []byte) (*Signed, error) {
 	known := make([]note.Verifier, 0, len(k.Public))
 	witnesses := map[string]bool{} // by name and id of the key
+	listed := map[message.NodeID]bool{}
 	for _, p := range k.Public {
 		v, err := parsePublic(p)
 		if err != nil {
@@ -151,12 +159,18 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 		}
 		known = append(known, v)
 		witnesses[fmt.Sprint(v.name, " ", v.id)] = v.kind == cosigns
+		if id, ok := k.node(v.name); ok && v.kind == signs {
+			listed[id] = true
+		}
 	}
 	n, err := open(signed, note.VerifierList(known...))
 	if err != nil {
 		return nil, err
 	}
-	s := &Signed{unknown: n.UnverifiedSigs}
+	s := &Signed{Listed: len(listed)}
+	for _, sig := range n.UnverifiedSigs {
+		s.unknown = append(s.unknown, line(sig))
+	}
 	if s.Checkpoint, err = ParseCheckpoint(n.Text); err != nil {
 		return nil, err
 	}
@@ -164,6 +178,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 		return nil, wrong("it is of cluster %s, and the keys are those of cluster %s", s.Origin.Cluster, k.Cluster)
 	}
 	for _, sig := range n.Sigs {
+		s.verified = append(s.verified, line(sig))
 		if witnesses[fmt.Sprint(sig.Name, " ", sig.Hash)] {
 			s.Seen = append(s.Seen, Sight{sig.Name, sightAt(sig)})
 		} else if id, ok := k.node(sig.Name); ok && !slices.Contains(s.Nodes, id) {
@@ -181,11 +196,11 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 func signers(nodes []message.NodeID) string {
 	switch len(nodes) {
 	case 0:
-		return "none of the owners that the keys are of has signed it"
+		return "none of the nodes in the file of keys has signed it"
 	case 1:
 		return "only node " + nodes[0].String() + " has signed it"
 	}
-	return fmt.Sprintf("only %d owners have signed it", len(nodes))
+	return fmt.Sprintf("only %d nodes have signed it", len(nodes))
 }
 
 // node is which node of the cluster has this name.

@@ -2,9 +2,7 @@ package chain
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/base64"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -27,8 +25,8 @@ type Proof struct {
 	Path   []Hash // from the leaf's neighbour up
 	Signed []byte // the checkpoint with its signatures
 
-	sealed string // what the file's seal covers; nothing: it has none
-	broken bool   // the seal does not fit
+	seal       string // the line of the file's seal; empty if it has none
+	beforeSeal string // the text of the file before that line
 }
 
 // Prove makes the proof for leaf index of a tree whose hashes r has.
@@ -55,15 +53,6 @@ func (p *Proof) body() []byte {
 	b.WriteString("\n")
 	b.Write(p.Signed)
 	return b.Bytes()
-}
-
-const sealName = "dmalloc/seal"
-
-// seal is a line that looks like a signature and is none: anybody can make it. Readers have to overlook signatures of keys that they
-// do not know, and so would not notice damage in them; the seal shows it.
-func seal(before []byte) string {
-	id, sum := sha256.Sum256([]byte(sealName+"\n\xff"+sealName)), sha256.Sum256(before)
-	return "— " + sealName + " " + base64.StdEncoding.EncodeToString(append(id[:4:4], sum[:]...)) + "\n"
 }
 
 // Clean gives text as Text writes it, from how people's programs save and send it: with a byte-order mark, in UTF-16, with other line
@@ -133,17 +122,6 @@ func SignedIn(file []byte) ([]byte, error) {
 	return p.Signed, nil
 }
 
-// unseal takes the seal out of the signatures.
-func (p *Proof) unseal(head, signed string) {
-	p.Signed = []byte(signed)
-	if i := strings.LastIndex(signed, "— "+sealName+" "); i > 0 && signed[i-1] == '\n' {
-		l, after, _ := strings.Cut(signed[i:], "\n")
-		p.sealed = head + signed[:i]
-		p.broken = l+"\n" != seal([]byte(p.sealed))
-		p.Signed = []byte(signed[:i] + after)
-	}
-}
-
 // Receipt is what a proof has shown.
 type Receipt struct {
 	*Signed
@@ -171,18 +149,13 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 		return nil, err
 	}
 	if origin != signed.Origin && !plantedStray {
-		return nil, wrong("the operation is of %s, and the owners have signed a checkpoint of %s", origin, signed.Origin)
+		return nil, wrong("the operation is of %s, and the nodes have signed a checkpoint of %s", origin, signed.Origin)
 	}
 	if err := tlog.CheckRecord(p.Path, signed.Size, signed.Root, p.Index, HashOf(p.Leaf)); err != nil {
-		return nil, wrong("the operation is not in the tree that the owners have signed: it, its place or the hashes were changed")
+		return nil, wrong("the operation is not in the tree that the nodes have signed: it, its place or the hashes were changed")
 	}
-	if p.broken {
+	if !p.intact(signed) {
 		return nil, wrong("a signature, or the seal in the last line, was changed")
-	}
-	for _, s := range signed.unknown {
-		if !slices.Contains(strings.SplitAfter(p.sealed, "\n"), line(s)) {
-			return nil, wrong("it has a signature of %s, whose key is not in the file of keys, behind the seal; add the key, or remove the line", message.Quote(s.Name))
-		}
 	}
 	return r, nil
 }

@@ -11,8 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// maxSigned is how many bytes a signed checkpoint has at most. Package note reads up to 100 signatures.
-const maxSigned = 64 << 10
+// maxSigned is the size limit of a signed checkpoint. c2sp.org/signed-note requires verifiers to accept 16 signatures, and a
+// post-quantum signature has up to 5 kB. Package note reads up to 100 signatures.
+const maxSigned = 128 << 10
 
 // Sign gives the checkpoint with the key's signature: three lines, an empty one, and one for the signature. An owner signs only a
 // root that it has computed from what it applied.
@@ -39,32 +40,48 @@ func Gather(signed ...[]byte) ([]byte, error) {
 	return note.Sign(all)
 }
 
-// open reads a signed checkpoint, perhaps of signers that are all unknown. It refuses what package note overlooks: signatures that
-// stand there twice, or are written in another way than they were.
+// open reads a signed checkpoint by the rules of c2sp.org/signed-note. It ignores signatures of unknown keys, and it fails if any
+// signature of a known key is wrong. The caller checks that enough known keys have signed.
 func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	if len(signed) > maxSigned {
 		return nil, wrong("the checkpoint and its signatures have %s; at most %s are read", message.SizeText(uint64(len(signed))), message.SizeText(maxSigned))
 	}
+	n, err := openNote(signed, known)
+	if err != nil {
+		return nil, err
+	}
+	seen := map[string]bool{}
+	for _, s := range slices.Concat(n.Sigs, n.UnverifiedSigs) {
+		seen[line(s)] = true
+	}
+	// Package note skips the further signatures of a key that it has verified once.
+	for l := range strings.Lines(string(signed[len(n.Text)+1:])) {
+		if !seen[l] {
+			if _, err := openNote([]byte(n.Text+"\n"+l), known); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for _, s := range n.Sigs {
+		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil {
+			return nil, wrong("the signature of %s is not written as it was made", message.Quote(s.Name))
+		}
+	}
+	return n, nil
+}
+
+// openNote is note.Open with errors for users. It accepts a note whose signers are all unknown.
+func openNote(signed []byte, known note.Verifiers) (*note.Note, error) {
 	n, err := note.Open(signed, known)
 	var nobody *note.UnverifiedNoteError
 	var invalid *note.InvalidSignatureError
 	switch {
 	case errors.As(err, &nobody):
-		n = nobody.Note
+		return nobody.Note, nil
 	case errors.As(err, &invalid):
 		return nil, wrong("the signature of %s does not fit to the checkpoint: one of them was changed", invalid.Name)
 	case err != nil:
-		return nil, wrong("the checkpoint cannot be read (%v): it has three lines, an empty one, and a line for each signature, which begins with — and a name", err)
-	}
-	size := len(n.Text) + 1
-	for _, s := range slices.Concat(n.Sigs, n.UnverifiedSigs) {
-		size += len(line(s))
-		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil || strings.ContainsAny(s.Base64, "\r\n") {
-			return nil, wrong("the signature of %s is not written as it was made", message.Quote(s.Name))
-		}
-	}
-	if size != len(signed) {
-		return nil, wrong("a signature stands there twice")
+		return nil, wrong("the checkpoint cannot be read (%v): it has three lines, an empty one, and up to 100 signature lines, each of which begins with — and a name", err)
 	}
 	return n, nil
 }

@@ -172,11 +172,15 @@ func follows(last *sighting, now Checkpoint, from Source) error {
 
 const witnessTitle = "dmalloc witness 1"
 
+// witnessComment precedes the keys in a witness's state. It is part of that format, which ParseWitness compares byte for byte.
+const witnessComment = "# Who signs for this cluster, and how many owners of a company have to. Keep this file where the people who run\n" +
+	"# the cluster cannot change it, and check receipts with it: dmalloc verify FILE --keys THIS-FILE\n"
+
 // Text is all that the witness has to keep, its private key too: a title, name and key, the keys of the cluster, and the newest
 // checkpoint of each company.
 func (w *Witness) Text() []byte {
 	b := []byte(witnessTitle + "\n" + w.key.name + " " + base64.StdEncoding.EncodeToString(w.key.private.Seed()) + "\n")
-	b = append(b, w.Keys.Text()...)
+	b = w.Keys.appendText(append(b, witnessComment...))
 	for _, s := range w.seen {
 		b = append(append(b, '\n'), s.signed...)
 	}
