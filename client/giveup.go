@@ -62,6 +62,8 @@ func (r *request) giveUp(ctx context.Context) error {
 		known = "bytes that are not written back yet stay on the node"
 	case r.m.Op == message.READ:
 		known = "nothing was read"
+	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation
+		known = "nothing was allocated"
 	case !r.m.Op.Logged(): // others may be the beginning of a write
 	case r.sent:
 		known = "whether it happened cannot be known yet"

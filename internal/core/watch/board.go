@@ -181,6 +181,13 @@ func (b *Board) Leave(w *Watcher) {
 		b.detach(&w.items[i])
 	}
 	*w = Watcher{Wake: w.Wake, woken: w.woken}
+	// While a company does not answer, nothing drains its queues, and watchers that come and go would fill them with forgotten copies.
+	forgotten := func(c *Copy) bool { return b.copies[c.Key] != c }
+	for _, f := range b.feeds {
+		if len(f.reads)+len(f.checks) > 4*len(f.copies) {
+			f.reads, f.checks = slices.DeleteFunc(f.reads, forgotten), slices.DeleteFunc(f.checks, forgotten)
+		}
+	}
 }
 
 func (b *Board) detach(it *item) {
