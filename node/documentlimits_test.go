@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -15,7 +16,7 @@ import (
 // repeated with a key. The document stays usable.
 func TestOversizedEditIsRefused(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Companies = 1 })
+	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	must[message.Table](t)(h.nodes[0].heap.MakeNamespace(ctx, "todo", message.Pager{}))
