@@ -121,7 +121,7 @@ func New(cfg Config) *Company {
 
 // Status sums a company up.
 type Status struct {
-	Used     uint64 // bytes asked for that are backed here, the pages of tables that hold values, and the cost of keys
+	Used     uint64 // bytes asked for that are backed here, stretches, and the cost of keys beyond the free pages of stretches
 	Capacity uint64
 	Room     uint64 // the largest size that a MALLOC would get now
 	Count    uint64 // allocations whose home is here
@@ -136,7 +136,7 @@ func (c *Company) Status() Status { return c.StatusIn(withKeyCosts) }
 
 // StatusIn sums the company up. Only Room depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
-	return Status{Used: c.used - c.tables.space.Whole() + c.tables.keyBytes, Capacity: c.cfg.Capacity, Room: c.room(format), Count: c.count,
+	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, Room: c.room(format), Count: c.count,
 		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
 }
 

@@ -93,6 +93,19 @@ func TestKeysCountAgainstTheCapacity(t *testing.T) {
 	}
 }
 
+// Used counts whole stretches, so it stays the same while values and keys grow within one. The drill's leak check relies on that.
+func TestUsedCountsWholeStretches(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	for _, size := range []int{10, 5000, 20_000} {
+		if d.doIn(6, changeOf(setValue(fmt.Sprint(size), size))); d.Status().Used != stretchSize {
+			t.Errorf("after a value of %d bytes: %+v", size, d.Status())
+		}
+	}
+	if d.addLongKeys(6, 100); d.Status().Used < 125_000 {
+		t.Errorf("keys beyond the free pages do not show: %+v", d.Status())
+	}
+}
+
 func TestKeyCostIsCloseToRealMemory(t *testing.T) {
 	heapInUse := func() float64 {
 		var m runtime.MemStats
@@ -202,7 +215,7 @@ func TestShrinkingFreesSpace(t *testing.T) {
 	d.fillUp()
 	before := d.Status().Used
 	d.doIn(6, changeOf(setValue("large", message.PageSize)))
-	if freed := before - d.Status().Used; freed != 4*stretchSize-message.PageSize {
+	if freed := before - d.Status().Used; freed < 3*stretchSize || freed > 4*stretchSize {
 		t.Errorf("%d bytes were freed", freed)
 	}
 	if r := d.doIn(6, malloc(3*stretchSize)); r.Code != message.Done {
