@@ -1,17 +1,21 @@
 package web
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
+	"fmt"
 	"regexp"
+
+	"github.com/tdewolff/minify/v2/js"
 )
 
 //go:embed client/*.js client/list/*
 var clientSource embed.FS
 
 // clientModules are the parts of /client.js, each after those that it uses.
-var clientModules = []string{"document", "copy", "keeper", "link", "client"}
+var clientModules = []string{"document", "values", "copy", "keeper", "events", "link", "client"}
 
 // clientFiles are what a page needs to use documents, and an example that does.
 func clientFiles() map[string]*pageFile {
@@ -29,15 +33,12 @@ func clientFiles() map[string]*pageFile {
 
 var (
 	inline    = regexp.MustCompile(`(?s)<script type="module">(.*?)</script>`)
-	notes     = regexp.MustCompile(`(?m)/\*\*.*?\*/ ?| // .*$`)
-	indent    = regexp.MustCompile(`(?m)^ +`)
 	functions = regexp.MustCompile(`(?ms)^(?:async )?function (\w+)\(.*?^}\n`)
 )
 
-// clientScript is all modules as one that exports what the last one does. It is as small as it gets without renaming anything:
-// without comments, indentation, and the functions that nothing calls.
+// clientScript bundles the modules into one that exports open, drops the functions that nothing calls, and minifies the rest.
 func clientScript() []byte {
-	all := append(bundle(clientSource, "client", clientModules), "export { open };\n"...)
+	all := append(bundle(clientSource, "client", clientModules), "return open;\n"...)
 	for before := 0; before != len(all); {
 		before = len(all)
 		text := all
@@ -50,7 +51,12 @@ func clientScript() []byte {
 			return f
 		})
 	}
-	return indent.ReplaceAll(notes.ReplaceAll(all, nil), nil)
+	var small bytes.Buffer
+	wrapped := fmt.Appendf(nil, "const open = (() => {\n%s})();", all) // the minifier shortens only local names
+	if err := js.Minify(nil, &small, bytes.NewReader(wrapped), nil); err != nil {
+		panic(fmt.Sprintf("minify client.js: %v", err)) // a programmer's mistake, which every test of the page meets
+	}
+	return append(small.Bytes(), ";\nexport { open };\n"...)
 }
 
 // listPolicy is pagePolicy for the example. It is one file that people can copy, so its script stands in it, and this very script may

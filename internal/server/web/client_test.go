@@ -1,9 +1,14 @@
 package web
 
 import (
+	"bufio"
+	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
 
@@ -19,6 +24,38 @@ func TestClientScript(t *testing.T) {
 	if plain := ask(s, "GET", "/client.js", "").Body.String(); strings.Count(plain, "export") != 1 || strings.Contains(plain, "import ") || strings.Contains(plain, "/*") {
 		t.Errorf("it is not one module with one export:\n%s", plain)
 	}
+}
+
+// client.js refuses at the call what a node would refuse, so it repeats the node's limits.
+func TestClientLimits(t *testing.T) {
+	source := string(embedded(clientSource, "client/values.js"))
+	for name, n := range map[string]int{"maxEntries": document.MaxEntries, "maxContentBytes": document.MaxContent, "maxIdBytes": document.MaxID, "maxDepth": document.MaxDepth} {
+		if line := fmt.Sprintf("const %s = %d;", name, n); !strings.Contains(source, line) {
+			t.Errorf("values.js lacks %s", line)
+		}
+	}
+}
+
+// Pages may have cached a client.js that takes U+2028 and U+2029 for line ends, so events must escape them.
+func TestEventsEscapeLineSeparators(t *testing.T) {
+	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
+		c := p.dial()
+		defer c.Close()
+		go func() { _, _ = c.Write([]byte("GET /v1/documents/todo/a/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")) }()
+		a, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e := anEvent(client.DocumentWhole, 7)
+		e.Document.Entries = []document.Entry{{ID: "\u2029", Sig: "s", Body: []byte("{\"\u2028\":\"\\\\\u2028\"}")}}
+		h.last(t, 1).tell(e)
+		lines := bufio.NewScanner(a.Body)
+		for lines.Scan() && !strings.HasPrefix(lines.Text(), "data:") {
+		}
+		if want := `{"_id":"\u2029","_sig":"s","\u2028":"\\\u2028"}`; !strings.Contains(lines.Text(), want) {
+			t.Errorf("the event %q lacks %s", lines.Text(), want)
+		}
+	})
 }
 
 // The example runs its own script, and speaks with the nodes of its cluster alone.

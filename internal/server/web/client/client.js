@@ -8,6 +8,7 @@
 import { about, blank, discard, edit, shown, unsaved } from "./copy.js";
 import { behindAll, replay } from "./document.js";
 import { draw, Link, space } from "./link.js";
+import { checkRoom, copyMembers, deepFreeze, isId, makeEntry, maxIdBytes } from "./values.js";
 
 /** @typedef {import("./copy.js").Copy} Copy */
 /** @typedef {import("./copy.js").Loss} Loss */
@@ -18,6 +19,7 @@ import { draw, Link, space } from "./link.js";
 const links = new Map();
 /** Whether the browser was asked to keep what is not sent yet. */
 let asked = false;
+const kinds = /** @type {const} */ (["change", "state", "lost"]);
 
 /**
  * Opens a document, which is made by its first entry. A copy from an earlier visit is there at once, and without a connection.
@@ -27,8 +29,9 @@ let asked = false;
  * @returns {Promise<List>}
  */
 export async function open(name, { nodes = [new URL(import.meta.url).origin], token = "" } = {}) {
-  if (!/^[^/]+\/(?!\.\.?$)[^/]+$/.test(name)) {
-    throw new TypeError(`${JSON.stringify(name)} is not the name of a document; use NAMESPACE/ID, such as todo/groceries`);
+  // All documents of a page share one stream, which a node refuses if a single name is invalid.
+  if (!isId(/^[a-z][\w-]{0,63}\/(?!\.\.?$)([^/]+)$/i.exec(name)?.[1])) {
+    throw new TypeError(`${JSON.stringify(name)} is not the name of a document; use NAMESPACE/ID, such as todo/groceries, with an ID of up to ${maxIdBytes} bytes`);
   }
   const all = nodes.map((node) => new URL(node).href.replace(/\/+$/, ""));
   const key = JSON.stringify([all, token]);
@@ -39,8 +42,8 @@ export async function open(name, { nodes = [new URL(import.meta.url).origin], to
 
 /** A document as this page shows it, with everything that was done to it here. */
 class List extends EventTarget {
-  /** The entries in their order: `{_id, …}`. An entry that has not changed is the same object as before. @type {readonly Entry[]} */
-  entries = [];
+  /** The entries in their order: `{_id, …}`, deeply frozen. An entry that has not changed is the same object as before. @type {readonly Entry[]} */
+  entries = Object.freeze([]);
   /** @type {((event: Event) => void) | null} */
   onchange = null;
   /** Hears of `state`, `error` and `unsaved`. @type {((event: Event) => void) | null} */
@@ -71,6 +74,9 @@ class List extends EventTarget {
     this.#link = link;
     this.#copy = blank(name);
     this.#view = this.#copy.doc;
+    for (const kind of kinds) { // as listeners, so that a handler that throws does not suppress the other events
+      this.addEventListener(kind, (event) => this[`on${kind}`]?.(event));
+    }
   }
 
   /** The ids of the entries with edits that the cluster does not have yet. */
@@ -86,7 +92,7 @@ class List extends EventTarget {
   /** Why the cluster does not take the edits, or does not show the document. */
   get error() {
     const { error, barred } = this.#link;
-    return error || barred[space(this.name)] || (this.#copy.refused ?? "");
+    return error || barred[space(this.name)] || barred[this.name] || (this.#copy.refused ?? "");
   }
 
   /** @returns {"saved" | "saving" | "offline" | "refused"} */
@@ -109,13 +115,15 @@ class List extends EventTarget {
   }
 
   /**
-   * Adds an entry.
+   * Adds an entry. Like `set` and `put`, it throws if a value cannot be stored, and then changes nothing.
    * @param {object} members with an `_id`, if it shall have a certain one
    * @param {number | string} [at] its place, or the id of the entry before which it goes; without it, the end
    * @returns {string} its id
    */
   add(members, at) {
-    const entry = sign({ _id: draw(), ...members });
+    const { _id = draw(), ...body } = copyMembers(members);
+    const entry = makeEntry({ _id, ...body }, draw());
+    checkRoom(this.entries, entry);
     const [index, ...after] = place(this.entries, at);
     this.#do(["+", index, entry, ...after]);
     return entry._id;
@@ -129,9 +137,10 @@ class List extends EventTarget {
    */
   set(which, members) {
     const [id, seen] = typeof which === "string" ? [which] : [which._id, which._sig];
+    const changed = copyMembers(members);
     const old = this.get(id);
     if (old) {
-      this.#change(old, { ...old, ...members, _id: id }, seen);
+      this.#change(old, { ...old, ...changed, _id: id }, seen);
     }
     return Boolean(old);
   }
@@ -141,22 +150,25 @@ class List extends EventTarget {
    * @param {{_id: string}} entry
    */
   put(entry) {
-    const old = this.get(entry._id);
+    const members = copyMembers(entry);
+    const old = this.get(members._id);
     if (old) {
-      this.#change(old, entry);
+      this.#change(old, members);
     } else {
-      this.add(entry);
+      this.add(members);
     }
   }
 
   /**
    * @param {Entry} old
-   * @param {object} entry
+   * @param {object} members
    * @param {string} [seen]
    */
-  #change(old, entry, seen = old._sig) {
-    if (JSON.stringify({ ...entry, _sig: old._sig }) !== JSON.stringify(old)) {
-      this.#do(["M", sign(entry), seen]);
+  #change(old, members, seen) {
+    const entry = makeEntry(members, draw());
+    if (!sameJSON({ ...entry, _sig: old._sig }, old)) {
+      checkRoom(this.entries, entry);
+      this.#do(["M", entry, isId(seen) ? seen : old._sig]);
     }
   }
 
@@ -237,11 +249,11 @@ class List extends EventTarget {
         old ??= new Map(before.map((x) => [x._id, x]));
         was = /** @type {Entry} */ (old.get(e._id));
       }
-      return was?._sig === e._sig ? was : Object.freeze(e);
+      return was === e || (was?._sig === e._sig && sameJSON(was, e)) ? was : deepFreeze(e); // other programs may reuse a sig
     });
     this.#view = { ...view, entries };
     if (entries.length !== before.length || entries.some((e, i) => e !== before[i])) {
-      this.entries = entries;
+      this.entries = Object.freeze(entries);
     }
     this.#tell();
   }
@@ -267,11 +279,9 @@ class List extends EventTarget {
       }
       const before = this.#told;
       const now = (this.#told = this.#now());
-      for (const kind of /** @type {const} */ (["change", "state", "lost"])) {
+      for (const kind of kinds) {
         if (now[kind] !== before[kind]) {
-          const event = new Event(kind);
-          this[`on${kind}`]?.(event);
-          this.dispatchEvent(event);
+          this.dispatchEvent(new Event(kind));
         }
       }
       if (this.state === "offline" && this.unsaved.length && !asked) {
@@ -283,12 +293,11 @@ class List extends EventTarget {
 }
 
 /**
- * An entry as it travels, which is JSON, with a new sig.
- * @param {object} members
- * @returns {Entry}
+ * @param {object} a
+ * @param {object} b
  */
-function sign(members) {
-  return JSON.parse(JSON.stringify({ ...members, _sig: draw() }));
+function sameJSON(a, b) {
+  return JSON.stringify(a) === JSON.stringify(b);
 }
 
 /**

@@ -102,13 +102,23 @@ export function edit(copy, changes, now = 0) {
     const old = next[i];
     if (c[0] === "M" && old?.[0] === "M") {
       next[i] = ["M", c[1], old[2]];
-    } else if (c[0] === "M" && old?.[0] === "+" && !copy.doc.entries.some((e) => e._id === about(c))) {
+    } else if (c[0] === "M" && old?.[0] === "+" && !isTaken(copy, next.slice(0, i), about(c))) {
       next[i] = /** @type {any} */ (old.with(2, c[1]));
     } else {
       next.push(c);
     }
   }
   return { ...rest, next, since: copy.next.length ? copy.since : now };
+}
+
+/**
+ * Whether an entry with this id may exist already. A node drops an insertion of such an id, and with it all that was merged into it.
+ * @param {Copy} copy
+ * @param {Change[]} earlier changes that are not sent yet
+ * @param {string} id
+ */
+function isTaken({ doc, sent }, earlier, id) {
+  return doc.entries.some((e) => e._id === id) || [...(sent?.changes ?? []), ...earlier].some((c) => about(c) === id);
 }
 
 /**

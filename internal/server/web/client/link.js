@@ -3,6 +3,7 @@
 
 import { answered, blank, gone, heard, refuse, take, unsaved } from "./copy.js";
 import { hash } from "./document.js";
+import { EventParser } from "./events.js";
 import { Keeper } from "./keeper.js";
 
 /** @typedef {import("./copy.js").Copy} Copy */
@@ -49,8 +50,8 @@ export class Link {
   /** What all tabs know: whether the cluster answers, and what it has against this page. */
   online = true;
   error = "";
-  /** Why the documents of a namespace cannot be seen. @type {{[namespace: string]: string}} */
-  barred = {};
+  /** Why a namespace or a document cannot be seen. It has no prototype: "constructor" is a valid name. @type {{[name: string]: string}} */
+  barred = Object.create(null);
   /** When the tab that leads was heard last. */
   heard = 0;
   /** @type {{cluster: string, origins: string[]}} */
@@ -178,25 +179,20 @@ export class Link {
         documents.push(copy.stale ? [name] : [name, ...has]);
       }
       const body = await this.watch(documents, signal);
-      const reader = /** @type {ReadableStream<BufferSource>} */ (body).pipeThrough(new TextDecoderStream()).getReader();
+      const reader = /** @type {ReadableStream<Uint8Array>} */ (body).getReader();
       this.connected = true;
       this.say(true);
       begun();
       this.watched.forEach((name) => this.send(name));
-      for (let rest = ""; ; ) {
+      for (const parser = new EventParser(); ; ) {
         const { done, value } = await reader.read();
         clearTimeout(timer);
         timer = setTimeout(() => quiet.abort(), silence);
         if (done) {
           throw new Error("the stream has ended");
         }
-        const events = (rest + value).split("\n\n");
-        rest = /** @type {string} */ (events.pop());
-        for (const event of events) {
-          const [, kind, data] = /^event: (.*)\n(?:.*\n)*?data: (.*)$/m.exec(event) ?? [];
-          if (kind) {
-            await this.hear(kind, JSON.parse(data));
-          }
+        for (const { kind, data } of parser.push(value)) {
+          await this.hear(kind, data);
         }
         this.say(this.online);
       }
@@ -212,7 +208,7 @@ export class Link {
    */
   async watch(documents, signal) {
     /** @type {Link["barred"]} */
-    const barred = {};
+    const barred = Object.create(null);
     for (;;) {
       try {
         const { body } = await this.ask("POST", "v1/watch", { documents: documents.filter(([name]) => !barred[space(name)]) }, signal);
@@ -259,19 +255,34 @@ export class Link {
   }
 
   /**
+   * Applies an event. One that cannot be applied becomes the error of its document, and the stream goes on for the others.
    * @param {string} kind
-   * @param {any} data
+   * @param {string} text
    */
-  async hear(kind, data) {
+  async hear(kind, text) {
     if (kind === "state") {
+      const data = JSON.parse(text);
       const [node] = this.nodes;
       if (!data.fresh && this.nodes.length > 1 && Date.now() - (this.left.get(node) ?? 0) > cutOff) {
         this.left.set(node, Date.now());
         throw new Error("the node does not reach the others");
       }
       this.say(data.fresh);
-    } else if (data.name) {
-      await this.update(data.name, (copy) => heard(copy, kind, data));
+      return;
+    }
+    try {
+      const data = JSON.parse(text);
+      if (data.name) {
+        const { stale } = await this.update(data.name, (copy) => heard(copy, kind, data));
+        if (!stale) {
+          delete this.barred[data.name];
+        }
+      }
+    } catch (error) {
+      const [, quoted] = /^\{"name":("(?:[^"\\]|\\.)*")/.exec(text) ?? []; // nodes write the name first
+      if (quoted) {
+        this.barred[JSON.parse(quoted)] = `cannot read an update of this document: ${error}`;
+      }
     }
   }
 
@@ -349,7 +360,7 @@ export class Link {
       this.say(this.online, this.error);
     } else if (!this.leads) {
       this.heard = Date.now();
-      this.barred = barred;
+      this.barred = Object.assign(Object.create(null), barred);
       this.say(online, error);
     }
   }

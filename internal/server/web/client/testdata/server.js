@@ -192,7 +192,7 @@ export class Cluster {
    */
   async answer(q, a, node) {
     let text = "";
-    for await (const part of q) {
+    for await (const part of q.setEncoding("utf8")) {
       text += part;
     }
     const path = String(q.url);
