@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -274,10 +273,10 @@ func because(ctx context.Context, err error) error {
 
 // events reads a stream of events until its end. alive is called whenever something comes.
 func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
-	lines := bufio.NewReaderSize(r, 64<<10)
+	lines := lineReader{r: bufio.NewReaderSize(r, 64<<10)}
 	kind, data := "", []byte(nil)
 	for first := true; ; first = false {
-		line, err := readLine(lines)
+		line, err := lines.next()
 		if err == io.EOF {
 			return nil
 		} else if err != nil {
@@ -316,20 +315,56 @@ func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error
 	}
 }
 
-// readLine reads a line without its end. It is the caller's.
-func readLine(r *bufio.Reader) (line []byte, err error) {
+// lineReader reads the lines of an event stream, which end at CR, LF or CRLF.
+type lineReader struct {
+	r       *bufio.Reader
+	afterCR bool // an LF that follows belongs to the previous line; waiting for it would delay the event
+}
+
+// next returns a line without its end. The caller may keep it.
+func (l *lineReader) next() (line []byte, err error) {
 	for {
-		part, err := r.ReadSlice('\n')
-		line = append(line, part...)
-		switch {
-		case len(line) > mostLine:
-			return nil, message.Errorf(message.Unavailable, "a line of the stream has more than %d bytes", mostLine)
-		case err == nil:
-			return bytes.TrimSuffix(line[:len(line)-1], []byte("\r")), nil
-		case !errors.Is(err, bufio.ErrBufferFull):
+		if _, err := l.r.Peek(1); err != nil {
 			return nil, err
 		}
+		part, _ := l.r.Peek(l.r.Buffered())
+		skip := l.afterCR && part[0] == '\n'
+		if l.afterCR = false; skip {
+			_, _ = l.r.Discard(1)
+			continue
+		}
+		end := bytes.IndexAny(part, "\r\n")
+		if end >= 0 {
+			l.afterCR, part = part[end] == '\r', part[:end]
+		}
+		if line = append(line, part...); len(line) > mostLine {
+			return nil, message.Errorf(message.Unavailable, "a line of the stream has more than %d bytes", mostLine)
+		}
+		if end >= 0 {
+			_, _ = l.r.Discard(end + 1)
+			return line, nil
+		}
+		_, _ = l.r.Discard(len(part))
 	}
+}
+
+// changeList and parsedDocument are read by the document parser with its limits, which package json alone would not apply.
+type (
+	changeList     []client.DocumentChange
+	parsedDocument client.Document
+)
+
+func (l *changeList) UnmarshalJSON(b []byte) (err error) {
+	*l, err = document.ParseChanges(b)
+	return err
+}
+
+func (d *parsedDocument) UnmarshalJSON(b []byte) error {
+	x, err := document.Parse(b)
+	if err == nil {
+		*d = parsedDocument(*x)
+	}
+	return err
 }
 
 func event(kind string, data []byte) (client.DocumentEvent, error) {
@@ -337,13 +372,13 @@ func event(kind string, data []byte) (client.DocumentEvent, error) {
 		Name, Hash string
 		Rev, From  uint64 `json:",string"`
 		Edits      []string
-		Changes    []client.DocumentChange
-		Document   *client.Document
+		Changes    changeList
+		Document   *parsedDocument
 		Fresh      bool
 		SinceMS    int64 `json:"since_ms"`
 	}
 	if err := json.Unmarshal(data, &x); err != nil {
 		return client.DocumentEvent{}, message.Errorf(message.Unavailable, "an event of the stream cannot be read: %s", err)
 	}
-	return client.DocumentEvent{Name: x.Name, Kind: kind, Rev: x.Rev, From: x.From, Hash: x.Hash, Edits: x.Edits, Changes: x.Changes, Document: x.Document, Fresh: x.Fresh, SinceMS: x.SinceMS}, nil
+	return client.DocumentEvent{Name: x.Name, Kind: kind, Rev: x.Rev, From: x.From, Hash: x.Hash, Edits: x.Edits, Changes: x.Changes, Document: (*client.Document)(x.Document), Fresh: x.Fresh, SinceMS: x.SinceMS}, nil
 }

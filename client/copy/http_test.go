@@ -50,7 +50,7 @@ func TestEvents(t *testing.T) {
 	if err != nil || len(want) != 4 || !strings.Contains(want[0], `"milk"`) || !strings.Contains(want[1], "from 7") || !strings.HasPrefix(want[3], "state") || !strings.Contains(want[3], "since 812") {
 		t.Fatalf("%q: %v", want, err)
 	}
-	for _, same := range []string{"\ufeff" + story, strings.ReplaceAll(story, "\n", "\r\n"), strings.ReplaceAll(story, ": ", ":"), story + "event: gone\ndata: {"} {
+	for _, same := range []string{"\ufeff" + story, strings.ReplaceAll(story, "\n", "\r\n"), strings.ReplaceAll(story, "\n", "\r"), strings.ReplaceAll(story, ": ", ":"), story + "event: gone\ndata: {"} {
 		if got, err := heardFrom(strings.NewReader(same)); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%.40q: %q, %v", same, got, err)
 		}
@@ -59,6 +59,27 @@ func TestEvents(t *testing.T) {
 		if got, err := heardFrom(strings.NewReader(wrong)); err == nil || len(got) > 0 {
 			t.Errorf("%.40q is read as %q", wrong, got)
 		}
+	}
+}
+
+// The limits of documents apply while an event is parsed, so that an upstream cannot make a copy hold more.
+func TestEventsPastTheLimits(t *testing.T) {
+	for _, data := range []string{
+		`{"document":{"entries":[{}` + strings.Repeat(",{}", document.MaxEntries) + `]}}`,
+		`{"changes":[["-","x"]` + strings.Repeat(`,["-","x"]`, document.MaxChangeList) + `]}`,
+	} {
+		if _, err := heardFrom(strings.NewReader("event: document\ndata: " + data + "\n\n")); err == nil || !strings.Contains(err.Error(), "one too many") {
+			t.Errorf("%.40s: %v", data, err)
+		}
+	}
+}
+
+// Characters that end a line elsewhere are data in an event stream.
+func TestEventsKeepUnicodeLineSeparators(t *testing.T) {
+	const text = "a\u2028b\u2029c\u0085d\ufeffe\u00a0😀"
+	got, err := heardFrom(iotest.OneByteReader(strings.NewReader(strings.Replace(story, "milk", text, 1))))
+	if err != nil || len(got) != 4 || !strings.Contains(got[0], `"`+text+`"`) {
+		t.Errorf("%q, %v", got, err)
 	}
 }
 
@@ -100,6 +121,7 @@ func FuzzEvents(f *testing.F) {
 		same("byte by byte", iotest.OneByteReader(bytes.NewReader(b)))
 		if !bytes.Contains(b, []byte("\r")) {
 			same("with CRLF", bytes.NewReader(bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n"))))
+			same("with CR", iotest.HalfReader(bytes.NewReader(bytes.ReplaceAll(b, []byte("\n"), []byte("\r")))))
 		}
 	})
 }
