@@ -30,7 +30,7 @@ func (n *Node) openWeb() (err error) {
 	n.web, err = web.New(web.Config{
 		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.missing, Thin: n.thin, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
-		DropReply: n.dropsReply,
+		PublicURLs: n.cfg.PublicURLs, DropReply: n.dropsReply,
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("an HTTP request failed", "error", err, "stack", string(stack))
 		},

@@ -20,6 +20,7 @@ contents:
   - {src: "dist/files/share/zsh/site-functions/_dmalloc", dst: /usr/share/zsh/vendor-completions/_dmalloc, packager: deb}
   - {src: "dist/files/share/zsh/site-functions/_dmalloc", dst: /usr/share/zsh/site-functions/_dmalloc, packager: rpm}
   - {src: "dist/files/share/dmalloc/grafana.json", dst: /usr/share/dmalloc/grafana.json}
+  - {src: "dist/files/share/dmalloc/nginx.conf", dst: /usr/share/dmalloc/nginx.conf}
   - {src: "dist/files/lib/systemd/system/dmalloc.service", dst: /usr/lib/systemd/system/dmalloc.service}
   - {src: "dist/files/etc/dmalloc/node.conf", dst: /etc/dmalloc/node.conf, type: config|noreplace}
 scripts:

@@ -14,14 +14,26 @@ import (
 	"dmalloc/message"
 )
 
-// sameSite refuses what a page of another site makes its visitor's browser send (WEB5). A browser says in Origin
-// where a request comes from. A page whose name was made to point here afterwards (DNS rebinding) has an Origin
-// that fits, but its own name in Host. Nobody can point an IP address elsewhere, so those are always taken.
+var (
+	// corsRequestHeaders are the request headers that the routes for documents read, also those that they only refuse: a page
+	// can read the reason for a refusal, but not that for a failed preflight request.
+	corsRequestHeaders = strings.Join(slices.Concat(
+		[]string{"Authorization", "Cache-Control", "Content-Encoding", "Content-Range", "Content-Type", "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader},
+		conditions, digests, overrides), ", ")
+	// corsResponseHeaders are the response headers of those routes that a browser hides from other sites by default.
+	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", revHeader, receiptHeader, "WWW-Authenticate"}, ", ")
+)
+
+// sameSite refuses requests that a page of another site makes its visitor's browser send (WEB5). Origin names the site of the
+// page. After DNS rebinding, Origin matches Host, but Host is the attacker's name. IP addresses cannot be rebound, so they are
+// always accepted.
 //
-// Pages of Config.Origins and of the cluster's other nodes may use the routes for documents, and read the answers.
+// Pages of Config.PublicURLs are the cluster's own, whatever Host a proxy sends. Pages of Config.Origins and of the cluster's
+// other nodes may use the routes for documents, and read the responses. Forwarded and X-Forwarded-* are not trusted.
 func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
-	if r.Host != "" && !s.knownHost(r.Host) {
-		return message.Errorf(message.Forbidden, "the request names the host %s, and this node does not have that name; use its IP address, or start the node with that name", message.Quote(r.Host))
+	direct := r.Host == "" || s.knownHost(r.Host)
+	if !direct && !s.publicHost(r.Host) {
+		return message.Errorf(message.Forbidden, "the request names the host %s, and this node does not have that name; use its IP address, or start dmalloc with `--public-url` and the URL at which clients reach it", message.Quote(r.Host))
 	}
 	if rt.foreign() {
 		a.Header().Add("Vary", "Origin")
@@ -29,22 +41,31 @@ func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
 	for _, origin := range r.Header.Values("Origin") {
 		u, err := url.Parse(origin)
 		switch {
-		case err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
+		case direct && err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
 		case !s.allows(r, origin):
-			return message.Errorf(message.Forbidden, "the request comes from a web page of %s, and this is %s; pages of other sites may not use the heap", message.Quote(origin), message.Quote(r.Host))
-		case !rt.foreign():
-			return message.Errorf(message.Forbidden, "the request comes from a web page of %s; pages of that site may use documents, and nothing else", message.Quote(origin))
-		default:
+			return message.Errorf(message.Forbidden, "the request comes from a web page of %s, and this is %s; pages of other sites may not use the heap; if a proxy serves this cluster there, start dmalloc with `--public-url`; to let another site use documents, with `--allow-origin`", message.Quote(origin), message.Quote(r.Host))
+		case rt.foreign():
 			a.Header().Set("Access-Control-Allow-Origin", origin)
-			a.Header().Set("Access-Control-Expose-Headers", "ETag, Location, Retry-After, Rev")
+			a.Header().Set("Access-Control-Expose-Headers", corsResponseHeaders)
+		case !slices.Contains(s.cfg.PublicURLs, origin):
+			return message.Errorf(message.Forbidden, "the request comes from a web page of %s; pages of that site may use documents, and nothing else", message.Quote(origin))
 		}
 	}
 	return nil
 }
 
+// publicHost reports whether a Host header names one of Config.PublicURLs. The port is ignored, because proxies often drop it.
+func (s *Server) publicHost(host string) bool {
+	name := strings.TrimSuffix(hostname(host), ".")
+	return slices.ContainsFunc(s.cfg.PublicURLs, func(public string) bool {
+		_, authority, _ := strings.Cut(public, "://")
+		return strings.EqualFold(strings.TrimSuffix(hostname(authority), "."), name)
+	})
+}
+
 // allows says whether pages of an origin may use documents.
 func (s *Server) allows(r *http.Request, origin string) bool {
-	return slices.Contains(s.origins, origin) || s.peer(r, origin)
+	return slices.Contains(s.origins, origin) || slices.Contains(s.cfg.PublicURLs, origin) || s.peer(r, origin)
 }
 
 // asks says whether a browser asks for permission to send a request for a page of another site, and with which method.
@@ -60,7 +81,7 @@ func (s *Server) asks(r *http.Request) (method string, asks bool) {
 func (s *Server) permit(a *answer, method string) error {
 	h := a.Header()
 	h.Set("Access-Control-Allow-Methods", method)
-	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match")
+	h.Set("Access-Control-Allow-Headers", corsRequestHeaders)
 	h.Set("Access-Control-Max-Age", "600") // seconds
 	a.WriteHeader(http.StatusNoContent)
 	return nil

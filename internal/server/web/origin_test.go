@@ -1,9 +1,11 @@
 package web
 
 import (
+	"maps"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -76,6 +78,62 @@ func TestOrigins(t *testing.T) {
 		if varies := w.Header().Get("Vary") == "Origin"; x.origin != "" && !varies {
 			t.Errorf("%s %s with %q does not say that its answer depends on the origin", x.method, x.path, x.headers)
 		}
+	}
+}
+
+// A proxy may pass the public host on, with or without its port, or replace it with the node's address.
+func TestPublicURLs(t *testing.T) {
+	const public, second = "https://proxy.example:8443", "https://n1.example"
+	s, _ := newServer(t, func(c *Config) { c.PublicURLs = []string{"https://Proxy.Example:8443/", second} })
+	documentRows(s)
+	s.peers.keep(&message.Directory{Nodes: []message.Node{{ID: 2, HTTP: "127.0.0.1:8000"}}})
+	for _, host := range []string{"proxy.example", "PROXY.example.:8443", "127.0.0.1:8000"} {
+		for origin, want := range map[string]int{public: 200, second: 200, "http://proxy.example": 403, "http://proxy.example:8443": 403, "https://proxy.example": 403, "https://evil.example": 403, "null": 403} {
+			for _, path := range []string{"/v1/nodes", "/v1/documents/todo/a"} {
+				w := ask(s, "GET", path, "", "Host: "+host, "Origin: "+origin)
+				readable := w.Header().Get("Access-Control-Allow-Origin") == origin
+				if w.Code != want || readable != (want == 200 && path != "/v1/nodes") {
+					t.Errorf("%s at %s from %s: %d, %v: %s", path, host, origin, w.Code, w.Header(), w.Body)
+				}
+			}
+		}
+		if w := ask(s, "GET", "/v1/origins", "", "Host: "+host); !strings.Contains(w.Body.String(), `"origins":["`+public+`","`+second+`"]`) {
+			t.Errorf("a page at %s is told %s", host, w.Body)
+		}
+	}
+	w := ask(s, "GET", "/v1/nodes", "", "Host: proxy.example.evil", "X-Forwarded-Host: proxy.example")
+	if w.Code != 403 || !strings.Contains(w.Body.String(), "--public-url") {
+		t.Errorf("another host: %d %s", w.Code, w.Body)
+	}
+}
+
+// A page of an allowed site can send each header that the routes for documents read, and read each one that they return.
+func TestCORSHeaders(t *testing.T) {
+	const origin = "Origin: https://app.example"
+	s, _ := newServer(t, func(c *Config) { c.Origins, c.Tokens = []string{"https://app.example"}, [][]byte{digest("all")} })
+	documentRows(s)
+	lists := func(list, name string) bool {
+		return slices.ContainsFunc(strings.Split(list, ", "), func(x string) bool { return strings.EqualFold(x, name) })
+	}
+	allowed := ask(s, "OPTIONS", "/v1/documents/todo/a/watch", "", origin, "Access-Control-Request-Method: GET").Header().Get("Access-Control-Allow-Headers")
+	for _, name := range []string{"Authorization", "Content-Type", "Content-Digest", "Idempotency-Key", "If-Match", "If-None-Match", "Last-Event-ID", "Receipt"} {
+		if !lists(allowed, name) {
+			t.Errorf("%s is not among the allowed headers: %s", name, allowed)
+		}
+	}
+	const forBrowsers = "Access-Control-Allow-Origin, Access-Control-Expose-Headers, Cache-Control, Content-Length, Content-Type, Vary, X-Content-Type-Options"
+	for _, token := range []string{"all", "wrong"} {
+		for _, request := range [][3]string{{"GET", "/v1/documents/todo/a", ""}, {"POST", "/v1/documents/todo", "[]"}} {
+			h := ask(s, request[0], request[1], request[2], origin, "Authorization: Bearer "+token).Header()
+			for _, name := range append(slices.Collect(maps.Keys(h)), "Receipt", "Retry-After") {
+				if !lists(forBrowsers+", "+h.Get("Access-Control-Expose-Headers"), name) {
+					t.Errorf("%q: the page cannot read %s", request, name)
+				}
+			}
+		}
+	}
+	if vary := ask(s, "GET", "/client.js", "", origin).Header().Values("Vary"); !slices.Contains(vary, "Origin") {
+		t.Errorf("a cache may give one site's /client.js to another: Vary is %q", vary)
 	}
 }
 

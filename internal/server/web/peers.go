@@ -65,11 +65,15 @@ type nodeOrigins struct {
 
 func (c *call) origins() error { return c.json(http.StatusOK, c.nodeOrigins()) }
 
-// nodeOrigins says where the nodes are for a browser that has found this one.
+// nodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
+// address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
 func (c *call) nodeOrigins() nodeOrigins {
-	out := nodeOrigins{Origins: []string{}}
+	out := nodeOrigins{Origins: append([]string{}, c.s.cfg.PublicURLs...)}
 	if d := c.s.peersNow(c.r.Context()); d != nil {
 		out.Cluster = d.Settings.Cluster
+		if len(out.Origins) > 0 {
+			return out
+		}
 		for _, n := range d.Present() {
 			if a := address(d, n, c.s.cfg.Node, hostname(c.r.Host)); a != "" {
 				out.Origins = append(out.Origins, scheme(c.r)+"://"+a)

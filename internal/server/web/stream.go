@@ -26,6 +26,7 @@ type stream struct {
 func (c *call) events() (*stream, error) {
 	_ = c.answer.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
 	c.answer.Header().Set("Content-Type", eventStream)
+	c.answer.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
 	s := &stream{c.answer, time.NewTimer(keepAlive)}
 	return s, s.send([]byte("retry: 1000\n\n"))
 }

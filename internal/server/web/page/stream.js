@@ -71,7 +71,9 @@ export async function ask(token, method, path, body, signal) {
   try {
     said = JSON.parse(text).error.message;
   } catch {
-    // Not the heap's own answer: something between it and the page has spoken.
+    if (said.startsWith("<")) { // a proxy's error page
+      said = `a proxy answers ${answer.status} in place of the node`;
+    }
   }
   throw new Refusal(answer.status, said || `the answer is ${answer.status}`);
 }
@@ -107,13 +109,15 @@ export async function watch(token, signal, take, patience) {
 }
 
 /**
- * The addresses under which the other nodes' pages are, those that were alive first.
+ * The addresses under which the other nodes' pages are, those that were alive first. There are none if this page's port is not
+ * a node's: it came through a proxy or a tunnel then, and the nodes' addresses mean something else on this machine.
  * @param {State | undefined} state
  * @param {{protocol: string, host: string, hostname: string}} here
  * @returns {{node: number, origin: string}[]}
  */
 export function others(state, here) {
-  return (state?.nodes ?? [])
+  const own = here.host.slice(here.hostname.length) || (here.protocol === "https:" ? ":443" : ":80");
+  return (state?.nodes.some((n) => n.http?.endsWith(own)) ? state.nodes : [])
     .filter((n) => n.http && n.state !== "dead" && n.state !== "paused")
     .map((n) => {
       const port = String(n.http).replace(/^.*:/, "");

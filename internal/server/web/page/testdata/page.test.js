@@ -107,6 +107,7 @@ test("another node's page is looked for where it can be", () => {
   const here = { protocol: "http:", host: "127.0.0.1:8000", hostname: "127.0.0.1" };
   assert.deepEqual(others(state, here).map((n) => n.origin), ["http://127.0.0.1:8003", "http://[::1]:8005", "http://127.0.0.1:8002"]);
   assert.deepEqual(others(undefined, here), []);
+  assert.deepEqual(others(state, { protocol: "https:", host: "heap.example", hostname: "heap.example" }), [], "behind a proxy");
 });
 
 test("every node has a place of its own, inside the figure", () => {
