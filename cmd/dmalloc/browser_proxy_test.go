@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/cdproto/security"
@@ -29,6 +30,9 @@ func TestBrowserBehindNginx(t *testing.T) {
 	a.add(pasted)
 	b.shows("Saved", pasted)
 	page.quiet(false)
+	p.send(200, "PATCH", "/v1/documents/lists/groceries", `{"changes":[["+",1,{"_id":"odd","text":{"toString":1}}]]}`)
+	a.shows("Saved", pasted, `{"toString":1}`)
+	p.send(200, "PATCH", "/v1/documents/lists/groceries", `{"changes":[["-","odd"]]}`)
 
 	l.must("kill 0")
 	b.add("milk")
@@ -37,6 +41,8 @@ func TestBrowserBehindNginx(t *testing.T) {
 	if origin := eval[string](page, "location.origin"); origin != p.url {
 		t.Errorf("the page went to %s", origin)
 	}
+	b.add(strings.Repeat("x", 1<<20))
+	b.shows("the document would have", pasted, "milk")
 	if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
 		for name, w := range map[string]*tab{"proxy-page.png": page, "proxy-list.png": a} {
 			png, err := chromedp.Run(w.ctx, chromedp.FullScreenshot(100))
