@@ -2,6 +2,7 @@ package document
 
 import (
 	"bytes"
+	"encoding/json"
 	"reflect"
 	"testing"
 )
@@ -87,6 +88,23 @@ func FuzzMerge(f *testing.F) {
 		}
 		if s, err := ParseStored(next); err != nil || Hash(&s.Document) != r.Hash {
 			t.Fatalf("%q and %q make %q: %v", stored, edit, next, err)
+		}
+	})
+}
+
+// The tools find their input inside an answer without parsing the rest, which must not trip over any valid JSON.
+func FuzzTools(f *testing.F) {
+	f.Add([]byte(`{"ok":[true,"\"]"],"document":{"_id":"p","__index":{"a\\":0},"entries":[{"_id":"a","_sig":"1","x":{"b":1,"a":2}}]}}`), []byte(`{"__changes":[],"changes":[["+",0,{"_id":"b"}],[">",1,"b"]]}`))
+	f.Add([]byte(` {} `), []byte(`7`))
+	f.Fuzz(func(t *testing.T, a, b []byte) {
+		for _, tool := range Tools() {
+			in := map[string]Input{tool.Takes[0]: {Text: a}}
+			if len(tool.Takes) > 1 && tool.Takes[1] != "id" {
+				in[tool.Takes[1]] = Input{Text: b}
+			}
+			if out, err := tool.Run(in, func() string { return "id" }); err == nil && !json.Valid(out) {
+				t.Fatalf("%s of %q and %q gives %q", tool.Name, a, b, out)
+			}
 		}
 	})
 }
