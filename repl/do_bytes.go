@@ -232,14 +232,7 @@ func (s *Shell) readEncoded(c *call, a message.Addr, size uint64) (result, error
 		sp.close()
 		return result{}, err
 	}
-	r := result{fields: []field{{"address", a}, {"size", size}, {"data", sp}}}
-	if s.output == "csv" { // base64 needs no quotes but those it has
-		_, _ = fmt.Fprintf(s.con, "address,size,data\n%s,%d,", a, size)
-		err = sp.writeTo(s.con)
-		_, _ = io.WriteString(s.con, "\n")
-		r.printed = true
-	}
-	return r, err
+	return result{fields: []field{{"address", a}, {"size", size}, {"data", sp}}}, nil
 }
 
 // readFile reads from the address to the end of the allocation, or SIZE bytes, into a file.

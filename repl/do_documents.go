@@ -368,6 +368,7 @@ func (s *Shell) readDocument(c *call) (result, error) {
 	}
 	r := result{fields: append(fields, field{"document", d}), note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
 	r.columns, r.rows = documentRows(d)
+	r.styled = true
 	r.text, err = s.showDocument(d)
 	return r, err
 }

@@ -124,6 +124,8 @@ func (s *Shell) watchFor(c *call, names []string, length time.Duration) (result,
 		text := v.words(&e)
 		if s.output == "json" {
 			text = string(documentLine(&e))
+		} else if s.output == "csv" {
+			text = csvCell(text)
 		}
 		if text != "" {
 			_, _ = s.con.Write([]byte(text + "\n"))

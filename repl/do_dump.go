@@ -2,7 +2,6 @@ package repl
 
 import (
 	"encoding/base64"
-	"encoding/csv"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -130,7 +129,7 @@ const dumpHeader = "address,size,offset,hex,text\n"
 
 // dumpCSV writes a row for each 16 bytes: a row has no bound that a spreadsheet likes otherwise.
 func (s *Shell) dumpCSV(c *call, x message.Allocation) error {
-	w := csv.NewWriter(s.con)
+	w := newCSVWriter(s.con)
 	offset := 0
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
 	err := s.pieces(c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
@@ -141,16 +140,15 @@ func (s *Shell) dumpCSV(c *call, x message.Allocation) error {
 			if text := string(part); printable(text, false) {
 				row[4] = text
 			}
-			if err := w.Write(row); err != nil {
+			if err := w.row(row...); err != nil {
 				return err
 			}
 			offset += len(part)
 		}
 		return nil
 	})
-	w.Flush()
-	if err == nil {
-		err = w.Error()
+	if flushed := w.Flush(); err == nil {
+		err = flushed
 	}
 	return err
 }

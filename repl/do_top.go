@@ -80,7 +80,7 @@ func onePicture(p client.Picture, width int, colour bool) string {
 
 // pictured is the answer of `top --once`. In JSON it has the fields of the state.
 func pictured(p client.Picture, width int, colour bool) result {
-	r := result{text: onePicture(p, width, colour), columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
+	r := result{text: onePicture(p, width, colour), styled: colour, columns: []string{"what", "id", "state", "leader", "term", "used", "ops", "p99_us", "why"},
 		rows: [][]string{{"cluster", p.Cluster, string(p.State), "", "", "", plain(p.Ops), plain(p.P99US), p.Verdict}}}
 	for _, n := range p.Nodes {
 		r.rows = append(r.rows, []string{"node", n.ID.String(), n.State, "", "", plain(n.Memory), plain(n.Ops), plain(n.P99US), n.KillCosts})

@@ -396,7 +396,7 @@ func (s *Shell) printTable(r result) error {
 	case r.printed:
 		return nil
 	case r.text != "":
-		_, err := io.WriteString(s.con, r.text)
+		_, err := io.WriteString(s.con, r.shownText())
 		return err
 	case len(r.rows) > 0:
 		for _, row := range r.rows {
