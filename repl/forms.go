@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"time"
 
 	"dmalloc/message"
@@ -245,9 +246,16 @@ func allowed(forms []string) []string {
 	return out
 }
 
+// verbTable is verbs(), built once for find. An initializer would be a cycle, because commands call find.
+var verbTable struct {
+	once sync.Once
+	all  []verb
+}
+
 // find takes a name, an alias, or the beginning of exactly one name of more than one letter.
 func find(name string) (*verb, error) {
-	all := verbs()
+	verbTable.once.Do(func() { verbTable.all = verbs() })
+	all := verbTable.all
 	var begin []string
 	for i := range all {
 		v := &all[i]

@@ -42,9 +42,9 @@ func Run(ctx context.Context, o Options) error {
 		wait.Go(func() {
 			defer func() {
 				if r := recover(); r != nil {
-					// The process may be the launcher's, so only the view ends. Kill restores the terminal.
+					// The process may be the launcher's, so only the view ends. It restores the terminal as it does.
 					panicked.CompareAndSwap(nil, &r)
-					p.Kill()
+					cancel()
 				}
 			}()
 			work()

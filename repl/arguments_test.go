@@ -1,0 +1,174 @@
+package repl
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func writeFiles(t *testing.T, files map[string]string) {
+	t.Helper()
+	for name, data := range files {
+		if err := os.WriteFile(name, []byte(data), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestTableArguments(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("HOME", ".")
+	writeFiles(t, map[string]string{"my file.json": "1", "plain.json": "2", "123": "3", "{}": "4", "bad.json": "{\n  \"a\": 1,\n}"})
+	for _, c := range []struct{ line, calls, says string }{
+		// A file or JSON.
+		{`kv put t k "my file.json"`, "load|t|k|1", "note: stored the contents of the file"},
+		{`kv put t k 'my file.json' --if 3`, "load|t|k|1|if 3", ""},
+		{`kv put t k “my file.json”`, "load|t|k|1", ""},
+		{`kv put t k plain.json # a comment`, "load|t|k|2", ""},
+		{`kv put t k ~/plain.json`, "load|t|k|2", ""},
+		{`kv put ints k "plain.json"`, "load|ints|k|2", ""},
+		{`kv put files "my file.json"`, "load|files||1", ""},
+		{`kv put t k "plain.json"`, `put|t|k|"plain.json"`, "leave out the quotes"},
+		{`kv put t k "my flie.json"`, `put|t|k|"my flie.json"`, "no file has that name"},
+		{`kv put t k '"my file.json"'`, `put|t|k|"my file.json"`, ""},
+		{`kv put t k "two\nlines"`, `put|t|k|"two\nlines"`, ""},
+		{`kv put t k 123`, "put|t|k|123", ""},
+		{`kv put t k ./123`, "load|t|k|3", ""},
+		{`kv put t k '{}'`, "put|t|k|{}", ""},
+		{`kv put ints k "my flie.json"`, "", `cannot read "my flie.json"`},
+		{`kv put t k hello`, "", "neither valid JSON nor the name of a file"},
+		{`kv put t k bad.json`, "", "bad.json: invalid JSON: a comma before } is not allowed (line 3, column 1)"},
+
+		// JSON as people type it.
+		{`kv put t k '{"a":"x;y"}'`, `put|t|k|{"a":"x;y"}`, ""},
+		{`kv put t k '{"a": "it's"}' --if 0`, `put|t|k|{"a": "it's"}|if 0`, ""},
+		{`kv put t k ‘{“a”:  “b  c”}’`, `put|t|k|{"a":  "b  c"}`, ""},
+		{`kv put files {“a”:  “b  c”}`, `put|files||{"a":  "b  c"}`, ""},
+		{`kv put files '[1, 2]'`, `put|files||[1, 2]`, ""},
+		{`kv put t a {"x": "#;"}; kv put t b -1`, `put|t|a|{"x": "#;"} put|t|b|-1`, ""},
+		{`kv put t {user}:1 null`, "put|t|{user}:1|null", ""},
+		{`kv put t "a key" true`, "put|t|a key|true", ""},
+		{`kv put t k {"a": 1,}`, "", "(line 1, column 9)"},
+		{`kv put files {"a": 1,}`, "", "(line 1, column 9)"},
+		{`kv put t k "v" EX 10`, "", `does not take "EX"`},
+		{`kv table x text '{"a":"int"}'`, `table|x|text|{"a":"int"}`, ""},
+		{`kv table x text ref files`, `table|x|text|"ref files"`, ""},
+		{`kv table x text {"a":int}`, "", "the type: invalid JSON"},
+
+		// Options.
+		{`kv put files --if 0 plain.json`, "", "`kv put TABLE JSON` does not take --if"},
+		{`kv put files k plain.json`, "", "takes only the value"},
+		{`kv put t k`, "", "the value is missing"},
+		{`kv rm --if 7 t k`, "rm|t|k|if 7", ""},
+		{`kv rm t k --yes`, "rm|t|k", ""},
+		{`kv rm t "--if"`, "rm|t|--if", ""},
+		{`kv rm t k 7`, "", "write --if 7"},
+		{`kv rm t k --if=`, "", "is not a version"},
+		{`kv rm t k --if 1 --if 2`, "", "--if is given twice"},
+		{`kv get t k --if 1`, "", "kv get does not take --if"},
+		{`kv drop t --yes=no`, "", "--yes takes no value"},
+		{`ns add shop sim --options {"delay":"200ms"} # a slow line`, "", ""},
+		{`ns add shop sim --options {delay: 1}`, "", "--options: invalid JSON"},
+
+		// Patterns.
+		{`kv ls t user:*`, "", "does not match patterns"},
+		{`kv ls t "*"`, "ls|t|*", ""},
+		{`doc watch todo/* --for 1s`, "", "does not match patterns"},
+	} {
+		f := newFake()
+		tables := withTables(f)
+		_, _, said := runOn(t, f, Options{In: strings.NewReader(c.line)})
+		said = strings.TrimSuffix(said, "no keys\n")
+		if calls := strings.Join(tables.calls, " "); calls != c.calls || !strings.Contains(said, c.says) || c.says == "" && said != "" {
+			t.Errorf("%s: called %q and said %q; want %q and %q", c.line, calls, said, c.calls, c.says)
+		}
+	}
+}
+
+// Habits from other shells create no file with a surprising name.
+func TestFileArguments(t *testing.T) {
+	for _, c := range []struct{ line, file, says string }{
+		{"keys *", "", "`kv ls TABLE` lists the keys"},
+		{`keys "user:*"`, "", "`kv ls TABLE` lists the keys"},
+		{"keys h[ae]llo", "", "`kv ls TABLE` lists the keys"},
+		{"keys --help", "", "keys has no option"},
+		{"keys -h", "", "keys has no such option"},
+		{"keys 10", "", "write ./10"},
+		{"d _ 64", "", "write ./64"},
+		{`d _ \G`, "", "d has no such option"},
+		{"d _ |less", "", "no redirections or pipes"},
+		{"r _ >out", "", "no redirections or pipes"},
+		{"r _ -", "", "cannot use standard input or output"},
+		{"kv get t k $OUT", "", "no variables"},
+		{"graph *.dot", "", "no wildcards"},
+		{"drill --script *", "", "no wildcards"},
+		{`r _ ""`, "", "the file name is empty"},
+		{`keys "my keys"`, "my keys", ""},
+		{`r _ "a*b"`, "a*b", ""},
+		{"r _ ./-", "-", ""},
+		{"r _ ~/copy", "copy", ""},
+	} {
+		dir := t.TempDir()
+		t.Chdir(dir)
+		t.Setenv("HOME", dir)
+		f := newFake()
+		withTables(f)
+		_, _, said := runOn(t, f, Options{Commands: []string{"m 8", c.line}})
+		files, _ := filepath.Glob("*")
+		if strings.Join(files, "|") != c.file || !strings.Contains(said, c.says) || c.says == "" && said != "" {
+			t.Errorf("%s: made %q and said %q; want %q and %q", c.line, files, said, c.file, c.says)
+		}
+	}
+}
+
+func TestEntryArguments(t *testing.T) {
+	const setup = `ns add todo; doc w todo/a [{"_id":"2fkq7mwzb3xa"},{"_id":"7345abcdefgh"},{"_id":"milkshake"},{"_id":"0"},{"_id":"@1"},{"_id":"95"}]`
+	for _, c := range []struct{ entry, id, says string }{
+		{"2", "", "write @2"},
+		{`"2"`, "", "write @2"},
+		{"7", "", "write @7"},
+		{"9", "", "write @9"},
+		{`""`, "", "id is empty"},
+		{"@1", "", "the id of one entry of todo/a and the place of another"},
+		{"@6", "", "there is no entry @6"},
+		{"@2", "milkshake", ""},
+		{"2fkq", "2fkq7mwzb3xa", ""},
+		{"7345", "7345abcdefgh", ""},
+		{"95", "95", ""},
+		{`"@1"`, "@1", ""},
+		{"0", "0", "0 was taken as an id"},
+		{"milk", "milkshake", `the beginning of the id "milkshake"`},
+	} {
+		for _, command := range []string{"doc rm todo/a %s", `doc set todo/a %s {"done":true}`, "doc mv todo/a %s 4"} {
+			document := func(entry string) (after, said string) {
+				f := newFake()
+				_, _, said = runOn(t, f, Options{Commands: []string{setup, strings.Replace(command, "%s", entry, 1)}})
+				d, _, err := f.Document(t.Context(), "todo/a")
+				if err != nil {
+					t.Fatal(err)
+				}
+				return string(d.AppendJSON(nil, false)), said
+			}
+			got, said := document(c.entry)
+			want, _ := document(`"` + c.id + `"`) // the empty id changes nothing
+			if got != want || !strings.Contains(said, c.says) || c.says == "" && said != "" {
+				t.Errorf("%s with %s: said %q, want %q; the document is %s, want %s", command, c.entry, said, c.says, got, want)
+			}
+		}
+	}
+}
+
+func TestJSONErrorsNameTheFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, map[string]string{"good.json": `{"entries":[]}`, "bad one.json": "{\r\n  \"entries\": [x]\r\n}"})
+	for _, line := range []string{`doc load todo/a "bad one.json"`, `doc tool hash "bad one.json"`, `doc tool diff good.json "bad one.json"`,
+		`doc tool replay good.json "bad one.json"`, `kv put t k "bad one.json"`} {
+		f := newFake()
+		withTables(f)
+		_, _, said := runOn(t, f, Options{Commands: []string{"ns add todo", line}})
+		if !strings.Contains(said, "bad one.json: invalid JSON") || !strings.Contains(said, "(line 2, column 15)") {
+			t.Errorf("%s: %s", line, said)
+		}
+	}
+}

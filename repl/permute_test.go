@@ -1,0 +1,231 @@
+package repl
+
+import (
+	"bytes"
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var permuteSeed = flag.Uint64("permute.seed", 1, "the seed of the tests that permute arguments")
+
+// sampleValues has a valid value for each token of a form that a number does not suit.
+var sampleValues = map[string]string{
+	"ADDRESS": "0x500000001000", "FILE": "sample.json", "SNAPSHOT": "last", "TABLE": "t", "KEYS": "text", "KEY": "alice", "TYPE": "any",
+	"JSON": `{"text": "a b"}`, "DOCUMENT": "todo/a", "NAMESPACE": "todo", "ENTRY": "@0", "TARGET": "b", "TOOL": "hash", "PAGER": "live",
+	"URL": "http://hq.example:8000", "LABEL": "label", "WORD": "word", "LINE": "nodes", "DURATION": "5s", "TIME": "5s", "LENGTH": "1s",
+	"OFFSET": "+2s", "GROUPS": "0|1", "PERCENT": "10%", "SHARE": "10%", "LIE": "old", "LIST": "kill", "JOB": "sum", "MODULE": "words",
+	"NAME": "timing", "VALUE": "on", "COMMAND": "m",
+}
+
+// sample is a valid command made from a form, with every optional part.
+type sample struct {
+	name    string
+	words   []string
+	tokens  []token    // of the words
+	options [][]string // each a name, or a name and its value
+	tail    string
+}
+
+func sampleOf(name string, f form) sample {
+	value := func(kind string) string {
+		if words := (token{text: kind}).words(); words != nil {
+			return words[0]
+		}
+		return cmp.Or(sampleValues[kind], "1")
+	}
+	s := sample{name: name}
+	for _, t := range f.words {
+		if t.isTail() {
+			s.tail = value(t.text)
+		} else {
+			s.words, s.tokens = append(s.words, value(t.text)), append(s.tokens, t)
+		}
+	}
+	for _, t := range f.options {
+		o := []string{t.text}
+		if t.value != "" {
+			o = append(o, value(t.value))
+		}
+		s.options = append(s.options, o)
+	}
+	return s
+}
+
+func (s sample) line(arguments ...string) string {
+	return strings.TrimSpace(s.name + " " + strings.Join(arguments, " ") + " " + s.tail)
+}
+
+func (s sample) arguments() []string {
+	return append(slices.Clone(s.words), slices.Concat(s.options...)...)
+}
+
+// outcome runs a line on a fresh heap, and returns all that it printed and asked of tables. It fails the test on a panic.
+func outcome(t *testing.T, line string) string {
+	t.Helper()
+	if err := WriteFile("sample.json", []byte(`{"entries":[]}`)); err != nil {
+		t.Fatal(err)
+	}
+	f := newFake()
+	tables := withTables(f)
+	var out bytes.Buffer
+	s := newShell(Options{Heap: f, Control: f, Grapher: draw, Begin: f.begin, Output: "json", Timeout: time.Minute, now: stepping()}, newConsole(&out, new(bytes.Buffer), nil, nil))
+	s.runLine(t.Context(), `m 100; ns add todo; doc w todo/a [{"_id":"x"},{"_id":"y"}]; snap; reg w 1 1`)
+	if s.failed {
+		t.Fatalf("setup: %s", &out)
+	}
+	out.Reset()
+	s.runLine(t.Context(), line)
+	if strings.Contains(out.String(), "internal error:") {
+		t.Errorf("%s: %s", line, &out)
+	}
+	return strings.ReplaceAll(out.String(), `["`+line+`"]`, "[LINE]") + fmt.Sprint(tables.calls) // `history` echoes the line
+}
+
+// eachVerb runs a subtest for each command, in an empty directory and on a fake clock, because some commands wait.
+func eachVerb(t *testing.T, test func(t *testing.T, v verb, r *rand.Rand)) {
+	t.Setenv("EDITOR", "")
+	t.Setenv("VISUAL", "")
+	for i, v := range verbs() {
+		t.Run(fmt.Sprintf("%s/seed=%d", v.name, *permuteSeed), func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			synctest.Test(t, func(t *testing.T) { test(t, v, rand.New(rand.NewPCG(*permuteSeed, uint64(i)))) })
+		})
+	}
+}
+
+// meaning is what the parser made of a line, apart from the order of its options.
+func meaning(line string) (string, error) {
+	c, err := parse(line)
+	if err == nil {
+		err = c.check()
+	}
+	options := named(c.options, func(o option) string { return o.name + "=" + o.value.text })
+	slices.Sort(options)
+	return fmt.Sprintf("%q %q %q", named(c.args, func(w word) string { return w.text }), options, c.tail), err
+}
+
+// Options mean the same in any order, at any place before a tail, and as --name=VALUE.
+func TestOptionsMayAppearAnywhere(t *testing.T) {
+	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
+		for _, f := range named(v.forms, parseForm) {
+			s := sampleOf(v.name, f)
+			usual := s.line(s.arguments()...)
+			want, err := meaning(usual)
+			if err != nil {
+				t.Errorf("%s: %v", usual, err)
+			}
+			if len(s.options) == 0 {
+				continue
+			}
+			result := outcome(t, usual)
+			for range 12 {
+				parts := slices.Clone(s.words)
+				for _, o := range s.options {
+					parts = slices.Insert(parts, r.IntN(len(parts)+1), strings.Join(o, []string{" ", "="}[r.IntN(2)]))
+				}
+				line := s.line(parts...)
+				if got, err := meaning(line); got != want || err != nil {
+					t.Errorf("%s means %s, %v; want %s", line, got, err, want)
+				}
+				if got := outcome(t, line); got != result {
+					t.Errorf("%s gives %s; want %s", line, got, result)
+				}
+			}
+		}
+	})
+}
+
+// Quotes around an argument or a value change nothing, or are refused. Only a quoted SIZE becomes something else: a FILE.
+func TestQuotesKeepTheMeaning(t *testing.T) {
+	eachVerb(t, func(t *testing.T, v verb, _ *rand.Rand) {
+		for _, f := range named(v.forms, parseForm) {
+			s := sampleOf(v.name, f)
+			want := outcome(t, s.line(s.arguments()...))
+			for i, w := range s.arguments() {
+				if strings.HasPrefix(w, "--") || i < len(s.tokens) && s.tokens[i].text == "SIZE" {
+					continue
+				}
+				parts := s.arguments()
+				parts[i] = "'" + w + "'"
+				line := s.line(parts...)
+				got := outcome(t, line)
+				if refused := strings.Contains(got, `"ok":false`); got != want && (!refused || w[0] == '{') {
+					t.Errorf("%s gives %s; want %s", line, got, want)
+				}
+			}
+		}
+	})
+}
+
+// mutate shuffles, drops, doubles, quotes or adds words.
+func mutate(r *rand.Rand, words, options []string) []string {
+	words = slices.Clone(words)
+	for range 1 + r.IntN(2) {
+		kind, i := r.IntN(6), r.IntN(max(len(words), 1))
+		switch {
+		case len(words) == 0 || kind == 0:
+			extra := append([]string{`""`, "0", "{", "--"}, options...)
+			words = slices.Insert(words, i, extra[r.IntN(len(extra))])
+		case kind <= 2:
+			r.Shuffle(len(words), func(a, b int) { words[a], words[b] = words[b], words[a] })
+		case kind == 3:
+			words = slices.Delete(words, i, i+1)
+		case kind == 4:
+			words = slices.Insert(words, i, words[i])
+		default:
+			words[i] = `"` + words[i] + `"`
+		}
+	}
+	return words
+}
+
+// No arrangement of a command's arguments causes a panic in it, in completion or in hints. A line that fits no form gets
+// the usage, and does nothing.
+func TestPermutedArguments(t *testing.T) {
+	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
+		var seeds [][]string
+		var options []string
+		for _, f := range named(v.forms, parseForm) {
+			s := sampleOf(v.name, f)
+			seeds = append(seeds, append(s.arguments(), strings.Fields(s.tail)...))
+			options = append(options, named(f.options, func(t token) string { return t.text })...)
+		}
+		for _, e := range v.examples {
+			seeds = append(seeds, strings.Fields(e)[1:])
+		}
+		tab := completer{live: newLive(t.Context(), newFake())}
+		for _, words := range seeds {
+			for range 8 {
+				line := v.name + " " + strings.Join(mutate(r, words, options), " ")
+				got := outcome(t, line)
+				if _, err := meaning(line); err != nil && (!strings.Contains(got, `"code":"invalid_argument"`) || !strings.HasSuffix(got, "\n[]")) {
+					t.Errorf("%s is refused with %v, but gives %s", line, err, got)
+				}
+				typed := []rune(line[:r.IntN(len(line)+1)] + " ")
+				tab.Do(typed, len(typed))
+				hintFor(string(typed))
+			}
+		}
+	})
+}
+
+// The parser looks an option up before it knows the form, so all forms of a command must agree on its value.
+func TestFormsAgreeOnOptions(t *testing.T) {
+	for _, v := range verbs() {
+		forms := named(v.forms, parseForm)
+		for _, f := range forms {
+			for _, o := range f.options {
+				if first, _ := findOption(forms, o.text); first.value != o.value {
+					t.Errorf("%s %s takes %q in one form and %q in another", v.name, o.text, first.value, o.value)
+				}
+			}
+		}
+	}
+}
