@@ -99,7 +99,7 @@ func (c *command) readArgument(s string, next word) (rest string, err error) {
 	mayBeJSON, mayBeKey := false, false
 	for _, f := range c.forms {
 		if t, ok := f.expects(c.args, next); ok {
-			mayBeJSON, mayBeKey = mayBeJSON || t.text == "JSON", mayBeKey || t.text == "KEY"
+			mayBeJSON, mayBeKey = mayBeJSON || t.text == "JSON" || t.text == "TYPE", mayBeKey || t.text == "KEY"
 		}
 	}
 	var w word

@@ -53,6 +53,8 @@ func TestTableArguments(t *testing.T) {
 		{`kv put files {"a": 1,}`, "", "(line 1, column 9)"},
 		{`kv put t k "v" EX 10`, "", `does not take "EX"`},
 		{`kv table x text '{"a":"int"}'`, `table|x|text|{"a":"int"}`, ""},
+		{`kv table x text int # a comment`, `table|x|text|"int"`, ""},
+		{`kv table x text {"a": "int"}; kv put x k 1`, `table|x|text|{"a": "int"} put|x|k|1`, ""},
 		{`kv table x text ref files`, `table|x|text|"ref files"`, ""},
 		{`kv table x text {"a":int}`, "", "the type: invalid JSON"},
 
@@ -70,6 +72,10 @@ func TestTableArguments(t *testing.T) {
 		{`kv drop t --yes=no`, "", "--yes takes no value"},
 		{`ns add shop sim --options {"delay":"200ms"} # a slow line`, "", ""},
 		{`ns add shop sim --options {delay: 1}`, "", "--options: invalid JSON"},
+
+		// A script whose lines end in carriage returns alone.
+		{"kv get t k\rkv get t l\r", "", "carriage returns"},
+		{"kv get t k\rkv put t k {\"a\": \"b\"}\r", "", "carriage returns"},
 
 		// Patterns.
 		{`kv ls t user:*`, "", "does not match patterns"},

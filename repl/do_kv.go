@@ -76,12 +76,9 @@ func (s *Shell) kv(c *call) (result, error) {
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {
-	if strings.TrimSpace(c.tail) == "" {
-		return result{}, c.usage("the type of the values is missing")
-	}
 	ctx, cancel := c.once()
 	defer cancel()
-	typed := typedJSON(c.tail)
+	typed := c.args[3].json()
 	if !strings.ContainsAny(firstRune(typed), `{["`) && !json.Valid([]byte(typed)) { // a plain type such as int needs no quotes
 		typed = string(encode(typed))
 	}

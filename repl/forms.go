@@ -41,7 +41,7 @@ func (t token) isOption() bool { return strings.HasPrefix(t.text, "--") }
 
 // isTail says whether the token is the rest of the line.
 func (t token) isTail() bool {
-	return t.text == "DATA" || t.text == "QUERY" || t.text == "TEXT" || t.text == "TYPE" || t.text == "LINE"
+	return t.text == "DATA" || t.text == "QUERY" || t.text == "TEXT" || t.text == "LINE"
 }
 
 // words lists what the token stands for if that is a word itself: net, or on and off.

@@ -241,7 +241,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			first = false
 		}
 		if err != nil {
-			s.fail(c.name, unread(c, rest, err), s.opt.now().Sub(start))
+			s.fail(c.name, blameReturns(rest, unread(c, rest, err)), s.opt.now().Sub(start))
 			continue
 		}
 		s.runCommand(ctx, c, start)
@@ -255,6 +255,14 @@ func unread(c command, line string, err error) error {
 		return message.Errorf(e.Code, "%s; the rest of the line was not run", e.Text)
 	}
 	return err
+}
+
+// blameReturns names the likely cause of a syntax error in a line with carriage returns inside it: it was meant as several lines.
+func blameReturns(line string, err error) error {
+	if !strings.Contains(strings.Trim(line, blanks), "\r") {
+		return err
+	}
+	return message.Errorf(message.CodeOf(err), "the line has carriage returns in it; if they should end lines, save the file with newlines. As one line it is invalid: %v", err)
 }
 
 // swallowed tells a person that what looks like a command was taken as text.
@@ -275,7 +283,7 @@ func (s *Shell) swallowed(c command) {
 // runCommand runs one command and prints what comes of it (REPL1, REPL2).
 func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time) {
 	if err := cmd.check(); err != nil {
-		s.fail(cmd.verb.name, err, s.opt.now().Sub(start))
+		s.fail(cmd.verb.name, blameReturns(cmd.words, err), s.opt.now().Sub(start))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(parent)

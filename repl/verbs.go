@@ -7,7 +7,7 @@ import "slices"
 //
 // A form lists what follows the name. A token in capitals stands for a value (see values), one in lower case for
 // itself, a|b for either; [brackets] make it optional, and dots after it allow several. An option is written --name or
-// --name VALUE; users may type it anywhere before a tail. DATA, QUERY, TEXT, TYPE and LINE are tails: the rest of the line,
+// --name VALUE; users may type it anywhere before a tail. DATA, QUERY, TEXT and LINE are tails: the rest of the line,
 // verbatim. arguments.go parses every command by its forms.
 //
 // Where the first word typed is one that a form begins with, only such forms count: `reg ls` is no `reg r`.
