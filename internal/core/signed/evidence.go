@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
@@ -118,7 +119,7 @@ func (e Evidence) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON reads what MarshalJSON wrote.
 func (e *Evidence) UnmarshalJSON(b []byte) error {
 	var j evidenceJSON
-	if err := json.Unmarshal(b, &j); err != nil {
+	if err := text.UnmarshalJSON(b, &j); err != nil {
 		return message.Errorf(message.Corrupt, "the evidence is damaged: %v", err)
 	}
 	if j.Kind != evidenceKind {
