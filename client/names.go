@@ -38,7 +38,7 @@ type (
 	PictureLink    = picture.Link
 	PictureEvent   = picture.Event
 
-	// Past is the heap as a snapshot has it, and PastChange how an allocation differs between two.
+	// Past is the heap as a snapshot has it, and PastChange one difference between two snapshots.
 	Past       = past.Heap
 	PastChange = past.Change
 	// PastLoss is what cannot be read any more of a snapshot.

@@ -43,7 +43,7 @@ func snapForms() []snapForm {
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "lists what was allocated", (*Shell).tableSnapshot},
 		{"kv SNAPSHOT TABLE [KEY] [FILE]", "prints what a key of a table was, or writes that into a file; without a key it lists the keys", (*Shell).keysSnapshot},
 		{"doc SNAPSHOT DOCUMENT [FILE]", "prints what a document was, or writes that into a file", (*Shell).documentSnapshot},
-		{"diff SNAPSHOT [SNAPSHOT]", "lists what has changed from one to the other, or until now", (*Shell).diffSnapshots},
+		{"diff SNAPSHOT [SNAPSHOT]", "lists the allocations, names, tables, keys and documents that differ between two snapshots, or between one and the heap", (*Shell).diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "makes the heap what it was then; this can be undone", (*Shell).restoreSnapshot},
 		{"every DURATION [--keep COUNT]", "has the cluster take one regularly, and keep the last 24 of them, or COUNT", (*Shell).scheduleSnapshots},
 		{"every off", "ends that", (*Shell).scheduleSnapshots},
@@ -209,91 +209,6 @@ func (s *Shell) dropSnapshots(c *call) (result, error) {
 	}
 	r.fields = []field{{"removed", gone}}
 	return r, nil
-}
-
-// diffSnapshots is `snap diff`. Against now it compares with a snapshot that it takes for that, and removes.
-func (s *Shell) diffSnapshots(c *call) (result, error) {
-	from, err := s.snapshot(c, c.args[1])
-	if err != nil {
-		return result{}, err
-	}
-	var to message.Snapshot
-	if len(c.args) > 2 {
-		to, err = s.snapshot(c, c.args[2])
-	} else {
-		var now client.Snapped
-		now, err = s.heap.Snap(c.ctx, "taken to compare "+shortID(from.ID)+" with now")
-		to = now.Snapshot
-	}
-	if err != nil {
-		return result{}, err
-	}
-	if len(c.args) == 2 {
-		defer func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), s.timeout) // also if Ctrl-C has ended the command
-			defer cancel()
-			if err := s.heap.DropSnapshot(ctx, to.ID); err != nil {
-				s.con.say(yellow, "warning: snapshot "+shortID(to.ID)+", which was taken to compare with, is still there: "+err.Error())
-			}
-		}()
-	}
-	before, err := s.heap.Past(c.ctx, from.ID)
-	if err != nil {
-		return result{}, err
-	}
-	after, err := s.heap.Past(c.ctx, to.ID)
-	if err != nil {
-		return result{}, err
-	}
-	l := listing[client.PastChange]{name: "change", columns: []string{"kind", "address", "size", "pages", "differ"}, right: []bool{false, false, true},
-		row: func(x client.PastChange) []string {
-			return []string{x.Kind, x.Address.String(), plain(x.Size), plain(x.Pages), plain(x.Differ)}
-		}}
-	if s.output == "table" {
-		l.columns, l.right, l.show = []string{"  address", "size", "change"}, []bool{false, true}, s.sizeColumn()
-		l.row = func(x client.PastChange) []string {
-			mark, how := changeText(x)
-			return []string{mark + " " + x.Address.String(), plain(x.Size), how}
-		}
-	}
-	r, n, err := stream(s, l, func(do func(client.PastChange) error) error {
-		for x, err := range before.Diff(after) {
-			if err = cmp.Or(err, c.ctx.Err()); err != nil {
-				return err
-			}
-			if err := do(x); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return result{}, err
-	}
-	if s.output == "table" && n == 0 {
-		r.note = "nothing has changed"
-	}
-	r.fields = append([]field{{"from", from.ID}, {"to", to.ID}}, r.fields...)
-	if len(c.args) == 2 {
-		r.fields[1].value = nil // it is gone
-	}
-	return r, nil
-}
-
-func changeText(x client.PastChange) (mark, how string) {
-	switch {
-	case x.Kind == "allocated":
-		return "+", x.Kind
-	case x.Kind == "freed":
-		return "-", x.Kind
-	case x.Differ == 0:
-		return "~", "allocated anew, with another size"
-	}
-	verb := "differ"
-	if x.Differ == 1 {
-		verb = "differs"
-	}
-	return "~", fmt.Sprintf("%d of %s %s", x.Differ, count(int(x.Pages), "page"), verb)
 }
 
 // checked is what `snap check` found of a snapshot.

@@ -20,6 +20,9 @@ type fakeSnapshots struct {
 	drawn company.Drawn
 	list  []message.Snapshot
 	every *message.Schedule
+
+	tables []message.Table // that the next snapshot has, with keys
+	keys   []message.Item
 }
 
 func (f *fake) Snap(ctx context.Context, note string) (client.Snapped, error) {
@@ -46,13 +49,20 @@ func (f *fake) Snap(ctx context.Context, note string) (client.Snapped, error) {
 			return client.Snapped{}, fmt.Errorf("the fake takes snapshots only where nothing was freed: %v", got)
 		}
 	}
+	for i := range f.snaps.keys {
+		m := message.New(message.CHANGE)
+		m.Data = message.AppendItem(nil, &f.snaps.keys[i])
+		if got := c.Apply(uint64(len(begins)+i+1), &message.Batch{Node: 0, Elapsed: 1, Messages: []*message.Message{m}}).Results; got[0].Code != message.Done {
+			return client.Snapped{}, fmt.Errorf("set a key: %v", got)
+		}
+	}
 	before := f.snaps.shelf.Len()
 	name, im, err := c.Snapshot().Draw(f.snaps.shelf, &f.snaps.drawn)
 	if err != nil {
 		return client.Snapped{}, err
 	}
 	at := time.Unix(1_699_993_000, 0).Add(time.Duration(len(f.snaps.list)) * time.Minute).UnixMilli()
-	p := core.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, TakenMS: at, Note: note, Companies: []message.CompanyID{1}, Names: slices.Clone(f.names)}, []image.Name{name})
+	p := core.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, TakenMS: at, Note: note, Companies: []message.CompanyID{1}, Names: slices.Clone(f.names), Tables: f.snaps.tables}, []image.Name{name})
 	if err := f.snaps.shelf.Put(p.Name(), p); err != nil {
 		return client.Snapped{}, err
 	}

@@ -2,12 +2,15 @@ package repl
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
 	"dmalloc/internal/core/image"
 	core "dmalloc/internal/core/past"
+	"dmalloc/message"
 )
 
 // fakeWithSnapshot returns a heap that has one snapshot, and that snapshot's short ID.
@@ -102,6 +105,26 @@ func checkSnapshotFile(t *testing.T, file string) {
 	got, err := core.ReadFile(strings.NewReader(file), nil, image.NewShelf().Put)
 	if err != nil || got.Bytes != uint64(len(file)) {
 		t.Errorf("standard output has %d bytes and is not exactly one snapshot: %v", len(file), err)
+	}
+}
+
+// The table format counts all changed keys and lists a few. JSON and CSV list all.
+func TestDiffOfManyKeysIsShort(t *testing.T) {
+	const keys = 1000
+	f, _ := fakeWithSnapshot(t)
+	f.snaps.tables = []message.Table{{Name: "t", ID: "0000000000000000", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}, Companies: 2}}
+	for i := range keys {
+		key := fmt.Appendf(make([]byte, message.TableID), "\x01\x1b[2J%04d\x00\x01", i)
+		f.snaps.keys = append(f.snaps.keys, message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: []byte{1}})
+	}
+	_, out, err := runOn(t, f, Options{Commands: []string{"snap diff last"}})
+	if strings.Count(out, "\n") != 2+diffKeysShown || !strings.Contains(out, "added, 1000 keys added") || !strings.Contains(out, `key "\x1b[2J0000"`) || !strings.Contains(err, "980 are left out") {
+		t.Errorf("%s%s", out, err)
+	}
+	for _, output := range []string{"json", "csv"} {
+		if _, out, err := runOn(t, f, Options{Output: output, Commands: []string{"snap diff last"}}); strings.Count(out, "key_added") != keys {
+			t.Errorf("%s: %.300s%s", output, out, err)
+		}
 	}
 }
 

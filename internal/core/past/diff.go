@@ -1,31 +1,80 @@
 package past
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
 	"iter"
+	"maps"
 	"slices"
+	"strings"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
 )
 
-// Change is how an allocation differs between two snapshots.
+// Change is one difference between two snapshots. Its Kind says which other fields are set:
+//
+//	allocated, freed, changed                                Address, Size; for changed also Pages, Differ and Detail
+//	name_added, name_removed, name_changed                   Name, Address
+//	table_added, table_removed, table_changed                Name, Added, Removed, Changed, Detail
+//	namespace_added, namespace_removed, namespace_changed    the same
+//	key_added, key_removed, key_changed                      Name of the table, Key
+//	document_added, document_removed, document_changed       Name of the namespace, Key: the document's ID
 type Change struct {
-	Kind    string       `json:"kind"` // "allocated", "freed" or "changed"
+	Kind    string       `json:"kind"`
 	Address message.Addr `json:"address"`
 	Size    uint64       `json:"size"`
 	Pages   uint64       `json:"pages,omitempty"`  // that it touches
 	Differ  uint64       `json:"differ,omitempty"` // of them
+	Name    string       `json:"name,omitempty"`
+	Key     string       `json:"key,omitempty"`
+	// Added, Removed and Changed count the keys of a table, or the documents of a namespace.
+	Added   uint64 `json:"added,omitempty"`
+	Removed uint64 `json:"removed,omitempty"`
+	Changed uint64 `json:"changed,omitempty"`
+	// Detail lists the properties that differ, separated by commas: "size" and "acks" of an allocation, or "type",
+	// "pager" and "unfinished removal" of a table or namespace.
+	Detail string `json:"detail,omitempty"`
 }
 
-// Diff lists what has changed from this snapshot to a later one, by address. Of the memory it reads only where that differs.
+// MarshalJSON omits the address and the size where they do not apply.
+func (c Change) MarshalJSON() ([]byte, error) {
+	type fields Change
+	if c.Size > 0 {
+		return json.Marshal(fields(c))
+	}
+	return json.Marshal(struct {
+		fields
+		Address message.Addr `json:"address,omitempty"`
+		Size    uint64       `json:"size,omitempty"`
+	}{fields: fields(c), Address: c.Address})
+}
+
+// errStopped ends a comparison whose caller has left its loop.
+var errStopped = errors.New("the caller has stopped")
+
+// Diff lists what has changed from this snapshot to another (PAST2): allocations by address, then names, then tables and
+// namespaces by name, each followed by its keys or documents in order. It reads only memory that differs or has moved.
 func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		if slices.Equal(h.images, to.images) {
+		if h.ID == to.ID {
 			return
 		}
 		d := differ{from: h, to: to, pages: map[message.CompanyID][]uint64{}}
-		if err := d.run(func(c Change) bool { return yield(c, nil) }); err != nil {
-			yield(Change{}, err)
+		emit := func(c Change) error {
+			if !yield(c, nil) {
+				return errStopped
+			}
+			return nil
+		}
+		for _, step := range []func(func(Change) error) error{d.allocations, d.names, d.tables} {
+			if err := step(emit); err != nil {
+				if !errors.Is(err, errStopped) {
+					yield(Change{}, err)
+				}
+				return
+			}
 		}
 	}
 }
@@ -35,39 +84,86 @@ type differ struct {
 	pages    map[message.CompanyID][]uint64 // that differ, in order
 }
 
-// run goes through both lists of allocations side by side.
-func (d *differ) run(yield func(Change) bool) error {
-	old, stopOld := iter.Pull2(d.from.Table(0))
-	defer stopOld()
-	now, stopNow := iter.Pull2(d.to.Table(0))
-	defer stopNow()
-	a, errA, isA := old()
-	b, errB, isB := now()
-	for isA || isB {
-		if errA != nil {
-			return errA
+// join walks two sorted sequences together and calls f once for each distinct element, with nil for a side that lacks it.
+// f must not keep the pointers.
+func join[T any](left, right iter.Seq2[T, error], compare func(a, b *T) int, f func(a, b *T) error) error {
+	nextLeft, stopLeft := iter.Pull2(left)
+	defer stopLeft()
+	nextRight, stopRight := iter.Pull2(right)
+	defer stopRight()
+	a, errA, hasA := nextLeft()
+	b, errB, hasB := nextRight()
+	for hasA || hasB {
+		if err := cmp.Or(errA, errB); err != nil {
+			return err
 		}
-		if errB != nil {
-			return errB
+		x, y := &a, &b
+		switch {
+		case !hasB || hasA && compare(x, y) < 0:
+			y = nil
+		case !hasA || compare(x, y) > 0:
+			x = nil
 		}
-		c := Change{Kind: "allocated", Address: b.Address, Size: b.Size}
-		gone, came := !isB || isA && a.Address < b.Address, !isA || isB && b.Address < a.Address
-		if gone {
-			c = Change{Kind: "freed", Address: a.Address, Size: a.Size}
-		} else if !came {
-			var err error
-			if c, err = d.changed(a, b); err != nil {
+		if err := f(x, y); err != nil {
+			return err
+		}
+		if x != nil {
+			a, errA, hasA = nextLeft()
+		}
+		if y != nil {
+			b, errB, hasB = nextRight()
+		}
+	}
+	return nil
+}
+
+// action is the suffix of the Kind of something that differs.
+func action(existed, exists bool) string {
+	switch {
+	case !existed:
+		return "added"
+	case !exists:
+		return "removed"
+	}
+	return "changed"
+}
+
+func (d *differ) allocations(yield func(Change) error) error {
+	return join(d.from.Table(0), d.to.Table(0), func(a, b *message.Allocation) int { return cmp.Compare(a.Address, b.Address) },
+		func(a, b *message.Allocation) error {
+			// An allocation that is being freed is listed, but can no longer be used.
+			existed, exists := a != nil && a.State == message.Allocated, b != nil && b.State == message.Allocated
+			switch {
+			case existed && exists:
+				c, err := d.changed(*a, *b)
+				if err != nil || c.Kind == "" {
+					return err
+				}
+				return yield(c)
+			case existed:
+				return yield(Change{Kind: "freed", Address: a.Address, Size: a.Size})
+			case exists:
+				return yield(Change{Kind: "allocated", Address: b.Address, Size: b.Size})
+			}
+			return nil
+		})
+}
+
+// names reports each name with the address that it has, or had until it was removed.
+func (d *differ) names(yield func(Change) error) error {
+	addresses := map[string][2]message.Addr{}
+	for side, h := range []*Heap{d.from, d.to} {
+		for _, n := range h.Record.Names {
+			both := addresses[n.Name]
+			both[side] = n.Address
+			addresses[n.Name] = both
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(addresses)) {
+		if from, to := addresses[name][0], addresses[name][1]; from != to {
+			if err := yield(Change{Kind: "name_" + action(from != 0, to != 0), Name: name, Address: cmp.Or(to, from)}); err != nil {
 				return err
 			}
-		}
-		if c.Kind != "" && !yield(c) {
-			return nil
-		}
-		if !came {
-			a, errA, isA = old()
-		}
-		if !gone {
-			b, errB, isB = now()
 		}
 	}
 	return nil
@@ -81,8 +177,15 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	}) {
 		compare = d.byPages
 	}
-	if c, err = compare(a, b); err == nil && (c.Differ > 0 || a.Size != b.Size) {
-		c.Kind, c.Address, c.Size = "changed", b.Address, b.Size
+	var properties []string
+	if a.Size != b.Size {
+		properties = append(properties, "size")
+	}
+	if a.Acks != b.Acks {
+		properties = append(properties, "acks")
+	}
+	if c, err = compare(a, b); err == nil && (c.Differ > 0 || len(properties) > 0) {
+		c.Kind, c.Address, c.Size, c.Detail = "changed", b.Address, b.Size, strings.Join(properties, ", ")
 	}
 	return c, err
 }

@@ -6,6 +6,9 @@
 //	              └─▶ Diff(other)  reads only what differs
 //
 //	PAST1  ReadAt gives what a READ would have given at the instant of the snapshot, or refuses as it would have.
+//	PAST2  Diff is empty if and only if restoring one snapshot over the other would change no allocation, byte, name, table,
+//	    key, namespace or document. It ignores versions, which every restore renews, and internal bookkeeping such as
+//	    table IDs, the placement of values and the edit history of documents.
 //
 // It is pure, and of one goroutine. Next: package client, which has the cluster's snapshots.
 package past

@@ -189,7 +189,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 		for at := max(from, id.Base()); ; {
 			all := p.state.Extents(at, 1024)
 			for _, x := range all {
-				if x.Blocks != nil && !yield(message.Allocation{Address: x.Address, Size: x.Size, State: x.State, Blocks: x.Blocks}, nil) {
+				if x.Blocks != nil && !yield(message.Allocation{Address: x.Address, Size: x.Size, State: x.State, Blocks: x.Blocks, Acks: x.Acks}, nil) {
 					return
 				}
 			}
