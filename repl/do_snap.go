@@ -55,7 +55,7 @@ func snapForms() []snapForm {
 }
 
 func snapVerb() verb {
-	v := verb{name: "snap", run: (*Shell).snap, whole: true, long: true, tail: func(args []word) bool { return len(args) == 1 && args[0] == word{text: "as"} },
+	v := verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
 		does: "keeps the whole heap as it is at one instant",
 		more: "Writers wait for a few milliseconds, readers do not. A snapshot takes only the room of what has changed since the one before. The nodes keep it on their disks, in as many copies as the heap has; without --data it goes with the cluster. " +
 			"`snap r` and `snap t` answer as `r` and `t` did then, also by the names of that time. In `snap ls`, copies are those of the part that has the fewest, and alone is what `snap rm` would free on a node. " +
@@ -95,18 +95,14 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 		return result{}, c.usage("snap as needs TEXT")
 	}
 	var without []message.CompanyID
-	if c.flags["--without"] {
-		if len(c.args) == 0 {
-			return result{}, message.Errorf(message.InvalidArgument, "--without needs companies after it, as in snap --without 3,4")
-		}
-		for word := range strings.SplitSeq(c.args[0].text, ",") {
+	if ids, ok := c.option("--without"); ok {
+		for word := range strings.SplitSeq(ids.text, ",") {
 			id, err := parseCompany(word)
 			if err != nil {
 				return result{}, err
 			}
 			without = append(without, id)
 		}
-		c.args = c.args[1:]
 	}
 	if !c.has {
 		if err := s.checkNote(c, c.args); err != nil {
@@ -330,15 +326,6 @@ const scheduledKeep = 24
 func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 	var x message.Schedule
 	every := c.args[1].text
-	if len(c.args) > 2 && !c.flags["--keep"] {
-		if _, err := parseCount(c.args[2].text); err == nil {
-			return result{}, c.usage("did you mean snap every %s --keep %s?", every, c.args[2].text)
-		}
-		return result{}, c.usage("snap every does not take %s after %s", message.Quote(c.args[2].text), message.Quote(every))
-	}
-	if c.flags["--keep"] && len(c.args) < 3 {
-		return result{}, c.usage("--keep needs a number after it, at the end of the line, as in snap every 1h --keep 48")
-	}
 	if every != "off" {
 		d, err := time.ParseDuration(every)
 		if days, e := message.ParseNumber(strings.TrimSuffix(every, "d")); err != nil && e == nil && strings.HasSuffix(every, "d") && days < 1000 {
@@ -349,8 +336,8 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 		}
 		x = message.Schedule{EveryMS: d.Milliseconds(), Keep: scheduledKeep}
 	}
-	if len(c.args) > 2 {
-		n, err := parseCount(c.args[2].text)
+	if keep, ok := c.option("--keep"); ok {
+		n, err := parseCount(keep.text)
 		if err != nil {
 			return result{}, err
 		}

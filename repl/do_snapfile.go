@@ -26,16 +26,13 @@ const SnapshotExcludes = "note: a snapshot does not include registers or job mod
 
 // saveSnapshot is `snap save SNAPSHOT FILE [--since SNAPSHOT]`.
 func (s *Shell) saveSnapshot(c *call) (result, error) {
-	if c.flags["--since"] != (len(c.args) > 3) {
-		return result{}, c.usage("--since needs a snapshot after it, at the end of the line")
-	}
 	x, err := s.snapshot(c, c.args[1])
 	if err != nil {
 		return result{}, err
 	}
 	since := ""
-	if len(c.args) > 3 {
-		base, err := s.snapshot(c, c.args[3])
+	if w, ok := c.option("--since"); ok {
+		base, err := s.snapshot(c, w)
 		if err != nil {
 			return result{}, err
 		}

@@ -28,6 +28,7 @@ func TestWrongSubcommandTakesNoSnapshot(t *testing.T) {
 	for line, advice := range map[string]string{
 		"snap rollback last":                "`snap restore`",
 		"snap rollback before the upgrade":  "`snap restore`",
+		"snap rollback last --yes":          "`snap restore`",
 		"snap roll back last":               "`snap restore`",
 		"snap rollbak x":                    "`snap restore`",
 		"snap restroe x":                    "`snap restore`",
@@ -68,6 +69,29 @@ func TestUnambiguousNotesAreKept(t *testing.T) {
 		"before last migration", "last good", "after " + id, "release 2024", "deploy 3f9a2c1", "import of customers has finished", "checkpoint", "to be moved", strings.Repeat("x", 200)} {
 		if status, _, err := runOn(t, f, Options{Commands: []string{"snap " + note}}); status != ExitOK || f.snaps.list[len(f.snaps.list)-1].Note != note {
 			t.Errorf("snap %s: %s", note, err)
+		}
+	}
+}
+
+// Where the shell can look ahead, the results of all other commands go to standard error.
+func TestPipedSnapshotIsAlone(t *testing.T) {
+	script := t.TempDir() + "/backup"
+	if err := os.WriteFile(script, []byte("snap\nsnap save last -\nsnap ls\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, output := range outputs {
+		for _, o := range []Options{
+			{Commands: []string{"snap; snap save last -; snap ls"}},
+			{Commands: []string{"snap", "snap save last -", "snap ls"}},
+			{Script: script},
+			{In: strings.NewReader("snap; snap save last -\nsnap ls\n")},
+		} {
+			o.Output = output
+			status, out, err := runOn(t, newFake(), o)
+			if status != ExitOK || !strings.Contains(err, "copies") || !strings.Contains(err, "registers") {
+				t.Errorf("%s, %q: status %d: %s", output, o.Commands, status, err)
+			}
+			checkSnapshotFile(t, out)
 		}
 	}
 }

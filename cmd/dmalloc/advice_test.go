@@ -17,7 +17,7 @@ import (
 )
 
 // notCommands are the other lowercase words that begin a span in backticks: values, and programs that are not ours.
-var notCommands = strings.Fields("cluster host idle-etcd last live readonly room")
+var notCommands = strings.Fields("bytes cluster errors host idle-etcd last live readonly room text timeout")
 
 var (
 	backticked  = regexp.MustCompile("`([^`\n]+)`")
@@ -131,7 +131,7 @@ func checkProgramAdvice(words []string) error {
 	if err != nil {
 		return err
 	}
-	if cmd.HasSubCommands() && len(rest) > 0 && commandWord.MatchString(rest[0]) {
+	if cmd.HasSubCommands() && len(rest) > 0 && commandWord.MatchString(rest[0]) && !strings.Contains(cmd.Use, rest[0]) {
 		return fmt.Errorf("%s has no subcommand %s", cmd.CommandPath(), rest[0])
 	}
 	for _, w := range rest {
