@@ -17,7 +17,7 @@ import (
 )
 
 // notCommands are the other lowercase words that begin a span in backticks: values, and programs that are not ours.
-var notCommands = strings.Fields("bytes cluster errors host idle-etcd last live readonly room text timeout")
+var notCommands = strings.Fields("bytes cluster errors host idle-etcd last live majority readonly room text timeout")
 
 var (
 	backticked  = regexp.MustCompile("`([^`\n]+)`")

@@ -79,10 +79,32 @@ func (c *running) restoreInitial(ctx context.Context, id string) error {
 	}
 	before, err := c.heap.Past(ctx, r.Undo.ID)
 	if err == nil && r.Undo.Allocations == 0 && len(before.Record.Tables) == 0 {
-		err = c.heap.DropSnapshot(ctx, r.Undo.ID)
+		err = c.dropFromDisks(ctx, r.Undo.ID)
 	}
 	if err != nil { // the restore itself has succeeded
 		tell("dmalloc: warning: `last` is the empty heap from before the restore; remove it with `snap rm %.8s`: %v", r.Undo.ID, err)
+	}
+	return nil
+}
+
+const (
+	dropWait = 5 * time.Second
+	dropPoll = 20 * time.Millisecond
+)
+
+// dropFromDisks removes a snapshot and waits up to dropWait until no node has it. Nodes delete it in the background, and
+// `dmalloc snap save last --data DIR` would still find it if the cluster stopped at once.
+func (c *running) dropFromDisks(ctx context.Context, id string) error {
+	if err := c.heap.DropSnapshot(ctx, id); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dropWait)
+	defer cancel()
+	for ctx.Err() == nil {
+		if _, err := c.heap.Past(ctx, id); err != nil {
+			break
+		}
+		time.Sleep(dropPoll)
 	}
 	return nil
 }

@@ -78,3 +78,27 @@ func TestFilesArePrivate(t *testing.T) {
 		}
 	}
 }
+
+// A removed label stays removed after a clean shutdown. Otherwise a rescue would take it for the newest snapshot.
+func TestCloseKeepsRemovals(t *testing.T) {
+	files := vfs.NewMem()
+	s, err := Open(Config{Dir: "store", Files: files})
+	if err != nil {
+		t.Fatal(err)
+	}
+	keep(t, s, "first", 1)
+	keep(t, s, "second", 1)
+	if _, err := s.Remove("second"); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if s, err = Open(Config{Dir: "store", Files: files, ReadOnly: true}); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if labels, err := s.Labels(); err != nil || len(labels) != 1 {
+		t.Errorf("%d labels: %v", len(labels), err)
+	}
+}

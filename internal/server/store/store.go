@@ -200,6 +200,10 @@ func (s *Store) each(kind byte, f func(key, value []byte) error) error {
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.cfg.ReadOnly {
+		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
+		_ = s.settle()
+	}
 	return errors.Join(s.batch.Close(), s.packs.close(), s.db.Close())
 }
 
