@@ -9,50 +9,35 @@ import (
 	"dmalloc/internal/gap"
 )
 
-// caller is the address of a connection's other side, by which the connection is found again through whatever wraps it.
-type caller struct {
-	net.Addr
-	tcp  *net.TCPConn
-	slot *slot // nil: it has none
-}
+type connectionKey struct{}
 
-type callerConn struct {
-	*net.TCPConn
-	slot *slot
-}
-
-func (c callerConn) RemoteAddr() net.Addr { return caller{c.TCPConn.RemoteAddr(), c.TCPConn, c.slot} }
-
-func (c callerConn) Close() error {
-	defer c.slot.give()
-	return c.TCPConn.Close()
-}
-
-type callerKey struct{}
-
-// known puts the caller into the context of a connection's requests.
+// known puts a connection into the context of its requests.
 func known(ctx context.Context, c net.Conn) context.Context {
-	if x, ok := c.RemoteAddr().(caller); ok {
-		return context.WithValue(ctx, callerKey{}, x)
-	}
-	return ctx
+	return context.WithValue(ctx, connectionKey{}, connectionOf(c))
+}
+
+// connectionIn returns the connection of a request, or nil if it did not come through Serve.
+func connectionIn(ctx context.Context) *connection {
+	c, _ := ctx.Value(connectionKey{}).(*connection)
+	return c
 }
 
 // waited is for what is done for the caller: who gives up closes the connection. net/http notices that, too, but later, when this
 // process was stopped and goes on.
 func waited(ctx context.Context) (context.Context, context.CancelFunc) {
-	x, ok := ctx.Value(callerKey{}).(caller)
-	if !ok {
-		return ctx, func() {}
+	if c := connectionIn(ctx); c != nil {
+		if tcp, ok := c.Conn.(*net.TCPConn); ok {
+			return gap.For(ctx, func() bool { return isEstablished(tcp) })
+		}
 	}
-	return gap.For(ctx, x.waits)
+	return ctx, func() {}
 }
 
 // established is the state of a connection that neither side has closed: TCP_ESTABLISHED of Linux.
 const established = 1
 
-func (x caller) waits() bool {
-	raw, err := x.tcp.SyscallConn()
+func isEstablished(tcp *net.TCPConn) bool {
+	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return false
 	}

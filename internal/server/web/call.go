@@ -1,9 +1,7 @@
 package web
 
 import (
-	"bytes"
 	"context"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -32,6 +30,10 @@ type call struct {
 	timeout time.Duration
 	sums    []checksum // that the body must have
 	keyed   Heap       // for lookups; nil without an Idempotency-Key
+
+	request request
+	place   *share // among the open requests; nil if the route does not count
+	memory  *share // nil until it needs a large buffer
 }
 
 // parseQuery takes the parameters that the route knows, each at most once.
@@ -95,7 +97,7 @@ func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
 
 // upload is the request's body, up to most bytes.
 func (c *call) upload(most int64) *upload {
-	return &upload{from: http.MaxBytesReader(c.answer.w, c.r.Body, most), control: c.answer.control, stall: c.s.cfg.Limits.Stall, sums: c.sums}
+	return &upload{from: http.MaxBytesReader(c.answer.w, c.r.Body, most), control: c.answer.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
 
 // object reads the body: a JSON object of the route's fields, all of them numbers. Where there are none it may
@@ -143,76 +145,13 @@ func (c *call) body() (b []byte, release func(), err error) {
 	if most == 0 {
 		most = c.s.cfg.Limits.JSON
 	}
-	length := c.r.ContentLength
-	if length > most {
+	if c.r.ContentLength > most {
 		return nil, nil, tooLarge(most)
 	}
-	body := c.upload(most)
-	if length < 0 { // unknown: only what proves to be large needs a slot
-		if b, err = io.ReadAll(io.LimitReader(body, progress+1)); err != nil {
-			return nil, nil, bodyError(err)
-		}
-		length = int64(len(b))
-		if length > progress {
-			length = most
-		}
-	}
-	if release, err = c.slot(int(length)); err != nil {
+	if b, err = c.receiveAll(c.upload(most), most); err != nil {
 		return nil, nil, err
 	}
-	body.resume()
-	whole := bytes.NewBuffer(make([]byte, 0, length+bytes.MinRead)) // what ReadFrom fills without growing
-	whole.Write(b)
-	if _, err = whole.ReadFrom(body); err != nil {
-		err = bodyError(err)
-	} else {
-		err = body.verify()
-	}
-	if err != nil {
-		release()
-		return nil, nil, err
-	}
-	return whole.Bytes(), release, nil
+	return b, c.releaseMemory, nil
 }
 
 func (c *call) json(status int, v any) error { return writeJSON(c.answer, status, v) }
-
-// slot waits for the right to hold a buffer of n bytes, so that many large transfers at once do not fill the
-// node's memory (WEB3): one slot for each MiB begun, all of them for what is larger than there are. Small buffers
-// need none.
-func (c *call) slot(n int) (release func(), err error) {
-	if n <= progress {
-		return func() {}, nil
-	}
-	slots, want, have := c.s.transfers, 1+(n-1)/message.MaxData, 0
-	want = min(want, cap(slots))
-	ctx, cancel := c.context()
-	defer cancel()
-	release = func() {
-		for range have {
-			<-slots
-		}
-	}
-	if want > 1 { // one at a time gathers: two that held a part each would wait for each other
-		select {
-		case c.s.gathering <- struct{}{}:
-			defer func() { <-c.s.gathering }()
-		case <-ctx.Done():
-			return nil, c.noSlot()
-		}
-	}
-	for have < want {
-		select {
-		case slots <- struct{}{}:
-			have++
-		case <-ctx.Done():
-			release()
-			return nil, c.noSlot()
-		}
-	}
-	return release, nil
-}
-
-func (c *call) noSlot() error {
-	return message.Errorf(message.Busy, "this node has its limit of %d MiB in large transfers; nothing was done; try again, or ask another node", cap(c.s.transfers))
-}

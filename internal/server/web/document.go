@@ -163,18 +163,25 @@ func (c *call) tells(rev uint64, hash string) {
 	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
 }
 
-func (c *call) getDocument() error {
+func (c *call) getDocument() error { return c.withMemory(c.sendDocument) }
+
+// sendDocument sends the document, or returns how much memory it needs for that.
+func (c *call) sendDocument() (need int, err error) {
 	ctx, cancel := c.context()
 	defer cancel()
 	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
 	if err != nil {
-		return err
+		return 0, err
 	}
 	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
 	if ok, err := c.readAllowed(documentResource(d, rev)); !ok {
-		return err
+		return 0, err
 	}
-	return writeWhole(c.answer, http.StatusOK, "application/json", append(d.AppendJSON(nil, true), '\n'))
+	b := append(d.AppendJSON(nil, true), '\n')
+	if !c.tryReserve(len(b)) {
+		return len(b), nil
+	}
+	return 0, writeWhole(c.answer, http.StatusOK, "application/json", b)
 }
 
 // changeDocument changes the document in the path under the request's preconditions.
@@ -213,7 +220,7 @@ type sentDocument struct {
 	*client.Document
 	heap    Heap          // to put it into
 	draw    func() string // ids for its entries
-	release func()        // the body's slot, once the document is put
+	release func()        // the body's memory, once the document is put
 }
 
 func (c *call) sentDocument() (*sentDocument, error) {

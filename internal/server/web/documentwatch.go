@@ -146,10 +146,11 @@ func (c *call) watch(seen []client.Seen) error {
 		c.answer.WriteHeader(http.StatusOK)
 		return nil
 	}
-	if err := c.s.streams.enter(); err != nil {
+	end, err := c.beginStream()
+	if err != nil {
 		return err
 	}
-	defer c.s.streams.leave()
+	defer end()
 	ctx := c.r.Context()
 	if c.query.Get("timeout") != "" {
 		var cancel context.CancelFunc
@@ -176,7 +177,6 @@ func (c *call) watch(seen []client.Seen) error {
 	}
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
 		c.answer.Header().Set("Connection", "close")
-		giveSlot(ctx)
 	}
 	s, err := c.events()
 	if err != nil {

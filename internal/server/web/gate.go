@@ -1,51 +1,35 @@
 package web
 
-import (
-	"sync"
+import "sync"
 
-	"dmalloc/message"
-)
-
-// gate counts the handlers that run, refuses more than a bound, and lets Close wait for the last.
+// gate counts the handlers that run, and lets Close wait for the last.
 type gate struct {
-	most int
-
 	mu      sync.Mutex // guards what follows
-	counted int        // requests under way that count against most
-	running int        // all of them
+	running int
 	closed  bool
 	empty   *sync.Cond
 }
 
-func newGate(most int) *gate {
-	g := &gate{most: most}
+func newGate() *gate {
+	g := &gate{}
 	g.empty = sync.NewCond(&g.mu)
 	return g
 }
 
-// enter admits a handler or says why not. Each that was admitted must leave.
-func (g *gate) enter(counts bool) error {
+// enter admits a handler unless the server is stopping. Each that was admitted must leave.
+func (g *gate) enter() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
-		return message.Errorf(message.Unavailable, "this node is stopping; ask another")
-	}
-	if counts {
-		if g.counted >= g.most {
-			return message.Errorf(message.Busy, "this node is busy with %d requests, which is its limit; nothing was done; try again, or ask another node", g.most)
-		}
-		g.counted++
+		return errStopping
 	}
 	g.running++
 	return nil
 }
 
-func (g *gate) leave(counted bool) {
+func (g *gate) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if counted {
-		g.counted--
-	}
 	if g.running--; g.running == 0 {
 		g.empty.Broadcast()
 	}

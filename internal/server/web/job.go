@@ -63,11 +63,9 @@ func (c *call) runJob() error {
 	if out.Holds == nil {
 		out.Holds = map[message.NodeID]int{}
 	}
-	release, err := c.slot(len(out.Result))
-	if err != nil {
+	if err := c.reserve(len(out.Result)); err != nil {
 		return message.Errorf(message.Busy, "the job %s ran, but its result of %d bytes is lost, because this node has too many large transfers; run it again through another node", q.Job, len(out.Result))
 	}
-	defer release()
 	return c.json(http.StatusOK, out)
 }
 

@@ -94,17 +94,15 @@ func (c *call) read() error {
 
 // readShort sends what one message brings, or what this node keeps under a lease, without asking first what is there.
 func (c *call) readShort(a message.Addr, size uint64) error {
-	release, err := c.slot(int(size))
-	if err != nil {
+	if err := c.reserve(int(size)); err != nil {
 		return err
 	}
-	defer release()
 	p := make([]byte, size)
 	if err := c.readPiece(p, a); err != nil {
 		return err
 	}
 	c.ofBytes(size)
-	_, err = c.answer.Write(p)
+	_, err := c.answer.Write(p)
 	return err
 }
 
@@ -118,11 +116,9 @@ func (c *call) ofBytes(size uint64) {
 // asked for has its Content-Range.
 func (c *call) stream(a message.Addr, size uint64, part string) error {
 	n := int(min(size, message.MaxData))
-	release, err := c.slot(n)
-	if err != nil {
+	if err := c.reserve(n); err != nil {
 		return err
 	}
-	defer release()
 	for buffer := make([]byte, n); size > 0; {
 		piece := buffer[:min(size, uint64(len(buffer)))]
 		if err := c.readPiece(piece, a); err != nil {
@@ -167,19 +163,10 @@ func (c *call) write() error {
 	if err != nil {
 		return err
 	}
-	n := min(most, message.MaxData)
-	if length > 0 {
-		n = min(n, length)
-	}
-	release, err := c.slot(int(n))
-	if err != nil {
-		return err
-	}
-	defer release()
 	if length < 0 {
-		return c.writeUnknown(x, a, at, want, make([]byte, n))
+		return c.writeUnknown(x, a, at, want)
 	}
-	return c.writeKnown(a, at, uint64(length), make([]byte, n))
+	return c.writeKnown(a, at, uint64(length))
 }
 
 // writeTarget returns the address in the path and the allocation that the write must fit into. A repetition must reach the
@@ -211,29 +198,19 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 	return a, x, err
 }
 
-// writeUnknown writes a body that did not tell its length, if it fits into the buffer and, where a Content-Range named
+// writeUnknown writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
 // one, has the length that it must have.
-func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want int64, buffer []byte) error {
-	body := c.upload(c.s.cfg.Limits.Body)
-	n, err := io.ReadFull(body, buffer)
-	switch err {
-	case nil:
-		var more [1]byte
-		k, err := io.ReadFull(body, more[:])
-		if k > 0 {
-			return &failure{http.StatusLengthRequired, "length_required", "a body over " + message.SizeText(uint64(len(buffer))) + " needs a Content-Length, so that nothing is written if it does not fit; nothing was written"}
-		}
-		if err != io.EOF {
-			return bodyError(err)
-		}
-	case io.EOF:
-		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", a)
-	case io.ErrUnexpectedEOF:
-	default:
-		return bodyError(err)
-	}
-	if err := body.verify(); err != nil {
+func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want int64) error {
+	most := min(c.s.cfg.Limits.Body, message.MaxData)
+	b, err := c.receiveAll(c.upload(c.s.cfg.Limits.Body), most)
+	n := len(b)
+	switch {
+	case err != nil:
 		return err
+	case n == 0:
+		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", a)
+	case int64(n) > most:
+		return &failure{http.StatusLengthRequired, "length_required", "a body over " + message.SizeText(uint64(most)) + " needs a Content-Length, so that nothing is written if it does not fit; nothing was written"}
 	}
 	if want >= 0 && int64(n) != want {
 		return unequal(c.r.Header.Get("Content-Range"), uint64(want), uint64(n))
@@ -241,7 +218,7 @@ func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want in
 	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
 		return err
 	}
-	w, err := c.writePiece(buffer[:n], begin, a)
+	w, err := c.writePiece(b, begin, a)
 	if err != nil {
 		return err
 	}
@@ -249,17 +226,18 @@ func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want in
 }
 
 // writeKnown writes a body of the given length piece by piece.
-func (c *call) writeKnown(begin, a message.Addr, length uint64, buffer []byte) error {
+func (c *call) writeKnown(begin, a message.Addr, length uint64) error {
 	body := c.upload(int64(length))
 	var done uint64
 	all := written{Address: a, Size: length}
+	var p []byte
 	for done < length {
-		p := buffer[:min(uint64(len(buffer)), length-done)]
+		n := int(min(message.MaxData, length-done))
 		body.resume()
-		_, err := io.ReadFull(body, p)
-		if err != nil {
-			err = bodyError(err)
-		} else if done+uint64(len(p)) == length {
+		var err error
+		if p, err = c.receive(body, p, n); err == nil && len(p) < n {
+			err = bodyError(io.ErrUnexpectedEOF)
+		} else if err == nil && done+uint64(n) == length {
 			err = body.verify()
 		}
 		if err == nil {

@@ -38,7 +38,8 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 	files := clientFiles()
 	files["/"] = newPageFile("text/html; charset=utf-8", source("index.html"))
 	files["/page/page.css"] = newPageFile("text/css; charset=utf-8", source("page.css"))
-	files["/page/page.js"] = newPageFile("text/javascript; charset=utf-8", bundle(pageSource, "page", modules))
+	script := append(bundle(clientSource, "client", []string{"events"}), bundle(pageSource, "page", modules)...) // one event parser for both
+	files["/page/page.js"] = newPageFile("text/javascript; charset=utf-8", script)
 	return files
 })
 

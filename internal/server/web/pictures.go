@@ -59,9 +59,6 @@ func (p *pictures) join() (*watch, error) {
 	if p.closed {
 		return nil, message.Errorf(message.Unavailable, "this node is stopping; ask another")
 	}
-	if p.viewers >= mostViewers {
-		return nil, message.Errorf(message.Busy, "this node shows its picture to %d viewers, which is its limit; watch another node, or ask for GET /v1/picture", mostViewers)
-	}
 	w := p.now
 	if w == nil || w.ctx.Err() != nil {
 		w = &watch{id: p.last, next: make(chan struct{})}

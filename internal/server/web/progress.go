@@ -20,6 +20,8 @@ type upload struct {
 	stall   time.Duration
 	sums    []checksum // of all that was read
 	since   int        // bytes since the deadline was set
+	mark    time.Time  // when it was set
+	request *request
 	started bool
 	ended   bool
 }
@@ -32,10 +34,16 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	if !u.started || u.since >= progress {
-		u.started, u.since = true, 0
-		_ = u.control.SetReadDeadline(time.Now().Add(u.stall)) // a test's recorder has no deadlines
+		u.started, u.since, u.mark = true, 0, time.Now()
+		_ = u.control.SetReadDeadline(u.mark.Add(u.stall)) // a test's recorder has no deadlines
+	}
+	if err := u.request.block(receiving, u.mark, nil); err != nil {
+		return 0, err
 	}
 	n, err := u.from.Read(p)
+	if err = u.request.unblock(err); errors.Is(err, errEvicted) { // without the bytes, or io.ReadFull could drop the error
+		return 0, err
+	}
 	u.since += n
 	for _, sum := range u.sums {
 		sum.hash.Write(p[:n]) // never fails
@@ -52,6 +60,8 @@ func (u *upload) Read(p []byte) (int, error) {
 func bodyError(err error) error {
 	var over *http.MaxBytesError
 	switch {
+	case errors.Is(err, errEvicted):
+		return errEvicted
 	case errors.As(err, &over):
 		return tooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -71,6 +81,10 @@ type answer struct {
 	stall   time.Duration
 	status  int               // 0 until the header is sent
 	begin   func(http.Header) // adds what is known only when all is done; nil: nothing
+
+	request    *request    // nil while no handler runs
+	pinned     *connection // that the request keeps open; may be nil
+	unpinEarly bool        // only until the header is sent
 }
 
 func newAnswer(w http.ResponseWriter, stall time.Duration) *answer {
@@ -80,7 +94,16 @@ func newAnswer(w http.ResponseWriter, stall time.Duration) *answer {
 }
 
 // extend gives twice the time: before an answer, net/http waits for the rest of a body that nobody read.
-func (a *answer) extend() { _ = a.control.SetWriteDeadline(time.Now().Add(2 * a.stall)) }
+func (a *answer) extend() (now time.Time) {
+	now = time.Now()
+	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall))
+	return now
+}
+
+func (a *answer) unpin() {
+	a.pinned.unpin()
+	a.pinned = nil
+}
 
 func (a *answer) Header() http.Header { return a.w.Header() }
 
@@ -89,6 +112,9 @@ func (a *answer) WriteHeader(status int) {
 		a.status = status
 		if a.begin != nil {
 			a.begin(a.w.Header())
+		}
+		if a.unpinEarly {
+			a.unpin()
 		}
 		a.extend()
 		a.w.WriteHeader(status)
@@ -99,9 +125,11 @@ func (a *answer) Write(p []byte) (n int, err error) {
 	a.WriteHeader(http.StatusOK)
 	for len(p) > 0 && err == nil {
 		var k int
-		a.extend()
+		if err = a.request.block(sending, a.extend(), nil); err != nil {
+			break
+		}
 		k, err = a.w.Write(p[:min(len(p), progress)])
-		n, p = n+k, p[k:]
+		n, p, err = n+k, p[k:], a.request.unblock(err)
 	}
 	return n, err
 }

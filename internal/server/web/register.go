@@ -85,15 +85,13 @@ func (c *call) readRegister() error {
 	return c.register(got)
 }
 
-// register answers with a register. What is large waits for a slot before it is encoded.
+// register answers with a register. What is large waits for memory before it is encoded.
 func (c *call) register(got client.Register) error {
 	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
 	isText := utf8.Valid(got.Value)
-	release, err := c.slot(encodedSize(got.Value, isText))
-	if err != nil {
+	if err := c.reserve(encodedSize(got.Value, isText)); err != nil {
 		return err
 	}
-	defer release()
 	if isText {
 		s := string(got.Value)
 		out.Value = &s

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -61,8 +62,8 @@ func TestValuesComeBack(t *testing.T) {
 	check(t, `{"addr":5,"value":"`+strings.Repeat(`\u0000`, most)+`"}`, make([]byte, most))
 	check(t, `{"addr":5,"value":"`+strings.Repeat("é", most/2)+`"}`, bytes.Repeat([]byte("é"), most/2))
 	check(t, `{"addr":5,"data":"`+base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, most))+`"}`, bytes.Repeat([]byte{0xff}, most))
-	if len(s.transfers) != 0 || !h.deadline {
-		t.Errorf("%d slots are left; each call had a deadline: %v", len(s.transfers), h.deadline)
+	if s.transfers.inUse() != 0 || !h.deadline {
+		t.Errorf("%d bytes are left; each call had a deadline: %v", s.transfers.inUse(), h.deadline)
 	}
 }
 
@@ -89,13 +90,12 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 	if len(h.registers) != 2 || string(h.registers[2].Value) != value || len(h.modules["m"]) != message.MaxJobModule {
 		t.Errorf("%d registers, %d bytes of value, %d of module", len(h.registers), len(h.registers[2].Value), len(h.modules["m"]))
 	}
-	if len(s.transfers) != 0 {
-		t.Errorf("%d slots were not given back", len(s.transfers))
+	if s.transfers.inUse() != 0 {
+		t.Errorf("%d bytes were not given back", s.transfers.inUse())
 	}
 	// Only what proves to be large needs a slot.
-	for range cap(s.transfers) {
-		s.transfers <- struct{}{}
-	}
+	loopback := &request{caller: identity{anybody, netip.MustParseAddr("127.0.0.1")}}
+	s.transfers.newShare(loopback).tryGrow(s.transfers.limit)
 	for body, want := range map[string]int{`{"addr":1,"value":"y"}`: 200, `{"addr":1,"value":"` + value + `"}`: 503} {
 		if status, _, err := do(t, "POST", "http://"+address+"/write?timeout=100ms", struct{ io.Reader }{strings.NewReader(body)}); status != want {
 			t.Errorf("%d bytes without a slot: %d, %v; want %d", len(body), status, err, want)
@@ -239,23 +239,18 @@ func TestTooManyRegisterRequests(t *testing.T) {
 	}
 }
 
-// WEB3: a body takes a slot for each MiB. Those who need several do not wait for each other with a part each.
-func TestLargeBodiesTakeSeveralSlots(t *testing.T) {
+// WEB3: a body is charged by its size. Large ones do not wait for each other with a part each.
+func TestLargeBodiesAreChargedBySize(t *testing.T) {
 	s, h := newServer(t, func(c *Config) { c.Limits.Transfers = 3 })
-	body := `{"addr":1,"value":"` + strings.Repeat(`\u0000`, message.MaxData/3) + `"}` // 2 MiB and a little: 3 slots
-	s.transfers <- struct{}{}
+	body := `{"addr":1,"value":"` + strings.Repeat(`\u0000`, message.MaxData/3) + `"}` // 2 MiB and a little
+	held := occupy(t, s.transfers, 1<<20)
 	if w := ask(s, "POST", "/write?timeout=10ms", body); w.Code != 503 || !strings.Contains(w.Body.String(), "3 MiB") {
 		t.Errorf("beside another transfer: %d %s", w.Code, w.Body)
 	}
-	s.gathering <- struct{}{}
-	if w := ask(s, "POST", "/write?timeout=10ms", body); w.Code != 503 {
-		t.Errorf("beside another that gathers: %d %s", w.Code, w.Body)
+	if len(h.registers) != 0 || s.transfers.inUse() != 1<<20 {
+		t.Errorf("%d registers, %d bytes taken", len(h.registers), s.transfers.inUse())
 	}
-	if len(h.registers) != 0 || len(s.transfers) != 1 {
-		t.Errorf("%d registers, %d slots taken", len(h.registers), len(s.transfers))
-	}
-	<-s.gathering
-	<-s.transfers
+	held.release()
 	codes := make(chan int)
 	for range 8 {
 		go func() { codes <- ask(s, "POST", "/write?timeout=30s", body).Code }()
@@ -269,8 +264,8 @@ func TestLargeBodiesTakeSeveralSlots(t *testing.T) {
 	if w := ask(s, "PUT", "/v1/jobs/m", strings.Repeat("m", 5<<20)); w.Code != 200 {
 		t.Errorf("5 MiB: %d %s", w.Code, w.Body)
 	}
-	if len(s.transfers)+len(s.gathering) != 0 {
-		t.Errorf("%d slots were not given back", len(s.transfers))
+	if s.transfers.inUse() != 0 {
+		t.Errorf("%d bytes were not given back", s.transfers.inUse())
 	}
 }
 

@@ -211,7 +211,7 @@ func routes() []route {
 		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "show all that is drawn of the cluster, at one moment: verdict, nodes, companies, links, faults and the last events. This needs no quorum",
 			status: http.StatusOK, answer: client.Picture{}, always: true, handle: (*call).picture},
 		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the picture as server-sent events: first a state, which is the answer of GET /v1/picture, then a change whenever something changes. A change is a JSON merge patch (RFC 7386), but nodes, companies and events change by id. After a gap comes another state. With a timeout, the stream ends after that time",
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: (*call).watchPicture},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: (*call).viewPicture},
 		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Companies move to it afterwards",
 			body:   []field{{"host", text, may, "the host to start it on; by default, one with a free slot"}},
 			status: http.StatusCreated, answer: client.Node{}, codes: memberCodes, patience: memberTime, handle: (*call).addNode},

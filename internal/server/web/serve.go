@@ -67,7 +67,7 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 		if err := who.may(profile, nil); err != nil {
 			return nil, err
 		}
-		return nil, s.run(&call{s: s, route: profile, answer: a, r: r})
+		return nil, s.run(&call{s: s, route: profile, answer: a, r: r, holder: who})
 	}
 	if rt == nil {
 		return nil, missing(a, r, allowed)
@@ -105,11 +105,14 @@ func checkHeaderSize(r *http.Request) error {
 
 // run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.
 func (s *Server) run(c *call) (err error) {
-	counts := !c.route.always && !c.route.streams
-	if err := s.gate.enter(counts); err != nil {
+	if err := s.gate.enter(); err != nil {
 		return err
 	}
-	defer s.gate.leave(counts)
+	defer s.gate.leave()
+	defer c.leave()
+	if err := c.enter(); err != nil {
+		return err
+	}
 	defer func() {
 		cause := recover()
 		if cause == nil {
@@ -138,6 +141,7 @@ func (s *Server) report(err error, stack []byte) {
 // fail writes the answer to a request that did not succeed.
 func (s *Server) fail(a *answer, err error) {
 	f := s.judge(err)
+	a.Header().Del("ETag") // a read may fail after it has found its resource
 	if f.status == http.StatusServiceUnavailable {
 		a.Header().Set("Retry-After", "1")
 	}

@@ -271,7 +271,7 @@ func TestTooManyTransfers(t *testing.T) {
 	if _, err := h.Malloc(context.Background(), message.MaxData); err != nil {
 		t.Fatal(err)
 	}
-	s.transfers <- struct{}{}
+	held := occupy(t, s.transfers, 1<<20)
 	for method, body := range map[string]string{"GET": "", "PUT": "x"} {
 		w := ask(s, method, "/v1/memory/0x500000002000?timeout=10ms", strings.Repeat(body, message.MaxData))
 		if code, _ := refusal(t, w); w.Code != 503 || code != "busy" {
@@ -281,12 +281,12 @@ func TestTooManyTransfers(t *testing.T) {
 			t.Errorf("a small %s: %d", method, w.Code)
 		}
 	}
-	<-s.transfers
+	held.release()
 	if w := ask(s, "GET", "/v1/memory/0x500000002000", ""); w.Code != 200 || w.Body.Len() != message.MaxData {
 		t.Errorf("afterwards: %d", w.Code)
 	}
-	if len(s.transfers) != 0 {
-		t.Error("a slot was not given back")
+	if s.transfers.inUse() != 0 {
+		t.Error("memory was not released")
 	}
 }
 

@@ -1,40 +1,57 @@
 package web
 
 import (
-	"context"
+	"cmp"
 	"net"
 	"sync"
+	"time"
 )
 
-// slots is a listener with a bound on its connections. One whose request has become a stream of documents does not count any more: those
-// have a bound of their own.
+const (
+	// connectionGrace is how long a connection is safe from eviction, so that it can complete a handshake and a request header, or
+	// deliver the end of an answer.
+	connectionGrace = 250 * time.Millisecond
+	// strangerDivisor is the part of the connections that callers without a token keep when others compete for them.
+	strangerDivisor = 8
+)
+
+// slots is a listener with a limit on its connections. At the limit it closes one that has no request in progress (WEB11).
+// Connections that carry a stream do not count, because streams have limits of their own.
 type slots struct {
 	net.Listener
-	taken  chan struct{}
+	most   int
+	freed  chan struct{} // signalled when a connection stops counting
 	closed chan struct{}
 	once   sync.Once
+
+	mu      sync.Mutex // guards counted; it is taken before the mutex of a connection
+	counted map[*connection]struct{}
 }
 
 func newSlots(l net.Listener, most int) *slots {
-	return &slots{Listener: l, taken: make(chan struct{}, most), closed: make(chan struct{})}
+	return &slots{Listener: l, most: most, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
 }
 
+// Accept returns the next connection once there is room for it. Later ones wait in the system's queue.
 func (l *slots) Accept() (net.Conn, error) {
-	select {
-	case l.taken <- struct{}{}:
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-	s := &slot{of: l}
-	c, err := l.Listener.Accept()
+	raw, err := l.Listener.Accept()
 	if err != nil {
-		s.give()
 		return nil, err
 	}
-	if tcp, ok := c.(*net.TCPConn); ok {
-		return callerConn{tcp, s}, nil
+	for !l.makeRoom() {
+		select {
+		case <-l.freed:
+		case <-time.After(connectionGrace / 8):
+		case <-l.closed:
+			_ = raw.Close() // nothing was read from it
+			return nil, net.ErrClosed
+		}
 	}
-	return slotConn{c, s}, nil
+	c := &connection{Conn: raw, of: l, address: networkOf(raw.RemoteAddr()), since: time.Now()}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.counted[c] = struct{}{}
+	return c, nil
 }
 
 func (l *slots) Close() error {
@@ -42,32 +59,66 @@ func (l *slots) Close() error {
 	return l.Listener.Close()
 }
 
-// slot is the place of one connection.
-type slot struct {
-	of   *slots
-	once sync.Once
-}
-
-func (s *slot) give() {
-	if s != nil {
-		s.once.Do(func() { <-s.of.taken })
+// makeRoom closes connections until another one fits. It reports false if none can be closed yet.
+func (l *slots) makeRoom() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for len(l.counted) >= l.most {
+		c := l.victim()
+		if c == nil {
+			return false
+		}
+		if c.evict() {
+			delete(l.counted, c)
+		}
 	}
+	return true
 }
 
-// slotConn is a connection of which nothing else is known.
-type slotConn struct {
-	net.Conn
-	slot *slot
+// victim chooses the connection to close, or returns nil. While callers without a token hold more than their part, it is one of
+// theirs. It belongs to the token, and then to the address, with the most connections, and is the one that has been unused longest.
+func (l *slots) victim() *connection {
+	type candidate struct {
+		conn  *connection
+		who   identity
+		since time.Time
+	}
+	var all []candidate
+	byToken, byCaller, now := map[*holder]int{}, map[identity]int{}, time.Now()
+	for c := range l.counted {
+		who, since, evictable := c.state(now)
+		byToken[who.token]++
+		byCaller[who]++
+		if evictable {
+			all = append(all, candidate{c, who, since})
+		}
+	}
+	onlyStrangers := byToken[nil] > max(1, l.most/strangerDivisor)
+	var best candidate
+	for _, x := range all {
+		if onlyStrangers && x.who.token != nil {
+			continue
+		}
+		if best.conn == nil || cmp.Or(byToken[x.who.token]-byToken[best.who.token], byCaller[x.who]-byCaller[best.who], best.since.Compare(x.since)) > 0 {
+			best = x
+		}
+	}
+	return best.conn
 }
 
-func (c slotConn) Close() error {
-	defer c.slot.give()
-	return c.Conn.Close()
-}
-
-// giveSlot has the connection of a request not count any more.
-func giveSlot(ctx context.Context) {
-	if x, ok := ctx.Value(callerKey{}).(caller); ok {
-		x.slot.give()
+// update changes a connection, and counts it afterwards if it is open and carries no stream.
+func (l *slots) update(c *connection, change func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if change(); !c.closed && c.streams == 0 {
+		l.counted[c] = struct{}{}
+		return
+	}
+	delete(l.counted, c)
+	select {
+	case l.freed <- struct{}{}:
+	default:
 	}
 }

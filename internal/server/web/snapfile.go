@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,9 +21,10 @@ type SnapshotFiles interface {
 }
 
 const (
-	fileTime     = 24 * time.Hour // a file may be as large as all memory; who makes no progress is cut off sooner (WEB2)
-	mostFile     = 1 << 42        // bytes of one; the nodes' disks refuse what they have no room for
-	bodyReadSoon = 100 * time.Millisecond
+	fileTime        = 24 * time.Hour      // a file may be as large as all memory; who makes no progress is cut off sooner (WEB2)
+	mostFile        = 1 << 42             // bytes of one; the nodes' disks refuse what they have no room for
+	streamingMemory = 2 * message.MaxData // what the heap buffers of a file while it stores it
+	bodyReadSoon    = 100 * time.Millisecond
 )
 
 // loadedSnapshot is the answer to a file of a snapshot.
@@ -67,11 +69,9 @@ func (c *call) saveSnapshot() error {
 		c.answer.WriteHeader(http.StatusOK)
 		return nil
 	}
-	release, err := c.slot(message.MaxData)
-	if err != nil {
+	if err := c.reserve(message.MaxData); err != nil {
 		return err
 	}
-	defer release()
 	_, err = c.s.cfg.Heap.SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil)
 	return err
 }
@@ -107,19 +107,21 @@ func (c *call) loadSnapshot() error {
 	if c.r.ContentLength > mostFile {
 		return tooLarge(mostFile)
 	}
-	release, err := c.slot(2 * message.MaxData)
+	body := &fileReader{upload: c.upload(mostFile)}
+	start, err := c.receiveAll(body.upload, progress-1)
+	if err == nil {
+		err = c.reserve(streamingMemory)
+	}
 	if err != nil {
 		return err
 	}
-	defer release()
 	heap, err := c.heap()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	body := &fileReader{upload: c.upload(mostFile)}
-	x, err := heap.LoadSnapshot(ctx, body, nil)
+	x, err := heap.LoadSnapshot(ctx, io.MultiReader(bytes.NewReader(start), body), nil)
 	switch {
 	case body.err != nil:
 		return body.err

@@ -240,11 +240,9 @@ func (c *call) readSnapshot() error {
 			part, asked = span{0, size}, ""
 		}
 	}
-	release, err := c.slot(int(min(part.n, message.MaxData)))
-	if err != nil {
+	if err := c.reserve(int(min(part.n, message.MaxData))); err != nil {
 		return err
 	}
-	defer release()
 	p := make([]byte, min(part.n, message.MaxData))
 	for done := uint64(0); done < part.n; done += uint64(len(p)) {
 		p = p[:min(uint64(len(p)), part.n-done)]

@@ -125,12 +125,10 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func (c *call) getValue() error {
-	release, err := c.slot(message.MaxData)
-	if err != nil {
-		return err
-	}
-	defer release()
+func (c *call) getValue() error { return c.withMemory(c.sendValue) }
+
+// sendValue sends the value, or returns how much memory it needs for that.
+func (c *call) sendValue() (need int, err error) {
 	ctx, cancel := c.context()
 	defer cancel()
 	var row client.TableRow
@@ -141,6 +139,10 @@ func (c *call) getValue() error {
 		send, refused = c.readAllowed(valueResource(row))
 	}, writerFunc(func(p []byte) (int, error) {
 		if send && c.answer.status == 0 {
+			if c.r.Method != http.MethodHead && !c.tryReserve(len(p)) { // no later piece is larger
+				need = len(p)
+				return 0, errSkipValue
+			}
 			c.beginValue(row, len(p))
 		}
 		if send = send && c.r.Method != http.MethodHead; !send {
@@ -150,11 +152,11 @@ func (c *call) getValue() error {
 	}))
 	switch {
 	case !send:
-		return refused
+		return 0, refused
 	case err == nil && c.answer.status == 0:
 		c.beginValue(row, 0)
 	}
-	return err
+	return need, err
 }
 
 // beginValue sends the header of a value. JSON arrives in one piece of n bytes.
@@ -196,17 +198,15 @@ func (c *call) putValue() error {
 	if len(c.vars) > 1 {
 		key, status = c.vars[1], http.StatusOK
 	}
-	release, err := c.slot(2 * message.MaxData)
-	if err != nil {
-		return err
-	}
-	defer release()
 	heap, err := c.heap(c.conditions())
 	if err != nil {
 		return err
 	}
 	body := &fileReader{upload: c.upload(client.MaxContentSize)}
-	start, err := io.ReadAll(io.LimitReader(body, message.MaxValue+1))
+	start, err := c.receiveAll(body.upload, message.MaxValue)
+	if err == nil && len(start) > progress { // TableLoad makes a copy
+		err = c.reserve(2 * len(start))
+	}
 	if err != nil {
 		return err
 	}

@@ -109,7 +109,7 @@ func TestSilentHandshake(t *testing.T) {
 	}
 }
 
-// WEB3: beyond the bound a connection waits until another one ends.
+// WEB3: beyond the limit, a connection waits while the others are too new to be closed.
 func TestConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{make(chan net.Conn), make(chan struct{})}
@@ -121,18 +121,19 @@ func TestConnectionsAreBounded(t *testing.T) {
 		go func() { served <- s.Serve() }()
 		one, two := p.dial(), p.dial()
 		defer two.Close()
-		third := make(chan net.Conn, 1)
-		go func() { third <- p.dial() }()
+		c := p.dial()
+		defer c.Close()
+		read := make(chan error, 1)
+		go func() {
+			_, err := io.WriteString(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+			read <- err
+		}()
 		synctest.Wait()
-		select {
-		case <-third:
-			t.Error("a third connection was accepted beside two")
-		default:
+		if len(read) > 0 {
+			t.Error("a third connection was served beside two new ones")
 		}
 		_ = one.Close()
-		c := <-third
-		defer c.Close()
-		if _, err := io.WriteString(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"); err != nil {
+		if err := <-read; err != nil {
 			t.Fatal(err)
 		}
 		if b, err := io.ReadAll(c); err != nil || !strings.Contains(string(b), "200 OK") {

@@ -30,10 +30,11 @@ const (
 // maxHeader is the size limit of a request's header, in bytes.
 const maxHeader = 16 << 10
 
-// Limits bound what strangers can make a node hold. Zero means the default.
+// Limits bound what callers can make a node hold. Zero means the default. Open, Streams and Transfers have reserves of up to half
+// their size, for callers that hold little (see pool).
 type Limits struct {
 	Open        int           // requests under way, 256; beyond it the answer is 503. Probes and metrics do not count
-	Connections int           // 1024; beyond it new ones wait in the system's queue
+	Connections int           // 1024; at the limit, a new one replaces one without a request in progress
 	Streams     int           // of documents, 4096; beyond it the answer is 503. Their connections do not count
 	Transfers   int           // MiB of the buffers over 64 KiB that requests hold, 32; beyond it they wait as long as their timeout
 	JSON        int64         // bytes of a JSON body, 64 KiB, where the route has no limit of its own; beyond it the answer is 413
@@ -95,8 +96,10 @@ type Server struct {
 	tokens    []holder
 	origins   []string
 	gate      *gate
-	transfers chan struct{} // a slot for each MiB of large buffers
-	gathering chan struct{} // a slot for the one call that takes several of those
+	open      *pool // of requests
+	transfers *pool // of bytes in large buffers
+	viewers   *pool // of the picture
+	watches   *watchBudget
 	stats     *stats
 	pictures  *pictures
 	streams   *streams
@@ -130,13 +133,14 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Limits, err = cfg.Limits.WithDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, routes: routes(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(cfg.Limits.Open),
-		transfers: make(chan struct{}, cfg.Limits.Transfers), gathering: make(chan struct{}, 1)}
+	s := &Server{cfg: cfg, routes: routes(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(),
+		open: newPool(int64(cfg.Limits.Open), openPatience), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferPatience), viewers: newPool(mostViewers, 0)}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
 	s.pictures = &pictures{heap: cfg.Heap, report: s.report}
 	s.streams = newStreams(cfg.Limits.Streams)
+	s.watches = newWatchBudget()
 	s.stats = newStats(s.routes, s.gate, s.pictures, s.streams)
 	if cfg.Debug {
 		s.debug = profiles()
@@ -152,7 +156,9 @@ func New(cfg Config) (*Server, error) {
 		MaxHeaderBytes: 2 * maxHeader, // a backstop: checkHeaderSize gives the better answer
 		BaseContext:    func(net.Listener) context.Context { return base },
 		ConnContext:    known,
-		ErrorLog:       log.New(io.Discard, "", 0), // strangers' bad handshakes are not the node's news
+		ConnState:      trackIdle,
+		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
+		ErrorLog:       log.New(io.Discard, "", 0),                                // strangers' bad handshakes are not the node's news
 	}
 	return s, nil
 }

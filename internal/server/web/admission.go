@@ -1,0 +1,91 @@
+package web
+
+import (
+	"net/http"
+	"time"
+
+	"dmalloc/message"
+)
+
+// How long a request may take for its next 64 KiB before it can be evicted, if another request needs what it holds. A request that
+// finds no free place is refused at once, whereas one that needs memory can wait, so its holders get more time.
+const (
+	openPatience     = 250 * time.Millisecond
+	transferPatience = 2 * time.Second
+)
+
+var errStopping = message.Errorf(message.Unavailable, "this node is stopping; ask another")
+
+// enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.
+func (c *call) enter() error {
+	r := &c.request
+	r.conn, r.control, r.caller.token = connectionIn(c.r.Context()), c.answer.control, c.holder
+	if r.conn != nil {
+		r.caller.address = r.conn.address
+	}
+	c.answer.request = r
+	if len(c.s.tokens) > 0 && !c.route.needsToken() { // a caller without a token holds nothing
+		return nil
+	}
+	if !r.conn.pin(c.holder) {
+		return message.Errorf(message.Unavailable, "the connection was closed before the request began; nothing was done")
+	}
+	if c.route.always { // nothing limits these, so they must not keep a connection for a slow reader
+		c.answer.unpinEarly = true
+	}
+	c.answer.pinned = r.conn
+	if c.route.always || c.route.streams && c.r.ContentLength == 0 { // a stream counts only while its body arrives
+		return nil
+	}
+	if c.place = c.s.open.newShare(r); c.place.tryGrow(1) || c.place.displace() {
+		return nil
+	}
+	return message.Errorf(message.Busy, "this node is busy with %d requests, which is its limit; nothing was done; try again, or ask another node", c.s.open.limit)
+}
+
+// leave releases everything that the request holds.
+func (c *call) leave() {
+	c.memory.release()
+	c.place.release()
+	c.answer.unpin()
+	c.answer.request = nil // the refusal of an evicted request can still be sent
+}
+
+// becomeStream moves the request from the open requests to a pool of streams. It reports false if that is full.
+func (c *call) becomeStream(p *pool) (end func(), ok bool) {
+	place := p.newShare(&c.request)
+	if !place.tryGrow(1) {
+		return nil, false
+	}
+	c.place.release()
+	c.request.conn.addStreams(1)
+	return func() {
+		c.request.conn.addStreams(-1)
+		place.release()
+	}, true
+}
+
+// beginStream admits a stream of documents.
+func (c *call) beginStream() (end func(), err error) {
+	if c.s.streams.ctx.Err() != nil {
+		return nil, errStopping
+	}
+	end, ok := c.becomeStream(c.s.streams.places)
+	if !ok {
+		return nil, message.Errorf(message.Busy, "this node has %d streams of documents, which is its limit; watch several documents in one stream, or ask another node", c.s.streams.places.limit)
+	}
+	return end, nil
+}
+
+// viewPicture runs watchPicture within the limit on viewers.
+func (c *call) viewPicture() error {
+	if c.r.Method == http.MethodHead {
+		return c.watchPicture()
+	}
+	end, ok := c.becomeStream(c.s.viewers)
+	if !ok {
+		return message.Errorf(message.Busy, "this node shows its picture to %d viewers, which is its limit; watch another node, or ask for GET /v1/picture", mostViewers)
+	}
+	defer end()
+	return c.watchPicture()
+}

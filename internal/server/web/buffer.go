@@ -1,0 +1,108 @@
+package web
+
+import (
+	"errors"
+	"io"
+
+	"dmalloc/message"
+)
+
+// growth is the factor by which the buffer of a body grows. It bounds what a request is charged beyond the bytes that have arrived.
+const growth = 4
+
+// tryReserve is reserve without waiting.
+func (c *call) tryReserve(n int) bool {
+	if n <= progress {
+		return true
+	}
+	if c.memory == nil {
+		c.memory = c.s.transfers.newShare(&c.request)
+	}
+	return c.memory.tryGrow(int64(n))
+}
+
+// reserve waits until the request may hold n bytes in total, so that many large transfers do not fill the node's memory (WEB3).
+// Small buffers are not charged. The reservation ends with releaseMemory, or with the request.
+func (c *call) reserve(n int) error {
+	if c.tryReserve(n) {
+		return nil
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	err := c.memory.grow(ctx, int64(n))
+	if err == nil || errors.Is(err, errEvicted) {
+		return err
+	}
+	return message.Errorf(message.Busy, "this node has its limit of %d MiB in large transfers; nothing was done; try again, or ask another node", c.s.cfg.Limits.Transfers)
+}
+
+func (c *call) releaseMemory() { c.memory.release() }
+
+// withMemory runs read, which loads an answer of unknown size. If there is no room for what it found, read drops it and returns its
+// size. It then runs again once that much is reserved, so that waiting requests hold nothing.
+func (c *call) withMemory(read func() (need int, err error)) error {
+	for {
+		need, err := read()
+		if need == 0 {
+			return err
+		}
+		if err := c.reserve(need); err != nil {
+			return err
+		}
+	}
+}
+
+// receive reads from a body until it has n bytes or the body ends, and reuses buffer if that is large enough. Memory is allocated
+// and charged as the bytes arrive, so a declared length alone costs nothing.
+func (c *call) receive(body *upload, buffer []byte, n int) ([]byte, error) {
+	b := buffer[:0]
+	for len(b) < n {
+		if len(b) == cap(b) {
+			size := nextSize(len(b), n, c.r.ContentLength >= 0)
+			if err := c.reserve(size); err != nil {
+				return nil, err
+			}
+			if size > progress { // the time in the queue was not the sender's
+				body.resume()
+			}
+			b = append(make([]byte, 0, size), b...)
+		}
+		k, err := body.Read(b[len(b):min(cap(b), n)])
+		if b = b[:len(b)+k]; err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, bodyError(err)
+		}
+	}
+	return b, nil
+}
+
+// nextSize returns the next capacity of a full buffer that may need n bytes. If n is expected, the sizes are n divided by powers of
+// growth, which copies at most a third of the body.
+func nextSize(have, n int, expected bool) int {
+	if !expected {
+		return min(n, max(growth*have, 1<<10))
+	}
+	for n > progress && (n+growth-1)/growth > have {
+		n = (n + growth - 1) / growth
+	}
+	return n
+}
+
+// receiveAll reads the body to its end, or its first n+1 bytes if it has more than n. It verifies the checksums of a whole body.
+func (c *call) receiveAll(body *upload, n int64) ([]byte, error) {
+	length := c.r.ContentLength
+	if length < 0 || length > n {
+		length = n + 1
+	}
+	b, err := c.receive(body, nil, int(length))
+	if err != nil || int64(len(b)) > n {
+		return b, err
+	}
+	if !body.ended { // upload must see the end, to clear its deadline
+		if _, err := io.Copy(io.Discard, body); err != nil {
+			return nil, bodyError(err)
+		}
+	}
+	return b, body.verify()
+}

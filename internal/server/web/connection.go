@@ -1,0 +1,117 @@
+package web
+
+import (
+	"crypto/tls"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// connection is an accepted connection, with what slots needs to choose one to close. Methods for requests accept a nil connection.
+type connection struct {
+	net.Conn
+	of      *slots
+	address netip.Addr
+
+	mu      sync.Mutex // guards what follows
+	token   *holder    // of its last admitted request; nil if it has had none
+	since   time.Time  // when it was accepted, or when its last admitted request ended
+	pins    int        // requests in progress that keep it open
+	streams int
+	idle    bool // net/http has sent every answer, and waits for another request
+	closed  bool
+}
+
+// connectionOf finds the connection under what net/http has accepted, or returns nil.
+func connectionOf(c net.Conn) *connection {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	conn, _ := c.(*connection)
+	return conn
+}
+
+// networkOf returns an IPv4 address, or the /64 prefix of an IPv6 address, because one host can use all addresses in that prefix.
+func networkOf(a net.Addr) netip.Addr {
+	tcp, ok := a.(*net.TCPAddr)
+	if !ok {
+		return netip.Addr{}
+	}
+	ip := tcp.AddrPort().Addr().Unmap()
+	if ip.Is6() {
+		return netip.PrefixFrom(ip, 64).Masked().Addr()
+	}
+	return ip
+}
+
+// trackIdle is the ConnState hook of net/http.
+func trackIdle(c net.Conn, state http.ConnState) {
+	if conn := connectionOf(c); conn != nil {
+		conn.mu.Lock()
+		defer conn.mu.Unlock()
+		conn.idle = state == http.StateIdle
+	}
+}
+
+func (c *connection) Close() error {
+	c.of.update(c, func() { c.closed = true })
+	return c.Conn.Close()
+}
+
+// CloseWrite lets net/http deliver a refusal before it closes a connection with unread data.
+func (c *connection) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+// state says whose connection it is, since when it has been unused, and whether it may be closed.
+func (c *connection) state(now time.Time) (who identity, since time.Time, evictable bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return identity{c.token, c.address}, c.since, c.pins == 0 && (c.idle && c.token != nil || now.Sub(c.since) >= connectionGrace)
+}
+
+// evict closes the connection, unless a request has pinned it meanwhile.
+func (c *connection) evict() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pins > 0 {
+		return false
+	}
+	c.closed = true
+	_ = c.Conn.Close() // its goroutine in net/http notices, and ends
+	return true
+}
+
+// pin keeps the connection from being evicted until unpin. It reports false if the connection is already closed.
+func (c *connection) pin(token *holder) bool {
+	if c == nil {
+		return true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.pins, c.token = c.pins+1, token
+	}
+	return !c.closed
+}
+
+func (c *connection) unpin() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pins, c.since = c.pins-1, time.Now()
+}
+
+// addStreams changes the number of streams that the connection carries.
+func (c *connection) addStreams(n int) {
+	if c != nil {
+		c.of.update(c, func() { c.streams += n })
+	}
+}

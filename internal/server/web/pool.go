@@ -1,0 +1,264 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// reserveDivisor makes each of a pool's two reserves a quarter of its limit.
+const reserveDivisor = 4
+
+// pool shares a limited resource among callers (WEB11).
+//
+//	0                       limit       +1/4        +1/2
+//	├── anybody ──────────────┼── other ──┼── other ──┤
+//	                           addresses     tokens
+//
+// One caller may use the whole limit, because it may be a proxy. The reserves beyond it admit only addresses and tokens that hold
+// little. When a request still does not fit, it takes the place of one that has been blocked for too long.
+type pool struct {
+	limit    int64
+	patience time.Duration // how long a holder may be blocked before it can be evicted
+
+	mu        sync.Mutex // guards what follows, and the fields of all shares
+	used      int64
+	byToken   map[*holder]int64
+	byCaller  map[identity]int64
+	holders   []*share // in no order
+	queue     []*share // those in grow, oldest first
+	overdrawn *share   // the one holder that may exceed the limit: see overdraft
+}
+
+// share is what one request holds of a pool.
+type share struct {
+	pool    *pool
+	request *request
+	size    int64
+	index   int           // in holders, while size > 0
+	want    int64         // the size that it waits for
+	granted chan struct{} // closed when it has that size
+}
+
+func newPool(limit int64, patience time.Duration) *pool {
+	return &pool{limit: limit, patience: patience, byToken: map[*holder]int64{}, byCaller: map[identity]int64{}}
+}
+
+// newShare returns an empty share, which must be released.
+func (p *pool) newShare(r *request) *share { return &share{pool: p, request: r} }
+
+func (p *pool) inUse() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.used
+}
+
+// tryGrow raises the share to size if there is room now.
+func (s *share) tryGrow(size int64) bool {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if size <= s.size {
+		return true
+	}
+	if !p.fits(s, size, len(p.queue) == 0) {
+		return false
+	}
+	p.resize(s, size)
+	return true
+}
+
+// displace evicts a blocked request and takes over its share, without waiting for it to end.
+func (s *share) displace() bool {
+	p := s.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	victim := p.victim(s.request.caller, true)
+	if victim == nil || !victim.request.evict() {
+		return false
+	}
+	p.resize(s, s.size+victim.size)
+	p.resize(victim, 0)
+	return true
+}
+
+// grow raises the share to size. It waits for room until ctx ends, and evicts holders with slow callers meanwhile.
+func (s *share) grow(ctx context.Context, size int64) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if err := s.request.block(queued, time.Now(), cancel); err != nil {
+		return err
+	}
+	p := s.pool
+	p.mu.Lock()
+	s.want, s.granted = max(size, s.size), make(chan struct{})
+	p.queue = append(p.queue, s)
+	p.dispatch()
+	p.mu.Unlock()
+	tick := time.NewTicker(p.patience / 16)
+	defer tick.Stop()
+	for {
+		p.evictFor(s)
+		select {
+		case <-s.granted:
+			return s.request.unblock(nil)
+		case <-ctx.Done():
+			p.mu.Lock()
+			p.queue = slices.DeleteFunc(p.queue, func(x *share) bool { return x == s })
+			p.dispatch()
+			p.mu.Unlock()
+			return s.request.unblock(ctx.Err())
+		case <-tick.C:
+		}
+	}
+}
+
+// release empties the share. It can grow again afterwards. A nil share holds nothing.
+func (s *share) release() {
+	if s == nil {
+		return
+	}
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	s.pool.resize(s, 0)
+	s.pool.dispatch()
+}
+
+// light reports whether an amount is small enough for its holder to use a reserve.
+func (p *pool) light(held int64) bool { return held < p.limit/reserveDivisor/2 }
+
+// fits reports whether a share can have a size. Only the first in line gets what is within the limit.
+func (p *pool) fits(s *share, size int64, first bool) bool {
+	total := p.used - s.size + size
+	if first && total <= p.limit {
+		return true
+	}
+	if p.overdrawn != nil && p.overdrawn != s { // an overdraft must not use up the reserves
+		total -= p.overdrawn.size
+	}
+	who, reserve := s.request.caller, p.limit/reserveDivisor
+	return p.light(p.byCaller[who]) && total <= p.limit+reserve || p.light(p.byToken[who.token]) && total <= p.limit+2*reserve
+}
+
+func (p *pool) resize(s *share, size int64) {
+	switch {
+	case size == s.size:
+		return
+	case s.size == 0:
+		s.index, p.holders = len(p.holders), append(p.holders, s)
+	case size == 0:
+		last := len(p.holders) - 1
+		p.holders[last].index = s.index
+		p.holders[s.index], p.holders[last] = p.holders[last], nil
+		p.holders = p.holders[:last]
+	}
+	delta, who := size-s.size, s.request.caller
+	s.size = size
+	p.used += delta
+	addOrDelete(p.byToken, who.token, delta)
+	addOrDelete(p.byCaller, who, delta)
+	if p.used <= p.limit || p.overdrawn == s && size == 0 {
+		p.overdrawn = nil
+	}
+}
+
+func addOrDelete[K comparable](m map[K]int64, key K, delta int64) {
+	if sum := m[key] + delta; sum != 0 {
+		m[key] = sum
+	} else {
+		delete(m, key)
+	}
+}
+
+// dispatch serves the queue in order. Callers that may use a reserve pass the others.
+func (p *pool) dispatch() {
+	grant := func(s *share) {
+		p.resize(s, s.want)
+		close(s.granted)
+	}
+	first := true
+	p.queue = slices.DeleteFunc(p.queue, func(s *share) bool {
+		fits := p.fits(s, s.want, first)
+		if first = first && fits; fits {
+			grant(s)
+		}
+		return fits
+	})
+	if i := p.overdraft(); i >= 0 {
+		p.overdrawn = p.queue[i]
+		grant(p.queue[i])
+		p.queue = slices.Delete(p.queue, i, i+1)
+	}
+}
+
+// overdraft returns the place in the queue of a share that may exceed the limit, or -1. Shares grow while their bodies arrive, so
+// those in the queue could hold everything and wait for each other. To prevent that deadlock, one of them at a time is charged as if
+// the others held nothing. That also admits a request that is larger than the whole limit, once it is alone.
+func (p *pool) overdraft() int {
+	active := p.used
+	for _, s := range p.queue {
+		active -= s.size
+	}
+	for i, s := range p.queue {
+		if p.overdrawn == nil || p.overdrawn == s {
+			if active == 0 || active+s.want <= p.limit {
+				return i
+			}
+			break
+		}
+	}
+	return -1
+}
+
+// evictFor evicts one holder for a share in the queue, unless those that are already evicted will free enough.
+func (p *pool) evictFor(s *share) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := slices.Index(p.queue, s)
+	if at < 0 {
+		return
+	}
+	var short int64
+	for _, x := range p.queue[:at+1] {
+		short += x.want - x.size
+	}
+	for _, x := range p.holders {
+		if _, _, evicted := x.request.state(); evicted {
+			short -= x.size
+		}
+	}
+	if short <= 0 {
+		return
+	}
+	if victim := p.victim(s.request.caller, false); victim != nil {
+		victim.request.evict()
+	}
+}
+
+// victim chooses among the holders that have been blocked for too long: first by what their token holds, then their address, and
+// then the one that has been blocked longest. It returns nil if there is none that the asker may evict.
+func (p *pool) victim(asker identity, alsoQueued bool) (best *share) {
+	var bestSince time.Time
+	cutoff := time.Now().Add(-p.patience)
+	for _, s := range p.holders {
+		doing, since, evicted := s.request.state()
+		if evicted || doing == working || doing == queued && !alsoQueued || since.After(cutoff) {
+			continue
+		}
+		who := s.request.caller
+		if p.compare(who, asker) < 0 && (who.token != asker.token || !p.light(p.byCaller[asker])) { // it holds less than the asker
+			continue
+		}
+		if best == nil || cmp.Or(p.compare(who, best.request.caller), bestSince.Compare(since)) > 0 {
+			best, bestSince = s, since
+		}
+	}
+	return best
+}
+
+// compare orders callers by what they hold.
+func (p *pool) compare(a, b identity) int {
+	return cmp.Or(cmp.Compare(p.byToken[a.token], p.byToken[b.token]), cmp.Compare(p.byCaller[a], p.byCaller[b]))
+}

@@ -1,0 +1,115 @@
+package web
+
+import (
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+const (
+	// maxWatchBytes bounds the bookkeeping for the documents that streams watch on one node. Their contents have a bound of their
+	// own, watch.DefaultLimit.
+	maxWatchBytes = 48 << 20
+	// maxEventBytes bounds the memory of the large events that streams are writing on one node.
+	maxEventBytes = 48 << 20
+
+	subscriptionCost = 256 // bytes for each document of each stream, without its name and hash
+	documentCost     = 768 // bytes for each distinct document, without its name and key
+)
+
+// watchBudget accounts for the memory that streams of documents hold. What streams share is charged once.
+type watchBudget struct {
+	documents sharedCosts[string] // by name
+	events    sharedCosts[*byte]  // by the address of their text
+}
+
+func newWatchBudget() *watchBudget {
+	return &watchBudget{
+		sharedCosts[string]{pool: newPool(maxWatchBytes, 0), held: map[string]sharedCost{}},
+		sharedCosts[*byte]{pool: newPool(maxEventBytes, 0), held: map[*byte]sharedCost{}},
+	}
+}
+
+// subscribe charges a caller for watching documents, until it calls release.
+func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(), err error) {
+	names, own := make([]string, len(seen)), 0
+	for i, s := range seen {
+		names[i] = s.Name
+		own += subscriptionCost + len(s.Name) + len(s.Hash)
+	}
+	release, ok := b.documents.acquire(who, own, names, func(name string) int { return documentCost + 2*len(name) })
+	if !ok {
+		return nil, message.Errorf(message.Busy, "this node cannot watch %d more documents: its streams have used up the %s that it has for watching; "+
+			"close other streams, watch fewer documents, or ask another node", len(seen), message.SizeText(maxWatchBytes))
+	}
+	return release, nil
+}
+
+// holdEvent charges a caller for an event that its stream may be slow to take, until it calls release. The event keeps both its
+// text and the document from which that was made.
+func (b *watchBudget) holdEvent(who identity, text []byte) (release func(), ok bool) {
+	return b.events.acquire(who, 0, []*byte{&text[0]}, func(*byte) int { return 2 * len(text) })
+}
+
+// sharedCosts charges a pool for reference-counted objects. The first user of an object pays until the last one releases it.
+type sharedCosts[K comparable] struct {
+	pool *pool
+
+	mu   sync.Mutex
+	held map[K]sharedCost
+}
+
+type sharedCost struct {
+	users, size int
+	payer       *share
+}
+
+// acquire charges own bytes, and the cost of each key that nobody holds yet. It charges nothing if that does not fit.
+func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) int) (release func(), ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	total := own
+	for _, k := range keys {
+		if c.held[k].users == 0 {
+			total += cost(k)
+		}
+	}
+	payer := c.pool.newShare(&request{caller: who}) // it can outlive the caller's request, and must not keep that in memory
+	if !payer.tryGrow(int64(total)) {
+		return nil, false
+	}
+	for _, k := range keys {
+		x := c.held[k]
+		if x.users == 0 {
+			x = sharedCost{size: cost(k), payer: payer}
+			total -= x.size
+		}
+		x.users++
+		c.held[k] = x
+	}
+	return func() { c.release(payer, total, keys) }, true // what remains of total is own, and keys that are listed twice
+}
+
+func (c *sharedCosts[K]) release(payer *share, own int, keys []K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	payer.shrink(int64(own))
+	for _, k := range keys {
+		x := c.held[k]
+		if x.users--; x.users > 0 {
+			c.held[k] = x
+			continue
+		}
+		delete(c.held, k)
+		x.payer.shrink(int64(x.size))
+	}
+}
+
+// shrink gives back a part of a share.
+func (s *share) shrink(by int64) {
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	s.pool.resize(s, s.size-by)
+	s.pool.dispatch()
+}
