@@ -325,6 +325,11 @@ func (h *Heap) MakeTable(ctx context.Context, t message.Table) (message.Table, e
 	if txOf(ctx) != nil {
 		return t, message.Errorf(message.InvalidArgument, "a table cannot be made in a transaction; make it before")
 	}
+	for _, text := range t.Types {
+		if err := table.CheckType(text); err != nil {
+			return t, err
+		}
+	}
 	if h.key != nil {
 		return h.defineOnce(ctx, func(h *Heap) (message.Table, error) { return h.MakeTable(ctx, t) })
 	}

@@ -69,28 +69,28 @@ type members map[string]json.RawMessage
 // parseMembers reads a JSON object of the given fields. Unlike encoding/json it compares names by letter and
 // refuses what stands there twice. The members are parts of b.
 func parseMembers(b []byte, fields []field) (members, error) {
-	if err := checkJSON(b, example(fields)); err != nil {
+	if err := checkJSON(b, sampleBody(fields)); err != nil {
 		return nil, err
 	}
 	b = bytes.TrimLeft(b, spaces)
 	if b[0] != '{' {
-		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", example(fields))
+		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", sampleBody(fields))
 	}
 	got := make(members, len(fields))
 	for v := (values{b[1:]}); v.skip(); {
 		name := string(unquote(v.next()))
 		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == name }) {
-			return nil, message.Errorf(message.InvalidArgument, "there is no field %s here; send %s", message.Quote(name), example(fields))
+			return nil, message.Errorf(message.InvalidArgument, "there is no field %s here: %s; send %s", message.Quote(name), knownFields(fields), sampleBody(fields))
 		}
 		if got[name] != nil {
-			return nil, message.Errorf(message.InvalidArgument, "%s is there twice; send %s", message.Quote(name), example(fields))
+			return nil, message.Errorf(message.InvalidArgument, "%s is there twice; send %s", message.Quote(name), sampleBody(fields))
 		}
 		v.skip()
 		got[name] = v.next()
 	}
 	for _, f := range fields {
 		if f.must && got[f.name] == nil {
-			return nil, message.Errorf(message.InvalidArgument, "%q is missing; send %s", f.name, example(fields))
+			return nil, message.Errorf(message.InvalidArgument, "%q is missing; send %s", f.name, sampleBody(fields))
 		}
 	}
 	return got, nil
@@ -255,7 +255,7 @@ func (f *field) objects(got members) ([]members, error) {
 // object reads the members of an inner, or of one of several.
 func (f *field) object(v []byte) (members, error) {
 	if v[0] != '{' {
-		return nil, message.Errorf(message.InvalidArgument, "%s is no object; send %s", shown(v), example(f.of()))
+		return nil, message.Errorf(message.InvalidArgument, "%s is no object; send %s", shown(v), sampleBody(f.of()))
 	}
 	return parseMembers(v, f.of())
 }
@@ -279,24 +279,4 @@ func shown(v []byte) string {
 		return string(v[:80]) + "…"
 	}
 	return string(v)
-}
-
-// example is what an error shows. Bytes go as text in it, where both are taken.
-func example(fields []field) string {
-	if len(fields) == 0 {
-		return "no body, or {}"
-	}
-	var b strings.Builder
-	for i, f := range fields {
-		if f.kind == coded {
-			continue
-		}
-		b.WriteString([]string{"{", ", "}[min(i, 1)])
-		shown := kinds[f.kind].example
-		if f.kind == inner {
-			shown = example(f.of())
-		}
-		b.WriteString(strconv.Quote(f.name) + ": " + shown)
-	}
-	return b.String() + "}"
 }

@@ -127,7 +127,7 @@ func (c *call) writeRegister() error {
 		return err
 	}
 	if (got["value"] == nil) == (got["data"] == nil) {
-		return message.Errorf(message.InvalidArgument, `a write needs either "value", a string, or "data", bytes in base64; send %s`, example(fields))
+		return message.Errorf(message.InvalidArgument, `a write needs either "value", a string, or "data", bytes in base64; send %s`, sampleBody(fields))
 	}
 	var value []byte
 	if got["value"] != nil {

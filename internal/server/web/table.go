@@ -53,6 +53,9 @@ func (c *call) makeTable() error {
 		return err
 	}
 	defer release()
+	if string(got["type"]) == "null" {
+		return message.Errorf(message.InvalidArgument, `"type" is null; write "any" for a table that takes all JSON values, or "null" in quotes for one that takes only null`)
+	}
 	t := message.Table{Name: c.vars[0], Types: []json.RawMessage{append(json.RawMessage{}, got["type"]...)}}
 	keys, err := c.route.body[0].string(got)
 	if err != nil {
