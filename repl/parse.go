@@ -29,7 +29,7 @@ type command struct {
 	args    []word   // the positional arguments
 	options []option // in the order typed
 	words   string   // what follows the name, verbatim; all of it behind a word that is no command
-	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY or TEXT
+	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	has     bool     // whether the form ends in such a tail, empty or not
 	next    string   // what follows the ';' that ended the command
 	more    bool     // whether a ';' did

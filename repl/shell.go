@@ -161,34 +161,17 @@ func (s *Shell) status(ctx context.Context) int {
 type call struct {
 	command
 	ctx   context.Context
-	flags map[string]bool // only for snap; see snapArguments
 	sh    *Shell
 	meter *meter
 }
 
 // run calls the command's function. A panic in it is returned as its error.
 func (c *call) run() (r result, err error) {
-	c.snapArguments()
 	err = catchPanic(func() (err error) {
 		r, err = c.verb.run(c.sh, c)
 		return err
 	})
 	return r, err
-}
-
-// snapArguments puts the values of options where the subcommands of snap still look for them.
-func (c *call) snapArguments() {
-	if c.verb.tail == nil {
-		return
-	}
-	c.flags = map[string]bool{}
-	for _, o := range c.options {
-		if c.flags[o.name] = true; o.name == "--without" {
-			c.args = append([]word{o.value}, c.args...)
-		} else if o.hasValue {
-			c.args = append(c.args, o.value)
-		}
-	}
 }
 
 // step is the context of one piece of a transfer of size bytes. There is no bound for the whole, but a piece that

@@ -20,9 +20,8 @@ type verb struct {
 	more     string   // what else help says, and the manual
 	examples []string
 	run      func(s *Shell, c *call) (result, error)
-	tail     func(args []word) bool // unused: the forms determine the tail
-	long     bool                   // takes the time it needs; its pieces have deadlines of their own
-	whole    bool                   // is only known by its whole name: what a shortened word means, it means for ever
+	long     bool // takes the time it needs; its pieces have deadlines of their own
+	whole    bool // is only known by its whole name: what a shortened word means, it means for ever
 }
 
 // values says what each token of a form may be.
