@@ -151,6 +151,11 @@ func (c *call) watch(seen []client.Seen) error {
 		return err
 	}
 	defer end()
+	release, err := c.s.watches.subscribe(c.request.caller, seen)
+	if err != nil {
+		return err
+	}
+	defer release()
 	ctx := c.r.Context()
 	if c.query.Get("timeout") != "" {
 		var cancel context.CancelFunc
@@ -184,16 +189,16 @@ func (c *call) watch(seen []client.Seen) error {
 	}
 	defer s.end()
 	if first.Kind != "" {
-		if err := s.document(&first, true); err != nil {
+		if open, err := c.sendEvent(s, &first, true); !open {
 			return err
 		}
 	}
 	for {
 		told, skipped := first.Kind != "", false
-		first.Kind = ""
+		first = client.DocumentEvent{}
 		for e, ok := w.Next(); ok; e, ok = w.Next() {
 			told, skipped = true, skipped || skips(&e)
-			if err := s.document(&e, len(seen) == 1); err != nil {
+			if open, err := c.sendEvent(s, &e, len(seen) == 1); !open {
 				return err
 			}
 		}
@@ -245,13 +250,27 @@ func (c *call) firstEvent(ctx context.Context, w DocumentWatch) (client.Document
 	}
 }
 
-// document writes an event, whose text all have in common who are told the same. Of a single document it has an id, by which an
-// EventSource goes on after a gap.
-func (s *stream) document(e *client.DocumentEvent, alone bool) error {
+// sendEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
+// ends: waiting would hold that memory too, and the client resumes from its last rev.
+func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open bool, err error) {
 	text, err := e.MarshalJSON()
 	if err != nil {
-		return err
+		return false, err
 	}
+	if len(text) > smallEvent {
+		release, ok := c.s.watches.holdEvent(c.request.caller, text)
+		if !ok {
+			return false, s.send([]byte(": busy, this node holds too many large events for slow readers; connect again\n\n"))
+		}
+		defer release()
+	}
+	err = s.document(e, text, alone)
+	return err == nil, err
+}
+
+// document writes an event, whose text all have in common who are told the same. Of a single document it has an id, by which an
+// EventSource goes on after a gap.
+func (s *stream) document(e *client.DocumentEvent, text []byte, alone bool) error {
 	b := eventBuffers.Get().(*bytes.Buffer)
 	defer eventBuffers.Put(b)
 	b.Reset()
@@ -273,7 +292,7 @@ func (s *stream) document(e *client.DocumentEvent, alone bool) error {
 		b.Write(text)
 	}
 	b.WriteString("\n\n")
-	_, err = s.answer.Write(b.Bytes())
+	_, err := s.answer.Write(b.Bytes())
 	return err
 }
 
