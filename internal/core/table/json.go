@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -42,7 +43,7 @@ func decodeJSON(input []byte) (any, error) {
 		return v, err
 	}
 	err = text.CheckJSON(input)
-	if rest := bytes.TrimSpace(input); len(rest) == 0 || !bytes.ContainsAny(rest[:1], `{["`) {
+	if first, _ := utf8.DecodeRune(bytes.TrimSpace(input)); unicode.IsLetter(first) {
 		err = fmt.Errorf(`%w; text needs double quotes, as in "hello"`, err)
 	}
 	return nil, err
