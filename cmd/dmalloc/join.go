@@ -171,6 +171,9 @@ func (f *joinFlags) open() (free func(), err error) {
 	if err != nil || !got {
 		return nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; end that one, or give another directory", f.data)
 	}
+	if warning := cluster.VolatileWarning(f.data); warning != "" {
+		tell("dmalloc: warning: %s", warning)
+	}
 	return func() { _ = lock.Unlock() }, nil
 }
 

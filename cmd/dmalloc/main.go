@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	_ "dmalloc/internal/quiet"  // before any library greets the user
+	"dmalloc/internal/quiet"
 	_ "dmalloc/internal/sysmon" // for the whole process
 	"dmalloc/message"
 )
@@ -101,6 +101,9 @@ func groups() []group {
 		{manuals, []*cobra.Command{docs}},
 	}
 }
+
+// Every library has been initialized by now.
+func init() { quiet.RestoreWorkingDirectory() }
 
 func main() { os.Exit(run(os.Args[1:])) }
 

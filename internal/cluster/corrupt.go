@@ -48,10 +48,10 @@ const snapshotsDir = "snapshots"
 // keptFiles lists what a node keeps, by name. Locks hold nothing, the copy of cluster.json is not the node's, and a name that is gone by now is not kept.
 func keptFiles(dir string) (all []target, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && path == filepath.Join(dir, snapshotsDir) {
+		if err == nil && e.IsDir() && (path == filepath.Join(dir, snapshotsDir) || path != dir && isForeign(dir, e.Name())) {
 			return fs.SkipDir
 		}
-		if err != nil || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
+		if err != nil || isSystemFile(e.Name()) || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
 			return err
 		}
 		size, err := filled(path)

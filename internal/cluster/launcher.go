@@ -233,6 +233,9 @@ func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
 		a.fire()
 		return nil, fmt.Errorf("host %s: %w", host, err)
 	}
+	if r.Warning != "" {
+		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", spoken(host), r.Warning))
+	}
 	l.mu.Lock()
 	if closing = l.closing; !closing {
 		l.agents[host], l.homes[host] = a, r.Dir

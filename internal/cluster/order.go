@@ -64,6 +64,7 @@ type report struct {
 	Last    string         `json:"last,omitempty"`
 	Flips   []message.Flip `json:"flips,omitempty"`
 	Address string         `json:"address,omitempty"`
+	Warning string         `json:"warning,omitempty"` // home: for the user
 	// Failures are why addresses could not be reached, in the order of To; empty for those that could.
 	Failures []string `json:"failures,omitempty"`
 	Code     string   `json:"code,omitempty"` // an order was refused: the word of a message.Code; Text says why

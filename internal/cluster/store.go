@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
@@ -210,7 +211,11 @@ func decodeKept(dir, path string, b []byte) (*kept, error) {
 	var version struct {
 		Settings struct{ Version int }
 	}
-	if err := json.Unmarshal(b, &version); err != nil {
+	b, err := text.Decode(b) // an editor may have added a byte-order mark
+	if err == nil {
+		err = text.UnmarshalJSON(b, &version)
+	}
+	if err != nil {
 		return nil, damaged(path, err)
 	}
 	if v := version.Settings.Version; v < oldestVersion || v > DataVersion {
@@ -232,18 +237,18 @@ func damaged(path string, err error) error {
 
 // empty refuses a directory that holds something else than a cluster.
 func (s *store) empty() error {
-	entries, err := os.ReadDir(s.dir)
+	names, err := contents(s.dir)
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", s.dir, err)
 	}
-	for _, e := range entries {
-		name := e.Name()
+	for _, name := range names {
 		if name == lockFile || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
 			continue
 		}
-		if e.IsDir() && strings.HasPrefix(name, "node-") {
-			if err := os.Remove(filepath.Join(s.dir, name)); err == nil {
-				continue // of a start that came to nothing
+		if files, err := contents(filepath.Join(s.dir, name)); strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR) {
+			if err == nil && len(files) == 0 {
+				_ = syscall.Rmdir(filepath.Join(s.dir, name)) // left by a failed start; a new volume stays
+				continue
 			}
 			return message.Errorf(message.Corrupt, "%s holds %s but no %s, and the nodes cannot use their files without it; bring it back from a copy, or give another directory", s.dir, name, clusterFile)
 		}

@@ -210,7 +210,10 @@ func (w *warden) openHome(o order) (report, error) {
 		return report{}, err
 	}
 	w.home, w.temp, w.lock, w.copy = home, o.Temp, lock, o.Copy
-	return report{Dir: home}, nil
+	if o.Temp {
+		return report{Dir: home}, nil
+	}
+	return report{Dir: home, Warning: VolatileWarning(home)}, nil
 }
 
 func (w *warden) send(o order) (report, error) {
@@ -278,16 +281,11 @@ func (w *warden) aside(o order) (report, error) {
 	if _, err := os.Lstat(o.Dir); errors.Is(err, os.ErrNotExist) {
 		return report{}, nil
 	}
-	for i := 1; ; i++ {
-		to := fmt.Sprintf("%s.lost-%d", o.Dir, i)
-		if _, err := os.Lstat(to); err == nil {
-			continue
-		}
-		if err := os.Rename(o.Dir, to); err != nil {
-			return report{}, message.Errorf(message.InvalidArgument, "the old files of node %s cannot be moved aside: %v", o.Node, err)
-		}
-		return report{Dir: to}, nil
+	to, err := moveAside(o.Dir)
+	if err != nil {
+		return report{}, message.Errorf(message.InvalidArgument, "the old files of node %s cannot be moved aside: %v", o.Node, err)
 	}
+	return report{Dir: to}, nil
 }
 
 // remove ends a node that has left for good and deletes its files. Nothing else waits for it here but orders.
@@ -304,7 +302,7 @@ func (w *warden) remove(o order) (report, error) {
 		}
 		delete(w.nodes, o.Node)
 	}
-	if err := os.RemoveAll(o.Dir); err != nil {
+	if err := removeFiles(o.Dir); err != nil {
 		return report{}, message.Errorf(message.InvalidArgument, "the files of node %s cannot be deleted: %v", o.Node, err)
 	}
 	return report{}, nil

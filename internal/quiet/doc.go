@@ -1,7 +1,12 @@
-// Package quiet turns the standard logger off before other packages' initialisation can write to it: a
-// library that finds no PSI in the kernel would otherwise greet every user of the shell. It is imported
-// for this effect by package main alone. Packages are initialised in the order of their import paths as
-// far as their own imports allow, and this one imports little. dmalloc itself logs by log/slog.
+// Package quiet shields the process from what libraries do when they are initialized. Only package main imports it.
+//
+//   - One library greets the user through the standard logger if the kernel has no PSI. This package turns that logger
+//     off; dmalloc itself uses log/slog.
+//   - Dragonboat reads two settings files from the working directory, and panics if it cannot. This package leaves the
+//     directory if they may be there, and main returns to it with RestoreWorkingDirectory.
+//
+// Go initializes packages in the order of their import paths, as far as their own imports allow. This package must
+// therefore import only what those libraries import themselves.
 package quiet
 
 import (

@@ -1,0 +1,45 @@
+package quiet
+
+import (
+	"os"
+	"syscall"
+)
+
+// oPath is Linux's O_PATH, which package syscall lacks. It opens a directory without the permission to read it.
+const oPath = 0x200000
+
+var (
+	left     bool // the process is not in its working directory
+	original = -1 // a descriptor of that directory; -1 if the user may not search it
+)
+
+func init() {
+	for _, name := range []string{"dragonboat-hard-settings.json", "dragonboat-soft-settings.json"} {
+		if _, err := os.Stat(name); !left && !os.IsNotExist(err) {
+			original, _ = syscall.Open(".", oPath|syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
+			left = os.Chdir("/proc") == nil || os.Chdir("/") == nil // nobody can create files in /proc
+		}
+	}
+}
+
+// RestoreWorkingDirectory gives relative paths their meaning back. Call it once, after Dragonboat's initialization.
+//
+// A process cannot return to a directory that it may not search. It moves to a deleted directory without permissions
+// instead, where every relative path fails as it would have. If there is no place to make one, it stays in /proc.
+func RestoreWorkingDirectory() {
+	if !left {
+		return
+	}
+	if original >= 0 {
+		defer syscall.Close(original)
+		if syscall.Fchdir(original) == nil {
+			return
+		}
+	}
+	for _, parent := range []string{os.TempDir(), "/tmp", "/dev/shm"} {
+		if dir, err := os.MkdirTemp(parent, "dmalloc-cwd-"); err == nil {
+			_, _, _ = os.Chdir(dir), os.Chmod(dir, 0), os.Remove(dir) // the directory is ours
+			return
+		}
+	}
+}
