@@ -29,6 +29,8 @@ type material struct {
 	cert   tls.Certificate
 	pool   *x509.CertPool
 	server *tls.Config
+
+	authorityEnd time.Time
 }
 
 // stamp tells whether files have changed since.
@@ -157,6 +159,9 @@ func read(dir string, r Role, now time.Time) (*material, error) {
 	for _, a := range authorities {
 		m.pool.AddCert(a)
 	}
+	if m.authorityEnd = authorityEnd(list, authorities); !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
+		return nil, fault(message.Forbidden, at(authorityCertificate), "expired on %s: make a new authority with `dmalloc certs NEWDIR`", day(m.authorityEnd))
+	}
 	if err := fits(at(r.certificate()), r, list, m.pool, now); err != nil {
 		return nil, err
 	}
@@ -199,7 +204,7 @@ func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, no
 // timely says that a certificate is valid now.
 func timely(path string, c *x509.Certificate, now time.Time) error {
 	if now.After(c.NotAfter) {
-		return fault(message.Forbidden, path, "expired on %s: renew the certificates", day(c.NotAfter))
+		return fault(message.Forbidden, path, "expired on %s: renew the certificates with `dmalloc certs DIR --renew`", day(c.NotAfter))
 	}
 	if now.Before(c.NotBefore) {
 		return fault(message.Forbidden, path, "is valid from %s, and here it is %s: set the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))

@@ -49,6 +49,14 @@ type NodeStatus struct {
 	// Delays are what a topology or a fault puts on the frames that this node sends to its neighbours, where it
 	// does; not what the network itself takes.
 	Delays []Delay `json:"delays,omitempty"`
+	// Certificates is nil without TLS, and from an older program.
+	Certificates *CertificateStatus `json:"certificates,omitempty"`
+}
+
+// CertificateStatus says when the certificates that a node uses expire, in Unix milliseconds.
+type CertificateStatus struct {
+	ExpiresMS          int64 `json:"expires_ms"`
+	AuthorityExpiresMS int64 `json:"authority_expires_ms"`
 }
 
 // CacheStatus is what a node keeps under leases.

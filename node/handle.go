@@ -162,6 +162,9 @@ func (n *Node) Status() message.NodeStatus {
 			s.Delays = append(s.Delays, message.Delay{Node: other.ID, US: d.Microseconds()})
 		}
 	}
+	if c := n.cfg.Certs; c != nil {
+		s.Certificates = &message.CertificateStatus{ExpiresMS: c.Expires().UnixMilli(), AuthorityExpiresMS: c.AuthorityExpires().UnixMilli()}
+	}
 	s.Replicas = n.host.Status()
 	return s
 }

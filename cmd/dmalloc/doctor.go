@@ -49,7 +49,7 @@ func doctorCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "doctor [--data DIR] [--hostfile FILE] [--connect HOST:PORT]",
-		Short: "check ports, disk, clock, limits, versions and hosts",
+		Short: "check ports, disk, clock, limits, versions, certificates and hosts",
 		Long: `doctor checks what a cluster needs from this machine. Each check prints a line: PASS, WARN (a cluster may be slow, or an
 optional program is missing) or FAIL (a cluster will not start here, or will not keep its promises). With --connect
 doctor also asks a cluster that is up. It leaves nothing behind. The exit status is 1 if a check failed.`,
@@ -113,6 +113,9 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
 	facts.Albums = lookAtAlbums(ctx, f.data)
 	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools()
+	if f.certs != "" {
+		facts.Certificates = doctor.MeasureCertificates(f.certs)
+	}
 	if f.connect != "" {
 		facts.Cluster = askCluster(ctx, f.connect, f.certs)
 	}
@@ -206,12 +209,12 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	out := &doctor.Cluster{Own: version(), Versions: map[message.NodeID]string{}, Clocks: map[message.NodeID]doctor.Offset{}}
 	own, err := as(dir, certs.Client)
 	if err != nil {
-		out.Err = err.Error()
+		out.Err, out.Denied = err.Error(), true
 		return out
 	}
 	c, err := connect(ctx, address, own)
 	if err != nil {
-		out.Err = err.Error()
+		out.Err, out.Denied = err.Error(), message.CodeOf(err) == message.Forbidden
 		return out
 	}
 	defer c.Close()
@@ -220,7 +223,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 		out.Err = err.Error()
 		return out
 	}
-	out.Verdict, out.State = report.Verdict, string(report.State)
+	out.Verdict, out.State, out.Certificates = report.Verdict, string(report.State), report.Certificates
 	for _, n := range report.Nodes {
 		if n.Answers {
 			out.Versions[n.ID] = n.Version

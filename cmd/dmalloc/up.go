@@ -19,6 +19,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/signed"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/server/web"
@@ -336,9 +337,6 @@ type running struct {
 	listens  sync.WaitGroup
 }
 
-// renewal is how long before certificates expire the user is told.
-const renewal = 30 * 24 * time.Hour
-
 // startCluster starts the nodes, shows how it goes, and returns when every company has a leader or cannot get one.
 func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *running, err error) {
 	begin := time.Now()
@@ -361,8 +359,12 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	scheme := "http"
 	if own.Certs != nil {
 		scheme = "https"
-		if until := own.Certs.Expires(); time.Until(until) < renewal {
-			cfg.Notice(fmt.Sprintf("the certificates expire on %s: dmalloc certs %s --renew makes new ones", until.Format(time.DateOnly), cfg.Certs))
+		if until := own.Certs.Expires(); time.Until(until) < health.RenewalTime {
+			advice := fmt.Sprintf("`dmalloc certs %s --renew` makes new certificates", cfg.Certs)
+			if !until.Before(own.Certs.AuthorityExpires()) {
+				advice = health.ReplaceAdvice
+			}
+			cfg.Notice(fmt.Sprintf("the launcher's certificate expires on %s; %s", until.UTC().Format(time.DateOnly), advice))
 		}
 	}
 	if c.control, err = cluster.Listen(own, cfg.Tokens); err != nil {

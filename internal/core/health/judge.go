@@ -39,6 +39,7 @@ func Judge(v View) Report {
 	j := &judge{v: v, d: d, states: map[message.NodeID]string{}, report: Report{Revive: [][]message.NodeID{}, Nodes: []Node{}, Companies: []Company{}, Warnings: []string{}, Faults: append([]Fault{}, v.Faults...)}}
 	j.cuts = CutBy(v.Faults, len(d.Nodes))
 	j.nodes()
+	j.certificates()
 	j.apart()
 	j.cluster()
 	var needs []need
@@ -213,6 +214,9 @@ func (j *judge) verdict(needs []need) {
 	}
 	if r.State == Degraded {
 		parts = j.weaknesses(weak, torn, behind, waiting)
+	}
+	if expired := j.expired(); len(expired) > 0 {
+		r.State, parts = worse(r.State, Degraded), append(parts, expired...)
 	}
 	switch {
 	case r.State == Healthy:

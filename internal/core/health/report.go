@@ -69,6 +69,8 @@ type Report struct {
 	Registers Registers          `json:"registers"`
 	Warnings  []string           `json:"warnings"`
 	Faults    []Fault            `json:"faults"` // that last, which were injected on purpose
+	// Certificates are those that need attention. Warnings mentions them, too.
+	Certificates []Expiry `json:"certificates,omitempty"`
 }
 
 // Cluster is what the cluster was made with.

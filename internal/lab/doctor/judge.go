@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
 
@@ -40,6 +41,8 @@ type Facts struct {
 	Hosts   []Host
 	HostErr string // why the hostfile cannot be used
 	Cluster *Cluster
+
+	Certificates *Certificates
 }
 
 // Port is an address that is to be listened at.
@@ -54,6 +57,7 @@ type Disk struct {
 	Err         string // why nothing can be written there
 	Free, Total uint64
 	Temporary   bool // nobody named it: it is where data goes that is not kept
+	InMemory    bool // it is on tmpfs or ramfs
 	Syncs       []time.Duration
 }
 
@@ -100,12 +104,15 @@ type Host struct {
 // Cluster is what a running cluster said.
 type Cluster struct {
 	Err      string // why it did not
+	Denied   bool   // Err is about certificates or tokens
 	Verdict  string
 	State    string // of package health
 	Own      string // version of this program
 	Versions map[message.NodeID]string
 	Clocks   map[message.NodeID]Offset
 	Warnings []string
+
+	Certificates []health.Expiry
 }
 
 // Offset is how far a node's clock is ahead of this machine's.
@@ -131,7 +138,7 @@ const (
 // Judge makes findings of facts.
 func Judge(f Facts) []Finding {
 	var out []Finding
-	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, paging, tools, hosts, cluster} {
+	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, paging, tools, hosts, certificates, cluster} {
 		out = append(out, part(f)...)
 	}
 	return out
@@ -187,6 +194,9 @@ func disk(f Facts) (out []Finding) {
 		where += " (temporary; --data DIR checks another one)"
 	}
 	out = append(out, finding("data", Pass, "", "%s can be written", where))
+	if d.InMemory && !d.Temporary {
+		out = append(out, finding("data", Warn, "give --data a directory on a disk", "%s is stored in memory (tmpfs or ramfs), so its data will be lost when the machine restarts", d.Dir))
+	}
 	empty := uint64(max(f.Nodes, 1)) * nodeDisk
 	space := fmt.Sprintf("%s are free; an empty cluster of %s needs %s, and each node up to %d times what it holds and %s more",
 		message.RoughSize(d.Free), plural(max(f.Nodes, 1)), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
@@ -314,6 +324,9 @@ func cluster(f Facts) (out []Finding) {
 	if c == nil {
 		return nil
 	}
+	if c.Denied {
+		return []Finding{finding("cluster", Fail, "check --certs or DMALLOC_TOKEN, and whether the nodes' certificates have expired", "%s", c.Err)}
+	}
 	if c.Err != "" {
 		return []Finding{finding("cluster", Fail, "use the address of a live node; `nodes` shows them", "%s", c.Err)}
 	}
@@ -326,6 +339,7 @@ func cluster(f Facts) (out []Finding) {
 		out = append(out, finding("cluster", Fail, "`status` says more", "%s", c.Verdict))
 	}
 	out = append(out, versions(c), clocks(c))
+	out = append(out, nodeCertificates(c)...)
 	for _, w := range c.Warnings {
 		out = append(out, finding("cluster", Warn, "`status` shows it, too", "%s", w))
 	}

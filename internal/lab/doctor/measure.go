@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/server/spill"
 	"dmalloc/internal/uffd"
 )
 
@@ -35,6 +36,7 @@ func MeasureDisk(dir string) *Disk {
 		if syscall.Statfs(at, &s) == nil {
 			d.Free, d.Total = s.Bavail*uint64(s.Bsize), s.Blocks*uint64(s.Bsize)
 		}
+		d.InMemory = spill.InMemory(at)
 		d.Syncs, err = measureSyncs(at)
 	}
 	if err != nil {

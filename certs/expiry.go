@@ -1,0 +1,57 @@
+package certs
+
+import (
+	"crypto/x509"
+	"path/filepath"
+	"time"
+
+	"dmalloc/message"
+)
+
+// AuthorityExpires returns when the authority that signed the certificate in use expires. Renew cannot extend that.
+func (c *Config) AuthorityExpires() time.Time { return c.current().authorityEnd }
+
+// authorityEnd returns the expiry of the authority that signed a chain. ca.crt may hold several while one replaces another.
+func authorityEnd(chain, authorities []*x509.Certificate) (end time.Time) {
+	last := chain[len(chain)-1]
+	for _, a := range authorities {
+		if a.NotAfter.After(end) && (last.Equal(a) || last.CheckSignatureFrom(a) == nil) {
+			end = a.NotAfter
+		}
+	}
+	return end
+}
+
+// Expiry is when the certificate in a file expires.
+type Expiry struct {
+	File      string // its name in the directory
+	Authority bool
+	At        time.Time
+}
+
+// Expiries lists when the certificates in a directory expire, the authority's first. It needs no keys.
+func Expiries(dir string) ([]Expiry, error) {
+	authorities, _, err := readCertificates(filepath.Join(dir, authorityCertificate))
+	if err != nil {
+		return nil, doing("certs.Expiries", err)
+	}
+	all := []Expiry{{File: authorityCertificate, Authority: true}}
+	for _, r := range roles(int(message.MaxNodes)) {
+		path := filepath.Join(dir, r.certificate())
+		if !exists(path) {
+			continue
+		}
+		chain, _, err := readCertificates(path)
+		if err != nil {
+			return nil, doing("certs.Expiries", err)
+		}
+		all = append(all, Expiry{File: r.certificate(), At: chain[0].NotAfter})
+		if end := authorityEnd(chain, authorities); !end.IsZero() && (all[0].At.IsZero() || end.Before(all[0].At)) {
+			all[0].At = end
+		}
+	}
+	if all[0].At.IsZero() {
+		all[0].At = authorities[0].NotAfter
+	}
+	return all, nil
+}
