@@ -1,5 +1,7 @@
 // How the page hears of the cluster: a stream of changes from its node, and another node if that one dies.
 
+import { EventParser } from "../client/events.js";
+
 /** @typedef {import("./state.js").State} State */
 /** @typedef {{kind: string, id: number, data: string}} Message */
 
@@ -12,41 +14,6 @@ export class Refusal extends Error {
   constructor(status, text) {
     super(text);
     this.status = status;
-  }
-}
-
-/** Takes server-sent events apart, however the network cuts them. */
-export class Parser {
-  rest = "";
-  /** @type {Message} */
-  next = { kind: "message", id: 0, data: "" };
-
-  /**
-   * @param {string} text
-   * @returns {Message[]} those that are complete
-   */
-  push(text) {
-    const lines = (this.rest + text).split("\n");
-    this.rest = lines.pop() ?? "";
-    const done = [];
-    for (const raw of lines) {
-      const line = raw.endsWith("\r") ? raw.slice(0, -1) : raw;
-      const colon = line.indexOf(":");
-      const value = line.slice(colon + 1).replace(/^ /, "");
-      if (line === "") {
-        if (this.next.data !== "") {
-          done.push(this.next);
-        }
-        this.next = { kind: "message", id: 0, data: "" };
-      } else if (line.startsWith("event:")) {
-        this.next.kind = value;
-      } else if (line.startsWith("id:")) {
-        this.next.id = Number(value);
-      } else if (line.startsWith("data:")) {
-        this.next.data += (this.next.data && "\n") + value;
-      }
-    }
-    return done;
   }
 }
 
@@ -92,8 +59,7 @@ export async function watch(token, signal, take, patience) {
   try {
     const answer = await ask(token, "GET", "v1/picture/watch", undefined, AbortSignal.any([signal, silent.signal]));
     const reader = /** @type {ReadableStream<Uint8Array>} */ (answer.body).getReader();
-    const parser = new Parser();
-    const decoder = new TextDecoder();
+    const parser = new EventParser();
     for (;;) {
       const { done, value } = await reader.read();
       if (done) {
@@ -101,7 +67,7 @@ export async function watch(token, signal, take, patience) {
       }
       clearTimeout(timer);
       timer = setTimeout(() => silent.abort(new Error("the node is silent")), patience());
-      parser.push(decoder.decode(value, { stream: true })).forEach(take);
+      parser.push(value).forEach((event) => take({ ...event, id: Number(event.id) }));
     }
   } finally {
     clearTimeout(timer);

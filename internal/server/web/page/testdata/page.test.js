@@ -8,7 +8,7 @@ import { bytes, count, rough, span } from "../dom.js";
 import { line, path, place, shades } from "../layout.js";
 import { single } from "../save.js";
 import { apply, History, kept, summary } from "../state.js";
-import { others, Parser } from "../stream.js";
+import { others } from "../stream.js";
 
 const changes = JSON.parse(readFileSync(new URL("changes.json", import.meta.url), "utf8"));
 
@@ -80,19 +80,6 @@ test("operations and the worst state, by parts of time", () => {
   assert.deepEqual(sums[5], { ops: 3, state: "healthy" });
   assert.equal(sums[40].state, null, "nobody looked");
   assert.equal(sums[62].ops, 1);
-});
-
-test("events arrive whole, however the network cuts them", () => {
-  const text = "event: state\r\nid: 7\r\ndata: {\"a\":1}\r\n\r\n: still here\n\nevent: change\nid: 8\ndata: {}\n\ndata: x\ndata: y\n\nid: 9";
-  const want = [{ kind: "state", id: 7, data: '{"a":1}' }, { kind: "change", id: 8, data: "{}" }, { kind: "message", id: 0, data: "x\ny" }];
-  for (let size = 1; size <= text.length; size++) {
-    const parser = new Parser();
-    const got = [];
-    for (let i = 0; i < text.length; i += size) {
-      got.push(...parser.push(text.slice(i, i + size)));
-    }
-    assert.deepEqual(got, want, `pieces of ${size}`);
-  }
 });
 
 test("another node's page is looked for where it can be", () => {
