@@ -322,7 +322,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		return nil, message.NoNode
 	case message.Retry:
 		if (r.m.Op == message.READ || r.m.Op == message.GET || r.m.Op == message.SCAN) && len(a.Data) > 0 {
-			r.decline(message.Busy, "a transaction is committing the same data")
+			r.decline(message.Timeout, "a transaction is committing the same data") // a normal wait, not a failure
 			return r.certain(ctx, a), message.NoNode
 		}
 		r.sent = true

@@ -90,7 +90,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	var why string
 	switch r.blocked.code {
-	case message.Done, message.Busy:
+	case message.Done, message.Timeout:
 		while := "waiting for company " + r.company.String()
 		if reason := cmp.Or(r.blocked.text, silenceText(silent)); reason != "" {
 			while += " (" + reason + ")"

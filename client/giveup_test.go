@@ -33,7 +33,7 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 		"redirected to the leader":  {scripted{0: leadBy(2), 2: silent}, 2, message.Timeout, "cannot be known yet"},
 		"one follower knows nobody": {scripted{0: leadBy(nobody), 1: silent}, 2, message.Timeout, "cannot be known yet"},
 		"one follower is dead":      {scripted{1: silent}, 1, message.Timeout, "node 0 did not respond"},
-		"the queue is full":         {scripted{0: refusing(message.Busy, "the queue is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Timeout, "the queue is full"},
+		"the queue is full":         {scripted{0: refusing(message.Busy, "the queue is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "could not serve the request (the queue is full)"},
 		"nobody leads":              {scripted{0: leadBy(nobody), 1: leadBy(nobody), 2: leadBy(nobody)}, rounds, message.Unavailable, "had no leader; nothing was changed"},
 		"they name each other":      {scripted{0: leadBy(1), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "had no leader"},
 		"the leader is frozen":      {scripted{0: silent, 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "node 0 did not respond"},
