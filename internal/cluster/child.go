@@ -25,7 +25,7 @@ func (w *warden) start(o order) (report, error) {
 		return report{}, message.Errorf(message.AlreadyAlive, "node %s is already running, as process %d", o.Node, c.cmd.Process.Pid)
 	}
 	if o.Kept {
-		if names, err := contents(o.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
+		if names, err := dataFiles(o.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
 			return report{}, message.Errorf(message.Corrupt, "the files of node %s in %s are gone; start it with revive %s --wipe", o.Node, o.Dir, o.Node)
 		}
 	}

@@ -119,7 +119,7 @@ func TestSecureControl(t *testing.T) {
 		}
 		return client.Options{Certs: c}
 	}
-	c, err := Listen(own(dir, certs.Launcher))
+	c, err := Listen(own(dir, certs.Launcher), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestSecureControl(t *testing.T) {
 		t.Errorf("another authority's: %v", err)
 	}
 	// A node is not taken for the launcher.
-	impostor, err := Listen(own(dir, certs.Node(0)))
+	impostor, err := Listen(own(dir, certs.Node(0)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -237,7 +237,7 @@ func damaged(path string, err error) error {
 
 // empty refuses a directory that holds something else than a cluster.
 func (s *store) empty() error {
-	names, err := contents(s.dir)
+	names, err := dataFiles(s.dir)
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", s.dir, err)
 	}
@@ -245,7 +245,7 @@ func (s *store) empty() error {
 		if name == lockFile || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
 			continue
 		}
-		if files, err := contents(filepath.Join(s.dir, name)); strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR) {
+		if files, err := dataFiles(filepath.Join(s.dir, name)); strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR) {
 			if err == nil && len(files) == 0 {
 				_ = syscall.Rmdir(filepath.Join(s.dir, name)) // left by a failed start; a new volume stays
 				continue

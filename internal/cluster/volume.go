@@ -36,8 +36,8 @@ func isForeign(dir, name string) bool {
 	return isSystemFile(name) || strings.HasPrefix(name, filepath.Base(dir)+asideSuffix)
 }
 
-// contents lists a directory without its foreign entries.
-func contents(dir string) (names []string, err error) {
+// dataFiles lists a directory without its foreign entries.
+func dataFiles(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if !isForeign(dir, e.Name()) {
@@ -66,7 +66,7 @@ func moveAside(dir string) (to string, err error) {
 		return to, err
 	}
 	to = unusedName(filepath.Join(dir, filepath.Base(dir)))
-	names, err := contents(dir)
+	names, err := dataFiles(dir)
 	if err == nil {
 		err = os.Mkdir(to, 0o700)
 	}
@@ -81,7 +81,7 @@ func moveAside(dir string) (to string, err error) {
 // removeFiles deletes a node's directory. A mount point and its system files stay.
 func removeFiles(dir string) error {
 	err := os.RemoveAll(dir)
-	if names, unreadable := contents(dir); unreadable == nil && len(names) == 0 {
+	if names, unreadable := dataFiles(dir); unreadable == nil && len(names) == 0 {
 		return nil
 	}
 	return err
@@ -90,7 +90,7 @@ func removeFiles(dir string) error {
 // VolatileWarning returns a warning if a data directory, or a node's directory in it, is stored in memory, and else "".
 func VolatileWarning(dir string) string {
 	paths := []string{dir}
-	names, _ := contents(dir) // whoever uses the directory reports errors
+	names, _ := dataFiles(dir) // whoever uses the directory reports errors
 	for _, name := range names {
 		if strings.HasPrefix(name, "node-") {
 			paths = append(paths, filepath.Join(dir, name))
