@@ -157,3 +157,10 @@ func TestTokensOnSeveralHosts(t *testing.T) {
 	expect(t, m.on(3, shell...), 0, "hello")
 	expect(t, m.on(1, shell...), exitNone, "set DMALLOC_TOKEN")
 }
+
+// The mapd processes of a cluster with tokens reach the nodes and each other.
+func TestProgramsRunWithTokens(t *testing.T) {
+	p := host(t, "-n", "3", "--token-file", writeTokens(t, t.TempDir(), "admin\n")).paged()
+	_ = p.in.Close()
+	p.finishes()
+}
