@@ -306,7 +306,7 @@ func (h *Heap) record(ctx context.Context, s stillness, row message.Snapshot) (m
 	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.of)
 	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.d.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.d.Tables}
 	if directory.HasTags(s.d) {
-		record.Format = s.d.Format()
+		record.Format, record.Incomplete = s.d.Format(), row.Incomplete
 	}
 	all := make([]drawing, len(s.of))
 	var wg sync.WaitGroup

@@ -191,6 +191,7 @@ func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, fi
 		return f, err
 	}
 	f.TakenMS, f.Note, f.Companies, f.Added = file.Record.TakenMS, file.Record.Note, len(file.Images), l.added
+	f.Incomplete = file.Record.LacksCompanies()
 	for _, n := range file.Images {
 		im, is := file.Parts[n]
 		if !is { // the file left it out

@@ -116,6 +116,15 @@ type SnapshotRecord struct {
 	Names     []Name      `json:"names,omitempty"`
 	Tables    []Table     `json:"tables,omitempty"`
 	Format    int         `json:"format,omitempty"` // of the cluster; 0 for format 5
+	// Incomplete is set, from format 6 on, if companies were left out.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// LacksCompanies reports whether companies were left out of the snapshot. A record of format 5 shows that only by a gap in
+// their numbers.
+func (r SnapshotRecord) LacksCompanies() bool {
+	n := len(r.Companies)
+	return r.Incomplete || n > 0 && int(r.Companies[n-1]) != n
 }
 
 // SnapshotVersion is that of records that this program writes, and reads.

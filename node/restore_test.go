@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"slices"
@@ -221,5 +222,15 @@ func TestSnapWithout(t *testing.T) {
 	}
 	if _, err := heap.Restore(ctx, s.ID); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("companies that were left out can be lost: %v", err)
+	}
+
+	var file bytes.Buffer
+	must[client.SnapFile](t)(heap.SaveSnapshot(ctx, &file, s.ID, "", nil))
+	other := newHerd(t, 1, -1, restorable).any().heap
+	if loaded := must[client.SnapFile](t)(other.LoadSnapshot(ctx, &file, nil)); !loaded.Incomplete {
+		t.Errorf("the file does not say that companies are missing: %+v", loaded)
+	}
+	if _, err := other.Restore(ctx, s.ID); err == nil || !strings.Contains(err.Error(), "left out") {
+		t.Errorf("restoring the file: %v", err)
 	}
 }
