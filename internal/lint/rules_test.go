@@ -24,7 +24,7 @@ type group struct {
 var groups = []group{
 	{"message", []string{"message"}, nil},
 	{"core", []string{"block", "election", "dotgen", "internal/core"}, []string{"message"}},
-	{"tools", []string{"internal/quiet", "internal/planted", "internal/boottime", "internal/gap", "internal/grid", "internal/sysmon", "internal/allocs", "internal/here", "internal/lint", "internal/uffd", "internal/preload"}, nil},
+	{"tools", []string{"internal/quiet", "internal/planted", "internal/boottime", "internal/gap", "internal/grid", "internal/sysmon", "internal/allocs", "internal/here", "internal/limits", "internal/lint", "internal/uffd", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/door", "internal/vouched"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/cluster"}, []string{"message", "core", "tools", "wire", "client"}},
@@ -52,6 +52,7 @@ var heavy = []struct{ prefix, room string }{
 	{"github.com/fxamacker/cbor", "internal/core/table"},
 	{"github.com/hashicorp/memberlist", "internal/server/member"},
 	{"github.com/tetratelabs/wazero", "internal/server/job"},
+	{"github.com/tdewolff/minify", "internal/server/web"},
 	{"github.com/spf13/cobra", "cmd/dmalloc"},
 	{"software.sslmate.com/src/go-pkcs12", "certs"},
 	{"google.golang.org/grpc", "internal/lab/bench"},

@@ -1,0 +1,350 @@
+package limits
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// areas lists every limit that a user can meet. docs/limits.md is generated from it, and TestLimits tries it.
+func areas() []area {
+	return []area{
+		clusterLimits(), faultLimits(), heapLimits(), snapshotLimits(), transactionLimits(), tableLimits(), documentLimits(),
+		registerLimits(), signedLimits(), jobLimits(), programLimits(), httpLimits(), shellLimits(),
+	}
+}
+
+const (
+	invalid  = "invalid_argument"
+	noSpace  = "out_of_memory"
+	tooLarge = "413 too_large"
+)
+
+func clusterLimits() area {
+	flag := func(name string) func(*user, int) refusal {
+		return func(u *user, n int) refusal { return u.up("-n", "1", name, strconv.Itoa(n)) }
+	}
+	network := func(u *user, dot string) refusal { return u.up(u.file("net.dot", dot)) }
+	return area{name: "cluster", limits: []limit{
+		{what: "nodes, including removed ones", source: "message MaxNodes", beyond: "exit status 3", onlyBeyond: true, try: flag("-n")},
+		{what: "companies", source: "message MaxCompany", beyond: notStarted, onlyBeyond: true, try: flag("--companies")},
+		{what: "blocks that `--runs` sets aside", source: "message MaxRun", beyond: notStarted, try: flag("--runs")},
+		{what: "size of one company", source: "internal/core/ring MaxCapacity+message.PageSize", unit: inBytes,
+			beyond: "the rest of `--memory` is not used", provedBy: "internal/core/ring TestPlanTakesNonsense"},
+		{what: "line of a hostfile", source: "internal/cluster maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+			return u.up("-n", "1", "--hostfile", u.file("hostfile", padded("localhost slots=1", n)+"\n"))
+		}},
+		{what: "size of a network's DOT file", source: "internal/cluster maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+			if n > 64<<20 {
+				return u.up("/dev/zero") // which has no size, and no end
+			}
+			return network(u, padded("graph net { 0 }", n))
+		}},
+		{what: "nesting of subgraphs in that file", source: "internal/cluster maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
+			return network(u, "graph net {"+nested("{", "0", "}", n)+"}")
+		}},
+		{what: "latency of a link in that file", source: "internal/cluster maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return network(u, fmt.Sprintf(`graph net { 0 -- 1 [latency="%dms"] }`, n))
+		}},
+		{what: "tokens", source: "internal/server/web maxTokens", beyond: notStarted, try: func(u *user, n int) refusal {
+			return u.up("-n", "1", "--token-file", u.file("tokens", listOf("secret-token-#", "\n", n)))
+		}},
+		{what: "size of the token file", source: "internal/server/web maxTokenFile", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+			return u.up("-n", "1", "--token-file", u.file("tokens", padded("secret-token\n", n)))
+		}},
+	}}
+}
+
+func faultLimits() area {
+	healed := func(format string) func(*user, int) refusal {
+		return func(u *user, n int) refusal {
+			defer u.must("heal")
+			return u.shell(format, n)
+		}
+	}
+	return area{name: "faults", flags: []string{"-n", "2", "--replicas", "1"}, limits: []limit{
+		{what: "delay of a link or a disk", source: "internal/core/fault MaxDelay", unit: inNanoseconds, beyond: invalid, try: healed("slow 0 1 %dms")},
+		{what: "offset of a clock", source: "internal/core/fault MaxClock", unit: inNanoseconds, beyond: invalid, try: healed("clock 1 +%dms")},
+		{what: "active faults", source: "internal/core/fault MaxFaults", beyond: "busy", try: func(u *user, n int) refusal {
+			return u.upTo("faults", n, func(i int) refusal { return u.shell("slow 0 1 %dus", i+1) })
+		}},
+	}}
+}
+
+func heapLimits() area {
+	return area{name: "heap", setup: []string{"m 8 as first"}, limits: []limit{
+		{what: "duration of a lease", source: "message MaxLease", unit: inMilliseconds, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("lease first r %dms", n)
+		}},
+		{what: "leases in one company", source: "internal/core/lease MaxLeases", beyond: "`busy`", provedBy: "internal/core/lease TestFullTable"},
+		{what: "name of an allocation, a table or a namespace", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("m 8 as %s", letters(n))
+		}},
+		{what: "named allocations", source: "message MaxNames", beyond: noSpace, try: func(u *user, n int) refusal {
+			return u.upTo("names", n-2, func(i int) refusal { return u.shell("m 8 as n%d", i) }) // two exist already
+		}},
+	}}
+}
+
+func snapshotLimits() area {
+	return area{name: "snapshots", limits: []limit{
+		{what: "`--keep` of a schedule", source: "message MaxSnapshots/2", beyond: invalid, try: func(u *user, n int) refusal {
+			defer u.must("snap every off")
+			return u.shell("snap every 24h --keep %d", n)
+		}},
+		{what: "note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("snap as %s", letters(n))
+		}},
+		{what: "snapshots in a cluster", source: "message MaxSnapshots", beyond: noSpace, try: func(u *user, n int) refusal {
+			if u.made["snapshots"] == 0 {
+				u.made["snapshots"] = u.count("snap ls", "snapshots")
+			}
+			return u.upTo("snapshots", n, func(i int) refusal {
+				u.must("m 8") // equal heaps would share an id
+				return u.shell("snap")
+			})
+		}},
+		{what: "snapshot file sent over HTTP", source: "internal/server/web mostFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return u.upload("POST", "/v1/snapshots/file", n)
+		}},
+	}}
+}
+
+func transactionLimits() area {
+	setup := []string{"m 1MiB as one"}
+	return area{name: "transactions", flags: []string{"--companies", "2", "--memory", "256MiB"}, setup: setup, limits: []limit{
+		{what: "checks and changes in one company", source: "message MaxItems", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/transactions?timeout=30s", `{"do":[`+listOf(`{"write":{"address":"one+#0","value":"x"}}`, ",", n)+`]}`)
+		}},
+		{what: "bytes checked and written in one company, with their addresses", source: "message MaxData", unit: inBytes, spare: 64, beyond: invalid, try: func(u *user, n int) refusal {
+			u.must(fmt.Sprintf("m %d as target", n))
+			defer u.must("f target")
+			return u.http("POST", "/v1/transactions", `{"do":[{"write":{"address":"target","value":"`+letters(n)+`"}}]}`)
+		}},
+		{what: "one allocation or free, if several companies take part", source: "internal/core/company mostPledged", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
+			// The limit does not apply in the company that decides the transaction, so both companies get a block.
+			blocks := map[int]string{}
+			for len(blocks) < 2 {
+				a := u.do(fmt.Sprintf("m %d", min(n, 20<<20)))
+				if len(a.Blocks) != 1 {
+					u.t.Fatalf("no block in each company: %+v", a)
+				}
+				defer u.shell("f %s", a.Address)
+				blocks[a.Blocks[0].Company] = a.Address
+			}
+			return u.http("POST", "/v1/transactions", fmt.Sprintf(`{"do":[{"free":{"address":%q}},{"free":{"address":%q}}]}`, blocks[1], blocks[2]))
+		}},
+		{what: "bytes read and written between `begin` and `commit`", source: "client mostHeld", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			size := min(n, 100<<20)
+			u.must(fmt.Sprintf("m %d as large", size), "begin")
+			defer u.must("abort", "f large")
+			return u.shell("r large copy")
+		}},
+	}}
+}
+
+func tableLimits() area {
+	setup := []string{"kv table anything text any", "kv table files text bytes", "kv table photos content bytes"}
+	return area{name: "tables", setup: setup, limits: []limit{
+		{what: "key, as stored", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("kv put anything %s 1", letters(n))
+		}},
+		{what: "columns of a key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("kv table columns%d %s int", n, listOf("c#:int", ",", n))
+		}},
+		{what: "value, as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("kv put files k %s", u.sparse("value", n))
+		}},
+		{what: "file in a table with `content` keys", source: "client MaxContentSize", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return u.shell("kv put photos %s", u.sparse("photo", n))
+		}},
+		{what: "nesting of a value", source: "internal/core/table maxNest", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("PUT", "/v1/tables/anything/k", nested("[", "1", "]", n))
+		}},
+		{what: "nesting of a type", source: "internal/core/table maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("kv table deep%d text %s", n, nested("[", `"int"`, "]", n))
+		}},
+		{what: "successive types of one table", source: "message MaxTableTypes", beyond: noSpace, try: func(u *user, n int) refusal {
+			return u.upTo("types", n, func(i int) refusal { return u.shell("kv table grown text {%s}", listOf(`"f#":"int?"`, ",", i+1)) })
+		}},
+		{what: "text of all types of one table", source: "message MaxTableText", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell(`kv table wide%d text {"%s":"int"}`, n, letters(n-len(`{"":"int"}`)))
+		}},
+		{what: "tables and namespaces in a cluster", source: "message MaxTables", beyond: noSpace, try: func(u *user, n int) refusal {
+			if u.made["tables"] == 0 {
+				u.made["tables"] = u.count("kv tables", "tables")
+			}
+			return u.upTo("tables", n, func(i int) refusal { return u.shell("kv table t%d text int", i) })
+		}},
+	}}
+}
+
+func documentLimits() area {
+	put := func(u *user, entries string) refusal { return u.http("PUT", "/v1/documents/d/put", "["+entries+"]") }
+	return area{name: "documents", setup: []string{"ns add d"}, limits: []limit{
+		{what: "entries", source: "internal/core/document MaxEntries", beyond: invalid, try: func(u *user, n int) refusal {
+			return put(u, listOf("{}", ",", n))
+		}},
+		{what: "size, as stored", source: "internal/core/document MaxContent", unit: inBytes, spare: 128, beyond: invalid, try: func(u *user, n int) refusal {
+			return put(u, `{"t":"`+letters(n)+`"}`)
+		}},
+		{what: "nesting of an entry", source: "internal/core/document MaxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+			return put(u, nested(`{"a":`, "1", "}", n))
+		}},
+		{what: "id of a document or an entry", source: "internal/core/document MaxID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return put(u, `{"_id":"`+letters(n)+`"}`)
+		}},
+		{what: "changes in one edit", source: "internal/core/document MaxChanges", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("PATCH", "/v1/documents/d/edited", `{"changes":[`+listOf(`["+",0,{"n":#}]`, ",", n)+`]}`)
+		}},
+		{what: "size of an edit, as sent between nodes", source: "internal/core/document MaxEditSize", unit: inBytes, onlyBeyond: true, beyond: invalid, try: func(u *user, n int) refusal {
+			// A document is smaller, so only an edit that removes entries again could be this large and succeed.
+			return u.http("PATCH", "/v1/documents/d/large", `{"changes":[`+listOf(`["+",0,{"t":"`+letters(n/2)+`"}]`, ",", 2)+`]}`)
+		}},
+		{what: "changes given to a document tool", source: "internal/core/document MaxChangeList", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/document-tools/replay?timeout=30s", `{"document":[],"changes":[`+listOf(`["-","a"]`, ",", min(n, 100_000))+`]}`)
+		}},
+		{what: "id of an edit", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("PATCH", "/v1/documents/d/named", `{"changes_id":"`+letters(n)+`","changes":[["+",0,{}]]}`)
+		}},
+		{what: "JSON of a document or an edit in a request", source: "internal/server/web mostDocument", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+			return u.http("PUT", "/v1/documents/d/put", padded("[]", n))
+		}},
+		{what: "options of a pager", source: "message MaxOptions", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell(`ns add paged%d sim --options {"delay":"%s1ms"}`, n, strings.Repeat("0", n-len(`{"delay":"1ms"}`)))
+		}},
+		{what: "documents in one stream", source: "client MaxWatched", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/watch", `{"documents":[`+listOf(`"d/w#"`, ",", n)+`]}`)
+		}},
+	}}
+}
+
+func writeRegister(u *user, n int) refusal { return u.shell("reg w 1 %s", letters(min(n, 4<<20))) }
+
+func registerLimits() area {
+	return area{name: "registers", limits: []limit{
+		{what: "value", source: "message MaxData", unit: inBytes, beyond: invalid, try: writeRegister},
+		{what: "replicas", source: "message MaxReplicas", beyond: "exit status 3", try: func(u *user, n int) refusal {
+			return u.up("-n", "1", "--register-replicas", strconv.Itoa(n))
+		}},
+	}}
+}
+
+func signedLimits() area {
+	return area{name: "signed registers", flags: []string{"-n", "4", "--companies", "1", "--registers", "signed"}, limits: []limit{
+		{what: "value", source: "message MaxSigned", unit: inBytes, beyond: invalid, try: writeRegister},
+	}}
+}
+
+// module is a WebAssembly module whose function run does nothing. It has the given memory, and is padded to size if that is not 0.
+func module(pages, size int) string {
+	section := func(id byte, content string) string {
+		return string(binary.AppendUvarint([]byte{id}, uint64(len(content)))) + content
+	}
+	m := "\x00asm\x01\x00\x00\x00" + section(1, "\x01\x60\x00\x00") + section(3, "\x01\x00") +
+		section(5, string(binary.AppendUvarint([]byte{1, 0}, uint64(pages)))) + section(7, "\x01\x03run\x00\x00") + section(10, "\x01\x02\x00\x0b")
+	if size > 0 {
+		m += section(0, "\x01p"+letters(size-len(m)-7)) // with a length of four bytes
+	}
+	return m
+}
+
+func jobLimits() area {
+	return area{name: "jobs", setup: []string{"reg w 1 text"}, limits: []limit{
+		{what: "inputs", source: "message MaxJobAddresses", beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("job count %s", listOf("1", " ", n))
+		}},
+		{what: "JSON of the arguments", source: "message MaxJobArgs", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("job count 1 --args %s}", padded("{", n-1))
+		}},
+		{what: "pattern of `grep`", source: "internal/server/job maxPattern", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell(`job grep 1 --args {"pattern":"%s"}`, letters(n))
+		}},
+		{what: "result", source: "message MaxJobResult", unit: inBytes, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
+		{what: "running time", source: "internal/server/job DefaultTime", unit: inNanoseconds, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
+		{what: "memory of a module", source: "internal/server/job DefaultMemory", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			if r := u.http("PUT", "/v1/jobs/m0", module((n+0xffff)>>16, 0)); r.code != "" {
+				return r
+			}
+			return u.shell("job m0 1")
+		}},
+		{what: "size of a module", source: "message MaxJobModule", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+			return u.http("PUT", "/v1/jobs/m0", module(1, n))
+		}},
+		{what: "name of a module", source: "message MaxJobName", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("PUT", "/v1/jobs/"+letters(n), module(1, 0))
+		}},
+		{what: "modules", source: "internal/core/directory maxJobs", beyond: noSpace, try: func(u *user, n int) refusal {
+			return u.upTo("modules", n-1, func(i int) refusal { return u.http("PUT", fmt.Sprintf("/v1/jobs/m%d", i), module(1, 0)) }) // one has a long name
+		}},
+	}}
+}
+
+func programLimits() area {
+	return area{name: "programs", limits: []limit{
+		{what: "heap of a program", source: "message PrivateSize", unit: inBytes, beyond: "`malloc` returns NULL", provedBy: "cmd/dmalloc TestPrivatePagesSurvive"},
+		{what: "nodes that map one shared memory at a time", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/grant TestTooManyMappers"},
+		{what: "shared memories in one company", source: "message MaxMappings", beyond: noSpace, try: func(u *user, n int) refusal {
+			return u.upTo("mappings", n, func(int) refusal {
+				u.must("m 4KiB")
+				return u.shell("map _")
+			})
+		}},
+	}}
+}
+
+func httpLimits() area {
+	return area{name: "HTTP", setup: []string{"m 65MiB as large", "ns add d"}, limits: []limit{
+		{what: "request line and headers", source: "internal/server/web maxHeader", unit: inBytes, spare: 128, beyond: "431 too_large", try: func(u *user, n int) refusal {
+			return u.http("GET", "/v1/nodes", "", "Padding: "+letters(n))
+		}},
+		{what: "JSON body, unless another row applies", source: "internal/server/web defaultJSON", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/malloc", padded(`{"size":1}`, n))
+		}},
+		{what: "bytes in one write", source: "internal/server/web defaultBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+			return u.upload("PUT", "/v1/memory/large?timeout=30s", n)
+		}},
+		{what: "`Idempotency-Key`", source: "internal/server/web maxKey", unit: inBytes, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/malloc", `{"size":1}`, "Idempotency-Key: "+letters(n))
+		}},
+		{what: "`?timeout=`, unless the route's default is longer", source: "internal/server/web maxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+			return u.http("GET", fmt.Sprintf("/v1/nodes?timeout=%dms", n), "")
+		}},
+		{what: "rows in one listing", source: "internal/server/web maxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+			return u.http("GET", fmt.Sprintf("/v1/allocations?limit=%d", n), "")
+		}},
+		{what: "open requests of one caller", source: "internal/server/web defaultOpen", beyond: "503 `busy`, or a stalled request gives way", provedBy: "internal/server/web TestStalledRequestsLeaveRoom"},
+		{what: "memory for one caller's transfers", source: "internal/server/web defaultTransfers", unit: inMiB, beyond: "the request waits, or a stalled one gives way", provedBy: "internal/server/web TestOnlySlowTransfersAreEvicted"},
+		{what: "connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle one is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},
+		{what: "memory for the lists of documents that one caller watches", source: "internal/server/web maxWatchBytes", unit: inBytes, beyond: "503 `busy`", provedBy: "internal/server/web TestWatchedDocumentsAreBounded"},
+		{what: "memory for large events that one caller has not read", source: "internal/server/web maxEventBytes", unit: inBytes, beyond: "the stream ends", provedBy: "internal/server/web TestStalledStreamsHoldBoundedEvents"},
+		{what: "picture streams of one caller", source: "internal/server/web mostViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
+			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
+		}},
+		{what: "document streams of one caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
+			return u.upTo("streams", n, func(int) refusal { return u.stream("/v1/documents/d/a/watch") })
+		}},
+	}}
+}
+
+func shellLimits() area {
+	return area{name: "shell", setup: []string{"ns add d"}, limits: []limit{
+		{what: "line", source: "repl maxLine", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("%s", padded("t", n))
+		}},
+		{what: "timeout", source: "repl maxTimeout", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("set timeout %dms", n)
+		}},
+		{what: "`sql` query", source: "internal/server/pagetable maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("sql %s1", padded("select", min(n, 4<<20)-1))
+		}},
+		{what: "file for `doc load`", source: "repl mostDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("doc load d/a %s", u.file("document.json", padded("[]", n)))
+		}},
+		{what: "documents that `doc watch` follows at the prompt", source: "repl maxWatched", beyond: "`busy`", provedBy: "repl TestTooManyWatchesAtThePrompt"},
+		{what: "files under `graph --follow`", source: "repl maxFollowed", beyond: "busy", try: func(u *user, n int) refusal {
+			return u.upTo("graphs", n, func(i int) refusal { return u.shell("graph g%d.dot --follow", i) })
+		}},
+	}}
+}
