@@ -15,7 +15,7 @@ import (
 var clientSource embed.FS
 
 // clientModules are the parts of /client.js, each after those that it uses.
-var clientModules = []string{"document", "values", "copy", "keeper", "events", "link", "client"}
+var clientModules = []string{"document", "values", "arguments", "copy", "keeper", "events", "link", "client"}
 
 // clientFiles are what a page needs to use documents, and an example that does.
 func clientFiles() map[string]*pageFile {

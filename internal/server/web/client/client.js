@@ -5,7 +5,8 @@
 //   list.onchange = () => draw(list.entries);
 //   list.add({ text: "milk" });
 
-import { about, blank, discard, edit, shown, unsaved } from "./copy.js";
+import { idOf, parseOptions } from "./arguments.js";
+import { about, addSender, blank, discard, edit, refusal, shown, unsaved } from "./copy.js";
 import { behindAll, replay } from "./document.js";
 import { draw, Link, space } from "./link.js";
 import { checkRoom, copyMembers, deepFreeze, isId, makeEntry, maxIdBytes } from "./values.js";
@@ -14,26 +15,29 @@ import { checkRoom, copyMembers, deepFreeze, isId, makeEntry, maxIdBytes } from 
 /** @typedef {import("./copy.js").Loss} Loss */
 /** @typedef {import("./document.js").Change} Change */
 /** @typedef {import("./document.js").Entry} Entry */
+/** An index, or the entry before which another one goes, or that entry's id. @typedef {number | string | Entry | null} Position */
 
 /** @type {Map<string, Link>} */
 const links = new Map();
 /** Whether the browser was asked to keep what is not sent yet. */
 let asked = false;
 const kinds = /** @type {const} */ (["change", "state", "lost"]);
+/** Text that may be an index, as the DOM returns it. A longer number is past the end of every document. */
+const numeric = /^-?\d[\d.]{0,3}$/;
 
 /**
  * Opens a document, which is made by its first entry. A copy from an earlier visit is there at once, and without a connection.
  * @param {string} name NAMESPACE/ID
- * @param {{nodes?: string[], token?: string}} [options] nodes: addresses such as "https://n0.example:8000", if the page is not
+ * @param {{nodes?: string | URL | (string | URL)[], token?: string | null}} [options] nodes: addresses such as "https://n0.example:8000", if the page is not
  *   from a node; the others of the cluster are found by themselves
  * @returns {Promise<List>}
  */
-export async function open(name, { nodes = [new URL(import.meta.url).origin], token = "" } = {}) {
+export async function open(name, options) {
   // All documents of a page share one stream, which a node refuses if a single name is invalid.
-  if (!isId(/^[a-z][\w-]{0,63}\/(?!\.\.?$)([^/]+)$/i.exec(name)?.[1])) {
+  if (typeof name !== "string" || !isId(/^[a-z][\w-]{0,63}\/(?!\.\.?$)([^/]+)$/i.exec(name)?.[1])) {
     throw new TypeError(`${JSON.stringify(name)} is not the name of a document; use NAMESPACE/ID, such as todo/groceries, with an ID of up to ${maxIdBytes} bytes`);
   }
-  const all = nodes.map((node) => new URL(node).href.replace(/\/+$/, ""));
+  const [all, token] = parseOptions(options ?? {});
   const key = JSON.stringify([all, token]);
   const link = links.get(key) ?? new Link(all, token);
   links.set(key, link);
@@ -57,6 +61,8 @@ class List extends EventTarget {
   /** @type {Change[]} edits that are not kept yet */
   #mine = [];
   #keeping = false;
+  /** The ids seen so far that look like an index. They remain ids after their entries are removed. @type {Set<string>} */
+  #numericIds = new Set();
   /** What was told last. @type {{change: readonly Entry[], state: string, lost: number} | undefined} */
   #told;
   #due = false;
@@ -91,8 +97,8 @@ class List extends EventTarget {
 
   /** Why the cluster does not take the edits, or does not show the document. */
   get error() {
-    const { error, barred } = this.#link;
-    return error || barred[space(this.name)] || barred[this.name] || (this.#copy.refused ?? "");
+    const { error, barred, tag } = this.#link;
+    return error || barred[space(this.name)] || barred[this.name] || refusal(this.#copy, tag);
   }
 
   /** @returns {"saved" | "saving" | "offline" | "refused"} */
@@ -109,22 +115,23 @@ class List extends EventTarget {
     return this;
   }
 
-  /** @param {string} id */
-  get(id) {
+  /** @param {string | Entry} which */
+  get(which) {
+    const id = (which ?? "") === "" ? "" : idOf(which); // a page may ask for its selection while it has none
     return this.entries.find((e) => e._id === id);
   }
 
   /**
    * Adds an entry. Like `set` and `put`, it throws if a value cannot be stored, and then changes nothing.
    * @param {object} members with an `_id`, if it shall have a certain one
-   * @param {number | string} [at] its place, or the id of the entry before which it goes; without it, the end
+   * @param {Position} [at] without it, the end
    * @returns {string} its id
    */
   add(members, at) {
     const { _id = draw(), ...body } = copyMembers(members);
     const entry = makeEntry({ _id, ...body }, draw());
     checkRoom(this.entries, entry);
-    const [index, ...after] = place(this.entries, at);
+    const [index, ...after] = place(this.entries, this.#position(at));
     this.#do(["+", index, entry, ...after]);
     return entry._id;
   }
@@ -136,11 +143,14 @@ class List extends EventTarget {
    * @returns {boolean} whether the entry is there
    */
   set(which, members) {
-    const [id, seen] = typeof which === "string" ? [which] : [which._id, which._sig];
+    const id = idOf(which);
     const changed = copyMembers(members);
+    if ((changed._id ?? id) !== id) {
+      throw new TypeError("set cannot change an _id; use add and remove");
+    }
     const old = this.get(id);
     if (old) {
-      this.#change(old, { ...old, ...changed, _id: id }, seen);
+      this.#change(old, { ...old, ...changed, _id: id }, which);
     }
     return Boolean(old);
   }
@@ -162,33 +172,51 @@ class List extends EventTarget {
   /**
    * @param {Entry} old
    * @param {object} members
-   * @param {string} [seen]
+   * @param {string | Entry} [seen]
    */
   #change(old, members, seen) {
     const entry = makeEntry(members, draw());
     if (!sameJSON({ ...entry, _sig: old._sig }, old)) {
       checkRoom(this.entries, entry);
-      this.#do(["M", entry, isId(seen) ? seen : old._sig]);
+      this.#do(["M", entry, seenSig(seen, old)]);
     }
   }
 
-  /** @param {string} id */
-  remove(id) {
-    const old = this.get(id);
+  /** @param {string | Entry} which as for set */
+  remove(which) {
+    const old = this.get(idOf(which));
     if (old) {
-      this.#do(["-", id, old._sig]);
+      this.#do(["-", old._id, seenSig(which, old)]);
     }
   }
 
   /**
-   * @param {string} id
-   * @param {number | string} [at] as for add
+   * @param {string | Entry} which
+   * @param {Position} [at] as for add
    */
-  move(id, at) {
-    if (this.get(id)) {
-      const [index, ...after] = place(this.entries.filter((e) => e._id !== id), at);
+  move(which, at) {
+    const id = idOf(which);
+    const to = this.#position(at);
+    if (this.get(id) && to !== id) {
+      const [index, ...after] = place(this.entries.filter((e) => e._id !== id), to);
       this.#do([">", index, id, ...after]);
     }
+  }
+
+  /**
+   * Checks a position, and returns it as an index or an id.
+   * @param {Position} [at]
+   */
+  #position(at) {
+    at ??= Infinity;
+    if (typeof at !== "number" && (typeof at !== "string" || !numeric.test(at) || this.#numericIds.has(at))) {
+      return idOf(at);
+    }
+    const index = Number(at);
+    if (index < 0 || index !== Math.floor(index)) {
+      throw new RangeError(`an index must be a whole number from 0, not ${at}`);
+    }
+    return index;
   }
 
   /**
@@ -223,7 +251,7 @@ class List extends EventTarget {
       this.#keeping = true;
       while (this.#mine.length) {
         const mine = [...this.#mine];
-        await this.#link.update(this.name, (copy) => edit(copy, mine, Date.now()), () => this.#mine.splice(0, mine.length));
+        await this.#link.update(this.name, (copy) => edit(addSender(copy, this.#link.tag), mine, Date.now()), () => this.#mine.splice(0, mine.length));
       }
       this.#keeping = false;
     }
@@ -246,6 +274,9 @@ class List extends EventTarget {
     const entries = view.entries.map((e, i) => {
       let was = before[i];
       if (was?._id !== e._id) {
+        if (numeric.test(e._id)) {
+          this.#numericIds.add(e._id);
+        }
         old ??= new Map(before.map((x) => [x._id, x]));
         was = /** @type {Entry} */ (old.get(e._id));
       }
@@ -301,12 +332,22 @@ function sameJSON(a, b) {
 }
 
 /**
+ * The version of an entry that the user saw: that of the entry which the page passed, or else the current one.
+ * @param {any} which an entry or its id
+ * @param {Entry} current
+ * @returns {string}
+ */
+function seenSig(which, current) {
+  return isId(which?._sig) ? which._sig : current._sig;
+}
+
+/**
  * A place among entries: its index, and the id of the entry before it. The end has none: what others add there stays before it.
  * @param {readonly Entry[]} entries
- * @param {number | string} [at]
+ * @param {number | string} at
  * @returns {[number, (string | null)?]}
  */
-function place(entries, at = entries.length) {
+function place(entries, at) {
   const i = typeof at === "number" ? at : entries.findIndex((e) => e._id === at);
   return entries[i] ? [i, i ? entries[i - 1]._id : null] : [behindAll];
 }

@@ -30,6 +30,8 @@ import { hash, replay } from "./document.js";
  * @property {number} [since] when the first of those was made
  * @property {Loss[]} lost what nobody has dismissed yet
  * @property {string} [refused] why the cluster does not take what was sent
+ * @property {{[tag: number]: string}} [senders] the tokens that may send the unsaved edits, each with its refusal or "". Copies
+ *   that an earlier client.js stored have none, and any token may send their edits
  * @property {string} [cluster] whose document it is
  * @property {boolean} [stale] a change was missed: the whole document is needed
  * @property {string} [removed] the version at which the document was gone, for nodes that know less
@@ -122,6 +124,33 @@ function isTaken({ doc, sent }, earlier, id) {
 }
 
 /**
+ * Lets a token send the unsaved edits. If there are none, it becomes the only token that may send the next ones.
+ * @param {Copy} copy
+ * @param {number} tag of the token
+ * @returns {Copy}
+ */
+export function addSender(copy, tag) {
+  return { ...copy, senders: { [tag]: "", ...(unsaved(copy).length ? copy.senders : {}) } };
+}
+
+/**
+ * @param {Copy} copy
+ * @param {number} tag of a token
+ */
+export function maySend({ senders }, tag) {
+  return !senders || tag in senders;
+}
+
+/**
+ * Why the cluster does not take the edits from a token, or "".
+ * @param {Copy} copy
+ * @param {number} tag of the token
+ */
+export function refusal({ refused, senders }, tag) {
+  return (refused && (senders ? senders[tag] : refused)) ?? "";
+}
+
+/**
  * Puts the next changes under way, if none are.
  * @param {Copy} copy
  * @param {string} id that nothing else has
@@ -179,14 +208,15 @@ export function answered(copy, id, { rev, hash: now, met = [], dropped = [] }, w
  * @param {string} id
  * @param {string} code
  * @param {string} text
+ * @param {number} [tag] of the token that was refused
  * @returns {Copy}
  */
-export function refuse(copy, id, code, text) {
+export function refuse(copy, id, code, text, tag = 0) {
   if (copy.sent?.id !== id) {
     return copy;
   }
   if (code !== "missing" || copy.sent.rev === "0") {
-    return { ...copy, refused: text };
+    return { ...copy, refused: text, senders: copy.senders && { ...copy.senders, [tag]: text } };
   }
   // An answer may be older than the document that is there again: where the two differ, the next event decides.
   return copy.sent.in ? copy : { ...copy, sent: { ...copy.sent, rev: "0" } };
@@ -260,11 +290,11 @@ export function discard(copy) {
  * @returns {Copy}
  */
 export function gone(copy) {
-  const { name, cluster, next, since, sent, lost, doc } = copy;
+  const { name, cluster, next, since, sent, senders, lost, doc } = copy;
   const was = new Set(doc.entries.map((e) => e._sig));
   // Of edits that were done and never answered, nobody knows what became of them.
   const entries = [...doc.entries, ...(sent?.in ? sent.changes.flatMap(content).filter((e) => !was.has(e._sig)) : [])];
-  return { ...blank(name), rev: "0", cluster, next, since, ...(sent && !sent.at && !sent.in && { sent }), lost: entries.length ? [...lost, { why: "gone", entries }] : lost };
+  return { ...blank(name), rev: "0", cluster, next, since, senders, ...(sent && !sent.at && !sent.in && { sent }), lost: entries.length ? [...lost, { why: "gone", entries }] : lost };
 }
 
 /**

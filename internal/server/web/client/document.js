@@ -34,7 +34,7 @@ const table = Uint32Array.from({ length: 256 }, (_, n) => {
  * @param {number} sum of what comes before
  * @param {string | null | undefined} text
  */
-function crc(sum, text) {
+export function crc(sum, text) {
   sum = ~sum;
   for (let i = 0; i < (text?.length ?? 0); i++) {
     sum = table[(sum ^ /** @type {string} */ (text).charCodeAt(i)) & 255] ^ (sum >>> 8);

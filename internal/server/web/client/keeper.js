@@ -76,15 +76,15 @@ export class Keeper {
   }
 
   /**
-   * The names of the copies with changes that the cluster does not have.
-   * @returns {Promise<string[]>}
+   * The copies with changes that the cluster does not have.
+   * @returns {Promise<Copy[]>}
    */
   async unsaved() {
     const database = await this.database;
     return database ? new Promise((resolve) => {
-      const reading = database.transaction(store).objectStore(store).index("unsaved").getAllKeys();
-      reading.onsuccess = () => resolve(/** @type {string[]} */ (reading.result));
+      const reading = database.transaction(store).objectStore(store).index("unsaved").getAll();
+      reading.onsuccess = () => resolve(reading.result);
       reading.onerror = () => resolve([]);
-    }) : [...this.seen.values()].filter((copy) => unsaved(copy).length).map((copy) => copy.name);
+    }) : [...this.seen.values()].filter((copy) => unsaved(copy).length);
   }
 }

@@ -1,8 +1,8 @@
 // How the copies of a page hear of the cluster, and the cluster of them. One tab does it for all, the one that has the lock; the
 // others read what it keeps. If two did it at once, that would cost a connection and nothing else: edits have ids.
 
-import { answered, blank, gone, heard, refuse, take, unsaved } from "./copy.js";
-import { hash } from "./document.js";
+import { addSender, answered, blank, gone, heard, maySend, refusal, refuse, take, unsaved } from "./copy.js";
+import { crc, hash } from "./document.js";
 import { EventParser } from "./events.js";
 import { Keeper } from "./keeper.js";
 
@@ -30,38 +30,42 @@ class Refusal extends Error {
     this.code = code;
     /** Whether another node, or the same one later, would say the same. */
     this.final = status === 507 || (status < 500 && ![408, 425, 429].includes(status));
+    /** Whether it concerns namespaces, each of which has its own error, and not the whole link. */
+    this.scoped = false;
   }
 }
 
 export class Link {
   /** @type {Map<string, Set<Listener>>} by the name of their document */
-  listeners = new Map();
+  #listeners = new Map();
   /** @type {Set<string>} the documents of the stream */
-  watched = new Set();
+  #watched = new Set();
   /** @type {Set<string>} those of which the stream tells everything that it knows */
-  whole = new Set();
+  #whole = new Set();
   /** When a node was left because it did not reach the others. @type {Map<string, number>} */
-  left = new Map();
+  #left = new Map();
   /** @type {Set<string>} the documents whose edits are on their way */
-  sending = new Set();
+  #sending = new Set();
   /** Whether this tab has the stream, and whether that runs. */
-  leads = false;
-  connected = false;
+  #leads = false;
+  #connected = false;
   /** What all tabs know: whether the cluster answers, and what it has against this page. */
   online = true;
   error = "";
   /** Why a namespace or a document cannot be seen. It has no prototype: "constructor" is a valid name. @type {{[name: string]: string}} */
   barred = Object.create(null);
   /** When the tab that leads was heard last. */
-  heard = 0;
+  #heard = 0;
   /** @type {{cluster: string, origins: string[]}} */
-  known = { cluster: "", origins: [] };
+  #known = { cluster: "", origins: [] };
   /** Ends the stream, or the pause before the next one. */
-  turn = new AbortController();
+  #turn = new AbortController();
   /** Ends this tab's time as the one that leads, or its wait for that. */
-  term = new AbortController();
+  #term = new AbortController();
   /** @type {BroadcastChannel | undefined} */
-  channel;
+  #channel;
+  /** Announces changed copies to links with other tokens, which share the database. @type {BroadcastChannel | undefined} */
+  #allTokens;
   /** Pages that came by plain HTTP from elsewhere than this machine have none. @type {LockManager | undefined} */
   locks = globalThis.navigator?.locks;
 
@@ -73,6 +77,7 @@ export class Link {
     this.given = nodes;
     this.nodes = nodes;
     this.token = token;
+    this.tag = crc(0, token) >>> 16; // stored with edits: enough to tell a site's tokens apart, too little to recover one
     this.key = `dmalloc ${nodes[0]}`;
     this.room = `${this.key} ${token}`; // of the tabs that do the same; this name is written nowhere
     this.keeper = new Keeper(this.key);
@@ -80,23 +85,25 @@ export class Link {
   }
 
   async start() {
-    const wake = () => this.online || this.turn.abort();
+    const wake = () => this.online || this.#turn.abort();
     globalThis.addEventListener?.("online", wake);
     globalThis.document?.addEventListener("visibilitychange", wake);
     const { locks } = this;
     if (await this.keeper.database) {
-      this.channel = new BroadcastChannel(this.room);
-      this.channel.onmessage = ({ data }) => this.note(data);
-      this.channel.postMessage({});
-      globalThis.document?.addEventListener("freeze", () => this.term.abort()); // the others go on without this tab
-      globalThis.document?.addEventListener("resume", () => setTimeout(() => this.listeners.forEach((_, name) => this.note({ name }))));
+      this.#channel = new BroadcastChannel(this.room);
+      this.#channel.onmessage = ({ data }) => this.note(data);
+      this.#channel.postMessage({});
+      this.#allTokens = new BroadcastChannel(this.key);
+      this.#allTokens.onmessage = ({ data }) => data.tag !== this.tag && this.#listeners.has(data.name) && this.note(data);
+      globalThis.document?.addEventListener("freeze", () => this.#term.abort()); // the others go on without this tab
+      globalThis.document?.addEventListener("resume", () => setTimeout(() => this.#listeners.forEach((_, name) => this.note({ name }))));
       for (let steal = false; locks; ) {
-        const term = (this.term = new AbortController());
+        const term = (this.#term = new AbortController());
         const options = steal ? { steal } : { signal: term.signal };
         steal = false;
-        this.heard = Date.now();
+        this.#heard = Date.now();
         const timer = setInterval(() => {
-          if (!this.leads && !document.hidden && Date.now() - this.heard > silence + patience) { // the tab that leads is frozen
+          if (!this.#leads && !document.hidden && Date.now() - this.#heard > silence + patience) { // the tab that leads is frozen
             steal = true;
             term.abort();
           }
@@ -105,7 +112,7 @@ export class Link {
         await locks.request(this.room, options, () => (this.lead(term.signal), ended)).catch(() => {});
         clearInterval(timer);
         term.abort();
-        this.leads = false;
+        this.#leads = false;
         await new Promise((resolve) => setTimeout(resolve)); // which waits until a frozen tab goes on
       }
     }
@@ -117,17 +124,18 @@ export class Link {
    * @param {AbortSignal} term
    */
   async lead(term) {
-    this.leads = true;
+    this.#leads = true;
     this.nodes = [...new Set([...this.nodes, ...this.memory().origins])];
-    term.addEventListener("abort", () => this.turn.abort());
+    term.addEventListener("abort", () => this.#turn.abort());
     for (let failures = 0; !term.aborted; ) {
-      const turn = (this.turn = new AbortController());
+      const turn = (this.#turn = new AbortController());
       try {
         await this.follow(() => (failures = 0));
       } catch (error) {
-        this.connected = false;
+        this.#connected = false;
         if (!turn.signal.aborted) {
-          this.say(false, error instanceof Refusal && error.final ? error.message : "");
+          const { final, scoped = false, message } = /** @type {Refusal} */ (error); // other errors have neither flag
+          this.say(scoped, final && !scoped ? message : "");
           this.nodes.push(/** @type {string} */ (this.nodes.shift()));
           const round = ++failures - this.nodes.length;
           await this.pause(Math.random() * (round < 0 ? 100 : Math.min(longestPause, 500 * 2 ** round)));
@@ -138,7 +146,7 @@ export class Link {
 
   /** @param {number} ms */
   pause(ms) {
-    const { signal } = this.turn;
+    const { signal } = this.#turn;
     return new Promise((resolve) => {
       setTimeout(resolve, ms);
       signal.addEventListener("abort", resolve);
@@ -153,14 +161,15 @@ export class Link {
    * @param {() => void} begun
    */
   async follow(begun) {
-    this.watched = new Set(); // who comes meanwhile begins this anew
-    this.watched = new Set([...(await this.open()), ...(await this.keeper.unsaved())]);
-    if (!this.watched.size) {
+    this.#watched = new Set(); // who comes meanwhile begins this anew
+    const pending = (await this.keeper.unsaved()).filter((copy) => maySend(copy, this.tag));
+    this.#watched = new Set([...(await this.open()), ...pending.map((copy) => copy.name)]);
+    if (!this.#watched.size) {
       return this.pause(2 ** 31 - 1);
     }
     const quiet = new AbortController();
     let timer = setTimeout(() => quiet.abort(), patience);
-    const signal = AbortSignal.any([this.turn.signal, quiet.signal]);
+    const signal = AbortSignal.any([this.#turn.signal, quiet.signal]);
     try {
       const { cluster, origins } = await (await this.ask("GET", "v1/origins", undefined, signal)).json();
       if (cluster !== this.memory().cluster && !this.given.includes(this.nodes[0])) {
@@ -169,21 +178,21 @@ export class Link {
       this.memory({ cluster, origins });
       this.nodes = [...new Set([this.nodes[0], ...origins, ...this.given])];
       const documents = [];
-      this.whole.clear();
-      for (const name of this.watched) {
+      this.#whole.clear();
+      for (const name of this.#watched) {
         const copy = await this.keeper.update(name, (c) => (c.cluster === cluster ? c : { ...(c.cluster ? gone(c) : c), rev: "", cluster }));
         const has = Number(copy.rev) ? [hash(copy.doc), copy.rev] : copy.removed ? ["", copy.removed] : [];
         if (copy.stale) {
-          this.whole.add(name);
+          this.#whole.add(name);
         }
         documents.push(copy.stale ? [name] : [name, ...has]);
       }
       const body = await this.watch(documents, signal);
       const reader = /** @type {ReadableStream<Uint8Array>} */ (body).getReader();
-      this.connected = true;
+      this.#connected = true;
       this.say(true);
       begun();
-      this.watched.forEach((name) => this.send(name));
+      this.#watched.forEach((name) => this.send(name));
       for (const parser = new EventParser(); ; ) {
         const { done, value } = await reader.read();
         clearTimeout(timer);
@@ -214,17 +223,22 @@ export class Link {
         const { body } = await this.ask("POST", "v1/watch", { documents: documents.filter(([name]) => !barred[space(name)]) }, signal);
         this.barred = barred;
         if (Object.keys(barred).length) {
-          const { turn } = this;
+          const turn = this.#turn;
           setTimeout(() => turn.abort(), longestPause); // and asks again
         }
         return body;
       } catch (error) {
         const names = documents.map(([name]) => space(name));
         const ns = error instanceof Refusal && error.final && names.find((n) => !barred[n] && error.message.includes(JSON.stringify(n)));
-        if (!ns || names.every((n) => n === ns || barred[n])) {
+        if (!ns) {
           throw error;
         }
         barred[ns] = error.message;
+        if (names.every((n) => barred[n])) {
+          this.barred = barred;
+          error.scoped = true;
+          throw error;
+        }
       }
     }
   }
@@ -237,21 +251,21 @@ export class Link {
   memory(news) {
     try {
       if (news) {
-        this.known = news;
+        this.#known = news;
         localStorage.setItem(this.key, JSON.stringify(news));
       }
-      this.known = JSON.parse(localStorage.getItem(this.key) ?? "");
+      this.#known = JSON.parse(localStorage.getItem(this.key) ?? "");
     } catch {
       // The browser keeps nothing, or nothing yet.
     }
-    return this.known;
+    return this.#known;
   }
 
   /** The documents that are open in any tab. */
   async open() {
     const { held = [] } = (await this.locks?.query()) ?? {};
     const begin = `${this.room} `;
-    return [...this.listeners.keys(), ...held.flatMap(({ name = "" }) => (name.startsWith(begin) ? [name.slice(begin.length)] : []))];
+    return [...this.#listeners.keys(), ...held.flatMap(({ name = "" }) => (name.startsWith(begin) ? [name.slice(begin.length)] : []))];
   }
 
   /**
@@ -263,8 +277,8 @@ export class Link {
     if (kind === "state") {
       const data = JSON.parse(text);
       const [node] = this.nodes;
-      if (!data.fresh && this.nodes.length > 1 && Date.now() - (this.left.get(node) ?? 0) > cutOff) {
-        this.left.set(node, Date.now());
+      if (!data.fresh && this.nodes.length > 1 && Date.now() - (this.#left.get(node) ?? 0) > cutOff) {
+        this.#left.set(node, Date.now());
         throw new Error("the node does not reach the others");
       }
       this.say(data.fresh);
@@ -293,8 +307,8 @@ export class Link {
    * @returns {Promise<() => void>} ends that
    */
   async join(name, listener) {
-    const all = this.listeners.get(name) ?? new Set();
-    this.listeners.set(name, all.add(listener));
+    const all = this.#listeners.get(name) ?? new Set();
+    this.#listeners.set(name, all.add(listener));
     this.keeper.seen.set(name, this.keeper.seen.get(name) ?? blank(name));
     let release = () => {};
     if (this.locks) { // which says to the tab that leads what is open, for as long as this tab lives
@@ -306,12 +320,13 @@ export class Link {
         }));
       });
     }
-    await this.update(name);
+    // The page may have a new token by now, which then takes over the edits of an earlier visit.
+    await this.update(name, (copy) => (unsaved(copy).length ? addSender(copy, this.tag) : copy));
     return () => {
       release();
       all.delete(listener);
       if (!all.size) {
-        this.listeners.delete(name);
+        this.#listeners.delete(name);
         this.keeper.drop(name);
       }
     };
@@ -326,20 +341,21 @@ export class Link {
   async update(name, step, kept) {
     const copy = await this.keeper.update(name, step);
     kept?.();
-    this.channel?.postMessage({ name });
+    this.#channel?.postMessage({ name });
+    this.#allTokens?.postMessage({ name, tag: this.tag });
     this.changed(copy);
     return copy;
   }
 
   /** @param {Copy} copy */
   changed(copy) {
-    this.listeners.get(copy.name)?.forEach((l) => l.hear(copy));
+    this.#listeners.get(copy.name)?.forEach((l) => l.hear(copy));
     if (!copy.stale) {
-      this.whole.delete(copy.name);
+      this.#whole.delete(copy.name);
     }
-    if (this.leads && ((copy.stale && !this.whole.has(copy.name)) || !this.watched.has(copy.name))) {
-      this.turn.abort(); // the next stream has what is missing
-    } else if (!copy.refused && unsaved(copy).length) {
+    if (this.#leads && ((copy.stale && !this.#whole.has(copy.name)) || !this.#watched.has(copy.name))) {
+      this.#turn.abort(); // the next stream has what is missing
+    } else if (!refusal(copy, this.tag) && unsaved(copy).length) {
       this.send(copy.name);
     }
   }
@@ -349,17 +365,17 @@ export class Link {
    * @param {{name?: string, online?: boolean, error?: string, barred?: Link["barred"]}} said
    */
   async note({ name, online, error = "", barred = {} }) {
-    if (this.term.signal.aborted) { // a frozen tab that began to read would keep the others from writing
+    if (this.#term.signal.aborted) { // a frozen tab that began to read would keep the others from writing
       return;
     }
     if (name) {
-      if (this.listeners.has(name) || (this.leads && this.locks)) {
+      if (this.#listeners.has(name) || (this.#leads && this.locks)) {
         this.changed(await this.keeper.update(name));
       }
     } else if (online === undefined) {
       this.say(this.online, this.error);
-    } else if (!this.leads) {
-      this.heard = Date.now();
+    } else if (!this.#leads) {
+      this.#heard = Date.now();
       this.barred = Object.assign(Object.create(null), barred);
       this.say(online, error);
     }
@@ -371,12 +387,12 @@ export class Link {
    */
   say(online, error = "") {
     const { barred } = this;
-    if (this.leads) {
-      this.channel?.postMessage({ online, error, barred });
+    if (this.#leads) {
+      this.#channel?.postMessage({ online, error, barred });
     }
     this.online = online;
     this.error = error;
-    this.listeners.forEach((all) => all.forEach((l) => l.tell()));
+    this.#listeners.forEach((all) => all.forEach((l) => l.tell()));
   }
 
   /**
@@ -384,13 +400,14 @@ export class Link {
    * @param {string} name
    */
   async send(name) {
-    if (!this.connected || this.sending.has(name)) {
+    if (!this.#connected || this.#sending.has(name) || this.barred[space(name)]) {
       return;
     }
-    this.sending.add(name);
-    for (let wait = 250; this.connected; ) {
-      const { sent } = await this.keeper.update(name, (copy) => take(copy, draw(), Date.now()));
-      if (!sent || sent.at) {
+    this.#sending.add(name);
+    for (let wait = 250; this.#connected; ) {
+      const taken = await this.keeper.update(name, (copy) => (maySend(copy, this.tag) ? take(copy, draw(), Date.now()) : copy));
+      const { sent } = taken;
+      if (!sent || sent.at || !maySend(taken, this.tag)) {
         break;
       }
       const { id, rev, changes } = sent;
@@ -402,17 +419,17 @@ export class Link {
       } catch (error) {
         if (!(error instanceof Refusal)) { // the next node may know whether it was done
           this.nodes.push(/** @type {string} */ (this.nodes.shift()));
-          this.turn.abort();
+          this.#turn.abort();
           break;
         }
         const { code, message, final } = error;
-        if (final && (await this.update(name, (copy) => refuse(copy, id, code, message))).refused) {
+        if (final && (await this.update(name, (copy) => refuse(copy, id, code, message, this.tag))).refused) {
           break;
         }
         await new Promise((resolve) => setTimeout(resolve, (wait = Math.min(2 * wait, longestPause))));
       }
     }
-    this.sending.delete(name);
+    this.#sending.delete(name);
   }
 
   /**

@@ -56,7 +56,7 @@ function copyJSON(given, path, parents, count) {
 }
 
 /** @param {unknown} value */
-function typeName(value) {
+export function typeName(value) {
   return Object.prototype.toString.call(value).slice(8, -1);
 }
 

@@ -137,6 +137,10 @@ export class Cluster {
   refuse = null;
   /** The node that does not reach the others. @type {number | null} */
   cut = null;
+  /** The scope of each limited token: "NAMESPACE" or "NAMESPACE:read". @type {Record<string, string>} */
+  scopes = {};
+  /** "TOKEN DOCUMENT METHOD" for each document that a request named. @type {string[]} */
+  used = [];
 
   /** @param {number} n */
   async start(n) {
@@ -199,7 +203,15 @@ export class Cluster {
     this.asked.push(`${q.method} ${path}`);
     const say = (/** @type {number} */ status, /** @type {any} */ body) => a.writeHead(status, { "Content-Type": "application/json" }).end(JSON.stringify(body));
     const body = text && JSON.parse(text);
-    if (path === "/v1/origins") {
+    const token = q.headers.authorization?.slice("Bearer ".length) ?? "";
+    /** @type {string[]} */
+    const names = q.method === "PATCH" ? [path.split("/").slice(3).join("/")] : (body.documents ?? []).map((/** @type {string[]} */ [name]) => name);
+    this.used.push(...names.map((name) => `${token} ${name} ${q.method}`));
+    const scope = this.scopes[token];
+    const denied = scope && names.map((name) => name.split("/")[0]).find((ns) => scope !== ns && (q.method === "PATCH" || scope !== `${ns}:read`));
+    if (denied) {
+      say(403, { error: { code: "forbidden", message: `this token has no scope for "${denied}"` } });
+    } else if (path === "/v1/origins") {
       say(200, { cluster: this.id, origins: this.urls });
     } else if (path === "/v1/watch" && body.documents.some((/** @type {string[]} */ [name]) => name.startsWith("missing/"))) {
       say(404, { error: { code: "missing", message: 'there is no namespace "missing"' } });

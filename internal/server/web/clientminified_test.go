@@ -1,0 +1,26 @@
+package web
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// The minifier can break correct source, for example by moving a destructuring declaration before a constant that its
+// default value uses. So the tests of the API also run against the script that nodes serve.
+func TestClientMinified(t *testing.T) {
+	node, err := exec.LookPath("node")
+	if err != nil {
+		t.Skip("Node.js is not installed")
+	}
+	script := filepath.Join(t.TempDir(), "client.mjs")
+	if err := os.WriteFile(script, clientScript(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), node, "--test", "client/testdata/arguments.test.js", "client/testdata/tokens.test.js")
+	cmd.Env = append(os.Environ(), "DMALLOC_SCRIPT="+script)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
