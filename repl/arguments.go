@@ -40,10 +40,14 @@ func (c *command) option(name string) (word, bool) {
 }
 
 // read splits what follows the command's name into arguments, options and a tail, up to the end of the command. It
-// fails only on bad quoting. It accepts incomplete commands, because completion and hints need those.
+// fails only on bad quoting and invisible separators. It accepts incomplete commands, because completion and hints need those.
 func (c *command) read(line string) (err error) {
 	c.forms = named(c.verb.forms, parseForm)
 	for rest := line; ; {
+		if err := checkSeparator(line, rest); err != nil {
+			return err
+		}
+		rest = strings.TrimLeft(rest, zeroWidth) // or it would count as the one space before a tail
 		coming := strings.TrimLeft(rest, blanks)
 		next := peek(coming)
 		if c.tailBegins(next) {
@@ -122,6 +126,9 @@ func (c *command) readOption(s string) (rest string, err error) {
 	end := strings.IndexAny(s, blanks+";=")
 	if end < 0 {
 		end = len(s)
+	}
+	if err := checkSeparator(s, s[end:]); err != nil {
+		return "", err
 	}
 	o := option{name: straight(s[:end])}
 	t, _ := findOption(c.forms, o.name)

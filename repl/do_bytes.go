@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -36,7 +37,21 @@ func (s *Shell) write(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return written(a, size, w), nil
+	r := written(a, size, w)
+	r.note = noteQuotes(c.tail, int(size))
+	return r, nil
+}
+
+const quotesNote = "note: the quotes count as part of the data, which was written as typed; leave them out to write only the text between them"
+
+// noteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
+func noteQuotes(data string, size int) string {
+	text := strings.TrimLeft(data, blanks)
+	w, rest, err := nextWord(text)
+	if err == nil && w.quoted && endsCommand(strings.TrimLeft(rest, blanks)) && size > len(data)-len(text) {
+		return quotesNote
+	}
+	return ""
 }
 
 // written says that bytes were written, and whether some of them die with the node that holds a lease.

@@ -361,6 +361,11 @@ func (s *Shell) readDocument(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
+		if d.Index(file) >= 0 || slices.Contains(shortIDs(d), file) {
+			if err := c.notAFile(c.args[2], message.Quote(file)+" is the id of an entry (without it, all entries are printed)"); err != nil {
+				return result{}, err
+			}
+		}
 		if err := ReplaceFile(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
 			return result{}, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -22,25 +23,12 @@ func receiptVerbs() []verb {
 	return []verb{
 		{name: "receipt", forms: []string{"[FILE]"}, whole: true, long: true, run: (*Shell).receipt,
 			does:     "proves the last change to anybody, for ever",
-			more:     "Type `set receipts on` first: changes made from then on have receipts. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it without the cluster. `keys KEYS` writes the keys for that; do it once, at the beginning, and keep them elsewhere. A write of more than 1 MiB has a receipt for each piece: the second one goes to FILE.2. The people who run the cluster cannot deny, change or reorder what has a receipt without its being seen. They can refuse service, and show two histories to people who never compare what they were shown: `dmalloc witness` compares.",
+			more:     "Type `set receipts on` first: changes made from then on have receipts. If the last change has none, as a write to a register never does, `receipt` fails and says why. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it without the cluster. `keys KEYS` writes the keys for that; do it once, at the beginning, and keep them elsewhere. A write of more than 1 MiB has a receipt for each piece: the second one goes to FILE.2. The people who run the cluster cannot deny, change or reorder what has a receipt without its being seen. They can refuse service, and show two histories to people who never compare what they were shown: `dmalloc witness` compares.",
 			examples: []string{"receipt", "receipt hello.tlog-proof"}},
 		{name: keysVerb, forms: []string{"[FILE]"}, whole: true, run: (*Shell).publicKeys,
 			does:     "prints the keys that receipts are checked with",
 			more:     "With FILE, they are written to that file. `dmalloc verify` and `dmalloc witness` need it.",
 			examples: []string{keysVerb, "keys keys.txt"}},
-	}
-}
-
-// withReceipts has the changes of a command have receipts, if that is set. end notes which ones.
-func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, end func()) {
-	if !s.proving {
-		return ctx, func() {}
-	}
-	ctx, got := client.WithReceipts(ctx)
-	return ctx, func() {
-		if all := got.Leaves(); len(all) > 0 {
-			s.proved = all
-		}
 	}
 }
 
@@ -50,6 +38,9 @@ func (s *Shell) receipt(c *call) (result, error) {
 		if _, err := c.fileWord(0); err != nil {
 			return result{}, err
 		}
+	}
+	if s.unproved != "" {
+		return result{}, message.Errorf(message.Missing, "%s", s.unproved)
 	}
 	if len(s.proved) == 0 {
 		return result{}, message.Errorf(message.Missing, "no change of this session has a receipt; type `set receipts on`, and make the change then")
@@ -100,6 +91,11 @@ func (s *Shell) publicKeys(c *call) (result, error) {
 	name, err := c.fileWord(0)
 	if err != nil {
 		return result{}, err
+	}
+	if !strings.Contains(name, "/") && s.tableNow(c, name) != nil {
+		if err := c.notAFile(c.args[0], "`kv ls "+name+"` lists the keys of that table"); err != nil {
+			return result{}, err
+		}
 	}
 	if err := writeText(name, keys); err != nil {
 		return result{}, err

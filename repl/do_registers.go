@@ -142,7 +142,9 @@ func (s *Shell) writeRegister(c *call) (result, error) {
 	if len(c.tail) > message.MaxData {
 		return result{}, message.Errorf(message.InvalidArgument, "a value of %s is too long for register %d: the limit is %s; nothing was written", message.SizeText(uint64(len(c.tail))), number, message.SizeText(message.MaxData))
 	}
-	return s.putRegister(c, number, []byte(c.tail))
+	r, err := s.putRegister(c, number, []byte(c.tail))
+	r.note = strings.TrimSpace(r.note + "\n" + noteQuotes(c.tail, len(c.tail)))
+	return r, err
 }
 
 // loadRegister is `reg load REGISTER FILE`.

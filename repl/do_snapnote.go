@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,10 +41,13 @@ var ordinaryWords = strings.Fields("safe same sale wave cave gave have ever very
 // linkingWords begin notes that mention another snapshot, as in "after 3f9a2c17" or "the last one".
 var linkingWords = strings.Fields("a after at before for from like my of our since the to until very was with")
 
-// checkNote refuses the words of a note if they were probably meant as a subcommand.
+// checkNote refuses the words of a note if they were probably meant as a subcommand or a file name.
 func (s *Shell) checkNote(c *call, words []word) error {
-	if len(words) == 0 || words[0].quoted {
+	if len(words) == 0 {
 		return nil
+	}
+	if words[0].quoted {
+		return checkNoFileName(words)
 	}
 	first := strings.ToLower(words[0].text)
 	short := len(words) <= mostSnapWords
@@ -64,10 +68,34 @@ func (s *Shell) checkNote(c *call, words []word) error {
 		advice = "did you mean `snap ls`?"
 	case short && (first == "help" || first == "h" || first == "?" || len(first) == 2 && first[0] == '-'):
 	default:
-		return nil
+		return checkNoFileName(words)
 	}
 	return message.Errorf(message.InvalidArgument, "%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
 		message.Quote(words[0].text), advice)
+}
+
+var (
+	// snapshotFileName matches x.snap, also with the extension of a compressor.
+	snapshotFileName = regexp.MustCompile(`(?i).\.(snap|snapshot)(\.(gz|zst|xz|bz2|lz4))?$`)
+	// backupFileName matches other paths that a backup may have. Notes also mention such files for other reasons.
+	backupFileName = regexp.MustCompile(`(?i)^(\.{0,2}|~)/.|.\.(bak|backup|dump|tar|tgz|zip|gz|zst|bin|db|rdb|img)$`)
+	// destinationWords announce where a backup should go.
+	destinationWords = strings.Fields("to into backup file out > -o")
+)
+
+// checkNoFileName refuses a note that names a file to save the snapshot in, because the user would believe that the file exists.
+func checkNoFileName(words []word) error {
+	for i, w := range words {
+		if len(words) == 1 && strings.ContainsAny(w.text, blanks) { // a whole note in quotes
+			break
+		}
+		isDestination := len(words) == 1 || i > 0 && len(words) <= mostSnapWords && slices.Contains(destinationWords, strings.ToLower(words[i-1].text))
+		if snapshotFileName.MatchString(w.text) || isDestination && backupFileName.MatchString(w.text) {
+			return message.Errorf(message.InvalidArgument, "%s looks like a file name, but the words after `snap` are only a note; to write a file, run `snap` and then `snap save last FILE`. "+
+				"No snapshot was taken; to take one with this note, use `snap as TEXT`", message.Quote(w.text))
+		}
+	}
+	return nil
 }
 
 // meantSubcommand returns the subcommand of which w is a synonym, an abbreviation or a typo, or "" if there is none.

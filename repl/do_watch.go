@@ -92,6 +92,7 @@ func (s *Shell) watch(c *call) (result, error) {
 	for n := 1; ; n++ {
 		round(c.ctx, w.line)
 		s.last, s.hasLast, s.leaving = inner.last, inner.hasLast, inner.leaving
+		s.proved, s.unproved = inner.proved, inner.unproved
 		if n == w.times || inner.over(c.ctx) || !waited(c.ctx, w.pace) {
 			break
 		}

@@ -22,12 +22,16 @@ func (c *command) checkFiles(forms []form) (err error) {
 			if c.args[i].text, err = c.fileName(w); err != nil {
 				return err
 			}
+			c.files = append(c.files, c.args[i].text)
 		}
 	}
 	for i, o := range c.options {
 		if t, _ := findOption(forms, o.name); t.value == "FILE" {
 			if c.options[i].value.text, err = c.fileName(o.value); err != nil {
 				return err
+			}
+			if o.name != "--replay" {
+				c.files = append(c.files, c.options[i].value.text)
 			}
 		}
 	}
@@ -41,7 +45,7 @@ func (c *command) fileName(w word) (string, error) {
 	if name == "" {
 		return "", c.usage("the file name is empty")
 	}
-	if c.verb.name == keysVerb && strings.ContainsAny(name, "*?[") && !strings.Contains(name, "/") { // Redis users also quote patterns
+	if c.verb.name == keysVerb && isKeyPattern(name) { // Redis users also quote patterns
 		return "", message.Errorf(message.InvalidArgument, "`keys FILE` saves the public keys for receipts and does not match patterns such as %s; `kv ls TABLE` lists the keys of a table", message.Quote(name))
 	}
 	if w.quoted {
@@ -62,12 +66,11 @@ func (c *command) fileName(w word) (string, error) {
 	case name[0] == '-' || name[0] == '\\':
 		why = c.fullName() + " has no such option"
 	default:
-		return name, nil
+		if why = c.otherMeaning(name); why == "" {
+			return name, nil
+		}
 	}
-	if _, err := os.Lstat(name); err == nil {
-		return name, nil
-	}
-	return "", message.Errorf(message.InvalidArgument, "%s takes a file name here, and %s; if the file is really named %s, put it in quotes%s", c.fullName(), why, message.Quote(w.text), c.sized())
+	return name, c.notAFile(w, why)
 }
 
 // path returns the word with an unquoted leading ~ replaced by the user's home directory.

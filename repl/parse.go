@@ -28,6 +28,7 @@ type command struct {
 	forms   []form   // of the verb
 	args    []word   // the positional arguments
 	options []option // in the order typed
+	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
 	words   string   // what follows the name, verbatim; all of it behind a word that is no command
 	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	has     bool     // whether the form ends in such a tail, empty or not
@@ -75,6 +76,9 @@ func parseNext(line string) (c command, err error) {
 	}
 	first, rest, err := nextWord(strings.TrimLeft(rest, blanks))
 	if err != nil {
+		return c, err
+	}
+	if err := checkSeparator(line, rest); err != nil {
 		return c, err
 	}
 	c.name = first.text

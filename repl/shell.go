@@ -17,25 +17,26 @@ import (
 
 // Shell runs commands one after another. One goroutine owns it.
 type Shell struct {
-	opt     Options
-	heap    Heap
-	con     *console
-	ask     func(question string) (string, error) // nil: nobody can be asked
-	past    *past
-	tracing bool
-	proving bool            // changes have receipts
-	proved  []client.LeafID // those of the last command that made any
-	output  string
-	timeout time.Duration
-	colour  string
-	stop    bool // leave after the first failure
-	yes     bool // never ask
-	last    message.Addr
-	hasLast bool
-	aliases map[string]string // lines by their names
-	renamed func([]string)    // is told the names of the aliases; nil: nobody completes them
-	failed  bool              // a command failed
-	unsure  *unsureEdit       // the last change of a document of which it may not be known whether it happened
+	opt      Options
+	heap     Heap
+	con      *console
+	ask      func(question string) (string, error) // nil: nobody can be asked
+	past     *past
+	tracing  bool
+	proving  bool            // changes have receipts
+	proved   []client.LeafID // those of the last command that made any
+	unproved string          // why the last change has no receipt; "" if it has one, or there was no change
+	output   string
+	timeout  time.Duration
+	colour   string
+	stop     bool // leave after the first failure
+	yes      bool // never ask
+	last     message.Addr
+	hasLast  bool
+	aliases  map[string]string // lines by their names
+	renamed  func([]string)    // is told the names of the aliases; nil: nobody completes them
+	failed   bool              // a command failed
+	unsure   *unsureEdit       // the last change of a document of which it may not be known whether it happened
 
 	followed map[string]func() // ends the following of a file that graph --follow keeps current
 	watches  map[string]func() // ends the watching of a document
@@ -271,14 +272,18 @@ func (s *Shell) runCommand(parent context.Context, cmd command, start time.Time)
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
+	defer s.interrupts.during(cancel)()
+	defer s.rest()()
+	defer s.paged(parent, cancel)()
+	if err := s.confirmOverwrite(cmd); err != nil { // before the timeout starts, because the user may take a while
+		s.fail(cmd.verb.name, err, s.opt.now().Sub(start))
+		return
+	}
 	if !cmd.verb.long {
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, s.timeout)
 		defer done()
 	}
-	defer s.interrupts.during(cancel)()
-	defer s.rest()()
-	defer s.paged(parent, cancel)()
 	before := s.heap.InDoubt()
 	r, err := s.supervise(&call{command: cmd, ctx: ctx, sh: s})
 	took := s.opt.now().Sub(start)
@@ -312,10 +317,11 @@ func (s *Shell) supervise(c *call) (result, error) {
 		s.heap.SetTrace(s.traced)
 		defer s.heap.SetTrace(nil)
 	}
-	ctx, end := s.withReceipts(c.ctx)
-	defer end()
+	ctx, leaves := s.withReceipts(c.ctx)
 	c.ctx = ctx
-	return c.run()
+	r, err := c.run()
+	s.recordChange(c, leaves(), r, err)
+	return r, err
 }
 
 // explain gives an error its class: what ended the context comes first.

@@ -16,6 +16,9 @@ func TestTextStaysAsItIs(t *testing.T) {
 		f := newFake()
 		in := "m 1000\nw _ " + strconv.Itoa(len(text)) + " " + text + "\nreg w 7 " + text + "\necho " + text + "\n"
 		status, out, err := runOn(shell, f, Options{In: strings.NewReader(in)})
+		if strings.ContainsAny(text, `"'“”`) {
+			err = strings.ReplaceAll(err, quotesNote+"\n", "")
+		}
 		if got := string(f.allocs[0x500000001000][:len(text)]); got != text {
 			t.Errorf("w stored %q of %q", got, text)
 		}

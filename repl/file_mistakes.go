@@ -1,0 +1,80 @@
+package repl
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/image"
+	"dmalloc/message"
+)
+
+// Many commands that print a result write it to a file if one more word follows. This file keeps a word that was meant as
+// something else from creating a file, and a slip from destroying a backup.
+
+// snapshotSafeCommands only read their FILE, or replace a backup with a backup. Every other FILE is treated as output.
+var snapshotSafeCommands = []string{"w", "kv put", "doc load", "doc tool", "reg load", "job add", "snap load", "snap save"}
+
+// confirmOverwrite asks a user at a terminal before a command replaces a snapshot file with something else.
+func (s *Shell) confirmOverwrite(cmd command) error {
+	if s.ask == nil || slices.Contains(snapshotSafeCommands, cmd.fullName()) {
+		return nil
+	}
+	for _, name := range cmd.files {
+		if !isSnapshotFile(name) {
+			continue
+		}
+		c := &call{command: cmd, meter: &meter{con: s.con}} // no progress is shown yet
+		if err := s.confirm(c, message.Quote(name)+" is a snapshot file, and `"+cmd.fullName()+"` would overwrite it."); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isSnapshotFile(name string) bool {
+	f, err := openRegular(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return image.IsFile(f)
+}
+
+// isKeyPattern reports whether the argument of `keys` looks like what Redis's KEYS takes, such as user:* or user:1.
+func isKeyPattern(name string) bool {
+	if strings.Contains(name, "/") {
+		return false
+	}
+	return strings.ContainsAny(name, "*?[") || strings.Contains(name, ":") && filepath.Ext(name) == "" && !fileExists(name)
+}
+
+// otherMeaning says what a word in the place of a FILE probably stands for, or returns "" if it looks like a file name.
+func (c *command) otherMeaning(name string) string {
+	_, isPlace := parsePlace(name)
+	_, notLeaf := client.ParseLeafID(name)
+	switch {
+	case isPlace && name[0] == '@':
+		return name + " is the place of an entry (`doc r DOCUMENT` prints all entries)"
+	case c.verb.name == "receipt" && (name == "on" || name == "off"):
+		return "the setting is changed with `set receipts " + name + "`"
+	case c.verb.name == "receipt" && notLeaf == nil:
+		return "it proves only the last change"
+	}
+	return ""
+}
+
+// notAFile refuses w as a file name for the given reason, unless it is quoted or that file exists.
+func (c *command) notAFile(w word, why string) error {
+	if w.quoted || fileExists(w.path()) {
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument, "%s takes a file name here, and %s; if the file is really named %s, put it in quotes%s", c.fullName(), why, message.Quote(w.text), c.sized())
+}
+
+func fileExists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}

@@ -1,0 +1,29 @@
+package repl
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"dmalloc/message"
+)
+
+// zeroWidth are the members of blanks that a terminal does not show.
+const zeroWidth = "\u200b\u2060\ufeff"
+
+var zeroWidthNames = map[rune]string{'\u200b': "zero-width space", '\u2060': "word joiner", '\ufeff': "byte-order mark"}
+
+// checkSeparator refuses to split what the user sees as one word. rest is the end of line that follows a word.
+func checkSeparator(line, rest string) error {
+	after := strings.TrimLeft(rest, zeroWidth)
+	if len(after) == len(rest) || endsWord(after) {
+		return nil
+	}
+	before := line[:len(line)-len(rest)]
+	before = before[len(strings.TrimRightFunc(before, func(r rune) bool { return !strings.ContainsRune(blanks, r) })):]
+	if end := strings.IndexAny(after, blanks+";"); end >= 0 {
+		after = after[:end]
+	}
+	r, _ := utf8.DecodeRuneInString(rest)
+	return message.Errorf(message.InvalidArgument, "there is an invisible character, %U (%s), between %s and %s; delete it or type a space, or put the word in quotes if the character belongs to it",
+		r, zeroWidthNames[r], message.Quote(before), message.Quote(after))
+}
