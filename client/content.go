@@ -100,7 +100,9 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 		}
 		t, kind := s.newest()
 		switch {
-		case len(first) > message.MaxValue && !(t.IsBytes() && s.key.Content):
+		case len(first) > message.MaxValue && !t.IsBytes():
+			return message.Errorf(message.InvalidArgument, "the value's JSON text has more than %d bytes, which is the limit; send it without indentation and \\u escapes, or split it", message.MaxValue)
+		case len(first) > message.MaxValue && !s.key.Content:
 			return message.Errorf(message.InvalidArgument, "the value has more than %d bytes, the most that is possible; only a table with keys by content and values of type bytes takes larger ones", message.MaxValue)
 		case !t.IsBytes():
 			plain, err := text.Decode(first)
@@ -170,6 +172,10 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 		}
 		m.sums = append(m.sums, sha256.Sum256(piece[:n]))
 		_, refused = h.unkeyed().put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion)
+		if message.CodeOf(refused) == message.OutOfMemory { // the refusal names a piece, whose key the user has never seen
+			refused = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
+				"free space, or store a smaller value; `companies` shows their usage", message.RoughSize(m.size-uint64(n)))
+		}
 		if refused != nil && (!h.pins() || !isOutcome(refused)) {
 			return row, refused
 		}

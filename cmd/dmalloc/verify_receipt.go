@@ -38,7 +38,8 @@ type proved struct {
 	Needed    int              `json:"majority,omitempty"`
 	Listed    int              `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
 	Seen      []chain.Sight    `json:"seen,omitempty"`
-	Data      string           `json:"data,omitempty"` // the file that the data was compared with
+	Data      string           `json:"data,omitempty"`           // the file that the data was compared with
+	Unproved  int64            `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
 	Error     *refusal         `json:"error,omitempty"`
 }
 
@@ -74,7 +75,7 @@ func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Rece
 		return p, nil, err
 	}
 	if dataFile != "" {
-		if p.Data, err = wrote(shown, dataFile); err != nil {
+		if p.Data, p.Unproved, err = wrote(shown, dataFile); err != nil {
 			return p, nil, err
 		}
 	}
@@ -104,31 +105,32 @@ func (p *proved) fill(r *chain.Receipt) {
 	}
 }
 
-// wrote says what of a file the operation wrote. A file of more than a MiB is written in several operations.
-func wrote(r *chain.Receipt, file string) (string, error) {
+// wrote says what of a file the operation wrote, and how many other bytes the file has.
+// A file of more than a MiB is written in several operations.
+func wrote(r *chain.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
-		return "", message.Errorf(message.InvalidArgument, "--data is for a receipt of a write, and this is one of: %s", r)
+		return "", 0, message.Errorf(message.InvalidArgument, "--data is for a receipt of a write, and this is one of: %s", r)
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return "", exit{exitUsage, err}
+		return "", 0, exit{exitUsage, err}
 	}
 	defer f.Close()
 	piece := make([]byte, min(r.Leaf.Size, message.MaxData))
 	for at := int64(0); ; at += message.MaxData {
 		n, err := io.ReadFull(io.NewSectionReader(f, at, message.MaxData), piece)
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return "", exit{exitUsage, err}
+			return "", 0, exit{exitUsage, err}
 		}
 		if sha256.Sum256(piece[:n]) == r.Leaf.Data {
 			info, err := f.Stat()
 			if err == nil && info.Size() != int64(n) {
-				return fmt.Sprintf("%s, bytes %d to %d", file, at, at+int64(n)-1), nil
+				return fmt.Sprintf("%s, bytes %d to %d", file, at, at+int64(n)-1), info.Size() - int64(n), nil
 			}
-			return file, err
+			return file, 0, err
 		}
 		if err != nil || n == 0 {
-			return "", message.Errorf(message.Broken, "the receipt is right, and its data is not that of %s: %s were written, with the SHA-256 %x", file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
+			return "", 0, message.Errorf(message.Broken, "the receipt is right, and its data is not that of %s: %s were written, with the SHA-256 %x", file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
 		}
 	}
 }
@@ -143,6 +145,9 @@ func (p proved) text(r *chain.Receipt) string {
 			fmt.Fprintf(&b, ", which is that of %s", p.Data)
 		}
 		fmt.Fprintln(&b)
+		if p.Unproved > 0 {
+			fmt.Fprintf(&b, "warning: the receipt covers only that part of the file, and proves nothing about the other %s\n", count(int(p.Unproved), "byte", "bytes"))
+		}
 	}
 	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
 		p.Cluster, count(p.Listed, "node", "nodes"), p.Needed)

@@ -21,7 +21,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	}
 	if f.data != "" {
 		if _, old, err := cluster.Kept(f.data); err == nil && old {
-			return nil, usage("--restore: %s has a heap already, and that would be replaced; start it without --restore, and use `snap load %s` and `snap restore`", f.data, f.restore)
+			return nil, usage("--restore: %s has a heap already, and that would be replaced; start it without --restore, run `snap load %s`, and then `snap restore SNAPSHOT` with the id that it prints", f.data, f.restore)
 		}
 	}
 	if f.restore == "-" && (s.script == "-" || s.script == "" && len(s.commands) == 0) {

@@ -147,13 +147,13 @@ func transactionLimits() area {
 func tableLimits() area {
 	setup := []string{"kv table anything text any", "kv table files text bytes", "kv table photos content bytes"}
 	return area{name: "tables", setup: setup, limits: []limit{
-		{what: "key, as stored", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "key, with 2 bytes for each text column", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put anything %s 1", letters(n))
 		}},
 		{what: "columns of a key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table columns%d %s int", n, listOf("c#:int", ",", n))
 		}},
-		{what: "value, as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "value, both as sent and as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put files k %s", u.sparse("value", n))
 		}},
 		{what: "file in a table with `content` keys", source: "client MaxContentSize", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
@@ -308,12 +308,13 @@ func httpLimits() area {
 		{what: "`Idempotency-Key`", source: "internal/server/web maxKey", unit: inBytes, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/malloc", `{"size":1}`, "Idempotency-Key: "+letters(n))
 		}},
-		{what: "`?timeout=`, unless the route's default is longer", source: "internal/server/web maxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+		{what: "`?timeout=`, except for table values, snapshots and other long operations", source: "internal/server/web maxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/nodes?timeout=%dms", n), "")
 		}},
 		{what: "rows in one listing", source: "internal/server/web maxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/allocations?limit=%d", n), "")
 		}},
+		{what: "time for the next 64 KiB of a body or an answer", source: "internal/server/web defaultStall", unit: inNanoseconds, beyond: "408 `timeout`, or the connection is closed", provedBy: "internal/server/web TestBodiesOfAllSpeeds"},
 		{what: "open requests of one caller", source: "internal/server/web defaultOpen", beyond: "503 `busy`, or a stalled request gives way", provedBy: "internal/server/web TestStalledRequestsLeaveRoom"},
 		{what: "memory for one caller's transfers", source: "internal/server/web defaultTransfers", unit: inMiB, beyond: "the request waits, or a stalled one gives way", provedBy: "internal/server/web TestOnlySlowTransfersAreEvicted"},
 		{what: "connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle one is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},

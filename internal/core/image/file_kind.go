@@ -34,7 +34,7 @@ func alien(b []byte) error {
 	}
 	for _, p := range packed {
 		if bytes.HasPrefix(b, []byte(p.begin)) {
-			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first, for instance with a pipe: %s | dmalloc verify -", p.is, p.undo)
+			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first with `%s > heap.snap`, and use that file", p.is, p.undo)
 		}
 	}
 	if len(b) < len(fileBegin)+1 && bytes.HasPrefix([]byte(fileBegin), b) {

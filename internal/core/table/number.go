@@ -105,9 +105,9 @@ func fitFloat(v any) (f float64, why string, ok bool) {
 	case exact:
 		return f + 0, "", true
 	case math.IsInf(f, 0):
-		return 0, "it is beyond the range of a 64-bit float; store it as text, in quotes", false
+		return 0, "it is beyond the range of a 64-bit float; store it as text, in quotes, under the type text or any", false
 	default:
-		return 0, "a 64-bit float would round it to " + string(plain(f+0)) + "; write that number instead, or store it as text, in quotes", false
+		return 0, "a 64-bit float would round it to " + string(plain(f+0)) + "; write that number instead, or store it as text, in quotes, under the type text or any", false
 	}
 }
 

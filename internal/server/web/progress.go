@@ -2,6 +2,7 @@ package web
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -65,7 +66,7 @@ func bodyError(err error) error {
 	case errors.As(err, &over):
 		return tooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &failure{http.StatusRequestTimeout, message.Timeout.String(), "the body came too slowly, or stopped; the rest of it is not written; send it again"}
+		return &failure{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the body came too slowly, or stopped: each 64 KiB must arrive within %v; the rest of it is not written; send it again", defaultStall)}
 	}
 	return message.Errorf(message.InvalidArgument, "the body could not be read to its end: %v", err)
 }

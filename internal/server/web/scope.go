@@ -126,5 +126,9 @@ func (s *Server) admit(a *answer, r *http.Request, rt *route) (*holder, error) {
 		}
 	}
 	a.Header().Set("WWW-Authenticate", "Bearer")
-	return nil, &failure{status: http.StatusUnauthorized, code: unauthorized, text: "this node needs a token: send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+	problem := "this node needs a token"
+	if len(shown) > 0 {
+		problem = "the request's credentials were not accepted"
+	}
+	return nil, &failure{status: http.StatusUnauthorized, code: unauthorized, text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
 }

@@ -108,6 +108,8 @@ func TestTokens(t *testing.T) {
 			w := ask(s, "GET", path, "", headers...)
 			if code, text := refusal(t, w); w.Code != 401 || code != "unauthorized" || !strings.Contains(text, "Authorization: Bearer") || w.Header().Get("WWW-Authenticate") != "Bearer" {
 				t.Errorf("%s with %q: %d %s", path, header, w.Code, w.Body)
+			} else if missing := strings.Contains(text, "needs a token"); missing != (header == "") {
+				t.Errorf("%s with %q confuses a wrong token with a missing one: %s", path, header, text)
 			}
 		}
 	}
