@@ -41,7 +41,7 @@ func (p *fakeProgram) Kill() (syscall.WaitStatus, error) {
 }
 
 // drillWithProgram runs a drill whose program leaves one allocation behind, and exits with a status after some time.
-func drillWithProgram(t *testing.T, w *world, after time.Duration, status int, onTerm *syscall.WaitStatus) (res *Result, left message.Addr) {
+func drillWithProgram(t *testing.T, w *world, cfg Config, after time.Duration, status int, onTerm *syscall.WaitStatus) (res *Result, left message.Addr) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := w.cluster()
@@ -58,8 +58,6 @@ func drillWithProgram(t *testing.T, w *world, after time.Duration, status int, o
 			t.Cleanup(func() { timer.Stop() })
 			return p, err
 		}
-		cfg := testConfig()
-		cfg.Length, cfg.Rate = 5*time.Second, 40
 		var err error
 		if res, err = Run(t.Context(), cluster, cfg, nil); err != nil {
 			t.Fatal(err)
@@ -85,7 +83,9 @@ func TestCommandIsPartOfTheVerdict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(5, correct)
-			res, left := drillWithProgram(t, w, c.after, c.status, c.onTerm)
+			cfg := testConfig()
+			cfg.Length, cfg.Rate = 5*time.Second, 40
+			res, left := drillWithProgram(t, w, cfg, c.after, c.status, c.onTerm)
 			if c.want.RanMS = res.Command.RanMS; *res.Command != c.want {
 				t.Errorf("got %+v, want %+v", *res.Command, c.want)
 			}
@@ -100,8 +100,11 @@ func TestCommandIsPartOfTheVerdict(t *testing.T) {
 }
 
 func TestHeapIsStillCheckedBesideACommand(t *testing.T) {
+	// The drill ends with the program, and the bugs strike rarely, so the program has to run for many operations.
+	cfg := testConfig()
+	cfg.Length = 20 * time.Second
 	for _, b := range []bug{losesWrite, losesBlock, overlapping, leaks} {
-		if res, _ := drillWithProgram(t, newWorld(5, b), time.Second, 0, nil); res.OK() {
+		if res, _ := drillWithProgram(t, newWorld(5, b), cfg, cfg.Length-time.Second, 0, nil); res.OK() {
 			t.Errorf("a heap that %s passed", b)
 		}
 	}
