@@ -29,7 +29,7 @@ type keyDiff struct {
 	from, to *value
 }
 
-// value locates a value. Versions cannot stand in for it: a restore renews them all, and two clusters that started
+// value locates a value. Versions cannot replace it: a restore renews them all, and two clusters that started
 // from the same file issue the same versions for different values.
 type value struct {
 	at         message.Addr

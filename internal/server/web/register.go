@@ -85,7 +85,7 @@ func (c *call) readRegister() error {
 	return c.register(got)
 }
 
-// register answers with a register. What is large waits for memory before it is encoded.
+// register answers with a register. A large value waits for memory before it is encoded.
 func (c *call) register(got client.Register) error {
 	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
 	isText := utf8.Valid(got.Value)

@@ -18,7 +18,7 @@ const (
 	documentCost     = 768 // bytes for each distinct document, without its name and key
 )
 
-// watchBudget accounts for the memory that streams of documents hold. What streams share is charged once.
+// watchBudget accounts for the memory that streams of documents hold. Data that streams share is charged once.
 type watchBudget struct {
 	documents sharedCosts[string] // by name
 	events    sharedCosts[*byte]  // by the address of their text
