@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

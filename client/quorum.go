@@ -12,7 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

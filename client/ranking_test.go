@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/allocs"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -23,7 +23,7 @@ import (
 	"dmalloc/client/mem"
 	formats "dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

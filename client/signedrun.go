@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -3,7 +3,7 @@ package dotgen
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 )
 
 // hot is the pictures that a page shows again and again.

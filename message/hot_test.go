@@ -3,7 +3,7 @@ package message
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 )
 
 // hot is what every request and every answer goes through.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/cache"
+	"dmalloc/internal/sys/boottime"
 	"dmalloc/message"
 )
 

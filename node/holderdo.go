@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/cache"
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/gap"
 	"dmalloc/internal/server/job"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

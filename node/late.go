@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

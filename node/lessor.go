@@ -9,8 +9,8 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/lease"
-	"dmalloc/internal/gap"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/planted"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/testing/planted"
 )
 
 func init() {

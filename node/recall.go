@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/grid"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

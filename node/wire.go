@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/boottime"
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/door"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/preload/door"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/client"
-	"dmalloc/internal/here"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/supervisor"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/sys/here"
 	"dmalloc/message"
 	"dmalloc/repl"
 )

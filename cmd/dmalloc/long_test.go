@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/quiet"
-	_ "dmalloc/internal/sysmon" // for the whole process
+	"dmalloc/internal/sys/quiet"
+	_ "dmalloc/internal/sys/sysmon" // for the whole process
 	"dmalloc/message"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/door"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/preload/door"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

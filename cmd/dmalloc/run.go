@@ -15,11 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/internal/cluster"
-	"dmalloc/internal/door"
 	"dmalloc/internal/preload"
+	"dmalloc/internal/preload/door"
 	"dmalloc/internal/server/mapd"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
-	"dmalloc/internal/uffd"
 	"dmalloc/message"
 )
 

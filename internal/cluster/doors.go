@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

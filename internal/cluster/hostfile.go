@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/here"
+	"dmalloc/internal/sys/here"
 	"dmalloc/message"
 )
 

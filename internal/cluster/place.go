@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/here"
+	"dmalloc/internal/sys/here"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ package cluster
 import (
 	"testing"
 
-	"dmalloc/internal/planted"
+	"dmalloc/internal/testing/planted"
 )
 
 func init() { planted.Init(Plant) }

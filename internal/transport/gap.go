@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 )
 
 const (

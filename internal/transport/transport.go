@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )

@@ -49,7 +49,7 @@
 // price is that a write copies its page.
 //
 // The package starts no goroutine and reads no clock. Time is an argument: what CLOCK_BOOTTIME has counted since some start, as
-// package internal/boottime reads it. Where a function takes a Clock, the moment of reading matters.
+// package internal/sys/boottime reads it. Where a function takes a Clock, the moment of reading matters.
 //
 // Next: package node, which sends the messages.
 package cache

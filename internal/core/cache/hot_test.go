@@ -3,7 +3,7 @@ package cache
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 )
 
 // hot is what a holder answers from its own memory, and what it does when a write goes through the log.

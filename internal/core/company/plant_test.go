@@ -5,7 +5,7 @@ package company
 import (
 	"testing"
 
-	"dmalloc/internal/planted"
+	"dmalloc/internal/testing/planted"
 )
 
 func init() { planted.Init(Plant) }

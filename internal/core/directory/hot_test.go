@@ -3,8 +3,8 @@ package directory
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/message"
 )
 

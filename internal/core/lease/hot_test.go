@@ -3,7 +3,7 @@ package lease
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/message"
 )
 

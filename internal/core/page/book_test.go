@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 )
 
 // strict is an arena that spoils what comes back, and notices pages that come back twice or were never its own.

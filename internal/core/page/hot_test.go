@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 )
 
 // hot is reading and writing of pages that exist.

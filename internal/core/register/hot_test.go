@@ -3,7 +3,7 @@ package register
 import (
 	"testing"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/message"
 )
 

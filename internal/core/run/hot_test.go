@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/allocs"
+	"dmalloc/internal/testing/allocs"
 	"dmalloc/message"
 )
 

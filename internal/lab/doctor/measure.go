@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/spill"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/sys/uffd"
 )
 
 const (

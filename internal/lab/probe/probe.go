@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

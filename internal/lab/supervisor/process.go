@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 )
 
 // Verb is the hidden subcommand of dmalloc that calls Serve.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/door"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/preload/door"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/boottime"
-	"dmalloc/internal/door"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/preload/door"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

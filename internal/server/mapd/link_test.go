@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

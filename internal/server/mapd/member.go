@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/sys/boottime"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

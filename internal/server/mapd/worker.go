@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/certs"
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/fault"
-	"dmalloc/internal/door"
+	"dmalloc/internal/preload/door"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
-	"dmalloc/internal/uffd"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

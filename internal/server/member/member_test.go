@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

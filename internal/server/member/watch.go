@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

@@ -21,11 +21,11 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
 
-	"dmalloc/internal/boottime"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/gap"
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
-	"dmalloc/internal/grid"
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/sys/grid"
 )
 
 // logFactory makes tan's logs, without the syncs that Raft does not need, and read in pieces. Its name is that of the

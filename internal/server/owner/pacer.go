@@ -11,7 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/pace"
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 	"dmalloc/message"
 )
 

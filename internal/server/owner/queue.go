@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/pace"
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -15,8 +15,8 @@ import (
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
-	"dmalloc/internal/gap"
 	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

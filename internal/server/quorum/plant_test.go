@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/register"
-	"dmalloc/internal/planted"
+	"dmalloc/internal/testing/planted"
 )
 
 func init() { planted.Init(func(name string) bool { return register.Plant(name) == nil }) }

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 )
 
 type connectionKey struct{}

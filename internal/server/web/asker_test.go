@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 )
 
 // Whatever wraps the connection, it is known whether the caller has closed it, without a goroutine that had to notice.

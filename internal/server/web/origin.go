@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"dmalloc/internal/here"
+	"dmalloc/internal/sys/here"
 	"dmalloc/message"
 )
 

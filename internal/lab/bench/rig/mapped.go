@@ -11,7 +11,7 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/probe"
-	"dmalloc/internal/uffd"
+	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

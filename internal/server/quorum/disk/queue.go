@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"sync"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

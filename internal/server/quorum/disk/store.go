@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/gap"
+	"dmalloc/internal/sys/gap"
 	"dmalloc/message"
 )
 

@@ -7,5 +7,5 @@
 //
 // To add a limit, add its row and run
 //
-//	DMALLOC_REWRITE=1 go test ./internal/limits
+//	DMALLOC_REWRITE=1 go test ./internal/testing/limits
 package limits

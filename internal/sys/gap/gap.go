@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/grid"
+	"dmalloc/internal/sys/grid"
 )
 
 const (

@@ -93,7 +93,7 @@ func withCommas(n int) string {
 // The table in the manual is the one that TestLimits tries. After a change: DMALLOC_REWRITE=1 go test -run TestManual.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	const file = "../../docs/limits.md"
+	const file = "../../../docs/limits.md"
 	const head = "| area | what | at most | beyond the limit |\n| --- | --- | ---: | --- |\n"
 	table := head
 	code := regexp.MustCompile(`\b[a-z_]+$`)
@@ -121,7 +121,7 @@ func TestManual(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if string(page) != want {
-		t.Errorf("the table in %s is out of date; run DMALLOC_REWRITE=1 go test ./internal/limits -run %s", file, t.Name())
+		t.Errorf("the table in %s is out of date; run DMALLOC_REWRITE=1 go test ./internal/testing/limits -run %s", file, t.Name())
 	}
 }
 
@@ -174,7 +174,7 @@ func (l limit) check(u *user) {
 	t := u.t
 	if l.try == nil {
 		dir, name, _ := strings.Cut(l.provedBy, " ")
-		if !declaresTest(t, "../../"+dir, name) {
+		if !declaresTest(t, "../../../"+dir, name) {
 			t.Errorf("there is no test %q", l.provedBy)
 		}
 		return

@@ -8,12 +8,12 @@ import (
 )
 
 func TestHouse(t *testing.T) {
-	all, err := read(os.DirFS("../.."))
+	all, err := read(os.DirFS("../../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(all) == 0 {
-		t.Fatal("no Go file was found; the test must run in internal/lint")
+		t.Fatal("no Go file was found; the test must run in internal/testing/lint")
 	}
 	for _, r := range rules() {
 		for _, complaint := range r.check(all) {
@@ -48,7 +48,7 @@ func house() map[string]string {
 		"internal/server/web/doc.go":       "// Package web serves.\npackage web\n",
 		"node/doc.go":                      "// Package node runs.\n//\n//\tNODE1  It runs.\npackage node\nimport (\n\"sync\"\n_ \"dmalloc/internal/server/owner\"\n)\nfunc f() { go f() }\nvar mu sync.Mutex\n",
 		"cmd/dmalloc/main.go":              "// Command dmalloc starts it.\npackage main\nimport _ \"dmalloc/node\"\n",
-		"internal/lint/doc.go":             "// Package lint judges.\npackage lint\n",
+		"internal/testing/lint/doc.go":     "// Package lint judges.\npackage lint\n",
 		".git/hook.go":                     "not Go either",
 		"other/go.mod":                     "module other\n",
 		"other/util/util.go":               "package util\n",
@@ -56,7 +56,7 @@ func house() map[string]string {
 		"internal/server/pagetable/doc.go": "// Package pagetable shows.\npackage pagetable\nimport _ \"github.com/mattn/go-sqlite3\"\n",
 		"dotgen/doc.go":                    "// Package dotgen draws.\npackage dotgen\nimport _ \"github.com/emicklei/dot\"\n",
 		"election/doc.go":                  "// Package election remembers.\npackage election\nimport \"time\"\nvar at = time.UnixMilli(0).UTC()\n",
-		"internal/lint/x_test.go":          "package lint\nimport _ \"dmalloc/node\"\n",
+		"internal/testing/lint/x_test.go":  "package lint\nimport _ \"dmalloc/node\"\n",
 	}
 }
 
@@ -72,7 +72,7 @@ func TestRulesFire(t *testing.T) {
 		{"arrows", "internal/server/web/x.go", "package web\nimport _ \"dmalloc/internal/lab/sim\"\n", "not further in"},
 		{"arrows", "repl/x.go", "package repl\nimport _ \"dmalloc/node\"\n", "not further in"},
 		{"arrows", "internal/core/company/x.go", "package company\nimport _ \"dmalloc/nowhere\"\n", "not further in"},
-		{"arrows", "internal/lint/x.go", "package lint\nimport _ \"dmalloc/message\"\n", "not further in"},
+		{"arrows", "internal/testing/lint/x.go", "package lint\nimport _ \"dmalloc/message\"\n", "not further in"},
 		{"arrows", "attic/doc.go", "// Package attic is new.\npackage attic\n", "the room attic belongs to no group"},
 		{"aliases", "client/x.go", "package client\nimport \"dmalloc/internal/core/ring\"\nfunc F() ring.Change { panic(0) }\n", "names dmalloc/internal/core/ring.Change"},
 		{"aliases", "client/x.go", "package client\nimport r \"dmalloc/internal/core/ring\"\ntype T struct { C []r.Change; d r.Plan }\n", "names dmalloc/internal/core/ring.Change"},

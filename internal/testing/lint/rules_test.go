@@ -24,8 +24,8 @@ type group struct {
 var groups = []group{
 	{"message", []string{"message"}, nil},
 	{"core", []string{"block", "election", "dotgen", "internal/core"}, []string{"message"}},
-	{"tools", []string{"internal/quiet", "internal/planted", "internal/boottime", "internal/gap", "internal/grid", "internal/sysmon", "internal/allocs", "internal/here", "internal/limits", "internal/lint", "internal/uffd", "internal/preload"}, nil},
-	{"wire", []string{"certs", "internal/transport", "internal/door", "internal/vouched"}, []string{"message", "core", "tools"}},
+	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
+	{"wire", []string{"certs", "internal/transport", "internal/preload/door", "internal/vouched"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/cluster"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},
@@ -116,15 +116,14 @@ func rules() []rule {
 	}
 }
 
-// groupOf is the group that a room belongs to, nil for none.
+// groupOf returns the group that lists the closest directory at or above a package, or nil if there is none.
 func groupOf(room string) *group {
-	i := slices.IndexFunc(groups, func(g group) bool {
-		return slices.ContainsFunc(g.below, func(dir string) bool { return within(room, dir) })
-	})
-	if i < 0 {
-		return nil
+	for dir := room; dir != "."; dir = path.Dir(dir) {
+		if i := slices.IndexFunc(groups, func(g group) bool { return slices.Contains(g.below, dir) }); i >= 0 {
+			return &groups[i]
+		}
 	}
-	return &groups[i]
+	return nil
 }
 
 // within says whether an import path is the prefix or lies below it.
