@@ -3,11 +3,11 @@ package client
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -291,7 +291,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
 	h.inSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
 	// It exists now. A part whose CONFIRM is lost asks the home itself.
-	each(a.Blocks[1:], func(b message.Block) error {
+	wait.Each(a.Blocks[1:], func(b message.Block) error {
 		m := message.New(message.CONFIRM)
 		m.Txn, m.Address = txn, a.Address
 		_, err := h.do(ctx, b.Company, m)
@@ -320,29 +320,12 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	if answer.Value == 1 {
 		return answer
 	}
-	each(others, func(b message.Block) error {
+	wait.Each(others, func(b message.Block) error {
 		m := message.New(message.ABORT)
 		m.Txn = txn
 		_, err := h.do(ctx, b.Company, m)
 		return err
 	})
-	return nil
-}
-
-// each runs f on everything at once and returns one of the errors.
-func each[T any](all []T, f func(T) error) error {
-	errs := make(chan error, len(all))
-	var wg sync.WaitGroup
-	for _, x := range all {
-		wg.Go(func() { errs <- f(x) })
-	}
-	wg.Wait()
-	close(errs)
-	for err := range errs {
-		if err != nil {
-			return err
-		}
-	}
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/register"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -68,10 +69,7 @@ func (k *ask) Done(_ uint64, a *message.Message, err error) {
 	wake := b.want <= 0 || err != nil || a.Status != message.Done || k.tells
 	b.mu.Unlock()
 	if wake {
-		select {
-		case b.wake <- struct{}{}:
-		default: // it is being woken
-		}
+		wait.Signal(b.wake) // it is being woken
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -137,7 +137,7 @@ func (r *request) early(to message.NodeID) bool {
 // answer if that ends the request, be it from this node or from one asked before; otherwise the node that the
 // answer names, or NoNode.
 func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message, message.NodeID) {
-	if r.early(to) || !gap.Waited(ctx) {
+	if r.early(to) || !stall.Waited(ctx) {
 		return nil, message.NoNode
 	}
 	h := r.h
@@ -170,7 +170,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				timer = r.alarm(wait - wait/2)
 			case heard.After(start) && time.Since(heard) < wait:
 				r.alive, r.declined, r.blocked = true, obstacle{}, obstacle{} // only a leader keeps a request this long
-				if r.lost(t, wait) && gap.Waited(ctx) {
+				if r.lost(t, wait) && stall.Waited(ctx) {
 					t = r.send(to, true)
 				}
 				start = heard

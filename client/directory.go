@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -44,11 +45,11 @@ func (h *Heap) publish(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	d := h.directory()
-	_ = each(d.Nodes, func(n message.Node) error { // the others hear of it later
+	_ = wait.Each(d.Nodes, func(n message.Node) error { // the others hear of it later
 		for !n.Gone {
 			m := message.New(message.DIRECTORY)
 			m.Epoch = d.Epoch
-			if a, err := h.call(ctx, n.ID, m, statusWait); err != nil || a.Status != message.Done || a.Epoch >= d.Epoch || !pause(ctx, 2*time.Millisecond) {
+			if a, err := h.call(ctx, n.ID, m, statusWait); err != nil || a.Status != message.Done || a.Epoch >= d.Epoch || !wait.Sleep(ctx, 2*time.Millisecond) {
 				break
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/watch"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -195,14 +196,14 @@ func (f *followed) run() {
 		to, ok := h.ownerFor(f.id, failed)
 		if !ok {
 			h.refresh(f.ctx)
-			pause(f.ctx, feedWait)
+			wait.Sleep(f.ctx, feedWait)
 			continue
 		}
-		wait := feedWait
+		delay := feedWait
 		if failed > 0 { // to know soon whether this one is any better
-			wait = 0
+			delay = 0
 		}
-		a, err := f.ask(to, cursor, wait)
+		a, err := f.ask(to, cursor, delay)
 		if err == nil {
 			err = a.Err()
 		}
@@ -213,7 +214,7 @@ func (f *followed) run() {
 		if message.CodeOf(err) == message.NotLeader && a.Final != message.NoNode {
 			h.leaders.learn(companyOf(f.id), a.Final, a.Term)
 			failed = 0
-			pause(f.ctx, feedRepeat/5) // two may name each other for a moment
+			wait.Sleep(f.ctx, feedRepeat/5) // two may name each other for a moment
 			continue
 		}
 		if err != nil {
@@ -222,7 +223,7 @@ func (f *followed) run() {
 			}
 			failed++
 			if n := len(h.ownersOf(f.id)); failed >= n { // all were asked
-				pause(f.ctx, min(feedRepeat<<min(failed/max(n, 1), 4), feedWait))
+				wait.Sleep(f.ctx, min(feedRepeat<<min(failed/max(n, 1), 4), feedWait))
 			}
 			continue
 		}
@@ -365,7 +366,7 @@ func (f *followed) read(all []*watch.Copy) {
 		alone, err = f.readAll(all, got, index)
 	}
 	if err != nil {
-		pause(f.ctx, feedRepeat)
+		wait.Sleep(f.ctx, feedRepeat)
 	}
 	f.change(func(b *watch.Board) {
 		f.reading--
@@ -467,7 +468,7 @@ func (f *followed) check(all []watch.Check) {
 	}
 	a, rows, err := f.refresh(items, 0)
 	if err != nil {
-		pause(f.ctx, feedRepeat)
+		wait.Sleep(f.ctx, feedRepeat)
 	}
 	f.change(func(b *watch.Board) {
 		f.checking = false

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -192,7 +193,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 
 // Conclude has the other companies do what they have pledged for a transaction that its home has decided, and then the home forget it.
 func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn message.Txn, others []message.CompanyID) error {
-	err := each(others, func(c message.CompanyID) error {
+	err := wait.Each(others, func(c message.CompanyID) error {
 		err := f.h.end(ctx, c, message.FULFIL, txn)
 		if message.CodeOf(err) == message.NotAllocated { // done, and long ago
 			return nil
@@ -219,7 +220,7 @@ func (h *Heap) end(ctx context.Context, c message.CompanyID, op message.Op, txn 
 // ReleaseParts gives back the parts of a freed allocation in other companies, and then its addresses in its home.
 // Free calls it, and so do owners where a Free has stopped half-way.
 func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block) error {
-	err := each(parts, func(b message.Block) error {
+	err := wait.Each(parts, func(b message.Block) error {
 		m := message.New(message.DROP)
 		m.Txn = txn
 		answer, err := f.h.do(ctx, b.Company, m)

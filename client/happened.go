@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -63,7 +64,7 @@ func (w *witness) listen(ctx context.Context) {
 	for ctx.Err() == nil {
 		news, err := w.heap.cfg.Chronicle(ctx, last, chronicleWait)
 		if err != nil {
-			pause(ctx, chronicleRetry)
+			wait.Sleep(ctx, chronicleRetry)
 			continue
 		}
 		if len(news) == 0 {
@@ -97,7 +98,7 @@ func (w *witness) recall(ctx context.Context) {
 			w.mu.Unlock()
 			w.wake()
 		}
-		pause(ctx, electionsEvery)
+		wait.Sleep(ctx, electionsEvery)
 	}
 }
 
@@ -123,22 +124,7 @@ func (w *witness) tell(s *Picture) {
 	w.mu.Unlock()
 	w.story.Tell(s, chronicle, elections)
 	if w.story.Behind(s) {
-		select {
-		case w.ask <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// pause waits; false means that ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
+		wait.Signal(w.ask)
 	}
 }
 

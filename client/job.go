@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -248,7 +249,7 @@ func (h *Heap) callJob(ctx context.Context, to message.NodeID, m *message.Messag
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			pause(longer, jobGrace)
+			wait.Sleep(longer, jobGrace)
 		}
 		cancel()
 	})()

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -73,7 +74,7 @@ func (h *Heap) audit(ctx context.Context, id message.RegisterID) (found []signed
 	if r, _ := read.Result(); !r.Tag.IsZero() {
 		var mu sync.Mutex // guards found
 		t := h.trust()
-		_ = each(t.Groups(id).Members(), func(m message.Member) error {
+		_ = wait.Each(t.Groups(id).Members(), func(m message.Member) error {
 			for range auditTries {
 				op := signed.NewAudit(t, id, salt(), m, r)
 				err := h.runSigned(asking, op, false)
@@ -133,7 +134,7 @@ func (h *Heap) Forgive(ctx context.Context, node message.NodeID) (missing []mess
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
 	}
 	var mu sync.Mutex // guards missing
-	_ = each(d.Present(), func(n message.Node) error {
+	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
 		m.Value, m.Size = message.LiarsForgive, uint64(node)
 		if a, err := h.call(ctx, n.ID, m, takersWait); err != nil || a.Status != message.Done {

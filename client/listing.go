@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -94,7 +95,7 @@ func (h *Heap) scanAtomic(ctx context.Context, s *shelf, r keyRange, most int) (
 // scanOptimistic scans without locks. ok is false if the rows may never have existed together.
 func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
 	parts := make([][]message.Row, len(s.all()))
-	err = each(s.all(), func(c message.CompanyID) (err error) {
+	err = wait.Each(s.all(), func(c message.CompanyID) (err error) {
 		parts[c-1], err = h.scanOne(ctx, nil, s, c, r.from, r.before, limit)
 		return err
 	})
@@ -130,7 +131,7 @@ func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) 
 		h.seqs.end(seq)
 		locks[i] = message.Txn{Client: h.id, Seq: seq}
 	}
-	err = each(companies, func(c message.CompanyID) (err error) {
+	err = wait.Each(companies, func(c message.CompanyID) (err error) {
 		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
 		lock := message.New(message.PLEDGE)
 		lock.Txn, lock.Value, lock.Data = locks[c-1], uint64(companies[int(c)%len(companies)]), r.check(nil, 0)
@@ -146,14 +147,14 @@ func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) 
 		})
 	})
 	if err == nil {
-		err = each(companies, func(c message.CompanyID) error { return h.releaseLock(ctx, c, locks[c-1]) })
+		err = wait.Each(companies, func(c message.CompanyID) error { return h.releaseLock(ctx, c, locks[c-1]) })
 	}
 	if err == nil {
 		return firstRows(parts, limit), true, nil
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
 	defer cancel()
-	_ = each(companies, func(c message.CompanyID) error { return h.end(cleanup, c, message.ABORT, locks[c-1]) }) // the rest expires
+	_ = wait.Each(companies, func(c message.CompanyID) error { return h.end(cleanup, c, message.ABORT, locks[c-1]) }) // the rest expires
 	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
 		err = nil
 	}
@@ -170,7 +171,7 @@ func (h *Heap) awaitPrepared(ctx context.Context, c message.CompanyID, next func
 		if message.CodeOf(err) != message.Conflict {
 			return err
 		}
-		if !pause(ctx, rand.N(2*txFirstPause)) {
+		if !wait.Sleep(ctx, rand.N(2*txFirstPause)) {
 			return expired(ctx, "the listing waited for transactions in company "+c.String()+" to finish", "nothing was changed")
 		}
 	}

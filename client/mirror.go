@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -118,7 +119,7 @@ func (h *Heap) readNotes(ctx context.Context, s *shelf, c message.CompanyID, key
 	for i, key := range keys {
 		parts[i%len(parts)] = append(parts[i%len(parts)], key)
 	}
-	return each(parts, func(keys [][]byte) error {
+	return wait.Each(parts, func(keys [][]byte) error {
 		for _, key := range keys {
 			k, err := h.getKey(ctx, c, key)
 			if err != nil {

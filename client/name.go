@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -92,7 +93,7 @@ func (h *Heap) liveNames(ctx context.Context, selected func(message.Name) bool, 
 		}
 		ended, err := h.EndedNames(scope.Without(check), d, names)
 		cancel()
-		if message.CodeOf(err) == message.Stale && pause(ctx, undecidedPause) {
+		if message.CodeOf(err) == message.Stale && wait.Sleep(ctx, undecidedPause) {
 			continue
 		}
 		if err != nil && !lenient {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -22,12 +23,12 @@ func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, names []
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	for wait := time.Millisecond; ; wait = min(2*wait, undecidedPause) {
+	for delay := time.Millisecond; ; delay = min(2*delay, undecidedPause) {
 		more, undecided, err := f.h.tagStates(ctx, d, names)
 		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {
 			return ended, err
 		}
-		if !pause(ctx, wait) {
+		if !wait.Sleep(ctx, delay) {
 			return ended, message.Errorf(message.Timeout, "the allocation named %s is being created or freed, and the outcome is not known yet; try again", names[0].Name)
 		}
 	}
@@ -42,7 +43,7 @@ func (h *Heap) tagStates(ctx context.Context, d *message.Directory, names []mess
 		}
 	}
 	var mu sync.Mutex // guards the results
-	err = each(slices.Collect(maps.Keys(byCompany)), func(c message.CompanyID) error {
+	err = wait.Each(slices.Collect(maps.Keys(byCompany)), func(c message.CompanyID) error {
 		m := message.New(message.TAGS)
 		m.Data = message.JSON(byCompany[c])
 		a, err := h.do(ctx, c, m)

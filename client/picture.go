@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/sys/wait"
 )
 
 // pictureWindow is over how long Picture counts operations, if nobody else does at that time.
@@ -69,7 +70,7 @@ func (h *Heap) WatchPicture(ctx context.Context, show func(Picture)) error {
 		now := w.state()
 		past.tell(&now)
 		show(now)
-		pause(tasks, picturePause)
+		wait.Sleep(tasks, picturePause)
 		w.follow()
 		select {
 		case <-w.news:

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -91,7 +92,7 @@ func (h *Heap) checkpoint(ctx context.Context, id message.CompanyID, index uint6
 			return nil, nil, err
 		}
 		signed, s, err := h.gather(ctx, c, keys, index)
-		if err == nil || message.CodeOf(err) != message.Unavailable || !pause(ctx, signPause) {
+		if err == nil || message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, signPause) {
 			return signed, s, err
 		}
 	}
@@ -244,7 +245,7 @@ func (h *Heap) prove(ctx context.Context, m *message.Message) (path []tlog.Hash,
 				missing++
 			}
 		}
-		if missing == len(voters(c)) || !pause(ctx, signPause) {
+		if missing == len(voters(c)) || !wait.Sleep(ctx, signPause) {
 			return nil, nil, err
 		}
 	}

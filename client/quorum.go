@@ -12,7 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -90,7 +90,7 @@ func (r *quorumRun) do(ctx context.Context, op *register.Operation) error {
 	r.hedgeFrom(r.begin)
 	r.send(op.Start(), r.begin)
 	for !op.Done() {
-		if !gap.Waited(ctx) {
+		if !stall.Waited(ctx) {
 			return r.giveUp(ctx)
 		}
 		if got, ok := r.next(); ok {

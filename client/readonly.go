@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -51,7 +52,7 @@ func (h *Heap) unseal(ctx context.Context, name string) error {
 
 // remark changes the mark in all companies of a namespace where change says so.
 func (h *Heap) remark(ctx context.Context, s *shelf, change func(is keyed) (message.Item, bool)) error {
-	return each(s.all(), func(c message.CompanyID) error {
+	return wait.Each(s.all(), func(c message.CompanyID) error {
 		for {
 			is, err := h.getKey(ctx, c, s.gone())
 			if err != nil {
@@ -65,7 +66,7 @@ func (h *Heap) remark(ctx context.Context, s *shelf, change func(is keyed) (mess
 				return nil
 			}
 			_, err = h.changeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: is.version}, x)
-			if message.CodeOf(err) != message.Conflict || !pause(ctx, rand.N(txLastPause/10)) { // a transaction relies on it
+			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(txLastPause/10)) { // a transaction relies on it
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -125,7 +126,7 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	m.Company, m.Token, m.Size = of.Company, of.Generation, of.Number+1
 	var signed []byte
 	// Right after a change, followers are about to hear that it is committed: they are asked again soon.
-	for wait := time.Millisecond; ; wait = min(2*wait, signPause) {
+	for delay := time.Millisecond; ; delay = min(2*delay, signPause) {
 		var all []signature
 		if all, err = h.sign(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
 			texts := make([][]byte, len(all))
@@ -135,7 +136,7 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 			signed, err = chain.Gather(texts...)
 			break
 		}
-		if !pause(ctx, wait) {
+		if !wait.Sleep(ctx, delay) {
 			break
 		}
 	}

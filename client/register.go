@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -276,7 +277,7 @@ func (h *Heap) awaitRegisterMove(ctx context.Context) error {
 		if d, err := h.decided(ctx); err == nil && len(d.Registers.Next) == 0 {
 			return nil
 		}
-		if !pause(ctx, registerPoll) {
+		if !wait.Sleep(ctx, registerPoll) {
 			return errRegistersMoving
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -145,10 +146,7 @@ func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message,
 	own.Flags |= message.NeedCallback
 	alive, done := make(chan struct{}, 1), make(chan outcome, 1)
 	sink := transport.Funcs(func() {
-		select {
-		case alive <- struct{}{}:
-		default:
-		}
+		wait.Signal(alive)
 	}, func(a *message.Message, err error) {
 		select {
 		case done <- outcome{a, err}:

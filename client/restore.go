@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -64,7 +65,7 @@ func (h *Heap) restoreRetrying(ctx context.Context, id string) (Restored, error)
 			}
 			return r, err
 		}
-		pause(ctx, time.Duration(try)*holdPause)
+		wait.Sleep(ctx, time.Duration(try)*holdPause)
 	}
 }
 
@@ -187,7 +188,7 @@ func (h *Heap) serves(ctx context.Context, before *message.Directory) error {
 		if len(late) == 0 {
 			return nil
 		}
-		pause(ctx, restoreLook)
+		wait.Sleep(ctx, restoreLook)
 		if ctx.Err() != nil {
 			return message.Errorf(message.Timeout, "the heap is restored, but companies %s do not serve yet; `companies` shows when they do", strings.Join(late, ", "))
 		}
@@ -220,7 +221,7 @@ func lateOf(before, d *message.Directory, said []message.NodeStatus) (late []str
 // planRestore says who founds each company: nodes that have its part of the snapshot, its owners before others.
 func (h *Heap) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
-	for begin := time.Now(); ; pause(ctx, foundersLook) {
+	for begin := time.Now(); ; wait.Sleep(ctx, foundersLook) {
 		said := h.copies(ctx, d)
 		if ctx.Err() != nil {
 			return r, ctx.Err()

@@ -23,7 +23,7 @@ import (
 	"dmalloc/client/mem"
 	formats "dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -53,7 +53,7 @@ type scopeFixture struct {
 }
 
 func newScopeFixture(t *testing.T) *scopeFixture {
-	t.Setenv(door.Variable, filepath.Join(t.TempDir(), "none")) // never another cluster's mapd
+	t.Setenv(ctlsock.Variable, filepath.Join(t.TempDir(), "none")) // never another cluster's mapd
 	f := &scopeFixture{testCluster: startCluster(t, formats.Latest, 2, 64<<20), functions: map[string]reflect.Value{}}
 	ctx, h := f.ctx, f.dial()
 	f.h, f.block = h, ok(h.MallocNamed(ctx, 4096, "t"))(t).Address

@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -258,7 +259,7 @@ func (s *Session) Abort(ctx context.Context) error {
 func (s *Session) giveBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveBackTime)
 	defer cancel()
-	return each(s.made, func(a message.Addr) error {
+	return wait.Each(s.made, func(a message.Addr) error {
 		err := s.h.Free(ctx, a)
 		switch message.CodeOf(err) {
 		case message.Done, message.AlreadyFree, message.NotAllocated:

@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
-	"dmalloc/internal/vouched"
+	"dmalloc/internal/sigcache"
 	"dmalloc/message"
 )
 
@@ -44,7 +44,7 @@ func newSigning() *signing {
 		accused: map[message.Member]time.Time{},
 		key: sync.OnceValue(func() signed.Key {
 			seed := salt()
-			return vouched.Key{PrivateKey: signed.NewKey(seed[:ed25519.SeedSize])}
+			return sigcache.Key{PrivateKey: signed.NewKey(seed[:ed25519.SeedSize])}
 		})}
 }
 
@@ -60,7 +60,7 @@ func (h *Heap) trust() *signed.Trust {
 		if old != nil && old.Directory >= d.Epoch {
 			return old
 		}
-		s.trust.CompareAndSwap(old, signed.NewTrust(d, vouched.Verify))
+		s.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify))
 	}
 }
 

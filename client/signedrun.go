@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -65,7 +65,7 @@ func (h *Heap) runSigned(ctx context.Context, op *signed.Operation, writes bool)
 	}
 	op.Follow(h.trust())
 	r.newRound()
-	for !op.Done() && gap.Waited(ctx) {
+	for !op.Done() && stall.Waited(ctx) {
 		select {
 		case got := <-r.answers:
 			r.take(got)

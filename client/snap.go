@@ -16,6 +16,7 @@ import (
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -103,7 +104,7 @@ func (h *Heap) cut(ctx context.Context, how uint64, without ...message.CompanyID
 		if c := message.CodeOf(err); try == snapTries || ctx.Err() != nil || c != message.Stale && c != message.Busy && c != message.Leased {
 			return s, err
 		}
-		pause(ctx, time.Duration(try)*holdPause)
+		wait.Sleep(ctx, time.Duration(try)*holdPause)
 	}
 }
 
@@ -211,7 +212,7 @@ func (h *Heap) step(ctx context.Context, s *stillness, step, length uint64) erro
 
 // calm ends the transactions that companies had pledged when they were held. None begins and none commits while all are.
 func (h *Heap) calm(ctx context.Context, s stillness) error {
-	return each(s.unsure, func(c message.CompanyID) error {
+	return wait.Each(s.unsure, func(c message.CompanyID) error {
 		a, err := h.do(ctx, c, message.New(message.LOOK))
 		if err == nil {
 			err = a.Err()
@@ -221,7 +222,7 @@ func (h *Heap) calm(ctx context.Context, s stillness) error {
 		}
 		all, err := message.ParseDoubts(a.Data)
 		for some := range slices.Chunk(all, mostCalmed) {
-			err = cmp.Or(err, each(some, func(d message.Doubt) error { return h.ForNodes.Settle(ctx, c, d.Home, d.Txn) }))
+			err = cmp.Or(err, wait.Each(some, func(d message.Doubt) error { return h.ForNodes.Settle(ctx, c, d.Home, d.Txn) }))
 		}
 		return err
 	})

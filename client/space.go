@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -79,7 +80,7 @@ func (w *witness) survey(ctx context.Context) {
 	case <-w.first:
 	case <-ctx.Done():
 	}
-	for last := message.CompanyID(0); ctx.Err() == nil; pause(ctx, spaceEvery) {
+	for last := message.CompanyID(0); ctx.Err() == nil; wait.Sleep(ctx, spaceEvery) {
 		w.mu.Lock()
 		now := w.leaders
 		w.mu.Unlock()

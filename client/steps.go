@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -127,7 +128,7 @@ func (h *Heap) once(ctx context.Context, id message.ClientID, build func(tx *Tx)
 		for c, txn := range k.steps.blockers {
 			h.awaitTransaction(ctx, c, txn)
 		}
-		if ctx.Err() != nil || !pause(ctx, dice.N(most)) { // two transactions that blocked each other must not meet again
+		if ctx.Err() != nil || !wait.Sleep(ctx, dice.N(most)) { // two transactions that blocked each other must not meet again
 			return tx, blocked{err}
 		}
 	}
@@ -146,7 +147,7 @@ func stillBlocked(err error) error {
 
 // awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
 func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
-	for wait := txFirstPause; ; wait = min(2*wait, txLastPause/4) {
+	for delay := txFirstPause; ; delay = min(2*delay, txLastPause/4) {
 		a, err := h.do(ctx, c, message.New(message.LOOK))
 		if err == nil && a.Status == message.Done {
 			prepared, _ := message.ParseDoubts(a.Data) // after a damaged list, the next attempt finds out
@@ -154,7 +155,7 @@ func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn me
 				return true
 			}
 		}
-		if !pause(ctx, wait) {
+		if !wait.Sleep(ctx, delay) {
 			return false
 		}
 	}

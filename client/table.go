@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/table"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -242,7 +243,7 @@ func (h *Heap) changeKey(ctx context.Context, c message.CompanyID, s *shelf, whe
 				return 0, nil, s.removed()
 			}
 		}
-		if !pause(ctx, dice.N(txLastPause/10)) { // a transaction has it, and will soon be over
+		if !wait.Sleep(ctx, dice.N(txLastPause/10)) { // a transaction has it, and will soon be over
 			return 0, nil, err
 		}
 	}
@@ -395,7 +396,7 @@ func (h *Heap) drop(ctx context.Context, name string, find func(*message.Directo
 		if err := s.writable(); err != nil {
 			return err
 		}
-		if err := each(s.all(), func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
+		if err := wait.Each(s.all(), func(c message.CompanyID) error { return h.emptyTable(ctx, c, s) }); err != nil {
 			return err
 		}
 		return h.Change(ctx, message.TABLEDROP, s.Table)
@@ -428,7 +429,7 @@ func (h *Heap) emptyTable(ctx context.Context, c message.CompanyID, s *shelf) er
 func (h *Heap) insist(ctx context.Context, c message.CompanyID, items ...message.Item) error {
 	for {
 		_, err := h.changeKeys(ctx, c, items...)
-		if message.CodeOf(err) != message.Conflict || !pause(ctx, dice.N(txLastPause/10)) {
+		if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, dice.N(txLastPause/10)) {
 			return err
 		}
 	}

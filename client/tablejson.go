@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/table"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -245,7 +246,7 @@ func (h *Heap) scan(ctx context.Context, s *shelf, from, before []byte, most int
 	}
 	var err error
 	if tx == nil && pastOf(ctx) == nil {
-		err = each(companies, one)
+		err = wait.Each(companies, one)
 	} else { // only one goroutine may use it
 		for _, c := range companies {
 			if err = one(c); err != nil {

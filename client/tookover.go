@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -37,6 +38,6 @@ func (h *Heap) TookOver(ctx context.Context, node message.NodeID, died time.Time
 		if ctx.Err() != nil || len(f.WithoutLeader) == 0 && len(all) > 0 {
 			return f
 		}
-		pause(ctx, electionsEvery)
+		wait.Sleep(ctx, electionsEvery)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -73,7 +74,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			}
 			return err
 		}
-		if !pause(ctx, rand.N(pauseFor)) {
+		if !wait.Sleep(ctx, rand.N(pauseFor)) {
 			return err
 		}
 	}
@@ -270,7 +271,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	}
 	var everyOwner atomic.Bool // must have done it
 	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || h.endsNamesLate(all))
-	err := each(others, func(c message.CompanyID) error {
+	err := wait.Each(others, func(c message.CompanyID) error {
 		p := message.New(message.PLEDGE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
 		a, err := h.part(ctx, c, p)

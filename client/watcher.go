@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -49,10 +50,7 @@ func newWatcher(ctx context.Context, h *Heap) *watcher {
 }
 
 func token(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Signal(c)
 }
 
 // follow has each node of the directory followed.
@@ -86,17 +84,17 @@ func (w *watcher) node(n message.NodeID) {
 		if w.ctx.Err() != nil {
 			return
 		}
-		wait := picturePause
+		delay := picturePause
 		if err == nil {
 			failed = 0
 			if news != seen {
 				token(w.news)
 			}
 			if news == 0 { // an older program
-				wait = w.every
+				delay = w.every
 			}
 		} else if failed++; failed > 1 {
-			wait = pictureRepeat
+			delay = pictureRepeat
 		}
 		if seen = news; failed != 1 {
 			w.mu.Lock()
@@ -111,7 +109,7 @@ func (w *watcher) node(n message.NodeID) {
 			token(w.order)
 			token(w.news)
 		}
-		if !pause(w.ctx, wait) {
+		if !wait.Sleep(w.ctx, delay) {
 			return
 		}
 	}
@@ -164,7 +162,7 @@ func (w *watcher) followLauncher() {
 		if w.askLauncher() {
 			token(w.news)
 		}
-		if !pause(w.ctx, picturePause) {
+		if !wait.Sleep(w.ctx, picturePause) {
 			return
 		}
 		timer := time.NewTimer(w.every)

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -100,7 +101,7 @@ func (h *Heap) ShutOut(ctx context.Context, key message.PublicKey) error {
 		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return told[m] }); !few {
 			return nil
 		}
-		if !pause(ctx, 20*time.Millisecond) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return gaveUp(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
 		}
 		h.refresh(ctx)
@@ -115,7 +116,7 @@ func (h *Heap) AdmitWriter(ctx context.Context, key message.PublicKey) error {
 // fence tells members of a configuration, and returns those that have it, or a newer one, on their disks.
 func (h *Heap) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
 	has := make([]bool, len(config.Members))
-	_ = each(config.Members, func(to message.Member) error { // has says who failed
+	_ = wait.Each(config.Members, func(to message.Member) error { // has says who failed
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
 		a, err := h.call(ctx, to.Node, m, statusFirst)

@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/server/store"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -34,10 +35,7 @@ func (a *album) learn(d *message.Directory) {
 
 // look has run compare what is here with the directory's list.
 func (a *album) look() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.wake)
 }
 
 // empty says whether this node has never had a snapshot: then there is nothing to open.

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/cache"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -69,10 +70,7 @@ func (h *holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 var _ client.Local = (*holder)(nil)
 
 func (h *holder) kick() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(h.wake)
 }
 
 // change wakes who waits for something to be written back or to end.

@@ -7,7 +7,7 @@ import (
 
 	"dmalloc/internal/core/cache"
 	"dmalloc/internal/sys/boottime"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -213,7 +213,7 @@ func absorbedAnswer(m *message.Message) *message.Message {
 
 // through has a write done by the log under the lease's token. Fenced means that nothing was done: where that was
 // because a newer lease of this node has taken the place of the older one, it is done under the newer one.
-func (h *holder) through(ctx context.Context, m *message.Message, size uint64, since gap.Moment) *message.Message {
+func (h *holder) through(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
 	for {
 		a, token := h.throughOnce(ctx, m, size, since)
 		if a.Status != message.Fenced || !h.until(ctx, func() bool { return !h.cache.Asking(m.Address, size) }) {
@@ -226,7 +226,7 @@ func (h *holder) through(ctx context.Context, m *message.Message, size uint64, s
 }
 
 // throughOnce is one attempt of through, under the lease of that token, and changes the copy then.
-func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint64, since gap.Moment) (_ *message.Message, token uint64) {
+func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
 	var w *cache.Write
 	var pieces []cache.Piece
 	h.until(ctx, func() (ready bool) {
@@ -248,7 +248,7 @@ func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 	before := h.seen[m.Company].Load() // after Begin: see below
 	q := *m
 	q.Token, q.Path = w.Token, nil
-	asked, stop := gap.For(ctx, func() bool { return !h.n.gap.Stood(since) }) // it may be late, and is the client's to send again
+	asked, stop := stall.For(ctx, func() bool { return !h.n.gap.Stood(since) }) // it may be late, and is the client's to send again
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/sys/boottime"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -141,7 +141,7 @@ func (n *Node) jobTask(m *message.Message, reply func(*message.Message), do func
 	started := n.spawn(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, limit)
 		defer cancel()
-		ctx, cancel = gap.For(ctx, func() bool { return boottime.Exact() < end }) // also where this process stood still
+		ctx, cancel = stall.For(ctx, func() bool { return boottime.Exact() < end }) // also where this process stood still
 		defer cancel()
 		e := &errand{n: n, m: m, reply: reply}
 		out, begun, err := do(ctx, q, e)

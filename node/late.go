@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -20,7 +20,7 @@ func harmful(op message.Op) bool {
 
 // tooLate answers a request that may have waited here while this process stood still; nil if there is none to refuse. Nothing
 // was done, and whoever still waits sends it again.
-func (n *Node) tooLate(m *message.Message, since gap.Moment) *message.Message {
+func (n *Node) tooLate(m *message.Message, since stall.Moment) *message.Message {
 	if !harmful(m.Op) || !n.gap.Stood(since) {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/store"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -162,8 +163,5 @@ func treeOf(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
 }
 
 func (l *ledger) look() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wake)
 }

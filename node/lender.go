@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -81,10 +82,7 @@ func (s *lender) with(id message.CompanyID, f func(t *lending)) {
 	}
 	f(s.of[id])
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // applied hears of an entry, from the goroutine that applies the company's.

@@ -10,7 +10,8 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/owner"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -51,7 +52,7 @@ type waiter struct {
 	leases []message.Lease  // that it waits for: those of the answer
 	until  time.Duration    // then it is answered that
 	place  uint64           // in the queue
-	since  gap.Moment       // when it came
+	since  stall.Moment     // when it came
 }
 
 // revocation is a REVOKE under way.
@@ -75,10 +76,7 @@ func newLessor(n *Node) *lessor {
 func (s *lessor) now() time.Duration { return time.Since(s.n.started) }
 
 func (s *lessor) kick() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // tenancy is the company's, made where there is none. s.mu is held.
@@ -160,7 +158,7 @@ func (s *lessor) do(r *owner.Replica, m *message.Message, reply func(*message.Me
 }
 
 // answered passes an answer on, or lets the request wait for what stands in its way.
-func (s *lessor) answered(r *owner.Replica, m *message.Message, since gap.Moment, a *message.Message, reply func(*message.Message)) {
+func (s *lessor) answered(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
 	switch {
 	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isLent(leasesOf(a))):
 		s.park(&waiter{r: r, m: m, reply: reply, since: since}, a)

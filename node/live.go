@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/live"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -281,10 +282,7 @@ func hold(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 func (s *lives) kick() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // run writes back what has changed, and has requests go on that wait, until the node ends.

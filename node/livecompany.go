@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/live"
 	"dmalloc/internal/server/owner"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -49,7 +49,7 @@ type liveRequest struct {
 	items []message.Item
 	at    int                                   // of the item that changes something
 	do    func(*liveCompany, *liveRequest) bool // answers, or says that it cannot; nil: it is done in the log
-	since gap.Moment
+	since stall.Moment
 	until time.Time
 	tries int
 }

@@ -28,7 +28,7 @@ import (
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/server/spill"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -99,7 +99,7 @@ type Node struct {
 	lessor    *lessor
 	lender    *lender
 	lives     *lives
-	gap       *gap.Watch
+	gap       *stall.Watch
 	album     *album
 	ledger    *ledger
 	near      *client.Heap // prefers this node's own replicas, for jobs

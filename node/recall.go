@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -155,6 +155,6 @@ func (s *lender) again(w *recaller) {
 // askMapd answers MAPD with what this node's mapd says.
 func askMapd(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, queryTime, func(ctx context.Context) (any, error) {
-		return door.Report(ctx, door.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)
+		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)
 	})
 }

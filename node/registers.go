@@ -7,7 +7,7 @@ import (
 
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum"
-	"dmalloc/internal/vouched"
+	"dmalloc/internal/sigcache"
 	"dmalloc/message"
 )
 
@@ -35,7 +35,7 @@ func (a asker) Ask(ctx context.Context, to message.NodeID, m *message.Message) (
 func (n *Node) openRegisters() (err error) {
 	var signing *quorum.Signing
 	if n.cfg.Settings.Signed {
-		signing = &quorum.Signing{Key: vouched.Key{PrivateKey: signed.PrivateKey(n.ledger.key.Private())}, Directory: n.directory.Load(), Client: n.heap}
+		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.ledger.key.Private())}, Directory: n.directory.Load(), Client: n.heap}
 	}
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/run"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -51,10 +52,7 @@ func newRunner(n *Node) *runner {
 func (s *runner) now() time.Duration { return time.Since(s.n.started) }
 
 func (s *runner) kick() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // Take hands out a block of a size, if one is at hand.

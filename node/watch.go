@@ -7,7 +7,8 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/owner"
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -99,7 +100,7 @@ func (n *Node) watch() {
 		n.pulse.rest()
 		n.feeds.rest()
 		n.mirrors.look()
-		if timer.Reset(grid.Until(watchEvery)); n.unsettled() {
+		if timer.Reset(coalesce.Until(watchEvery)); n.unsettled() {
 			timer.Reset(watchBusy)
 		}
 		for _, r := range n.host.Replicas() {
@@ -133,10 +134,7 @@ func (n *Node) watch() {
 
 // hurry has watch look around now.
 func (n *Node) hurry() {
-	select {
-	case n.news <- struct{}{}:
-	default:
-	}
+	wait.Signal(n.news)
 }
 
 // unsettled says whether the directory shows a change under way.

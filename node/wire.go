@@ -5,7 +5,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/sys/boottime"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -13,7 +13,7 @@ import (
 // openTransport begins to listen. Requests that come before the owners are open are
 // answered Unavailable: nothing was done.
 func (n *Node) openTransport() (err error) {
-	n.gap = gap.New(new(boottime.Clock).Now)
+	n.gap = stall.New(new(boottime.Clock).Now)
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
 		Self: n.cfg.ID, Cluster: clusterNumber(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -43,10 +44,7 @@ type said struct {
 }
 
 func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Signal(c)
 }
 
 // pause waits, with jitter or until early, and says whether there is still something to do.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -22,7 +22,7 @@ type Mode uint64
 
 const (
 	Read  Mode = 0
-	Write Mode = door.Write
+	Write Mode = ctlsock.Write
 )
 
 // Region is a shared memory in this process. Its methods may be called from many goroutines at once.
@@ -42,7 +42,7 @@ type Region struct {
 
 // hold is bytes that were copied in.
 type hold struct {
-	conn         *door.Conn
+	conn         *ctlsock.Conn
 	offset, size uint64
 	mode         Mode
 }
@@ -65,15 +65,15 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	socket, err := door.Find("", message.NoNode)
+	socket, err := ctlsock.Find("", message.NoNode)
 	if err != nil {
 		return nil, err
 	}
-	q := door.Letter{Op: door.Open, Data: []byte(name)}
+	q := ctlsock.Letter{Op: ctlsock.Open, Data: []byte(name)}
 	if size > 0 {
-		q.Args[2], q.Args[3] = size, door.Create
+		q.Args[2], q.Args[3] = size, ctlsock.Create
 	}
-	a, err := door.Call(ctx, socket, q)
+	a, err := ctlsock.Call(ctx, socket, q)
 	if err == nil && len(a.FDs) == 0 {
 		err = unix.EMFILE
 	}
@@ -102,7 +102,7 @@ func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.P
 
 func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 	kind := unix.MAP_SHARED
-	if r.faults, err = uffd.New(door.DeviceOf(ctx, r.socket)); err != nil {
+	if r.faults, err = uffd.New(ctlsock.DeviceOf(ctx, r.socket)); err != nil {
 		r.explicit = message.Errorf(message.Unsupported, "shared memory cannot be used by touch here: %v; it works between Acquire and Release", err)
 		kind = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS
 	}
@@ -118,7 +118,7 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 	if err := errors.Join(unix.Madvise(r.bytes, unix.MADV_DONTFORK), unix.Madvise(r.bytes, unix.MADV_DONTDUMP), r.faults.Register(uint64(r.address), whole)); err != nil {
 		return err
 	}
-	q := r.letter(door.Watch, 0, size, uint64(r.address))
+	q := r.letter(ctlsock.Watch, 0, size, uint64(r.address))
 	q.FDs = []int{int(r.faults)}
 	if err := r.call(ctx, q); err != nil {
 		return err
@@ -157,15 +157,15 @@ func (r *Region) Bytes() []byte { return r.bytes }
 // Explicit says why the memory needs Acquire and Release on this machine; nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
-func (r *Region) letter(op uint32, offset, size, value uint64) door.Letter {
-	return door.Letter{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
+func (r *Region) letter(op uint32, offset, size, value uint64) ctlsock.Letter {
+	return ctlsock.Letter{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }
 
-func (r *Region) call(ctx context.Context, q door.Letter) error {
+func (r *Region) call(ctx context.Context, q ctlsock.Letter) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	_, err := door.Call(ctx, r.socket, q)
+	_, err := ctlsock.Call(ctx, r.socket, q)
 	return err
 }
 
@@ -195,7 +195,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 	if ctx.Done() == nil && size <= message.PageSize && unix.Madvise(r.pages(offset, size), advice) == nil { // nothing can interrupt this
 		return nil
 	}
-	return r.call(ctx, r.letter(door.Get, offset, size, uint64(mode)))
+	return r.call(ctx, r.letter(ctlsock.Get, offset, size, uint64(mode)))
 }
 
 func (r *Region) copyIn(ctx context.Context, h hold) error {
@@ -204,7 +204,7 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	conn, a, err := door.Begin(ctx, r.socket, r.letter(door.Hold, h.offset, h.size, uint64(h.mode)|door.Copy))
+	conn, a, err := ctlsock.Begin(ctx, r.socket, r.letter(ctlsock.Hold, h.offset, h.size, uint64(h.mode)|ctlsock.Copy))
 	if err == nil {
 		if err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE); err != nil {
 			_ = conn.Close()
@@ -237,12 +237,12 @@ func (r *Region) Release(ctx context.Context) error {
 		return message.Errorf(message.InvalidArgument, "nothing of the memory at %s is acquired", r.address)
 	}
 	defer func() { _ = h.conn.Close(); <-r.turn }()
-	q, pages := door.Letter{Op: door.Put}, r.pages(h.offset, h.size)
+	q, pages := ctlsock.Letter{Op: ctlsock.Put}, r.pages(h.offset, h.size)
 	if h.mode == Write {
 		q.Data = r.bytes[h.offset:][:h.size]
 	}
 	_, err := h.conn.Ask(ctx, q)
-	if err == door.ErrBroken {
+	if err == ctlsock.ErrBroken {
 		err = message.Errorf(message.Unavailable, "mapd has started again, so it is not known whether the bytes at %s were stored; acquire them and look", r.address+message.Addr(h.offset))
 	}
 	return errors.Join(err, unix.Mprotect(pages, unix.PROT_NONE), unix.Madvise(pages, unix.MADV_DONTNEED))
@@ -250,23 +250,25 @@ func (r *Region) Release(ctx context.Context) error {
 
 // Sync returns when a majority has size bytes at an offset on disk.
 func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
-	return r.call(ctx, r.letter(door.Sync, offset, size, 0))
+	return r.call(ctx, r.letter(ctlsock.Sync, offset, size, 0))
 }
 
 // Fence returns nil if nobody has taken over what this machine holds. Ask before you tell the outside world of what you have written.
-func (r *Region) Fence(ctx context.Context) error { return r.call(ctx, r.letter(door.Fence, 0, 1, 0)) }
+func (r *Region) Fence(ctx context.Context) error {
+	return r.call(ctx, r.letter(ctlsock.Fence, 0, 1, 0))
+}
 
 // Accept lets lost pages go on with the older bytes that are left of them.
 func (r *Region) Accept(ctx context.Context) error {
-	return r.call(ctx, r.letter(door.Accept, 0, 1, 0))
+	return r.call(ctx, r.letter(ctlsock.Accept, 0, 1, 0))
 }
 
 // Wait sleeps if the 4 bytes at an offset have a value, until Wake on any node. Like a futex it may return early.
 func (r *Region) Wait(ctx context.Context, offset uint64, value uint32) error {
-	return r.call(ctx, r.letter(door.Wait, offset, 4, uint64(value)))
+	return r.call(ctx, r.letter(ctlsock.Wait, offset, 4, uint64(value)))
 }
 
 // Wake wakes up to n sleepers at an offset on each node.
 func (r *Region) Wake(ctx context.Context, offset uint64, n int) error {
-	return r.call(ctx, r.letter(door.Wake, offset, 4, uint64(n)))
+	return r.call(ctx, r.letter(ctlsock.Wake, offset, 4, uint64(n)))
 }

@@ -16,7 +16,7 @@ import (
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/supervisor"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/sys/here"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -74,9 +74,9 @@ func httpNodes(nodes []client.Node, scheme string) (out []httpdrill.Node) {
 
 func isThisMachine(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
-		return here.Address(ip)
+		return localhost.Address(ip)
 	}
-	return here.Name(host)
+	return localhost.Name(host)
 }
 
 // clusterVariables tell the user's program where the cluster is.

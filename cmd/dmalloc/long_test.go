@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -40,7 +40,7 @@ func TestLongUnmodifiedPrograms(t *testing.T) {
 		}
 	}
 	h.until("no pages are kept for programs that have ended", func() bool {
-		r, err := door.Report(within(t, time.Minute), h.socket(1), false, 0)
+		r, err := ctlsock.Report(within(t, time.Minute), h.socket(1), false, 0)
 		return err == nil && r.Stashed == 0
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/sys/quiet"
+	"dmalloc/internal/sys/initguard"
 	_ "dmalloc/internal/sys/sysmon" // for the whole process
 	"dmalloc/message"
 )
@@ -103,7 +103,7 @@ func groups() []group {
 }
 
 // Every library has been initialized by now.
-func init() { quiet.RestoreWorkingDirectory() }
+func init() { initguard.RestoreWorkingDirectory() }
 
 func main() { os.Exit(run(os.Args[1:])) }
 

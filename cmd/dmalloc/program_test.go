@@ -16,7 +16,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -120,12 +120,12 @@ func (h hosting) check(err error) {
 	}
 }
 
-func (h hosting) socket(node int) string { return door.Path(h.cluster, message.NodeID(node)) }
+func (h hosting) socket(node int) string { return ctlsock.Path(h.cluster, message.NodeID(node)) }
 
 // signalWorker sends a signal to the worker of a node's mapd.
 func (h hosting) signalWorker(node int, s syscall.Signal) {
 	h.t.Helper()
-	r, err := door.Report(within(h.t, time.Minute), h.socket(node), true, 0)
+	r, err := ctlsock.Report(within(h.t, time.Minute), h.socket(node), true, 0)
 	h.check(err)
 	_ = syscall.Kill(r.Pid, s) // on a busy machine its keeper may have been first
 }
@@ -181,7 +181,7 @@ func (h hosting) begin(node int, words ...string) *process {
 	h.check(err)
 	defer stderr.Close()
 	p.cmd.Dir, p.cmd.Stderr, p.cmd.SysProcAttr = filepath.Dir(p.stderr), stderr, &syscall.SysProcAttr{Setpgid: true}
-	p.cmd.Env = append(os.Environ(), door.Variable+"="+h.socket(node), "PATH="+systemPath+":/bin", "HOME="+p.cmd.Dir, "ASAN_OPTIONS=detect_leaks=0", libraryCache())
+	p.cmd.Env = append(os.Environ(), ctlsock.Variable+"="+h.socket(node), "PATH="+systemPath+":/bin", "HOME="+p.cmd.Dir, "ASAN_OPTIONS=detect_leaks=0", libraryCache())
 	p.in, err = p.cmd.StdinPipe()
 	h.check(err)
 	out, err := p.cmd.StdoutPipe()

@@ -16,7 +16,7 @@ import (
 
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/preload"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
@@ -99,7 +99,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 	if err := f.try(ctx, socket); err != nil {
 		return exit{exitNone, err}
 	}
-	set := map[string]string{door.Variable: socket, "DMALLOC": options}
+	set := map[string]string{ctlsock.Variable: socket, "DMALLOC": options}
 	if ignores == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {
@@ -145,7 +145,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 			return "", exit{exitNone, err}
 		}
 		cluster = d.Settings.Cluster
-		if path, err := door.Find(cluster, c.Home()); err == nil && f.node < 0 {
+		if path, err := ctlsock.Find(cluster, c.Home()); err == nil && f.node < 0 {
 			return path, nil
 		}
 	}
@@ -153,7 +153,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	if f.node >= 0 {
 		node = message.NodeID(f.node)
 	}
-	path, err := door.Find(cluster, node)
+	path, err := ctlsock.Find(cluster, node)
 	if err != nil {
 		return "", exit{exitNone, err}
 	}
@@ -165,13 +165,13 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 func (f runFlags) try(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, runTime)
 	defer cancel()
-	if _, err := door.Report(ctx, socket, true, 0); err != nil {
+	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {
 		return fmt.Errorf("start the mapd of the node: %w", err)
 	}
 	if f.options() == "" {
 		return nil
 	}
-	u, err := uffd.New(door.DeviceOf(ctx, socket))
+	u, err := uffd.New(ctlsock.DeviceOf(ctx, socket))
 	if err != nil {
 		return fmt.Errorf("--shm and --keep need userfaultfd: %w. Without it these work: dmalloc run alone, mem.Acquire and Release, dm_get and dm_put, r and w", err)
 	}
@@ -230,13 +230,13 @@ func mapdCommand() *cobra.Command {
 }
 
 // openDoor lets programs in at a node that no warden has started. A node without a door, which is nil, serves all but programs.
-func openDoor(id string, node message.NodeID, messages net.Listener, certs string, guard *auth.Guard) *door.Porter {
+func openDoor(id string, node message.NodeID, messages net.Listener, certs string, guard *auth.Guard) *ctlsock.Porter {
 	address := messages.Addr().String()
-	b := door.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Tokens: guard.Tokens(), Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
+	b := ctlsock.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Tokens: guard.Tokens(), Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
 	if n, ok := messages.(named); ok {
 		b.Listen = n.Listener.Addr().String()
 		b.Called, _, _ = net.SplitHostPort(address)
 	}
-	p, _ := door.Listen(b) // `dmalloc run` says what is wrong
+	p, _ := ctlsock.Listen(b) // `dmalloc run` says what is wrong
 	return p
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -149,10 +150,7 @@ func (f *feeder) answer(line string) {
 }
 
 func (f *feeder) nudge() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(f.wake)
 }
 
 func (f *feeder) run() {

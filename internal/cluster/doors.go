@@ -8,12 +8,12 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
 // doors are those at which a warden's nodes meet programs. A door outlives the processes of its node, and ends with its machine.
-type doors map[message.NodeID]*door.Porter
+type doors map[message.NodeID]*ctlsock.Porter
 
 // open makes the door of a node that starts with a configuration, unless it has one.
 func (d doors) open(node message.NodeID, config string) {
@@ -22,17 +22,17 @@ func (d doors) open(node message.NodeID, config string) {
 		return
 	}
 	// Without a door the node serves all but programs, and `dmalloc run` says what is wrong.
-	d[node], _ = door.Listen(door.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs, Tokens: c.Tokens})
+	d[node], _ = ctlsock.Listen(ctlsock.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs, Tokens: c.Tokens})
 }
 
 // tell passes a line of Peers on.
 func (d doors) tell(node message.NodeID, line string) {
-	d[node].Tell(func(b *door.Brief) { b.Told = line })
+	d[node].Tell(func(b *ctlsock.Brief) { b.Told = line })
 }
 
 // signal does to a node's mapd what a signal to its whole machine would.
 func (d doors) signal(node message.NodeID, signal string) {
-	d[node].Tell(func(b *door.Brief) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
+	d[node].Tell(func(b *ctlsock.Brief) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
 	if signal == "KILL" {
 		d.close(node)
 	}
@@ -44,7 +44,7 @@ func (d doors) close(node message.NodeID) {
 }
 
 // each does something with all doors at once.
-func (d doors) each(f func(*door.Porter)) {
+func (d doors) each(f func(*ctlsock.Porter)) {
 	var all sync.WaitGroup
 	for _, p := range d {
 		all.Go(func() { f(p) })
@@ -57,19 +57,19 @@ func (w *warden) unmap(order) (report, error) {
 	for _, c := range w.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 	}
-	w.doors.each((*door.Porter).Leave)
+	w.doors.each((*ctlsock.Porter).Leave)
 	return report{}, nil
 }
 
 func (w *warden) closeDoors() {
-	w.doors.each((*door.Porter).Leave)
-	w.doors.each((*door.Porter).Close)
+	w.doors.each((*ctlsock.Porter).Leave)
+	w.doors.each((*ctlsock.Porter).Close)
 	clear(w.doors)
 }
 
 // unmapAll comes before the end of any host, for programs have pages on other hosts.
 func unmapAll(agents []*agent) {
-	ctx, cancel := context.WithTimeout(context.Background(), door.LeaveTime+byePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime+byePatience)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, a := range agents {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/sys/here"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -234,11 +234,11 @@ func machine(host string) string {
 
 // isLocal says whether a host is this machine.
 func isLocal(host string) bool {
-	if host == "" || here.Name(host) {
+	if host == "" || localhost.Name(host) {
 		return true
 	}
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-		return here.Address(a)
+		return localhost.Address(a)
 	}
 	return fullName(host)
 }
@@ -253,7 +253,7 @@ var fullNames sync.Map
 // are looked up.
 func fullName(host string) bool {
 	short, _, dotted := strings.Cut(host, ".")
-	if !dotted || !here.Name(short) || short == localHost {
+	if !dotted || !localhost.Name(short) || short == localHost {
 		return false
 	}
 	if known, ok := fullNames.Load(host); ok {
@@ -262,7 +262,7 @@ func fullName(host string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupPatience)
 	defer cancel()
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	own := err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !here.Address(a) })
+	own := err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !localhost.Address(a) })
 	fullNames.Store(host, own)
 	return own
 }

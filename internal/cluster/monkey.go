@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/health"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -158,10 +159,7 @@ func (l *Launcher) giveWay(ctx context.Context) (done func()) {
 	}
 	k.wanted.Add(1)
 	defer k.wanted.Add(-1)
-	select {
-	case k.nudge <- struct{}{}:
-	default:
-	}
+	wait.Signal(k.nudge)
 	ctx, cancel := context.WithTimeout(ctx, monkeyYields)
 	defer cancel()
 	select {

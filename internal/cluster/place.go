@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/sys/here"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -170,7 +170,7 @@ func reachedAt() string {
 		return ""
 	}
 	// A launcher that was itself started over ssh hands its own on to agents of other kinds.
-	if a, err := netip.ParseAddr(words[2]); err != nil || a.IsLoopback() || !here.Address(a) {
+	if a, err := netip.ParseAddr(words[2]); err != nil || a.IsLoopback() || !localhost.Address(a) {
 		return ""
 	}
 	return words[2]

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -19,7 +19,7 @@ type Peer struct {
 	Incarnation uint64
 	Role        Role // to Handle: as whom the request was sent, which may have come through a node
 	// Since, to Handle, is when the request can have come at the earliest.
-	Since gap.Moment
+	Since stall.Moment
 }
 
 // Config is what a Transport needs.
@@ -40,8 +40,8 @@ type Config struct {
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
 	// Dial makes a connection; nil means TCP.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
-	TLS    *TLS       // for all connections, in both directions; nil: none
-	Gap    *gap.Watch // knows when this process stood still (TRANSPORT9); nil: never
+	TLS    *TLS         // for all connections, in both directions; nil: none
+	Gap    *stall.Watch // knows when this process stood still (TRANSPORT9); nil: never
 	Limits Limits
 	// Format returns the cluster's format. It must not block. nil: any program may receive Raft's traffic (TRANSPORT10).
 	Format func() int

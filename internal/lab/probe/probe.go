@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -69,12 +69,12 @@ type Probe struct {
 
 // Start has a new process of this program map the allocation at an address, through a node of this machine.
 func Start(ctx context.Context, cluster string, node message.NodeID, a message.Addr) (*Probe, error) {
-	socket, err := door.Find(cluster, node)
+	socket, err := ctlsock.Find(cluster, node)
 	if err != nil {
 		return nil, err
 	}
-	cmd := door.Self("probe")
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), door.Variable+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
+	cmd := ctlsock.Self("probe")
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), ctlsock.Variable+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 )
 
 // Verb is the hidden subcommand of dmalloc that calls Serve.
@@ -39,7 +39,7 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := door.Self(append([]string{Verb, "--"}, argv...)...)
+	cmd := ctlsock.Self(append([]string{Verb, "--"}, argv...)...)
 	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = env, out, out, []*os.File{statusOut}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the caller decides what Ctrl-C means
 	control, err := cmd.StdinPipe()

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -53,7 +53,7 @@ func (c *claim) wake() {
 }
 
 // claim opens the memory's file for a program.
-func (m *memory) claim(pid int, handle bool) (a door.Letter, err error) {
+func (m *memory) claim(pid int, handle bool) (a ctlsock.Letter, err error) {
 	if len(m.claims) >= maxClaims {
 		if m.sweep(); len(m.claims) >= maxClaims {
 			return a, message.Errorf(message.OutOfMemory, "the memory at %s is open %d times on this node, as often as it can be; close some", m.Address, maxClaims)
@@ -68,13 +68,13 @@ func (m *memory) claim(pid int, handle bool) (a door.Letter, err error) {
 		return a, err
 	}
 	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid}}
-	if err := door.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
+	if err := ctlsock.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
 		f.close()
 		return a, err
 	}
 	m.note(c)
 	m.adopt(c)
-	return door.Letter{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
+	return ctlsock.Letter{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
 }
 
 func (m *memory) note(c *claim) {
@@ -113,7 +113,7 @@ func (m *memory) adopt(c *claim) {
 // sweep dismisses the claims of programs that have ended, or have closed the memory.
 func (m *memory) sweep() {
 	for _, c := range m.claims {
-		if !door.Locked(int(m.pages), c.ID) {
+		if !ctlsock.Locked(int(m.pages), c.ID) {
 			m.dismiss(c)
 		}
 	}
@@ -220,7 +220,7 @@ func (m *memory) heal() {
 	for _, c := range m.claims {
 		for _, page := range c.Poisoned {
 			m.waiters = append(m.waiters, &waiter{claim: c, first: page, n: 1, then: func(err error) {
-				if err == nil && door.Locked(int(m.pages), c.ID) {
+				if err == nil && ctlsock.Locked(int(m.pages), c.ID) {
 					m.allow(c, page)
 					c.Poisoned = slices.DeleteFunc(c.Poisoned, func(p int) bool { return p == page })
 					m.note(c)

@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 
 // guest is a connection of a program.
 type guest struct {
-	*door.Conn
+	*ctlsock.Conn
 	w    *worker
 	pid  int
 	heap *heap
@@ -33,7 +33,7 @@ type request struct {
 }
 
 func (w *worker) serveProgram(c net.Conn) {
-	g := &guest{Conn: &door.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
+	g := &guest{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
 	g.control(func(fd int) {
 		if who, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			g.pid = int(who.Pid)
@@ -43,7 +43,7 @@ func (w *worker) serveProgram(c net.Conn) {
 		a, err := g.answer(&q)
 		if q.Close(); err != nil {
 			a.Close()
-			a = door.Refusal(err)
+			a = ctlsock.Refusal(err)
 		}
 		_ = g.Send(a) // Receive notices a program that has gone
 		a.Close()
@@ -68,36 +68,36 @@ func (g *guest) left() (is bool) {
 	return is
 }
 
-func (g *guest) answer(q *door.Letter) (a door.Letter, err error) {
+func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 	switch {
-	case g.put != nil && q.Op == door.Put:
+	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
-	case q.Op == door.Open || q.Op == door.Unlink:
+	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink:
 		ctx, cancel := context.WithTimeout(context.Background(), askTime)
 		defer cancel()
 		h, err := g.w.cluster.client(ctx)
 		if err != nil {
 			return a, err
 		}
-		if q.Op == door.Unlink {
+		if q.Op == ctlsock.Unlink {
 			return a, g.unlink(ctx, h, nameOf(*q))
 		}
 		return g.open(ctx, h, *q)
-	case q.Op >= door.Watch && q.Op <= door.Accept && q.Op != door.Put && g.put == nil:
+	case q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put && g.put == nil:
 		a.Data, err = g.shared(q)
-	case q.Op == door.Device:
+	case q.Op == ctlsock.Device:
 		fd, err := uffd.OpenDevice()
 		if err != nil {
 			return a, message.Errorf(message.Unsupported, "%v", err)
 		}
 		a.FDs = []int{fd}
-	case q.Op == door.Tell:
+	case q.Op == ctlsock.Tell:
 		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
-	case q.Op == door.Heap && len(q.FDs) == 1:
+	case q.Op == ctlsock.Heap && len(q.FDs) == 1:
 		g.heap, err = g.w.heaps.meet(file(q.FDs[0]))
-	case q.Op == door.Stash && g.heap != nil && q.Args[0] < maxChunks && len(q.Data) == chunkSize:
+	case q.Op == ctlsock.Stash && g.heap != nil && q.Args[0] < maxChunks && len(q.Data) == chunkSize:
 		err = g.w.heaps.stash(g.heap, q.Args[0], q.Data)
-	case q.Op == door.Fetch && g.heap != nil && q.Args[0] < maxChunks:
+	case q.Op == ctlsock.Fetch && g.heap != nil && q.Args[0] < maxChunks:
 		a.Data, err = g.w.heaps.fetch(g.heap, q.Args[0])
 	default:
 		err = message.Errorf(message.Unsupported, "mapd does not answer request %d here; use the library of the same dmalloc as the node", q.Op)
@@ -106,7 +106,7 @@ func (g *guest) answer(q *door.Letter) (a door.Letter, err error) {
 }
 
 // shared answers the requests about a shared memory.
-func (g *guest) shared(q *door.Letter) ([]byte, error) {
+func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
 	var c *claim
 	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
 	m := r.m
@@ -119,19 +119,19 @@ func (g *guest) shared(q *door.Letter) ([]byte, error) {
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
 	switch flags := q.Args[4]; q.Op {
-	case door.Watch:
+	case ctlsock.Watch:
 		return nil, r.watch(c, q)
-	case door.Get:
-		return nil, r.pages(&waiter{write: flags&door.Write != 0}, nil, func(done func(error)) { done(nil) })
-	case door.Hold:
-		return r.hold(&hold{first: r.first, write: flags&door.Write != 0, copied: flags&door.Copy != 0, growing: true})
-	case door.Sync:
+	case ctlsock.Get:
+		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
+	case ctlsock.Hold:
+		return r.hold(&hold{first: r.first, write: flags&ctlsock.Write != 0, copied: flags&ctlsock.Copy != 0, growing: true})
+	case ctlsock.Sync:
 		return nil, r.await(nil, func(done func(error)) { m.flush(&flush{first: r.first, n: r.n, then: done}) })
-	case door.Fence:
+	case ctlsock.Fence:
 		return nil, r.until(useTime, func() bool { m.expire(); return m.until != 0 })
-	case door.Wait:
+	case ctlsock.Wait:
 		return nil, r.sleep(uint32(q.Args[4]), int64(q.Args[5]))
-	case door.Wake:
+	case ctlsock.Wake:
 		m.do(func() {
 			x := grant.Message{Kind: grant.Wake, Stamp: r.offset, Pages: int(min(q.Args[4], math.MaxInt32))}
 			for node := range m.links {
@@ -144,7 +144,7 @@ func (g *guest) shared(q *door.Letter) ([]byte, error) {
 	return nil, r.accept()
 }
 
-func (r request) watch(c *claim, q *door.Letter) error {
+func (r request) watch(c *claim, q *ctlsock.Letter) error {
 	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
 		return message.Errorf(message.InvalidArgument, "mapd has got no userfaultfd of the program; it may have too many files open")
 	}
@@ -196,11 +196,11 @@ func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(
 
 func (r request) hold(h *hold) (data []byte, err error) {
 	m := r.m
-	if r.size > door.MaxData {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be held at once; take at most %s", message.SizeText(r.size), message.SizeText(door.MaxData))
+	if r.size > ctlsock.MaxData {
+		return nil, message.Errorf(message.InvalidArgument, "%s cannot be held at once; take at most %s", message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
 	}
 	put := func(data []byte) error {
-		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was cut off; nothing was copied back, get them again", m.Address+message.Addr(r.offset), door.HoldTime))
+		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was cut off; nothing was copied back, get them again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
 		m.do(func() {
 			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
 				m.pages.write(data, int(r.offset))
@@ -213,7 +213,7 @@ func (r request) hold(h *hold) (data []byte, err error) {
 	}
 	err = r.pages(&waiter{write: h.write, hold: h}, nil, func(done func(error)) {
 		h.growing = false
-		if m.hold(h, door.HoldTime); h.copied {
+		if m.hold(h, ctlsock.HoldTime); h.copied {
 			m.Protect(r.first, r.n)
 			data = m.pages.read(make([]byte, r.size), int(r.offset))
 		}

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -120,7 +120,7 @@ func (s *heaps) add(f file) (*heap, error) {
 // bury forgets the heaps of programs that have ended (MAPD3). s.mu is held.
 func (s *heaps) bury() {
 	maps.DeleteFunc(s.all, func(id uint64, h *heap) bool {
-		if door.Locked(int(h.file), 0) {
+		if ctlsock.Locked(int(h.file), 0) {
 			return false
 		}
 		h.mapped, _ = nil, unix.Munmap(h.mapped)

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
@@ -61,20 +61,20 @@ const (
 )
 
 type keeper struct {
-	brief  door.Brief
-	briefs <-chan door.Brief
+	brief  ctlsock.Brief
+	briefs <-chan ctlsock.Brief
 	files  []*os.File
 	pulse  *pulse
-	shelf  map[kept]door.Letter
+	shelf  map[kept]ctlsock.Letter
 }
 
 // readBriefs reads until in ends.
-func readBriefs(in io.Reader) <-chan door.Brief {
-	all := make(chan door.Brief)
+func readBriefs(in io.Reader) <-chan ctlsock.Brief {
+	all := make(chan ctlsock.Brief)
 	go func() { // ends with in, or with the process
 		defer close(all)
 		for d := json.NewDecoder(in); ; {
-			var b door.Brief
+			var b ctlsock.Brief
 			if d.Decode(&b) != nil {
 				return
 			}
@@ -87,7 +87,7 @@ func readBriefs(in io.Reader) <-chan door.Brief {
 // Keep is the keeper's process. It ends after its standard input has.
 func Keep() error {
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // also for workers: whoever started the node says when to go
-	k := &keeper{briefs: readBriefs(os.Stdin), shelf: map[kept]door.Letter{}}
+	k := &keeper{briefs: readBriefs(os.Stdin), shelf: map[kept]ctlsock.Letter{}}
 	k.brief = <-k.briefs
 	if err := k.open(); err != nil {
 		return err
@@ -145,12 +145,12 @@ func (k *keeper) watch() error {
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "shelf")
 	defer theirs.Close()
-	line, err := door.Socket(pair[0])
+	line, err := ctlsock.Socket(pair[0])
 	if err != nil {
 		return err
 	}
 	defer line.Close()
-	cmd := door.Self("mapd", "--worker")
+	cmd := ctlsock.Self("mapd", "--worker")
 	cmd.ExtraFiles, cmd.Stdout = append(slices.Clip(k.files), theirs), os.Stdout
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -199,11 +199,11 @@ func (k *keeper) guard(worker *os.Process, ended <-chan struct{}) {
 }
 
 // serveShelf hands a worker all that is kept, and then keeps what the worker sends.
-func (k *keeper) serveShelf(line *door.Conn) {
+func (k *keeper) serveShelf(line *ctlsock.Conn) {
 	for _, key := range slices.SortedFunc(maps.Keys(k.shelf), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
 		_ = line.Send(k.shelf[key]) // Receive notices a worker that has ended
 	}
-	_ = line.Send(door.Letter{})
+	_ = line.Send(ctlsock.Letter{})
 	for {
 		l, err := line.Receive()
 		if err != nil {
@@ -243,7 +243,7 @@ func (k *keeper) abandon() {
 func abandon(pages file, m memoryNote, claims []claimNote, why string) {
 	told := map[int]bool{}
 	for _, c := range claims {
-		if !told[c.Pid] && door.Locked(int(pages), c.ID) {
+		if !told[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
 			told[c.Pid] = true
 			say(c.Pid, fmt.Sprintf("the shared memory %s is gone from this program, because %s; the next access is a SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
 		}

@@ -20,6 +20,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -274,10 +275,7 @@ func (l *link) flush() {
 		l.snap()
 	}
 	l.queue = append(l.queue, parcel{bytes.Clone(b), time.Now().Add(lag(f))})
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.wake)
 }
 
 // lag is what a fault costs a connection, which sends again what was dropped.

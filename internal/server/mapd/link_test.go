@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -15,7 +15,7 @@ func workerWithToken(node message.NodeID, token string) *worker {
 	if key := auth.KeyOf(token); token != "" {
 		w.guard = auth.NewGuard([][]byte{key[:]})
 	}
-	w.brief.Store(&brief{Brief: door.Brief{Cluster: "0123456789abcdef"}})
+	w.brief.Store(&brief{Brief: ctlsock.Brief{Cluster: "0123456789abcdef"}})
 	return w
 }
 

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
 // nameOf is the cluster's name for what a request names. shm_open allows more names than the cluster does: these keep what
 // they can, and a hash tells them apart.
-func nameOf(q door.Letter) string {
+func nameOf(q ctlsock.Letter) string {
 	name := string(q.Data)
-	if q.Args[3]&door.POSIX == 0 || name == "" || message.CheckName(name) == nil {
+	if q.Args[3]&ctlsock.POSIX == 0 || name == "" || message.CheckName(name) == nil {
 		return name
 	}
 	plain := strings.Map(func(r rune) rune {
@@ -34,16 +34,16 @@ func (g *guest) String() string {
 }
 
 // open answers Open.
-func (g *guest) open(ctx context.Context, h *client.Heap, q door.Letter) (a door.Letter, err error) {
+func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a ctlsock.Letter, err error) {
 	note, flags := memoryNote{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
 	switch {
 	case note.Address != 0:
 	case strings.HasPrefix(note.Name, "0x"):
 		note.Address, err = message.ParseAddr(note.Name)
 		note.Name = ""
-	case flags&(door.Create|door.Nameless) != 0:
+	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
 		var made message.Mapped
-		made, err = h.MapWith(ctx, note.Name, note.Size, flags&(door.Only|door.Nameless) != 0)
+		made, err = h.MapWith(ctx, note.Name, note.Size, flags&(ctlsock.Only|ctlsock.Nameless) != 0)
 		note.Address = made.Address
 	default:
 		note.Address, err = h.Named(ctx, note.Name)
@@ -58,7 +58,7 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q door.Letter) (a door
 				case note.Size > m.Size:
 					err = message.Errorf(message.OutOfBounds, "the memory at %s has %s, and %s were asked for", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
 				case !m.leaving:
-					a, err = m.claim(g.pid, flags&door.Handle != 0)
+					a, err = m.claim(g.pid, flags&ctlsock.Handle != 0)
 				}
 			})
 		}
@@ -66,7 +66,7 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q door.Letter) (a door
 			err = message.Errorf(message.Timeout, "the company of the memory at %s does not answer; status in the shell says why", note.Address)
 		}
 	}
-	if err == nil && flags&door.Nameless != 0 {
+	if err == nil && flags&ctlsock.Nameless != 0 {
 		_, err = h.MapStep(ctx, &message.Mapping{Address: note.Address}, message.MapUnlink, message.MapStep{By: g.String()})
 	}
 	return a, err

@@ -18,7 +18,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
-	"dmalloc/internal/preload/door"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
@@ -49,7 +49,7 @@ type worker struct {
 	stash   *stash
 
 	shelfMu sync.Mutex
-	shelf   *door.Conn
+	shelf   *ctlsock.Conn
 
 	mu       sync.Mutex // guards what follows
 	memories map[message.Addr]*memory
@@ -70,7 +70,7 @@ func Work() (err error) {
 	}
 	programs, programsErr := net.FileListener(os.NewFile(doorFD, "door"))
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
-	if w.shelf, err = door.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
+	if w.shelf, err = ctlsock.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
 		return errors.New("a worker is started by its keeper")
 	}
 	page, err := file(pulseFD).mapped()
@@ -107,14 +107,14 @@ func hurry() {
 	}
 }
 
-// brief is a door.Brief with what its node was told.
+// brief is a ctlsock.Brief with what its node was told.
 type brief struct {
-	door.Brief `json:"-"`
-	Peers      []message.Node
-	Faults     fault.View
+	ctlsock.Brief `json:"-"`
+	Peers         []message.Node
+	Faults        fault.View
 }
 
-func (w *worker) take(b door.Brief) {
+func (w *worker) take(b ctlsock.Brief) {
 	next := &brief{Brief: b}
 	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // the node may have been told nothing yet
 		next.Frozen, next.Faults = false, fault.View{}
@@ -125,7 +125,7 @@ func (w *worker) take(b door.Brief) {
 }
 
 // run ticks until the worker has left and its keeper has no more to say.
-func (w *worker) run(briefs <-chan door.Brief) {
+func (w *worker) run(briefs <-chan ctlsock.Brief) {
 	stayed, left := time.Now(), false
 	for tick := time.Tick(tickTime); briefs != nil || !left; {
 		select {
@@ -138,7 +138,7 @@ func (w *worker) run(briefs <-chan door.Brief) {
 			}
 		case <-tick:
 		}
-		late, due := time.Since(stayed) > door.LeaveTime, boottime.Exact()+useTime
+		late, due := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+useTime
 		for _, m := range w.all() {
 			m.do(func() { due = min(due, m.tick(late)) })
 		}
@@ -167,7 +167,7 @@ func (w *worker) memory(a message.Addr) *memory {
 
 // keep puts something on the keeper's shelf; without a note it takes it off.
 func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
-	l := door.Letter{Op: kind, Args: [6]uint64{id}, FDs: fds}
+	l := ctlsock.Letter{Op: kind, Args: [6]uint64{id}, FDs: fds}
 	if note != nil {
 		l.Data = message.JSON(note)
 	}
@@ -176,7 +176,7 @@ func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 	_ = w.shelf.Send(l) // without a keeper the worker is leaving
 }
 
-func noteOf[T any](l door.Letter) (note T) {
+func noteOf[T any](l ctlsock.Letter) (note T) {
 	must("read what the keeper has", json.Unmarshal(l.Data, &note))
 	return note
 }

@@ -9,7 +9,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -106,14 +107,14 @@ func New(cfg Config) (*Members, error) {
 	m.table.Store(first)
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.knows)
 	m.network.news = m.poke
-	m.network.rush.Store(int64(grid.Now() + cfg.Rush))
+	m.network.rush.Store(int64(coalesce.Now() + cfg.Rush))
 	m.running.Go(m.run)
 	return m, nil
 }
 
 // run begins on the grid, for memberlist's tickers count from their start. Packets wait for it.
 func (m *Members) run() {
-	m.pause(grid.Until(grid.Beat))
+	m.pause(coalesce.Until(coalesce.Beat))
 	var err error
 	if m.list, err = memberlist.Create(m.settings()); err != nil {
 		m.cfg.Log.Error("the failure detector does not start", "error", err)
@@ -189,8 +190,5 @@ func (m *Members) Close() {
 func (m *Members) poke() { token(m.look) }
 
 func token(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Signal(c)
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/message"
 )
 
@@ -246,7 +246,7 @@ func TestCloseWhileJoining(t *testing.T) {
 func TestRush(t *testing.T) {
 	started := make(chan struct{})
 	w := newWorld(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
-	time.Sleep(5 * grid.Beat) // only so long does a wrong one have for being found out
+	time.Sleep(5 * coalesce.Beat) // only so long does a wrong one have for being found out
 	for id := range message.NodeID(2) {
 		if sent := w.node(id).m.network.counts.sent.Load(); sent > 0 {
 			t.Errorf("node %s has sent %d packets", id, sent)
@@ -255,7 +255,7 @@ func TestRush(t *testing.T) {
 	close(started)
 	w.await("both are alive", w.all(Alive, ids(0, 2), 0, 1))
 	w.setCut(true, [2]message.NodeID{0, 1})
-	time.Sleep(10 * grid.Beat) // likewise
+	time.Sleep(10 * coalesce.Beat) // likewise
 	if !w.all(Alive, ids(0, 2), 0, 1)() {
 		t.Errorf("in the rush: %s", w.beliefs())
 	}

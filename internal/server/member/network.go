@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/message"
 )
 
@@ -81,7 +81,7 @@ func (n *network) WriteTo(b []byte, to string) (time.Time, error) {
 // WriteToAddress never fails: a packet that cannot be sent is a packet lost. memberlist would take an error
 // for a fault of its own, and end its probe without a verdict.
 func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if int64(grid.Now()) < n.rush.Load() {
+	if int64(coalesce.Now()) < n.rush.Load() {
 		return time.Now(), errRush
 	}
 	if id, ok := parseAddress(to.Addr); ok {

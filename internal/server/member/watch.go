@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/message"
 )
 
@@ -25,7 +25,7 @@ func (m *Members) watch() {
 			continue
 		case <-timer.C:
 		}
-		timer.Reset(grid.Until(lookInterval))
+		timer.Reset(coalesce.Until(lookInterval))
 		if ticks++; ticks%lookAnyway == 1 {
 			m.see()
 		}

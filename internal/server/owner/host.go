@@ -25,7 +25,7 @@ import (
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/owner/tanlog"
 	"dmalloc/internal/sys/boottime"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -60,7 +60,7 @@ type Config struct {
 	// Together runs a function that answers many requests, so that what it answers can be sent together. nil: it is just run.
 	Together func(func())
 	// Gap knows when this process stood still: what waited for a lane before is refused (OWNER17). nil: never.
-	Gap *gap.Watch
+	Gap *stall.Watch
 	// Ask asks another node, and done hears its answer, perhaps at once. Nobody hears more after cancel. Leaders need it for
 	// changes that every owner must have.
 	Ask func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())

@@ -6,7 +6,7 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -24,14 +24,14 @@ func TestEntriesAreNotForwarded(t *testing.T) {
 // What waited while the process stood still is refused as a whole, nothing having been done (OWNER17).
 func TestLateBatch(t *testing.T) {
 	now := time.Duration(0)
-	h := emptyHost(Config{Gap: gap.New(func() time.Duration { return now })})
+	h := emptyHost(Config{Gap: stall.New(func() time.Duration { return now })})
 	r := newReplica(h, Seat{Company: 1}, nil)
 	var answers []message.Code
 	ask := func() request {
 		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, since: h.cfg.Gap.Now()}
 	}
 	old := ask()
-	now += gap.Longest
+	now += stall.Longest
 	if r.late([]request{old}) || len(answers) > 0 {
 		t.Error("a slow process refuses what waits")
 	}

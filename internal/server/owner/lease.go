@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -92,10 +93,7 @@ func (r *Replica) readAtOnce(m *message.Message) *message.Message {
 // renew has a lease that lasts for so much longer confirmed anew, once half of it is over. It does not wait.
 func (r *Replica) renew(left time.Duration) {
 	if left < r.host.lease/2 {
-		select {
-		case r.renewal <- struct{}{}:
-		default: // it is under way
-		}
+		wait.Signal(r.renewal) // it is under way
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/server/owner/tanlog"
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
 )
 
 // logFactory makes tan's logs, without the syncs that Raft does not need, and read in pieces. Its name is that of the
@@ -30,7 +30,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback,
 		return nil, err
 	}
 	if f.onGrid { // Dragonboat makes its tickers next
-		time.Sleep(grid.Until(grid.Beat))
+		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
 	return newReadCache(pieces{&stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }

@@ -11,7 +11,8 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/pace"
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -51,7 +52,7 @@ type place struct {
 func newPacer(h *Host) *pacer {
 	s := h.cfg.Settings
 	tick := time.Duration(s.Tick) * time.Millisecond
-	return &pacer{h: h, woken: make(chan struct{}, 1), stepped: grid.Now(),
+	return &pacer{h: h, woken: make(chan struct{}, 1), stepped: coalesce.Now(),
 		times: pace.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick)}}
 }
 
@@ -76,13 +77,15 @@ func (p *pacer) keepTime() {
 	}
 }
 
-func (p *pacer) untilTick() time.Duration { return grid.Next(grid.Now()+p.times.Phase, p.times.Tick) }
+func (p *pacer) untilTick() time.Duration {
+	return coalesce.Next(coalesce.Now()+p.times.Phase, p.times.Tick)
+}
 
 // step gives ticks and sends lulls, and says when it wants to go on.
 func (p *pacer) step() time.Duration {
 	var ticks []pb.Message
 	lulls := map[place][]pb.Message{}
-	at := grid.Now()
+	at := coalesce.Now()
 	p.mu.Lock()
 	now, passed := p.now(at), p.times.Between(p.stepped, at)
 	p.run, p.stepped, p.slow = now, at, true
@@ -113,7 +116,7 @@ func (p *pacer) step() time.Duration {
 		p.send(to, all)
 	}
 	if slow {
-		return grid.Until(p.times.Look())
+		return coalesce.Until(p.times.Look())
 	}
 	return p.untilTick()
 }
@@ -153,7 +156,7 @@ func (p *pacer) send(to place, own []pb.Message) {
 // change runs f, which tells the pace of replicas what has happened, and gives the ticks that f returns.
 func (p *pacer) change(f func(now time.Duration) []pb.Message) {
 	p.mu.Lock()
-	ticks := f(p.now(grid.Now()))
+	ticks := f(p.now(coalesce.Now()))
 	p.mu.Unlock()
 	p.give(ticks)
 }
@@ -162,10 +165,7 @@ func (p *pacer) change(f func(now time.Duration) []pb.Message) {
 func (p *pacer) awake(r *Replica) {
 	if p.slow && !r.paced.Resting() {
 		p.slow = false
-		select {
-		case p.woken <- struct{}{}:
-		default:
-		}
+		wait.Signal(p.woken)
 	}
 }
 

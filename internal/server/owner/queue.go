@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -21,7 +21,7 @@ type request struct {
 	m     *message.Message
 	reply func(*message.Message)
 	at    time.Time
-	since gap.Moment // the same by the clock of gaps; 0 for a read
+	since stall.Moment // the same by the clock of gaps; 0 for a read
 }
 
 // queue holds requests until a lane takes all of them at once: that is the whole of group commit.

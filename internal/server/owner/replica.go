@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/pace"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -139,7 +139,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 		reply(r.notLeader(m, l))
 		return
 	}
-	since := gap.Moment(0)
+	since := stall.Moment(0)
 	if q == r.writes {
 		since = r.host.cfg.Gap.Now()
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -143,10 +144,7 @@ func (t *Table) note(f func()) {
 	f()
 	t.changes++
 	t.mu.Unlock()
-	select {
-	case t.kick <- struct{}{}:
-	default:
-	}
+	wait.Signal(t.kick)
 }
 
 // of finds a company's notes, new ones if need be; nil for what cannot be a company.

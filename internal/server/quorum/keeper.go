@@ -16,7 +16,8 @@ import (
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum/disk"
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -38,7 +39,7 @@ type Config struct {
 	Synced    func(took time.Duration) // of each fsync; may be nil
 	Disk      disk.Disk                // asked before the files are changed; nil: always well
 	Together  func(func())             // runs a function that answers many puts; nil: just run it
-	Gap       *gap.Watch               // knows when this process stood still: puts that waited for the disk before are refused; nil: never
+	Gap       *stall.Watch             // knows when this process stood still: puts that waited for the disk before are refused; nil: never
 	Signing   *Signing                 // nil: registers are not signed
 }
 
@@ -186,10 +187,7 @@ func (k *Keeper) Learn(c message.Registers) {
 
 // poke has the sweeper look whether there is something to forget.
 func (k *Keeper) poke() {
-	select {
-	case k.sweep <- struct{}{}:
-	default:
-	}
+	wait.Signal(k.sweep)
 }
 
 // adopt takes a newer configuration in and calls done when the one that is then known is on the disk.
@@ -214,10 +212,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 			k.poke()
 		} else if k.ctx.Err() == nil {
 			k.cfg.Log.Warn("keep the configuration of registers", "epoch", epoch, "error", err)
-			select {
-			case k.rewrite <- struct{}{}:
-			default:
-			}
+			wait.Signal(k.rewrite)
 		}
 		done(err)
 	})

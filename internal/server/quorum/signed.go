@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum/disk"
-	"dmalloc/internal/vouched"
+	"dmalloc/internal/sigcache"
 	"dmalloc/message"
 )
 
@@ -52,7 +52,7 @@ type promised struct {
 func (k *Keeper) LearnKeys(d *message.Directory) {
 	for k.signs != nil {
 		old := k.signs.trust.Load()
-		if old != nil && old.Directory >= d.Epoch || k.signs.trust.CompareAndSwap(old, signed.NewTrust(d, vouched.Verify)) {
+		if old != nil && old.Directory >= d.Epoch || k.signs.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify)) {
 			return
 		}
 	}

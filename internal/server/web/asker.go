@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 )
 
 type connectionKey struct{}
@@ -27,7 +27,7 @@ func connectionIn(ctx context.Context) *connection {
 func waited(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {
-			return gap.For(ctx, func() bool { return isEstablished(tcp) })
+			return stall.For(ctx, func() bool { return isEstablished(tcp) })
 		}
 	}
 	return ctx, func() {}

@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 )
 
 // Whatever wraps the connection, it is known whether the caller has closed it, without a goroutine that had to notice.
@@ -33,13 +33,13 @@ func TestCallerWaits(t *testing.T) {
 			if _, err := client.Write([]byte("a request")); err != nil {
 				t.Fatal(err)
 			}
-			if !gap.Waited(ctx) {
+			if !stall.Waited(ctx) {
 				t.Error("the caller waits")
 			}
 			if err := client.Close(); err != nil {
 				t.Fatal(err)
 			}
-			for gap.Waited(ctx) { // the kernel has yet to take the end to the other side
+			for stall.Waited(ctx) { // the kernel has yet to take the end to the other side
 			}
 			if ctx.Err() == nil {
 				t.Error("the context goes on")

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"dmalloc/internal/sys/here"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/message"
 )
 
@@ -125,5 +125,5 @@ func (s *Server) knownHost(host string) bool {
 	if _, err := netip.ParseAddr(name); err == nil {
 		return true
 	}
-	return s.names[strings.ToLower(strings.TrimSuffix(name, "."))] || here.Name(name)
+	return s.names[strings.ToLower(strings.TrimSuffix(name, "."))] || localhost.Name(name)
 }

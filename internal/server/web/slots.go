@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"dmalloc/internal/sys/wait"
 )
 
 const (
@@ -117,8 +119,5 @@ func (l *slots) update(c *connection, change func()) {
 		return
 	}
 	delete(l.counted, c)
-	select {
-	case l.freed <- struct{}{}:
-	default:
-	}
+	wait.Signal(l.freed)
 }

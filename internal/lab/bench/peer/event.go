@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -147,10 +148,7 @@ func (h *heard) told(rev uint64) {
 		return
 	}
 	h.revs, h.at = append(h.revs, rev), append(h.at, time.Now())
-	select {
-	case h.news <- struct{}{}:
-	default:
-	}
+	wait.Signal(h.news)
 }
 
 // when is the time at which the watcher knew of a revision: it was told of it, or of a later one.

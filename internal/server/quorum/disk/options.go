@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -60,7 +60,7 @@ type Options struct {
 
 	// Together runs a function that calls many done, so that what they send can be sent together. nil: it is just run.
 	Together func(func())
-	Gap      *gap.Watch // knows when the process stood still, for PutSince; nil: never
+	Gap      *stall.Watch // knows when the process stood still, for PutSince; nil: never
 
 	dead int64 // deadBytes, for tests
 }

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"sync"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -15,7 +15,7 @@ type op struct {
 	tag   message.Tag
 	value []byte
 	shard int
-	since gap.Moment // when it was asked for; never: it is not late, whatever happens
+	since stall.Moment // when it was asked for; never: it is not late, whatever happens
 
 	alone func() error // anything else: the writer calls it between two groups
 
@@ -23,7 +23,7 @@ type op struct {
 	cost int
 }
 
-const never gap.Moment = math.MaxInt64
+const never stall.Moment = math.MaxInt64
 
 // queue is what waits for the writer, in order. What the writer has taken counts until it is done.
 type queue struct {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -57,7 +57,7 @@ func (s *Store) Put(r message.RegisterID, t message.Tag, value []byte, done func
 
 // PutSince is Put for a client that has asked at a moment. If the process stands still before the value is written, it is
 // Unavailable, and nothing is written: the client may have given up, and others may have written since.
-func (s *Store) PutSince(since gap.Moment, r message.RegisterID, t message.Tag, value []byte, done func(error)) {
+func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag, value []byte, done func(error)) {
 	shard, err := s.index.shardOf(r)
 	if err == nil && len(value) > MaxValue {
 		err = message.Errorf(message.InvalidArgument, "a value of %d bytes for %s: a register holds at most %d", len(value), r, MaxValue)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -470,13 +470,13 @@ func TestDrill(t *testing.T) {
 // A put that waited while the process stood still writes nothing. One that waits for nobody is written all the same.
 func TestLatePut(t *testing.T) {
 	var clock atomic.Int64
-	watch := gap.New(func() time.Duration { return time.Duration(clock.Load()) })
+	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
 	s, err := Open(t.TempDir(), me, Options{Gap: watch})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	since := func(at gap.Moment, n uint64) error {
+	since := func(at stall.Moment, n uint64) error {
 		done := make(chan error, 1)
 		s.PutSince(at, reg(n), tag(1), []byte("x"), func(err error) { done <- err })
 		return <-done

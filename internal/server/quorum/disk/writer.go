@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -23,10 +24,7 @@ func (s *Store) write() {
 			s.queue.finish(rest[:n])
 			rest = rest[n:]
 		}
-		select {
-		case s.kick <- struct{}{}:
-		default:
-		}
+		wait.Signal(s.kick)
 		s.leaveMark()
 	}
 	if s.ended.Load() == nil {

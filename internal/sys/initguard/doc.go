@@ -1,4 +1,4 @@
-// Package quiet shields the process from what libraries do when they are initialized. Only package main imports it.
+// Package initguard shields the process from what libraries do when they are initialized. Only package main imports it.
 //
 //   - One library greets the user through the standard logger if the kernel has no PSI. This package turns that logger
 //     off; dmalloc itself uses log/slog.
@@ -7,7 +7,7 @@
 //
 // Go initializes packages in the order of their import paths, as far as their own imports allow. This package must
 // therefore import only what those libraries import themselves.
-package quiet
+package initguard
 
 import (
 	"io"

@@ -1,4 +1,4 @@
-package door
+package ctlsock
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -186,10 +187,7 @@ func (p *Porter) Tell(change func(*Brief)) {
 	p.mu.Lock()
 	change(&p.brief)
 	p.mu.Unlock()
-	select {
-	case p.news <- struct{}{}:
-	default:
-	}
+	wait.Signal(p.news)
 }
 
 // Leave waits until mapd needs the cluster no more. It still keeps pages for other nodes.

@@ -1,4 +1,4 @@
-package door
+package ctlsock
 
 import (
 	"bytes"
@@ -41,7 +41,7 @@ func FuzzLetter(f *testing.F) {
 	})
 }
 
-// DOOR1, DOOR2.
+// CTLSOCK1, CTLSOCK2.
 func TestFind(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
 	t.Setenv(Variable, "")

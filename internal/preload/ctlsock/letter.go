@@ -1,4 +1,4 @@
-package door
+package ctlsock
 
 import (
 	"cmp"
@@ -171,7 +171,7 @@ func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
 	return a, nil
 }
 
-// Begin connects and asks, again where the connection breaks (DOOR3). The caller closes the connection.
+// Begin connects and asks, again where the connection breaks (CTLSOCK3). The caller closes the connection.
 func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
 	for {
 		nc, err := new(net.Dialer).DialContext(ctx, "unix", path)

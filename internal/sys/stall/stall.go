@@ -1,11 +1,11 @@
-package gap
+package stall
 
 import (
 	"context"
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/sys/grid"
+	"dmalloc/internal/sys/coalesce"
 )
 
 const (
@@ -88,9 +88,9 @@ func (w *Watch) Run(ctx context.Context, noticed func(long time.Duration, slept 
 		}
 		raise(&w.seen, now)
 		if w.used.Swap(false) {
-			beat.Reset(grid.Until(every))
+			beat.Reset(coalesce.Until(every))
 		} else {
-			beat.Reset(grid.Until(seldom))
+			beat.Reset(coalesce.Until(seldom))
 		}
 		select {
 		case <-beat.C:

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
@@ -14,7 +14,7 @@ import (
 // after a sleep they end, and who dials again is served (TRANSPORT9).
 func TestAfterAGap(t *testing.T) {
 	var clock atomic.Int64
-	watch := gap.New(func() time.Duration { return time.Duration(clock.Load()) })
+	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
 	w := newNetwork(t, 3, edges(0, 1, 1, 2), func(c *Config) {
 		if c.Self != 1 {
 			return

@@ -1,4 +1,4 @@
-package vouched
+package sigcache
 
 import (
 	"encoding/binary"

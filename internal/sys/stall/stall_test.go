@@ -1,4 +1,4 @@
-package gap
+package stall
 
 import (
 	"context"
@@ -39,7 +39,7 @@ func TestStood(t *testing.T) {
 	}
 }
 
-// Many goroutines go on at once after a gap. Whichever looks first, all see it (GAP1).
+// Many goroutines go on at once after a gap. Whichever looks first, all see it (STALL1).
 func TestAllSeeAGap(t *testing.T) {
 	for range 200 {
 		var h hand

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/sys/gap"
+	"dmalloc/internal/sys/stall"
 )
 
 const (
@@ -73,7 +73,7 @@ func (t *Transport) settle(end bool) (all bool) {
 }
 
 // asksSince is when the requests of a connection can have come at the earliest.
-func (c *conn) asksSince() gap.Moment { return gap.Moment(c.since.Load()) }
+func (c *conn) asksSince() stall.Moment { return stall.Moment(c.since.Load()) }
 
 // unread says whether bytes have come that nobody has read.
 func unread(nc net.Conn) bool {

@@ -1,4 +1,4 @@
-package door
+package ctlsock
 
 import (
 	"fmt"
@@ -17,7 +17,7 @@ import (
 // Variable names the socket that a program is to use. `dmalloc run` sets it.
 const Variable = "DMALLOC_SOCKET"
 
-// The bytes that are locked: DOOR2.
+// The bytes that are locked: CTLSOCK2.
 const (
 	listening = iota
 	running
@@ -30,7 +30,7 @@ func directory() string {
 	return "/tmp/.dmalloc." + strconv.Itoa(os.Getuid())
 }
 
-// own refuses a directory in which somebody else could have put a socket (DOOR1).
+// own refuses a directory in which somebody else could have put a socket (CTLSOCK1).
 func own(dir string) error {
 	var s unix.Stat_t
 	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
