@@ -94,6 +94,12 @@ func (c Config) WithDefaults() Config {
 type Heap struct {
 	ForNodes // for the cluster's own processes; programs do not need it
 
+	tableClient
+	documentClient
+	snapshotClient
+	registerClient
+	adminClient
+
 	cfg Config
 	id  message.ClientID
 
@@ -139,7 +145,7 @@ func New(cfg Config) (*Heap, error) {
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("draw a client id: %w", err)
 	}
-	h.ForNodes = ForNodes{h}
+	h.bind(nil)
 	h.leases, h.guest, h.after = &leases{}, &guest{}, newAfterwards()
 	h.watched = newWatching(h)
 	h.regs = &quorums{nodes: map[message.NodeID]seen{}, signs: newSigning()}
@@ -149,6 +155,17 @@ func New(cfg Config) (*Heap, error) {
 	h.seqs.reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
+}
+
+// bind connects the embedded feature clients to h. from is the Heap that h is derived from, or nil. A derived Heap must
+// not keep a client that points to from: its requests would carry the wrong client ID.
+func (h *Heap) bind(from *Heap) {
+	h.ForNodes = ForNodes{h}
+	h.bindTables(from)
+	h.bindDocuments(from)
+	h.bindSnapshots(from)
+	h.bindRegisters(from)
+	h.bindAdmin(from)
 }
 
 // Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.

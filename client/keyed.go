@@ -55,7 +55,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
 		notice: h.notice, regs: h.regs, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, watched: h.watched}
-	k.ForNodes = ForNodes{k}
+	k.bind(h)
 	d := h.directory()
 	k.dir.Store(d)
 	k.trace.Store(h.trace.Load())
