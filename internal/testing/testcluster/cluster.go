@@ -1,0 +1,241 @@
+package testcluster
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/slow"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// timeout bounds each wait. It is generous because it only has to end a test that hangs.
+const timeout = time.Minute
+
+// Option changes the settings of a new cluster. The defaults are format 2, three replicas, 64 MiB, and no automatic
+// replacement of dead nodes.
+type Option = func(*message.Settings)
+
+// Latest creates the cluster with the newest format.
+func Latest(s *message.Settings) { s.Version = directory.Latest }
+
+// Format creates the cluster with the given format.
+func Format(format int) Option { return func(s *message.Settings) { s.Version = format } }
+
+// Companies sets the number of companies.
+func Companies(n int) Option { return func(s *message.Settings) { s.Companies = n } }
+
+// ReplaceAfter makes the cluster replace a node that has been dead for d.
+func ReplaceAfter(d time.Duration) Option {
+	return func(s *message.Settings) { s.ReplaceAfter = int(d.Milliseconds()) }
+}
+
+// Cluster is a running cluster. It stops when the test ends. Only one goroutine may start and stop its nodes.
+type Cluster struct {
+	T        testing.TB
+	Settings message.Settings
+	Nodes    map[message.NodeID]*node.Node // those that are running
+
+	dir       string
+	serveHTTP bool
+}
+
+// New starts a cluster and waits until every node is ready. It skips the test under -short.
+func New(t testing.TB, nodes int, options ...Option) *Cluster {
+	t.Helper()
+	slow.Skip(t)
+	return Smoke(t, nodes, options...)
+}
+
+// Smoke is like New, but also runs under -short. Use it for one or two quick tests of a feature's main path.
+func Smoke(t testing.TB, nodes int, options ...Option) *Cluster {
+	t.Helper()
+	return start(t, nodes, false, options)
+}
+
+func start(t testing.TB, nodes int, serveHTTP bool, options []Option) *Cluster {
+	t.Helper()
+	replicas := min(3, nodes)
+	s := message.Settings{Cluster: "00000000000000ab", Version: 2, Nodes: nodes, Replicas: replicas, Memory: 64 << 20, Acks: "majority",
+		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: replicas, LogShards: 1, Executors: 1, ReplaceAfter: -1}
+	s.Companies = ring.Companies(nodes, s.Memory)
+	for _, change := range options {
+		change(&s)
+	}
+	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, dir: t.TempDir(), serveHTTP: serveHTTP}
+	t.Cleanup(func() {
+		for _, n := range c.Nodes {
+			n.Close()
+		}
+	})
+	for id := range message.NodeID(nodes) {
+		c.StartOn(id, c.Listen())
+	}
+	c.Announce()
+	for _, n := range c.Nodes {
+		c.Ready(n)
+	}
+	return c
+}
+
+// Listen opens a free port on loopback.
+func (c *Cluster) Listen() net.Listener {
+	c.T.Helper()
+	return Must[net.Listener](c.T)(net.Listen("tcp", "127.0.0.1:0"))
+}
+
+// Dir returns a node's data directory.
+func (c *Cluster) Dir(id message.NodeID) string { return filepath.Join(c.dir, id.String()) }
+
+// Start starts a stopped node on a new port and announces it to the others. It does not wait for the node: see Ready.
+func (c *Cluster) Start(id message.NodeID) *node.Node {
+	c.T.Helper()
+	n := c.StartOn(id, c.Listen())
+	c.Announce()
+	return n
+}
+
+// StartOn starts a node on l without announcing it.
+func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
+	c.T.Helper()
+	cfg := node.Config{ID: id, Settings: c.Settings, Hosts: make([]string, c.Settings.Nodes), Dir: c.Dir(id), Listener: l,
+		Log: slog.New(slog.DiscardHandler), Peers: c.Peers()}
+	if c.serveHTTP {
+		cfg.HTTP, cfg.Debug = c.Listen(), true
+	}
+	c.Nodes[id] = Must[*node.Node](c.T)(node.Start(cfg))
+	return c.Nodes[id]
+}
+
+// Peers returns the addresses of the running nodes.
+func (c *Cluster) Peers() (all []message.Node) {
+	for id := range c.Nodes {
+		all = append(all, message.Node{ID: id, Address: c.Address(id)})
+	}
+	return all
+}
+
+// Address returns the address at which a running node accepts messages.
+func (c *Cluster) Address(id message.NodeID) string { return c.Nodes[id].Status().Address }
+
+// Announce tells every running node the addresses of the others, as the launcher would.
+func (c *Cluster) Announce() {
+	peers := c.Peers()
+	for _, n := range c.Nodes {
+		n.SetPeers(peers, nil)
+	}
+}
+
+// Ready waits until a node has caught up.
+func (c *Cluster) Ready(n *node.Node) {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if err := n.Ready(ctx); err != nil {
+		c.T.Fatalf("node %s is not ready: %v", n.Status().ID, err)
+	}
+}
+
+// Stop shuts a node down. Its data directory stays.
+func (c *Cluster) Stop(id message.NodeID) {
+	c.Nodes[id].Close()
+	delete(c.Nodes, id)
+}
+
+// Join adds a node to the cluster and waits until it is ready. The others learn its address from the directory. key
+// identifies the request to join.
+func (c *Cluster) Join(key uint64) *node.Node {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	l := c.Listen()
+	id := Must[message.NodeID](c.T)(c.Heap().Admit(ctx, message.Node{Key: key, Address: l.Addr().String()}))
+	n := c.StartOn(id, l)
+	c.Ready(n)
+	return n
+}
+
+// Any returns the running node with the lowest ID.
+func (c *Cluster) Any() *node.Node {
+	for id := message.NodeID(0); ; id++ {
+		if n := c.Nodes[id]; n != nil {
+			return n
+		}
+	}
+}
+
+// Heap returns the in-process client of the running node with the lowest ID.
+func (c *Cluster) Heap() *client.Heap { return c.Any().Heap() }
+
+// Dial connects to a node over TCP, as a program does. The connection closes when the test ends.
+func (c *Cluster) Dial(id message.NodeID) *client.Conn {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	conn := Must[*client.Conn](c.T)(client.Dial(ctx, c.Address(id)))
+	c.T.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// Isolate cuts all links of a node, or heals them. It replaces every other injected fault.
+func (c *Cluster) Isolate(id message.NodeID, cut bool) {
+	own := map[message.NodeID]fault.Link{}
+	for other, n := range c.Nodes {
+		if other != id {
+			own[other] = fault.Link{Cut: cut}
+			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{id: {Cut: cut}}})
+		}
+	}
+	c.Nodes[id].SetFaults(fault.View{Links: own})
+}
+
+// Wait polls until condition holds, and fails the test if it never does.
+func (c *Cluster) Wait(what string, condition func() bool) {
+	c.T.Helper()
+	if !poll(condition) {
+		c.T.Fatalf("timed out waiting for %s", what)
+	}
+}
+
+// WaitDirectory polls until the directory satisfies condition, and returns that directory.
+func (c *Cluster) WaitDirectory(what string, condition func(*message.Directory) bool) (d *message.Directory) {
+	c.T.Helper()
+	if !poll(func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		var err error
+		d, err = c.Heap().Directory(ctx)
+		return err == nil && condition(d)
+	}) {
+		c.T.Fatalf("timed out waiting for %s; the directory is %s", what, message.JSON(d))
+	}
+	return d
+}
+
+func poll(condition func() bool) bool {
+	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
+}
+
+// Must returns a function that passes on the result of a call, and ends the test if the call failed.
+func Must[T any](t testing.TB) func(T, error) T {
+	return func(v T, err error) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}

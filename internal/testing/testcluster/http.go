@@ -1,0 +1,77 @@
+package testcluster
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/testing/slow"
+	"dmalloc/message"
+)
+
+// API is a cluster whose nodes also serve HTTP.
+type API struct {
+	*Cluster
+	client *http.Client
+}
+
+// NewAPI is like New for a cluster that serves HTTP.
+func NewAPI(t testing.TB, nodes int, options ...Option) *API {
+	t.Helper()
+	slow.Skip(t)
+	a := &API{start(t, nodes, true, options), &http.Client{Transport: &http.Transport{DisableCompression: true}}}
+	t.Cleanup(a.client.CloseIdleConnections)
+	return a
+}
+
+// Send makes one request to a node. The request is written as "METHOD PATH BODY", and each header as "Name: value".
+// Any goroutine may call Send: if there is no response, it fails the test and returns status 599.
+func (a *API) Send(id int, request string, headers ...string) *httptest.ResponseRecorder {
+	a.T.Helper()
+	w := httptest.NewRecorder()
+	if err := a.send(w, message.NodeID(id), request, headers); err != nil {
+		a.T.Errorf("%.100s: %v", request, err)
+		w.Code = 599
+	}
+	return w
+}
+
+func (a *API) send(w *httptest.ResponseRecorder, id message.NodeID, request string, headers []string) error {
+	parts := append(strings.SplitN(request, " ", 3), "")
+	if !strings.Contains(parts[1], "?") {
+		parts[1] += "?timeout=30s"
+	}
+	r, err := http.NewRequest(parts[0], "http://"+a.Nodes[id].Status().HTTP+parts[1], strings.NewReader(parts[2]))
+	if err != nil {
+		return err
+	}
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Set(name, value)
+	}
+	response, err := a.client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	for name, values := range response.Header {
+		w.Header()[name] = values
+	}
+	w.WriteHeader(response.StatusCode)
+	_, err = io.Copy(w.Body, response.Body)
+	return err
+}
+
+// Do sends requests to node 0, ends the test t unless all succeed, and returns the body of the last response.
+func (a *API) Do(t testing.TB, requests ...string) (body string) {
+	t.Helper()
+	for _, request := range requests {
+		w := a.Send(0, request)
+		if body = w.Body.String(); w.Code >= http.StatusMultipleChoices {
+			t.Fatalf("%.100s: %d %s", request, w.Code, body)
+		}
+	}
+	return body
+}
