@@ -3,6 +3,7 @@ package client
 import (
 	"time"
 
+	"dmalloc/client/registers"
 	"dmalloc/message"
 )
 
@@ -65,31 +66,12 @@ type Written struct {
 	WriteBack bool
 }
 
-// Register is a register as a quorum of its replicas has it or, from RegisterAt, as one node has it.
-type Register struct {
-	Address uint64
-	Value   []byte
-	Tag     message.Tag // orders the writes of a register; the greatest is the newest
-	Rounds  int         // how many rounds of messages the read took: 1 if the replicas agreed, otherwise 2
-}
-
-// RegisterEntry is a row of ListRegisters: a register that one node stores.
-type RegisterEntry struct {
-	Address uint64      `json:"addr"`
-	Size    uint64      `json:"size"`
-	Tag     message.Tag `json:"tag"`
-}
-
-// RegisterPlace says which nodes keep a register.
-type RegisterPlace struct {
-	Address uint64           `json:"addr"`
-	Shard   int              `json:"shard"`
-	Epoch   uint64           `json:"epoch"`
-	Nodes   []message.NodeID `json:"nodes"`
-	Next    []message.NodeID `json:"next,omitempty"` // the nodes that it is moving to
-	Signed  bool             `json:"signed,omitempty"`
-	Liars   []Liar           `json:"liars,omitempty"` // those of the nodes against which there is evidence
-}
+// The results of register operations. Package registers documents them.
+type (
+	Register      = registers.Register
+	RegisterEntry = registers.Entry
+	RegisterPlace = registers.Placement
+)
 
 // Event is what SetTrace shows: one message of a call, or a remark.
 type Event struct {

@@ -55,7 +55,7 @@ func (h *Heap) look(ctx context.Context) health.View {
 	}
 	if newest.Settings.Signed {
 		wg.Go(func() {
-			liars := h.liars(ask, h.regs.signs.last.Load())
+			liars := h.knownLiars(ask)
 			mu.Lock()
 			defer mu.Unlock()
 			v.Liars = liars

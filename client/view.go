@@ -353,7 +353,7 @@ func (h *Heap) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		return nil, err
 	}
 	var all []message.NodeStats
-	if one, two := h.regs.one.Swap(0), h.regs.two.Swap(0); one+two > 0 { // reads that no node has heard of
+	if one, two := h.takeReadCounts(); one+two > 0 { // reads that no node has heard of
 		m := message.New(message.STATS)
 		m.Seq, m.Low = one, two
 		_, _ = h.call(ctx, h.directory().From(h.startNode())[0].ID, m, statusWait)
