@@ -76,11 +76,6 @@ func TestTablesAreFull(t *testing.T) {
 		}
 		words[c.String()] = true
 	}
-	for o := NONE; o < opEnd; o++ {
-		if opNames[o] == "" {
-			t.Errorf("op %d has no name", o)
-		}
-	}
 }
 
 func TestErrors(t *testing.T) {

@@ -1,8 +1,12 @@
 package message
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
-// Op is what a message asks. Numbers are part of the wire format: append only.
+// Op is what a message asks. Numbers are part of the wire format: append only. Each operation also needs a row
+// in specs, below.
 type Op uint8
 
 const (
@@ -166,43 +170,9 @@ const (
 	opEnd
 )
 
-var opNames = [...]string{
-	NONE: "NONE", OK: "OK", ALIVE: "ALIVE", TEST: "TEST",
-	MALLOC: "MALLOC", FREE: "FREE", WRITE: "WRITE", READ: "READ", DUMP: "DUMP", TABLE: "TABLE",
-	LEASE: "LEASE", RELEASE: "RELEASE", REVOKE: "REVOKE", SNAP: "SNAP",
-	LEADER: "LEADER", WHOISLEADER: "WHOISLEADER", LEADEROK: "LEADER_OK", LEADERAGAIN: "LEADER_AGAIN",
-	DIE: "DIE", REVIVE: "REVIVE", PAUSE: "PAUSE", RESUME: "RESUME",
-	RESERVE: "RESERVE", COMMIT: "COMMIT", CONFIRM: "CONFIRM", ABORT: "ABORT", OUTCOME: "OUTCOME",
-	DROP: "DROP", FINISH: "FINISH", TERM: "TERM", CAS: "CAS", ADD: "ADD",
-	DIRECTORY: "DIRECTORY", STATUS: "STATUS", STATS: "STATS", SQL: "SQL", LOG: "LOG",
-	ELECTIONS: "ELECTIONS", BOOT: "BOOT", REPLACE: "REPLACE", RETIRE: "RETIRE",
-	REGTAG: "REGTAG", REGGET: "REGGET", REGPUT: "REGPUT", REGCONF: "REGCONF", REGLIST: "REGLIST", REGDIGEST: "REGDIGEST",
-	REGCHANGE: "REGCHANGE", REGDONE: "REGDONE", GOSSIP: "GOSSIP",
-	JOB: "JOB", JOBRUN: "JOBRUN", JOBADD: "JOBADD", JOBDROP: "JOBDROP",
-	GOROUTINES: "GOROUTINES", METRICS: "METRICS", JOURNAL: "JOURNAL",
-	FAULT: "FAULT", HEAL: "HEAL", FAULTS: "FAULTS", CORRUPT: "CORRUPT",
-	VERIFY: "VERIFY",
-	EXPIRE: "EXPIRE", SYNC: "SYNC", LEASES: "LEASES",
-	CAPACITY: "CAPACITY", ADMIT: "ADMIT", DISMISS: "DISMISS", GONE: "GONE", MOVE: "MOVE", FOUND: "FOUND",
-	NODEADD: "NODEADD", NODEREMOVE: "NODEREMOVE", RECOVER: "RECOVER",
-	MEMBER: "MEMBER",
-	RUN:    "RUN", CLAIM: "CLAIM", SETTLE: "SETTLE", TAKE: "TAKE", TELL: "TELL",
-	NAME: "NAME", UPGRADE: "UPGRADE", RAISE: "RAISE",
-	CHRONICLE: "CHRONICLE", ANNOUNCE: "ANNOUNCE", PULSE: "PULSE", SPACE: "SPACE",
-	KEPT: "KEPT", FETCH: "FETCH", STORE: "STORE", KEEP: "KEEP", FORGET: "FORGET", RESTORE: "RESTORE", SCHEDULE: "SCHEDULE", MASTER: "MASTER",
-	APPLIED: "APPLIED", CHECK: "CHECK", MONKEY: "MONKEY",
-	CHANGE: "CHANGE", PLEDGE: "PLEDGE", FULFIL: "FULFIL", LOOK: "LOOK", GET: "GET", SCAN: "SCAN",
-	TABLEADD: "TABLEADD", TABLEDROP: "TABLEDROP",
-	SIGN: "SIGN", PROVE: "PROVE", LEAVES: "LEAVES",
-	FEED: "FEED", REFRESH: "REFRESH", PAGEOUT: "PAGEOUT", SEEK: "SEEK",
-	MAP: "MAP", MAPS: "MAPS", RENEW: "RENEW", MAPD: "MAPD",
-	REGSHOW: "REGSHOW", REGPERMIT: "REGPERMIT", REGSTORE: "REGSTORE", REGKEY: "REGKEY", REGLIARS: "REGLIARS",
-	RECORD: "RECORD", TAG: "TAG", TAGS: "TAGS", FORMAT: "FORMAT",
-}
-
 func (o Op) String() string {
 	if o < opEnd {
-		return opNames[o]
+		return specs[o].Name
 	}
 	return fmt.Sprintf("OP(%d)", uint8(o))
 }
@@ -210,16 +180,170 @@ func (o Op) String() string {
 // Valid says whether the op has a meaning in this version.
 func (o Op) Valid() bool { return o < opEnd }
 
+// Spec returns the row that describes the operation. The caller must not modify it. An operation that is not Valid has
+// the zero Spec.
+func (o Op) Spec() *Spec { return &specs[o] }
+
 // Logged says whether the op changes a company and therefore goes through its log.
-func (o Op) Logged() bool {
-	switch o {
-	case MALLOC, FREE, WRITE, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, TERM, CAS, ADD,
-		BOOT, REPLACE, RETIRE, REGCHANGE, REGDONE, JOBADD, JOBDROP,
-		LEASE, RELEASE, EXPIRE, CAPACITY, ADMIT, DISMISS, GONE, MOVE, FOUND, RECOVER,
-		RUN, CLAIM, SETTLE, NAME, UPGRADE,
-		SNAP, KEEP, FORGET, RESTORE, SCHEDULE, MASTER, CHANGE, PLEDGE, FULFIL, TABLEADD, TABLEDROP, PAGEOUT, MAP, REGKEY,
-		RECORD, TAG:
-		return true
-	}
-	return false
+func (o Op) Logged() bool { return specs[o].Logged }
+
+// specs has one row for each operation, and an element for every value of Op, so that a lookup needs no bounds check.
+// CONTRIBUTING.md lists what else a new operation needs.
+var specs = [math.MaxUint8 + 1]Spec{
+	// Bytes and allocations.
+	MALLOC: logged("MALLOC", ToCompany, FromAnyone, "allocate", withReceipt, keepInDoubt, anyFormat),
+	FREE:   logged("FREE", ToCompany, FromAnyone, "free", withReceipt, noDoubt, anyFormat),
+	WRITE:  logged("WRITE", ToCompany, FromAnyone, "write", withReceipt, noDoubt, anyFormat),
+	CAS:    logged("CAS", ToCompany, FromAnyone, "cas", withReceipt, keepInDoubt, anyFormat),
+	ADD:    logged("ADD", ToCompany, FromAnyone, "add", withReceipt, keepInDoubt, anyFormat),
+	READ:   unlogged("READ", ToCompany, FromAnyone, sendOnce, allowLate),
+	DUMP:   unlogged("DUMP", ToCompany, FromAnyone, sendOnce, allowLate),
+	TABLE:  unlogged("TABLE", ToCompany, FromAnyone, sendOnce, allowLate),
+
+	// Allocations that span companies (two-phase commit).
+	RESERVE: logged("RESERVE", ToCompany, FromAnyone, "reserve", noReceipt, noDoubt, anyFormat),
+	COMMIT:  logged("COMMIT", ToCompany, FromAnyone, "commit", withReceipt, keepInDoubt, anyFormat),
+	CONFIRM: logged("CONFIRM", ToCompany, FromAnyone, "confirm", noReceipt, noDoubt, anyFormat),
+	ABORT:   logged("ABORT", ToCompany, FromAnyone, "abort", noReceipt, noDoubt, anyFormat),
+	OUTCOME: logged("OUTCOME", ToCompany, FromAnyone, "abort", noReceipt, noDoubt, anyFormat), // all that it can change is an abort
+	DROP:    logged("DROP", ToCompany, FromAnyone, "drop", noReceipt, noDoubt, anyFormat),
+	FINISH:  logged("FINISH", ToCompany, FromAnyone, "finish", noReceipt, noDoubt, anyFormat),
+
+	// Names of allocations.
+	NAME: logged("NAME", ToDirectory, FromAnyone, "name an address", noReceipt, noDoubt, checkedOnApply),
+	TAG:  logged("TAG", ToCompany, FromNodes, "tag", noReceipt, noDoubt, since(6, "names are not tied to allocations")),
+	TAGS: unlogged("TAGS", ToCompany, FromAnyone, sendOnce, allowLate),
+
+	// Transactions, keys, tables and documents.
+	CHANGE:    logged("CHANGE", ToCompany, FromAnyone, "change", withReceipt, noDoubt, withTransactions),
+	PLEDGE:    logged("PLEDGE", ToCompany, FromAnyone, "pledge", noReceipt, noDoubt, withTransactions),
+	FULFIL:    logged("FULFIL", ToCompany, FromAnyone, "change", noReceipt, noDoubt, withTransactions),
+	PAGEOUT:   logged("PAGEOUT", ToOwnLog, FromNobody, "write back", noReceipt, noDoubt, withTransactions),
+	TABLEADD:  logged("TABLEADD", ToDirectory, FromAnyone, "make a table", noReceipt, noDoubt, checkedOnApply),
+	TABLEDROP: logged("TABLEDROP", ToDirectory, FromAnyone, "drop a table", noReceipt, noDoubt, checkedOnApply),
+	LOOK:      unlogged("LOOK", ToCompany, FromAnyone, sendOnce, allowLate),
+	GET:       unlogged("GET", ToCompany, FromAnyone, sendOnce, allowLate),
+	SCAN:      unlogged("SCAN", ToCompany, FromAnyone, sendOnce, allowLate),
+	REFRESH:   unlogged("REFRESH", ToCompany, FromAnyone, sendOnce, allowLate),
+	FEED:      unlogged("FEED", ToNode, FromAnyone, sendOnce, allowLate),
+	SEEK:      unlogged("SEEK", ToNode, FromAnyone, sendOnce, allowLate),
+
+	// Receipts.
+	SIGN:   unlogged("SIGN", ToNode, FromAnyone, repeatable, allowLate),
+	PROVE:  unlogged("PROVE", ToNode, FromAnyone, repeatable, allowLate),
+	LEAVES: unlogged("LEAVES", ToNode, FromAnyone, repeatable, allowLate),
+
+	// Leases and runs. Runs are a setting, which format 3 refuses. The node restricts the senders further for
+	// requests that a holder makes in its own name.
+	LEASE:   logged("LEASE", ToCompany, FromAnyone, "lease", noReceipt, noDoubt, anyFormat),
+	RELEASE: logged("RELEASE", ToCompany, FromAnyone, "release", noReceipt, noDoubt, anyFormat),
+	EXPIRE:  logged("EXPIRE", ToOwnLog, FromNobody, "expire", noReceipt, noDoubt, anyFormat),
+	RUN:     logged("RUN", ToCompany, FromNodes, "set aside", noReceipt, noDoubt, anyFormat),
+	CLAIM:   logged("CLAIM", ToCompany, FromNodes, "claim", noReceipt, noDoubt, anyFormat),
+	SETTLE:  logged("SETTLE", ToCompany, FromNodes, "settle", noReceipt, noDoubt, anyFormat),
+	LEASES:  unlogged("LEASES", ToCompany, FromAnyone, sendOnce, allowLate),
+	SYNC:    unlogged("SYNC", ToNode, FromAnyone, sendOnce, allowLate),
+	REVOKE:  unlogged("REVOKE", ToNode, FromNodes, sendOnce, allowLate),
+	TAKE:    unlogged("TAKE", ToNode, FromAnyone, sendOnce, allowLate),
+	TELL:    unlogged("TELL", ToNode, FromAnyone, sendOnce, allowLate),
+
+	// Mapped allocations. The node restricts the senders further for the steps of MAP that members take.
+	MAP:   logged("MAP", ToCompany, FromAnyone, "map", noReceipt, noDoubt, since(5, "nothing can be mapped")),
+	MAPS:  unlogged("MAPS", ToCompany, FromAnyone, sendOnce, allowLate),
+	RENEW: unlogged("RENEW", ToNode, FromJoinersOrNodes, sendOnce, allowLate),
+	MAPD:  unlogged("MAPD", ToNode, FromAnyone, sendOnce, allowLate),
+
+	// Snapshots.
+	SNAP:     logged("SNAP", ToCompany, FromAnyone, "take a snapshot", noReceipt, noDoubt, since(5, "there are no snapshots")),
+	KEEP:     logged("KEEP", ToDirectory, FromAnyone, "keep a snapshot", noReceipt, noDoubt, checkedOnApply),
+	FORGET:   logged("FORGET", ToDirectory, FromAnyone, "forget a snapshot", noReceipt, noDoubt, checkedOnApply),
+	RESTORE:  logged("RESTORE", ToDirectory, FromAnyone, "restore a snapshot", noReceipt, noDoubt, checkedOnApply),
+	SCHEDULE: logged("SCHEDULE", ToDirectory, FromAnyone, "schedule snapshots", noReceipt, noDoubt, checkedOnApply),
+	KEPT:     unlogged("KEPT", ToNode, FromAnyone, repeatable, allowLate),
+	CHECK:    unlogged("CHECK", ToNode, FromAnyone, repeatable, allowLate),
+	FETCH:    unlogged("FETCH", ToNode, FromAnyone, repeatable, allowLate),
+	STORE:    unlogged("STORE", ToNode, FromAnyone, repeatable, allowLate),
+
+	// Registers.
+	REGKEY:    logged("REGKEY", ToDirectory, FromAnyone, "change a writer", noReceipt, noDoubt, anyFormat),
+	REGCHANGE: logged("REGCHANGE", ToDirectory, FromAnyone, "spread registers", noReceipt, noDoubt, anyFormat),
+	REGDONE:   logged("REGDONE", ToDirectory, FromNodes, "registers spread", noReceipt, noDoubt, anyFormat),
+	REGTAG:    unlogged("REGTAG", ToNode, FromAnyone, sendOnce, allowLate),
+	REGGET:    unlogged("REGGET", ToNode, FromAnyone, sendOnce, allowLate),
+	REGPUT:    unlogged("REGPUT", ToNode, FromAnyone, sendOnce, refuseLate),
+	REGCONF:   unlogged("REGCONF", ToNode, FromAnyone, repeatable, allowLate),
+	REGLIST:   unlogged("REGLIST", ToNode, FromAnyone, repeatable, allowLate),
+	REGDIGEST: unlogged("REGDIGEST", ToNode, FromNodes, sendOnce, allowLate),
+	REGSHOW:   unlogged("REGSHOW", ToNode, FromAnyone, repeatable, allowLate),
+	REGPERMIT: unlogged("REGPERMIT", ToNode, FromAnyone, sendOnce, allowLate),
+	REGSTORE:  unlogged("REGSTORE", ToNode, FromAnyone, sendOnce, allowLate),
+	REGLIARS:  unlogged("REGLIARS", ToNode, FromAnyone, sendOnce, allowLate),
+
+	// Jobs. Message.Repeatable makes an exception for a job that may not write yet.
+	JOBADD:  logged("JOBADD", ToDirectory, FromAnyone, "add a job", noReceipt, noDoubt, anyFormat),
+	JOBDROP: logged("JOBDROP", ToDirectory, FromAnyone, "drop a job", noReceipt, noDoubt, anyFormat),
+	JOB:     unlogged("JOB", ToNode, FromAnyone, sendOnce, refuseLate),
+	JOBRUN:  unlogged("JOBRUN", ToNode, FromNodes, sendOnce, refuseLate),
+
+	// Status and diagnostics.
+	NONE:        unlogged("NONE", ToNode, FromAnyone, sendOnce, allowLate),
+	TEST:        unlogged("TEST", ToNode, FromAnyone, repeatable, allowLate),
+	DIRECTORY:   unlogged("DIRECTORY", ToNode, FromAnyone, repeatable, allowLate),
+	FORMAT:      unlogged("FORMAT", ToNode, FromAnyone, repeatable, allowLate),
+	STATUS:      unlogged("STATUS", ToNode, FromAnyone, repeatable, allowLate),
+	PULSE:       unlogged("PULSE", ToNode, FromAnyone, sendOnce, allowLate),
+	STATS:       unlogged("STATS", ToNode, FromAnyone, sendOnce, allowLate),
+	ELECTIONS:   unlogged("ELECTIONS", ToNode, FromAnyone, repeatable, allowLate),
+	WHOISLEADER: unlogged("WHOISLEADER", ToNode, FromAnyone, repeatable, allowLate),
+	SQL:         unlogged("SQL", ToNode, FromAnyone, repeatable, allowLate),
+	LOG:         unlogged("LOG", ToNode, FromAnyone, repeatable, allowLate),
+	VERIFY:      unlogged("VERIFY", ToNode, FromAnyone, repeatable, allowLate),
+	SPACE:       unlogged("SPACE", ToNode, FromAnyone, repeatable, allowLate),
+	GOROUTINES:  unlogged("GOROUTINES", ToNode, FromAnyone, repeatable, allowLate),
+	METRICS:     unlogged("METRICS", ToNode, FromAnyone, repeatable, allowLate),
+	JOURNAL:     unlogged("JOURNAL", ToNode, FromAnyone, repeatable, allowLate),
+
+	// Failure detection and replication.
+	TERM:    logged("TERM", ToOwnLog, FromNobody, "lead", noReceipt, noDoubt, anyFormat),
+	GOSSIP:  unlogged("GOSSIP", ToNode, FromNodes, sendOnce, allowLate),
+	MEMBER:  unlogged("MEMBER", ToNode, FromNodes, sendOnce, allowLate),
+	APPLIED: unlogged("APPLIED", ToNode, FromNodes, sendOnce, allowLate),
+
+	// Membership and placement. Anyone may ask for a change; only nodes plan one or report its progress.
+	MASTER:   logged("MASTER", ToDirectory, FromAnyone, "choose a master", noReceipt, noDoubt, checkedOnApply),
+	RECOVER:  logged("RECOVER", ToDirectory, FromAnyone, "recover a company", noReceipt, noDoubt, anyFormat),
+	UPGRADE:  logged("UPGRADE", ToDirectory, FromAnyone, "upgrade", noReceipt, noDoubt, anyFormat),
+	RECORD:   logged("RECORD", ToDirectory, FromAnyone, "RECORD", noReceipt, noDoubt, since(6, "the directory stores no answers")),
+	ADMIT:    logged("ADMIT", ToDirectory, FromJoinersOrNodes, "admit a node", noReceipt, noDoubt, anyFormat),
+	RETIRE:   logged("RETIRE", ToDirectory, FromLauncherOrNodes, "retire", noReceipt, noDoubt, anyFormat),
+	DISMISS:  logged("DISMISS", ToDirectory, FromLauncherOrNodes, "dismiss a node", noReceipt, noDoubt, anyFormat),
+	GONE:     logged("GONE", ToDirectory, FromLauncherOrNodes, "a node is gone", noReceipt, noDoubt, anyFormat),
+	BOOT:     logged("BOOT", ToDirectory, FromNodes, "boot", noReceipt, noDoubt, anyFormat),
+	MOVE:     logged("MOVE", ToDirectory, FromNodes, "move", noReceipt, noDoubt, anyFormat),
+	REPLACE:  logged("REPLACE", ToDirectory, FromNodes, "replace", noReceipt, noDoubt, anyFormat),
+	FOUND:    logged("FOUND", ToDirectory, FromNodes, "found a company", noReceipt, noDoubt, anyFormat),
+	CAPACITY: logged("CAPACITY", ToCompany, FromNodes, "set the capacity", noReceipt, noDoubt, anyFormat),
+	LEADER:   unlogged("LEADER", ToNode, FromAnyone, sendOnce, refuseLate),
+
+	// Orders for the launcher, which checks the sender itself.
+	DIE:        unlogged("DIE", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	REVIVE:     unlogged("REVIVE", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	PAUSE:      unlogged("PAUSE", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	RESUME:     unlogged("RESUME", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	NODEADD:    unlogged("NODEADD", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	NODEREMOVE: unlogged("NODEREMOVE", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	FAULT:      unlogged("FAULT", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	HEAL:       unlogged("HEAL", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	FAULTS:     unlogged("FAULTS", ToLauncher, FromAnyone, sendOnce, allowLate),
+	CORRUPT:    unlogged("CORRUPT", ToLauncher, FromAnyone, sendOnce, refuseLate),
+	RAISE:      unlogged("RAISE", ToLauncher, FromAnyone, sendOnce, allowLate),
+	CHRONICLE:  unlogged("CHRONICLE", ToLauncher, FromAnyone, sendOnce, allowLate),
+	ANNOUNCE:   unlogged("ANNOUNCE", ToLauncher, FromAnyone, sendOnce, allowLate),
+	MONKEY:     unlogged("MONKEY", ToLauncher, FromAnyone, sendOnce, allowLate),
+
+	// Replies.
+	OK:          reply("OK"),
+	ALIVE:       reply("ALIVE"),
+	LEADEROK:    reply("LEADER_OK"),
+	LEADERAGAIN: reply("LEADER_AGAIN"),
 }

@@ -1,0 +1,128 @@
+package message
+
+// Spec describes one operation: where it goes, who may send it, and how it is logged and retried. Nodes, clients and state
+// machines all read these facts from here. Rules that depend on the fields of a message remain code in those packages.
+type Spec struct {
+	Name   string // as printed, such as "CHANGE"
+	Target Target
+	From   Sender
+
+	// Logged is set if the operation changes replicated state, and therefore goes through a Raft log.
+	Logged bool
+	// LogText names a logged operation in the lines that `log` shows.
+	LogText string
+	// Format is the oldest cluster format in which a node may propose a logged operation. The node checks it before it
+	// proposes. A state machine must not check it, or old logs would replay differently.
+	Format int
+	// Lacks completes the refusal "this cluster keeps format N, in which ...". It is set if Format is above OldestFormat.
+	Lacks string
+	// Receipt is set if a client may ask for a proof that the change was made.
+	Receipt bool
+	// InDoubt is set if the client keeps a request whose outcome is unknown, so that Heap.Again can repeat it under the
+	// same request number. That is needed where a new request would allocate or count a second time.
+	InDoubt bool
+
+	// Repeatable is set if a request that is not logged may be sent again while its reply is outstanding. Use
+	// Message.Repeatable, which also looks at the message.
+	Repeatable bool
+	// NotLate is set if the operation does harm when it runs after its client has given up and sent newer ones. A node
+	// refuses such a request if its process stalled while the request waited.
+	NotLate bool
+
+	decided bool // built by logged, unlogged or reply, which have no defaults
+}
+
+// OldestFormat is the oldest cluster format that this program opens.
+const OldestFormat = 3
+
+// Target says what handles an operation. A node routes by it unless a handler is registered for the operation. The zero
+// value is invalid.
+type Target uint8
+
+const (
+	ToCompany   Target = iota + 1 // the state machine of Message.Company: through its log if Logged, otherwise as a read
+	ToDirectory                   // the state machine of the directory, through its log
+	ToNode                        // a handler on the node, which must be registered
+	ToLauncher                    // the launcher, to which a node forwards the request
+	ToOwnLog                      // a leader proposes it to its own log; no node accepts it as a request
+	NotARequest                   // a reply
+)
+
+// Sender says from whom a node accepts an operation. A request that a node forwards for a client counts as the client's.
+// Without certificates, a node cannot verify what a peer claims to be. The zero value is invalid.
+type Sender uint8
+
+const (
+	FromAnyone          Sender = iota + 1 // shells, programs and nodes
+	FromNodes                             // nodes only
+	FromLauncherOrNodes                   // also the launcher
+	FromJoinersOrNodes                    // also a peer that is about to become a node: with certificates, one that has a node's
+	FromNobody                            // for ToOwnLog and NotARequest
+)
+
+// String names the senders, for a refusal.
+func (s Sender) String() string {
+	switch s {
+	case FromAnyone:
+		return "anybody"
+	case FromNodes:
+		return "nodes"
+	case FromLauncherOrNodes:
+		return "nodes and the launcher"
+	case FromJoinersOrNodes:
+		return "nodes, the launcher, and peers with a node's certificate"
+	}
+	return "nobody"
+}
+
+// Each yes-or-no column has a type of its own, so a row that omits or swaps a decision does not compile.
+type (
+	receiptRule bool // Spec.Receipt
+	doubtRule   bool // Spec.InDoubt
+	repeatRule  bool // Spec.Repeatable
+	lateRule    bool // Spec.NotLate
+)
+
+const (
+	withReceipt, noReceipt receiptRule = true, false
+	keepInDoubt, noDoubt   doubtRule   = true, false
+	repeatable, sendOnce   repeatRule  = true, false
+	refuseLate, allowLate  lateRule    = true, false
+)
+
+// formatRule is Spec.Format and Spec.Lacks.
+type formatRule struct {
+	format int
+	lacks  string
+}
+
+// since is the rule for an operation that a format introduced. Every new logged operation needs it, because owners that
+// run an older program would refuse an entry that the others apply.
+func since(format int, lacks string) formatRule { return formatRule{format, lacks} }
+
+var (
+	// anyFormat lets a node propose the operation in every cluster.
+	anyFormat = formatRule{format: OldestFormat}
+	// checkedOnApply is for the directory's operations of format 5. A node proposes them in every cluster, and the
+	// directory checks the format when it applies them.
+	checkedOnApply = anyFormat
+
+	withTransactions = since(5, "there are no transactions and no tables")
+)
+
+// logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not
+// Repeatable either, because the log deduplicates it.
+func logged(name string, to Target, from Sender, logText string, receipt receiptRule, doubt doubtRule, f formatRule) Spec {
+	return Spec{Name: name, Target: to, From: from, Logged: true, LogText: logText, Format: f.format, Lacks: f.lacks,
+		Receipt: bool(receipt), InDoubt: bool(doubt), NotLate: true, decided: true}
+}
+
+// unlogged builds the row of a request that goes through no log.
+func unlogged(name string, to Target, from Sender, repeat repeatRule, late lateRule) Spec {
+	return Spec{Name: name, Target: to, From: from, Repeatable: bool(repeat), NotLate: bool(late), decided: true}
+}
+
+// reply builds the row of an operation that only appears in replies.
+func reply(name string) Spec {
+	return Spec{Name: name, Target: NotARequest, From: FromNobody, decided: true}
+}
