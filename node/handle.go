@@ -2,13 +2,13 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"runtime/debug"
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -39,6 +39,10 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was done", n.cfg.ID)))
 		return
 	}
+	if h := n.services.Handler(m.Op); h != nil {
+		h(m, answer)
+		return
+	}
 	do := operations[m.Op].do
 	if do == nil {
 		answer(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not answer %s", n.cfg.ID, m.Op)))
@@ -49,7 +53,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 
 // logged is for what changes a heap company.
 func logged(n *Node, m *message.Message, reply func(*message.Message)) {
-	if r := n.mine(m, reply); r != nil && n.sensible(m, reply) && n.may(m, reply) {
+	if r := (host{n}).Admit(m, reply); r != nil {
 		n.lives.propose(r, m, reply)
 	}
 }
@@ -251,25 +255,11 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.InvalidArgument, fmt.Sprintf("node %s does not own company %s; its owners are %v", to, m.Company, c.OwnerNodes())))
 }
 
-// queryTime ends a query before its asker gives up: SQLite answers one at a time, and others wait.
-const queryTime = 4500 * time.Millisecond
+const queryTime = service.QueryTimeout
 
 // query is slot for what answers with JSON.
 func (n *Node) query(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) (any, error)) {
-	n.slot(m, reply, limit, func(ctx context.Context) (*message.Message, error) {
-		v, err := f(ctx)
-		if err != nil {
-			return nil, err
-		}
-		a := m.Answer(message.Done, "")
-		if a.Data, err = json.Marshal(v); err != nil {
-			return nil, message.Errorf(message.Internal, "%v", err)
-		}
-		if len(a.Data) > message.MaxData {
-			return nil, message.Errorf(message.InvalidArgument, "the answer has %d bytes, and at most %d can be sent; ask for less with LIMIT or a smaller count", len(a.Data), message.MaxData)
-		}
-		return a, nil
-	})
+	service.Query(host{n}, m, reply, limit, f)
 }
 
 // slot runs f in a goroutine of its own, if there is a slot: SQLite and disks may take their time.

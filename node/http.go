@@ -64,8 +64,7 @@ func (n *Node) counters() []message.Counter {
 	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.refused.Load()}}
 	out = append(out, n.host.Traffic()...)
 	out = append(out, n.host.Syncs()...)
-	out = append(out, n.leaseCounters()...)
-	out = append(out, n.runs.counters()...)
+	out = append(out, n.services.Counters()...)
 	out = append(out, n.keeper.Counters()...)
 	out = append(out, n.members.Counters()...)
 	return append(out, n.transport.Stats()...)
@@ -83,10 +82,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 	for _, g := range n.keeper.Gauges() {
 		fmt.Fprintf(w, "dmalloc_%s %d\n", g.Name, g.Value)
 	}
-	for _, g := range n.runs.gauges() {
-		fmt.Fprintf(w, "dmalloc_%s %d\n", g.Name, g.Value)
-	}
-	for _, g := range n.leaseGauges() {
+	for _, g := range n.services.Gauges() {
 		fmt.Fprintf(w, "dmalloc_%s %d\n", g.Name, g.Value)
 	}
 	one, two := n.keeper.Reads()

@@ -156,27 +156,10 @@ func (id *identity) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeWhole(filepath.Join(dir, identityFile), b); err != nil {
+	if err := powerfs.ReplaceFile(filepath.Join(dir, identityFile), b); err != nil {
 		return fmt.Errorf("keep the identity of node %s in %s: %w", id.Node, dir, err)
 	}
 	return nil
-}
-
-// writeWhole replaces a file at once and durably.
-func writeWhole(path string, b []byte) error {
-	f, err := powerfs.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return message.Errorf(message.InvalidArgument, "cannot write to %s: %v", filepath.Dir(path), err)
-	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = powerfs.Rename(path+".tmp", path)
-	}
-	if err == nil {
-		err = powerfs.Sync(filepath.Dir(path))
-	}
-	return err
 }
 
 // journalFrom is the first version of a cluster whose logs share a journal. Programs that open older ones know none.

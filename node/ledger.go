@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/chain"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/powerfs"
 	"dmalloc/internal/server/store"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -58,7 +59,7 @@ func signingKey(dir, name string) (*chain.Key, error) {
 			return nil, fmt.Errorf("draw a key to sign receipts: %w", err)
 		}
 		b = []byte(hex.EncodeToString(seed) + "\n")
-		err = writeWhole(path, b)
+		err = powerfs.ReplaceFile(path, b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("keep the key that signs receipts: %w", err)

@@ -26,6 +26,7 @@ import (
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/spill"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/stall"
@@ -83,6 +84,7 @@ type Node struct {
 	memory    memory
 	spill     *spill.File // has the companies' pages; nil: memory has
 	stats     *stats
+	services  service.Set
 	pulse     *pulse
 	feeds     *feeds
 	mirrors   *mirrors
@@ -166,8 +168,6 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, stats: newStats(), started: time.Now(), queries: make(chan struct{}, queries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, holds: map[message.CompanyID]longHold{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
-	n.pulse, n.feeds, n.album = newPulse(n), newFeeds(n), newAlbum(n)
-	n.mirrors = &mirrors{n: n, all: map[mirrorOf]*mirroring{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -177,9 +177,6 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openFiles(); err != nil {
 		return nil, err
 	}
-	if n.ledger, err = openLedger(n); err != nil {
-		return nil, err
-	}
 	if err := n.openSpill(); err != nil {
 		return nil, err
 	}
@@ -187,6 +184,9 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.directory.Store(initial)
 	if n.table, err = pagetable.Open(); err != nil {
 		return nil, fmt.Errorf("open the page table: %w", err)
+	}
+	if err := n.openServices(); err != nil {
+		return nil, err
 	}
 	if err := n.openTransport(); err != nil {
 		return nil, err
@@ -201,8 +201,6 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openMembers(n.directory.Load()); err != nil {
 		return nil, err
 	}
-	n.holder, n.lessor, n.lives = newHolder(n), newLessor(n), newLives(n)
-	n.runs, n.lender = newRunner(n), newLender(n)
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
 	n.table.Documents = n.documents
 	n.memory.cached = n.holder
@@ -228,14 +226,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.tasks.Go(func() { n.table.Run(n.ctx) })
 	n.tasks.Go(n.announce)
 	n.tasks.Go(n.watch)
-	n.tasks.Go(n.lessor.run)
-	n.tasks.Go(n.lender.run)
-	n.tasks.Go(n.lives.run)
-	n.tasks.Go(n.holder.run)
-	n.tasks.Go(n.runs.run)
-	n.tasks.Go(n.runs.settleEarlier)
-	n.tasks.Go(n.album.run)
-	n.tasks.Go(n.ledger.run)
+	n.services.Start(n.tasks.Go)
 	return n, nil
 }
 
@@ -478,12 +469,7 @@ func (n *Node) Close() {
 	if n.keeper != nil {
 		_ = n.keeper.Close()
 	}
-	if n.album != nil {
-		_ = n.album.close()
-	}
-	if n.ledger != nil {
-		_ = n.ledger.close()
-	}
+	_ = n.services.Close()
 	if n.transport != nil {
 		_ = n.transport.Close()
 	}

@@ -7,6 +7,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -17,17 +18,7 @@ func (o observer) Applied(id message.CompanyID, a *company.Applied) {
 	if id == 0 {
 		o.n.readDirectory()
 	}
-	o.n.ledger.applied(id, a.Leaves)
-	o.n.lessor.applied(id, a)
-	o.n.lender.applied(id, a)
-	o.n.feeds.applied(id, a)
-	if o.n.open.Load() {
-		o.n.album.cut(id, a.Cuts)
-	} else {
-		for _, c := range a.Cuts { // which a start reads again
-			c.End()
-		}
-	}
+	o.n.services.Applied(id, a)
 	o.n.table.Changed(id, a.Changed, a.Log)
 	if len(a.Leases) > 0 {
 		tokens := make([]uint64, len(a.Leases))
@@ -43,11 +34,9 @@ func (o observer) Restored(id message.CompanyID) {
 		o.n.readDirectory()
 		return
 	}
-	o.n.lessor.restored(id)
-	o.n.feeds.void(id)
+	o.n.services.Restored(id)
 	if r := o.n.host.Replica(id); r != nil {
 		o.n.table.Attach(id, source{r})
-		o.n.ledger.adopt(r)
 	}
 }
 
@@ -102,9 +91,8 @@ func (n *Node) learn(d *message.Directory) {
 				n.learnt.Store(d)
 			}
 			if old == nil || old.Epoch != next.Epoch {
-				n.album.learn(next)
+				n.services.Learn(next)
 				n.hurry()
-				n.pulse.happened()
 			}
 			return
 		}
@@ -235,13 +223,7 @@ func (s source) Leases(from message.Addr, token uint64, n int) (out []message.Le
 	return out
 }
 
-func (s source) view(f func(c *company.Company)) {
-	s.r.View(func(m owner.Machine) {
-		if h, ok := m.(*owner.Heap); ok {
-			f(h.Company)
-		}
-	})
-}
+func (s source) view(f func(c *company.Company)) { service.View(s.r, f) }
 
 func row(x company.Extent) pagetable.Extent {
 	return pagetable.Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks, Acks: x.Acks}

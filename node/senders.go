@@ -76,7 +76,7 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 
 // take is Handle for what came over the network.
 func (n *Node) take(from transport.Role, m *message.Message, reply func(*message.Message)) {
-	if operations[m.Op].do != nil {
+	if operations[m.Op].do != nil || n.services.Handler(m.Op) != nil {
 		if why := n.forbidden(from, m); why != "" {
 			n.stats.refused.Add(1)
 			reply(m.Answer(message.Forbidden, why))

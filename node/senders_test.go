@@ -12,13 +12,18 @@ import (
 
 // An operation that is added needs a row in the table, or a reason here why nobody asks a node for it.
 func TestEveryOperationHasARow(t *testing.T) {
+	n := &Node{cfg: Config{Dir: t.TempDir()}, identity: new(identity)}
+	if err := n.openServices(); err != nil {
+		t.Fatal(err)
+	}
+	defer n.services.Close()
 	unasked := map[message.Op]string{
 		message.OK: "an answer", message.ALIVE: "an answer", message.LEADEROK: "an answer", message.LEADERAGAIN: "an answer",
 		message.TERM: "what a leader writes into its own log", message.EXPIRE: "what a leader writes into its own log",
 		message.PAGEOUT: "what a leader writes into its own log",
 	}
 	for op := message.NONE; op.Valid(); op++ {
-		has := operations[op].do != nil
+		has := operations[op].do != nil || n.services.Handler(op) != nil
 		if why := unasked[op]; has == (why != "") {
 			t.Errorf("%s: a row in the table of operations: %v; known as %q", op, has, why)
 		}

@@ -94,12 +94,8 @@ func (n *Node) watch() {
 		n.moveRegisters()
 		n.planNext()
 		n.evenLeaders()
-		n.snapOnTime()
 		n.takeLead()
-		n.runs.drain()
-		n.pulse.rest()
-		n.feeds.rest()
-		n.mirrors.look()
+		n.services.Tick()
 		if timer.Reset(coalesce.Until(watchEvery)); n.unsettled() {
 			timer.Reset(watchBusy)
 		}

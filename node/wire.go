@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/sys/boottime"
-	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -13,7 +11,6 @@ import (
 // openTransport begins to listen. Requests that come before the owners are open are
 // answered Unavailable: nothing was done.
 func (n *Node) openTransport() (err error) {
-	n.gap = stall.New(new(boottime.Clock).Now)
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
 		Self: n.cfg.ID, Cluster: clusterNumber(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,

@@ -1,0 +1,27 @@
+package powerfs
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"dmalloc/message"
+)
+
+// ReplaceFile replaces the content of a file atomically and durably: it writes and syncs a temporary file, renames it, and
+// syncs the directory.
+func ReplaceFile(path string, b []byte) error {
+	f, err := OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return message.Errorf(message.InvalidArgument, "cannot write to %s: %v", filepath.Dir(path), err)
+	}
+	_, err = f.Write(b)
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err == nil {
+		err = Rename(path+".tmp", path)
+	}
+	if err == nil {
+		err = Sync(filepath.Dir(path))
+	}
+	return err
+}

@@ -1,0 +1,17 @@
+// Package service is the plug-in interface between a node and its features. A feature, such as snapshots or leases, lives
+// in a package of its own, reaches the node only through a [Host], and describes what the node must call as a [Service].
+//
+//	                 Handlers, Applied, Restored, Learn, Tick, Run, Close
+//	node ──▶ Set ───────────────────────────────────────────────────────▶ feature
+//	  ▲                                                                      │
+//	  └───────────────────────────────── Host ◀──────────────────────────────┘
+//
+// There is no registration at init time: node/services.go lists the services, and that order is the order of every hook.
+// What only one feature needs is an argument of its constructor, not a method of Host.
+//
+//	SERVICE1  An operation has at most one handler. NewSet fails otherwise, so the node does not start.
+//	SERVICE2  Hooks run in the order of the list, and Close in the reverse order.
+//	SERVICE3  A Set never changes after NewSet. Looking up a handler or calling a hook takes no lock and allocates nothing.
+//
+// There is no goroutine here. Next: package receipts, a small service.
+package service

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+// host is the node as its services see it. It is an adapter, so that Node need not export these methods.
+type host struct{ n *Node }
+
+func (h host) ID() message.NodeID            { return h.n.cfg.ID }
+func (h host) Dir() string                   { return h.n.cfg.Dir }
+func (h host) Log() *slog.Logger             { return h.n.cfg.Log }
+func (h host) Context() context.Context      { return h.n.ctx }
+func (h host) Directory() *message.Directory { return h.n.directory.Load() }
+func (h host) Heap() *client.Heap            { return h.n.heap }
+func (h host) Go(f func()) bool              { return h.n.spawn(f) }
+
+func (h host) Replica(id message.CompanyID) *owner.Replica {
+	if h.n.host == nil {
+		return nil
+	}
+	return h.n.host.Replica(id)
+}
+
+func (h host) Replicas() []*owner.Replica {
+	if h.n.host == nil {
+		return nil
+	}
+	return h.n.host.Replicas()
+}
+
+func (h host) Redirect(m *message.Message, reply service.Reply) { h.n.elsewhere(m, reply) }
+
+func (h host) Route(m *message.Message, reply service.Reply) *owner.Replica {
+	return h.n.mine(m, reply)
+}
+
+func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
+	if r := h.n.mine(m, reply); r != nil && h.n.sensible(m, reply) && h.n.may(m, reply) {
+		return r
+	}
+	return nil
+}
+
+func (h host) Submit(m *message.Message, reply service.Reply) {
+	switch {
+	case m.Op == message.TABLEADD || m.Op == message.JOBADD:
+		directoryLogged(h.n, m, reply)
+	case m.Op.Logged():
+		logged(h.n, m, reply)
+	default:
+		read(h.n, m, reply)
+	}
+}
+
+func (h host) RejectLate(m *message.Message, since stall.Moment) *message.Message {
+	return h.n.tooLate(m, since)
+}
+
+func (h host) Slow(m *message.Message, reply service.Reply, timeout time.Duration, f func(context.Context) (*message.Message, error)) {
+	h.n.slot(m, reply, timeout, f)
+}
