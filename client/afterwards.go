@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"sync"
-	"time"
 
 	"dmalloc/message"
 )
@@ -26,10 +25,8 @@ type unsent struct {
 	none  chan struct{}
 }
 
-const (
-	mostAfterwards = 16              // are seen to at once; whoever commits one more sees to it before the answer
-	concludeTime   = 2 * time.Second // for which a client sees to one; the home's leader does it later
-)
+// mostAfterwards limits the transactions that are finished in the background. One more is finished before its commit returns.
+const mostAfterwards = 16
 
 func newAfterwards() *afterwards {
 	a := &afterwards{slots: make(chan struct{}, mostAfterwards), left: map[message.Txn]*unsent{}}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/sys/wait"
@@ -127,13 +128,6 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		message.SizeText(size), message.SizeText(most.bytes), most.id, list(most.nodes))
 }
 
-// definite marks an Unavailable after which certainly nothing was changed.
-type definite struct{ error }
-
-func (d definite) Unwrap() error { return d.error }
-
-func isDefinite(err error) bool { _, ok := err.(definite); return ok }
-
 // roomiest picks the company believed to have most room, at least what size takes; ties go to the lowest id.
 func (h *Heap) roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
@@ -181,7 +175,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		r.avoid = time.Now().Add(avoidFor)
 		h.rooms[c] = r
 		h.mu.Unlock()
-		return message.Allocation{}, definite{got.err}
+		return message.Allocation{}, rpc.Definite(got.err)
 	}
 	if got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
 		// The short time ended, the caller's has not: the same request, with its number, goes on.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rtt"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -61,9 +62,6 @@ const (
 	repeatMost   = time.Second // between two copies to a node that gives no answer
 )
 
-// errSilent is an owner that gave no sign of life for as long as one should take.
-var errSilent = errors.New("no sign of life")
-
 // send puts a copy of the request under way to a node.
 func (r *request) send(to message.NodeID, callback bool) *attempt {
 	h, m := r.h, r.m
@@ -86,7 +84,7 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 		m.Final = to
 	}
 	// One that was heard a moment ago, and usually answers soon, need not prove that it lives.
-	if callback || t.at.Sub(h.cfg.Carrier.Heard(to)) > 50*time.Millisecond || h.pace.answer.get(to).mean > h.cfg.Attempt/2 {
+	if callback || t.at.Sub(h.cfg.Carrier.Heard(to)) > 50*time.Millisecond || h.pace.answer.Get(to).Mean() > h.cfg.Attempt/2 {
 		m.Flags |= message.NeedCallback
 		t.callback, r.called = true, true
 	}
@@ -208,7 +206,7 @@ func (r *request) lost(t *attempt, waited time.Duration) bool {
 	if waited >= repeatMost {
 		return true
 	}
-	return !t.alive && time.Since(t.at) >= r.h.pace.answer.get(t.to).patience(r.h.patience(t.to), longestTrip)
+	return !t.alive && time.Since(t.at) >= r.h.pace.answer.Get(t.to).Timeout(r.h.patience(t.to), rtt.Max)
 }
 
 // probe asks a node for a sign of life alone, for the request did not ask for one and may take long. Heard tells
@@ -220,7 +218,7 @@ func (r *request) probe(to message.NodeID) {
 	begin, sign := time.Now(), &r.h.pace.sign
 	r.probes = append(r.probes, r.h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, func(_ *message.Message, err error) {
 		if err == nil {
-			sign.took(to, time.Since(begin))
+			sign.Add(to, time.Since(begin))
 		}
 	}), 0))
 }
@@ -242,7 +240,7 @@ func (r *request) take(ctx context.Context, of *attempt, got arrival) (*message.
 	}
 	if got.alive {
 		if !of.alive {
-			h.pace.sign.took(to, took)
+			h.pace.sign.Add(to, took)
 		}
 		of.alive, r.alive = true, true
 		delete(r.silent, to)
@@ -259,12 +257,12 @@ func (r *request) take(ctx context.Context, of *attempt, got arrival) (*message.
 	a, next := r.judge(ctx, of, got.m)
 	switch {
 	case a != nil:
-		h.pace.answer.took(to, took)
-		if s := h.pace.sign.get(to); s.known && took < s.mean { // the way cannot have taken longer
-			h.pace.sign.took(to, took)
+		h.pace.answer.Add(to, took)
+		if took < h.pace.sign.Get(to).Mean() { // the way cannot have taken longer
+			h.pace.sign.Add(to, took)
 		}
 	case got.m.Status == message.NotLeader && !of.alive: // said at once
-		h.pace.sign.took(to, took)
+		h.pace.sign.Add(to, took)
 	}
 	return a, next
 }
@@ -289,7 +287,7 @@ func (r *request) silence(n message.NodeID, err error) {
 		r.silent = map[message.NodeID]bool{}
 	}
 	r.silent[n], r.last = true, err
-	r.h.leaders.forget(r.company, n)
+	r.h.leaders.Forget(r.company, n)
 	r.note("node %s: %v", n, err)
 }
 
@@ -307,7 +305,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		}
 		r.refused, r.last, r.standing = a.Status, a.Err(), decodeLeases(a.Data)
 		if r.only == message.NoNode {
-			r.h.leaders.learn(r.company, of.to, a.Term)
+			r.h.leaders.Learn(r.company, of.to, a.Term)
 		}
 		return nil, message.NoNode
 	case message.NotLeader:
@@ -316,7 +314,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 			return nil, message.NoNode
 		}
 		if a.Final != message.NoNode && !r.silent[a.Final] {
-			r.h.leaders.learn(r.company, a.Final, a.Term)
+			r.h.leaders.Learn(r.company, a.Final, a.Term)
 			return nil, a.Final
 		}
 		return nil, message.NoNode
@@ -353,7 +351,18 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		return nil, message.NoNode
 	}
 	if !r.near && r.only == message.NoNode { // an owner that reads need not lead, nor does a holder
-		r.h.leaders.learn(r.company, of.to, a.Term)
+		r.h.leaders.Learn(r.company, of.to, a.Term)
 	}
 	return a, message.NoNode
+}
+
+// pace is what a client has learned of the ways to the nodes.
+type pace struct {
+	sign   rtt.Table // from a request to the first sign of life: the way there and back
+	answer rtt.Table // from a request of a company to its answer: that, and what the leader does for it
+}
+
+// patience is how long a node may give no sign of life.
+func (h *Heap) patience(n message.NodeID) time.Duration {
+	return h.pace.sign.Get(n).Timeout(h.cfg.Attempt, rtt.Max)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -18,15 +19,13 @@ type ForNodes struct{ h *Heap }
 // Change has the directory log a change: op is BOOT, RETIRE, REPLACE or another operation on the directory, and v its
 // description, which is sent as JSON.
 func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
-	m := message.New(op)
-	m.Data = message.JSON(v)
-	return f.h.directly(ctx, m)
+	return rpc.Change(ctx, caller{f.h}, op, v)
 }
 
 // directly has the directory do a message.
 func (h *Heap) directly(ctx context.Context, m *message.Message) error {
-	if h.commits.is(m) {
-		return h.commits.send(ctx, h, m)
+	if h.commits.Matches(m) {
+		return h.commits.Send(ctx, caller{h}, m)
 	}
 	a, err := h.do(ctx, 0, m)
 	if err == nil {
@@ -87,10 +86,7 @@ func (h *Heap) ofNode(ctx context.Context, op message.Op, n message.NodeID) erro
 
 // Knows says whether a node has a directory at least as new as d.
 func (f ForNodes) Knows(ctx context.Context, n message.NodeID, d *message.Directory) bool {
-	m := message.New(message.DIRECTORY)
-	m.Epoch = d.Epoch
-	a, err := f.h.call(ctx, n, m, statusWait)
-	return err == nil && a.Status == message.Done && a.Epoch >= d.Epoch
+	return rpc.Knows(ctx, caller{f.h}, n, d)
 }
 
 // RegistersMoved tells the directory that the registers have moved as the change of an epoch asked for.

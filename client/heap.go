@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -119,10 +120,10 @@ type Heap struct {
 	notice func(string)
 
 	seqs    sequence
-	steps   *steps       // of the one transaction that it is for; nil: of any
-	key     *requestKey  // of a Heap from Idempotent; nil otherwise
-	commits *commitPoint // of the Heap that decideOnce gives to a change; nil otherwise
-	parent  *Heap        // the long-lived Heap that this one was derived from; nil if this is one
+	steps   *steps                   // of the one transaction that it is for; nil: of any
+	key     *requestKey              // of a Heap from Idempotent; nil otherwise
+	commits *idempotency.CommitPoint // of the Heap that decideOnce gives to a change; nil otherwise
+	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	regs    *quorums
 	pace    *pace
 	leaders *leaders

@@ -116,7 +116,7 @@ func (r *request) judgeHolder(l held, a *message.Message) *message.Message {
 	case message.NotLeader, message.Stale, message.Fenced: // it has no such lease, or not any more
 		r.h.leases.forget(l)
 		if a.Status == message.NotLeader && a.Final != message.NoNode {
-			r.h.leaders.learn(r.company, a.Final, a.Term)
+			r.h.leaders.Learn(r.company, a.Final, a.Term)
 		}
 		turn()
 	case message.Busy, message.Unavailable, message.Unsupported, message.Leased:

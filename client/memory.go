@@ -11,14 +11,6 @@ import (
 	"dmalloc/message"
 )
 
-func decodeDirectory(data []byte) (*message.Directory, error) {
-	d := new(message.Directory)
-	if err := json.Unmarshal(data, d); err != nil {
-		return nil, fmt.Errorf("read the directory: %w", err)
-	}
-	return d, nil
-}
-
 // locate finds where the bytes at an address lie, by the cached block lists of spanning allocations.
 func (h *Heap) locate(a message.Addr) (span.Place, error) {
 	if h.spanned.Load() { // few have any, and who has none takes no lock

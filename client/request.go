@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sort"
-	"strings"
 	"sync"
 	"time"
 
@@ -198,8 +197,8 @@ func (r *request) leader() (message.NodeID, bool) {
 	if r.near || r.only != message.NoNode {
 		return message.NoNode, false
 	}
-	l, ok := r.h.leaders.get(r.company)
-	return l.node, ok && !r.silent[l.node]
+	l, ok := r.h.leaders.Get(r.company)
+	return l.Node, ok && !r.silent[l.Node]
 }
 
 // close forgets what is still under way, and keeps the request for another message if it may. Nobody uses it then.
@@ -268,8 +267,8 @@ func (r *request) candidates() []message.NodeID {
 	if r.near {
 		add(h.cfg.Home)
 	}
-	if l, ok := h.leaders.get(r.company); ok {
-		add(l.node)
+	if l, ok := h.leaders.Get(r.company); ok {
+		add(l.Node)
 	}
 	for _, o := range c.Owners {
 		add(o.Node)
@@ -326,14 +325,6 @@ func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) 
 func (h *Heap) normal() time.Duration {
 	s := h.directory().Settings
 	return max(time.Second, 3*time.Duration(s.Election*s.Tick)*time.Millisecond)
-}
-
-func list(nodes []message.NodeID) string {
-	words := make([]string, len(nodes))
-	for i, n := range nodes {
-		words[i] = n.String()
-	}
-	return strings.Join(words, ",")
 }
 
 func (r *request) event(m *message.Message) {

@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	dice "math/rand/v2"
@@ -82,12 +81,6 @@ func (s *steps) look(c message.CompanyID, a *message.Message) {
 	if s != nil {
 		s.hear(c, message.LOOK, a)
 	}
-}
-
-// newID draws the name of a client.
-func newID() (id message.ClientID) {
-	_, _ = rand.Read(id[:]) // it never fails
-	return id
 }
 
 // once commits a transaction once, however often it is requested with the same id. build says what it checks and changes; it may

@@ -24,20 +24,6 @@ func (h *Heap) window(ctx context.Context, a message.Addr) (message.CompanyID, e
 	return c, nil
 }
 
-// newest takes in the newest directory that any node has.
-func (h *Heap) newest(ctx context.Context) {
-	var best *message.Directory
-	h.everyone(ctx, message.DIRECTORY, func(_ message.NodeID, a *message.Message) {
-		if len(a.Data) == 0 {
-			return
-		}
-		if d, err := decodeDirectory(a.Data); err == nil && (best == nil || d.Epoch > best.Epoch) {
-			best = d
-		}
-	})
-	h.setDirectory(best)
-}
-
 // find is locate, but asks for companies that are not known.
 func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
 	p, err := h.locate(a)

@@ -1,4 +1,4 @@
-package client
+package rtt
 
 import (
 	"testing"
@@ -32,40 +32,40 @@ func TestTrip(t *testing.T) {
 		"there is a ceiling":            {many(3, 1500*ms), 2 * time.Second, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var x trip
+			var x Estimate
 			for _, d := range c.took {
-				x = x.after(d)
+				x = x.Add(d)
 			}
-			if got := x.patience(120*ms, longestTrip); got < c.least || got > c.most {
+			if got := x.Timeout(120*ms, Max); got < c.least || got > c.most {
 				t.Errorf("%+v: patience %v, want %v to %v", x, got, c.least, c.most)
 			}
 		})
 	}
-	if got := (trip{}).patience(3*time.Second, longestTrip); got != 3*time.Second {
+	if got := (Estimate{}).Timeout(3*time.Second, Max); got != 3*time.Second {
 		t.Errorf("a floor above the ceiling came to %v", got)
 	}
 }
 
 func TestTripsForgetWhatIsNoTrip(t *testing.T) {
-	var all trips
-	all.took(1, 40*time.Millisecond)
-	all.took(1, 5*time.Second)
-	if got := all.get(1); got.mean != 40*time.Millisecond {
+	var all Table
+	all.Add(1, 40*time.Millisecond)
+	all.Add(1, 5*time.Second)
+	if got := all.Get(1); got.mean != 40*time.Millisecond {
 		t.Errorf("%+v after a freeze", got)
 	}
-	if all.get(2).known {
+	if all.Get(2).known {
 		t.Error("a node never asked is known")
 	}
-	all.took(message.NoNode, time.Millisecond)
-	if all.get(message.NoNode).known {
+	all.Add(message.NoNode, time.Millisecond)
+	if all.Get(message.NoNode).known {
 		t.Error("what is no node is known")
 	}
 }
 
-// What is kept of a trip in one word is all of it, at its least and at its most.
+// What is kept of a Estimate in one word is all of it, at its least and at its most.
 func TestTripIsOneWord(t *testing.T) {
-	for _, x := range []trip{{}, {known: true}, {1, 0, true}, {0, 1, true}, {longestTrip, longestTrip, true}, {longestTrip, 0, true}} {
-		if got := tripOf(x.word()); got != x {
+	for _, x := range []Estimate{{}, {known: true}, {1, 0, true}, {0, 1, true}, {Max, Max, true}, {Max, 0, true}} {
+		if got := unpack(x.pack()); got != x {
 			t.Errorf("%+v became %+v", x, got)
 		}
 	}

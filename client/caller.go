@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/message"
+)
+
+// caller is a Heap as the feature packages see it. It implements rpc.Caller and idempotency.Caller here, and each feature's own
+// interface in that feature's feature_*.go. It is a separate type so that these methods are not part of Heap's API, and a single
+// pointer so that converting it to an interface does not allocate.
+type caller struct{ h *Heap }
+
+func (c caller) Do(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	return c.h.do(ctx, company, m)
+}
+
+func (c caller) Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+	return c.h.call(ctx, n, m, wait)
+}
+
+func (c caller) DoNumbered(ctx context.Context, m *message.Message) (*message.Message, error) {
+	return c.h.again(ctx, 0, m)
+}
+
+func (c caller) Commit(ctx context.Context, m *message.Message) error    { return c.h.directly(ctx, m) }
+func (c caller) Directory() *message.Directory                           { return c.h.directory() }
+func (c caller) SetDirectory(d *message.Directory)                       { c.h.setDirectory(d) }
+func (c caller) Decided(ctx context.Context) (*message.Directory, error) { return c.h.decided(ctx) }
+func (c caller) Refresh(ctx context.Context)                             { c.h.refresh(ctx) }
+func (c caller) Home() message.NodeID                                    { return c.h.Home() }
+func (c caller) WithoutKey() idempotency.Caller                          { return caller{c.h.unkeyed()} }
+func (c caller) WithKey(id message.ClientID) idempotency.Caller          { return caller{c.h.Idempotent(id)} }
+
+func (c caller) Key() *idempotency.Key {
+	if c.h.key == nil {
+		return nil
+	}
+	return &c.h.key.Key
+}
+
+func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
+	h := c.h.derive(idempotency.NewID(), false)
+	h.commits = p
+	return caller{h}
+}

@@ -1,0 +1,89 @@
+package idempotency
+
+import (
+	"context"
+	"math/rand/v2"
+
+	"dmalloc/message"
+)
+
+// Labels of the two steps of Decide.
+const (
+	commitLabel = "commit"
+	ResultLabel = "result"
+)
+
+// CommitPoint sends the one directory message of a change that carries the request's key.
+type CommitPoint struct {
+	op      message.Op
+	client  message.ClientID
+	attempt uint64 // random; the answer has that of the attempt that was applied
+}
+
+// Matches says whether m commits the change. A RESTORE with value 1 only cancels earlier plans.
+func (p *CommitPoint) Matches(m *message.Message) bool {
+	return p != nil && m.Op == p.op && (m.Op != message.RESTORE || m.Value == 0)
+}
+
+// Send fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.
+func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) error {
+	m.Client, m.Seq, m.Low, m.Token = p.client, 1, 1, p.attempt
+	a, err := c.DoNumbered(ctx, m)
+	switch {
+	case err != nil:
+		return err
+	case a.Status == message.Done && a.Token != p.attempt:
+		return message.Errorf(message.Aborted, "another attempt with the same key has made this change")
+	}
+	return a.Err()
+}
+
+// Decide runs a change whose commit point is one directory message of op, sent with Caller.Commit. Under a key, all
+// attempts have one outcome: a refusal by run's own checks competes for the same answer slot as the commit message.
+//
+// If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
+// message that was applied.
+func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C) (T, error), resume func(C, []byte) (T, error)) (v T, err error) {
+	if keyed, err := confirmCanPin(ctx, c); err != nil {
+		return v, err
+	} else if !keyed {
+		return run(Unkeyed(c)) // a change inside another change is not that one's commit point
+	}
+	c = Subkey(c, "change")
+	if v, found, err := Recall[T](ctx, c, ResultLabel); found || err != nil {
+		return v, err
+	}
+	return Pin(ctx, c, ResultLabel, func() (v T, err error) {
+		first, err := Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
+		if err != nil {
+			return v, err
+		}
+		if first == nil {
+			attempt := c.WithCommitPoint(&CommitPoint{op, c.Key().stepID(commitLabel), rand.Uint64() | 1}).(C)
+			if v, err = run(attempt); err == nil || ctx.Err() != nil && !IsFinal(err) {
+				return v, err
+			}
+			failed := err
+			if IsFinal(failed) {
+				first, err = Record(ctx, c, commitLabel, message.RecordRefusal, nil, failed)
+			} else { // a concurrent attempt may be the cause: its restore, for example, replaces the companies
+				first, _ = Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
+			}
+			if first == nil {
+				return v, err
+			}
+		}
+		if err := first.Err(); err != nil {
+			return v, err
+		}
+		return resume(Unkeyed(c), first.Data)
+	})
+}
+
+// Once is Decide for a change that has no result and is complete at its commit point.
+func Once[C Caller](ctx context.Context, c C, op message.Op, run func(C) error) error {
+	_, err := Decide(ctx, c, op,
+		func(c C) (struct{}, error) { return struct{}{}, run(c) },
+		func(C, []byte) (struct{}, error) { return struct{}{}, nil })
+	return err
+}

@@ -1,0 +1,18 @@
+// Package idempotency implements idempotency keys for requests that consist of several messages.
+//
+// Companies and the directory deduplicate single messages by client ID and request number. A keyed request consists of several
+// messages and lookups, so a retry gets the first outcome only if it takes the same path. Three rules ensure that:
+//
+//   - What a request looks up before its commit point (a name, a table, a snapshot ID) is pinned: the directory stores the
+//     first result under the key, and retries use that one ([Pin], [PinLookup]). The directory refuses them once the company
+//     that a pinned address or table uses has been restored or recovered.
+//   - After a remembered refusal, only the refusal decides whether another message is sent. A fresh read never does.
+//   - Steps that must run again in each attempt, such as holding companies for a snapshot, are sent without the key ([Unkeyed]).
+//
+// [Decide] runs a change whose commit point is one message to the directory.
+//
+// Each step has a client ID of its own, derived from the key and a label. Clusters store these IDs, so the derivation, the
+// labels and the order of the calls of [Subkey] must not change.
+//
+// The functions that hand out a derived Caller are generic in its type, so a feature gets back its own interface.
+package idempotency

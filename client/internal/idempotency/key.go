@@ -1,0 +1,86 @@
+package idempotency
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// Caller is an [rpc.Caller] that may work under an idempotency key. The Callers that it derives must have its own dynamic type.
+type Caller interface {
+	rpc.Caller
+	// Key returns the request's key, or nil if it has none.
+	Key() *Key
+	// DoNumbered is Do for a message to the directory that already has its client ID and request number.
+	DoNumbered(ctx context.Context, m *message.Message) (*message.Message, error)
+	// WithoutKey returns the long-lived Caller that this one was derived from, or this one.
+	WithoutKey() Caller
+	// WithKey derives a Caller whose key and client ID are id.
+	WithKey(id message.ClientID) Caller
+	// WithCommitPoint derives a Caller without a key and with a random client ID, whose Commit uses p.
+	WithCommitPoint(p *CommitPoint) Caller
+}
+
+// Key is the state that all Callers of one keyed request share.
+type Key struct {
+	ID     message.ClientID
+	Tables sync.Map // pinned table definitions by name, each a *message.Directory with at most that table
+
+	stage atomic.Uint64 // counts the calls of Subkey, so that several changes under one key do not share their pins
+}
+
+// stepID derives the client ID for one step of the request.
+func (k *Key) stepID(label string) message.ClientID {
+	sum := sha256.Sum256(append(binary.LittleEndian.AppendUint64(k.ID[:], k.stage.Load()), label...))
+	return message.ClientID(sum[:len(k.ID)])
+}
+
+// NewID returns a random client ID.
+func NewID() (id message.ClientID) {
+	_, _ = rand.Read(id[:]) // it never fails
+	return id
+}
+
+// Unkeyed returns the Caller for steps that must run again in each attempt.
+func Unkeyed[C Caller](c C) C { return c.WithoutKey().(C) }
+
+// Subkey returns a keyed Caller whose messages are numbered independently of the request's other steps. Without a key it
+// returns c.
+func Subkey[C Caller](c C, label string) C {
+	k := c.Key()
+	if k == nil {
+		return c
+	}
+	k.stage.Add(1)
+	k.Tables.Clear()
+	return c.WithKey(k.stepID(label)).(C)
+}
+
+// CanPin reports whether the request has a key, and the cluster's format lets the directory store its lookups.
+func CanPin(c Caller) bool { return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil }
+
+// confirmCanPin is CanPin for a change that relies on the answer, so it does not trust a cached directory of an older format.
+func confirmCanPin(ctx context.Context, c Caller) (bool, error) {
+	if c.Key() == nil || CanPin(c) {
+		return c.Key() != nil, nil
+	}
+	_, err := c.Decided(ctx)
+	return CanPin(c), err
+}
+
+// IsFinal reports whether err is nil or a final refusal. After other errors the same request may still succeed.
+func IsFinal(err error) bool {
+	switch message.CodeOf(err) {
+	case message.Timeout, message.Unavailable, message.Canceled, message.Busy, message.Stale, message.Retry, message.NotLeader,
+		message.Leased, message.Fenced, message.Internal, message.Corrupt:
+		return false
+	}
+	return true
+}

@@ -1,0 +1,79 @@
+package idempotency
+
+import (
+	"context"
+	"encoding/json"
+
+	"dmalloc/message"
+)
+
+func newRecord(c Caller, label string, step uint64, data []byte) *message.Message {
+	m := message.New(message.RECORD)
+	m.Client, m.Seq, m.Low, m.Value, m.Data = c.Key().stepID(label), 1, 1, step, data
+	return m
+}
+
+// Record sends a RECORD for one step of the request. It returns the stored answer, which may be a refusal, or nil if a query
+// found none.
+func Record(ctx context.Context, c Caller, label string, step uint64, data []byte, refusal error) (*message.Message, error) {
+	m := newRecord(c, label, step, data)
+	if refusal != nil {
+		a := m.Fail(refusal)
+		m.Value, m.Size, m.Data = message.RecordRefusal, uint64(a.Status), []byte(a.Text)
+	}
+	a, err := c.DoNumbered(ctx, m)
+	if err != nil || a.Status == message.Done && a.Length == 1 {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Recall returns the result that was pinned under a label, if there is one.
+func Recall[T any](ctx context.Context, c Caller, label string) (v T, found bool, err error) {
+	a, err := Record(ctx, c, label, message.RecordQuery, nil, nil)
+	if a == nil {
+		return v, false, err
+	}
+	v, err = decodePinned[T](a)
+	return v, true, err
+}
+
+func decodePinned[T any](a *message.Message) (v T, err error) {
+	if err = a.Err(); err == nil {
+		err = json.Unmarshal(a.Data, &v)
+	}
+	return v, err
+}
+
+// Pin calls f, and returns the first outcome that f had in any attempt at this request. Without a key it just calls f.
+func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)) (T, error) {
+	v, err := f()
+	if !CanPin(c) || !IsFinal(err) {
+		return v, err
+	}
+	data := message.JSON(v)
+	if len(data) > message.MaxData {
+		return v, message.Errorf(message.InvalidArgument, "a result of %s is too large to be remembered under a key", message.SizeText(uint64(len(data))))
+	}
+	a, err := Record(ctx, c, label, message.RecordResult, data, err)
+	if err != nil {
+		return v, err
+	}
+	return decodePinned[T](a)
+}
+
+// PinLookup is [Pin] for a lookup in the heap. f also returns the company that it has found something in, from a directory that
+// was read before the company answered. That is nil for a snapshot, which cannot change.
+func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, *message.Company, error)) (T, error) {
+	v, company, err := f()
+	if err != nil || company == nil || !CanPin(c) {
+		return Pin(ctx, c, label, func() (T, error) { return v, err })
+	}
+	m := newRecord(c, label, message.RecordLookup, message.JSON(v))
+	m.Size, m.Length = uint64(company.ID), company.Generation
+	a, err := c.DoNumbered(ctx, m)
+	if err != nil {
+		return v, err
+	}
+	return decodePinned[T](a)
+}

@@ -1,0 +1,43 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// ErrSilent means that a node did not respond in time.
+var ErrSilent = errors.New("no sign of life")
+
+// AllowMoreTime is the advice that ends the text of a timeout.
+const AllowMoreTime = "allow more time with `set timeout` in the shell, `?timeout=` over HTTP, or the context's deadline in Go"
+
+// Expired returns the error for a caller whose context ended while nothing suggested a failure of the cluster. while says what
+// was happening, and known what is known about the outcome.
+func Expired(ctx context.Context, while, known string) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return message.Errorf(message.Canceled, "canceled; %s", known)
+	}
+	return message.Errorf(message.Timeout, "timed out while %s; %s; %s", while, known, AllowMoreTime)
+}
+
+type definite struct{ error }
+
+func (d definite) Unwrap() error { return d.error }
+
+// Definite marks an Unavailable error after which certainly nothing was changed.
+func Definite(err error) error { return definite{err} }
+
+// IsDefinite reports whether err itself, not an error that it wraps, comes from [Definite].
+func IsDefinite(err error) bool { _, ok := err.(definite); return ok }
+
+// NodeList formats node IDs for an error text, as in "0,1,2".
+func NodeList(nodes []message.NodeID) string {
+	words := make([]string, len(nodes))
+	for i, n := range nodes {
+		words[i] = n.String()
+	}
+	return strings.Join(words, ",")
+}
