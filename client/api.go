@@ -1,8 +1,7 @@
 package client
 
 import (
-	"time"
-
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/registers"
 	"dmalloc/message"
 )
@@ -74,8 +73,4 @@ type (
 )
 
 // Event is what SetTrace shows: one message of a call, or a remark.
-type Event struct {
-	After   time.Duration // since the call began
-	Message *message.Message
-	Note    string // if Message is nil, such as "node 2: no sign of life"
-}
+type Event = rpc.Event
