@@ -81,16 +81,8 @@ func directoryLogged(n *Node, m *message.Message, reply func(*message.Message)) 
 }
 
 func read(n *Node, m *message.Message, reply func(*message.Message)) {
-	r := n.mine(m, reply)
-	switch {
-	case r == nil:
-	case m.Op == message.LEASES:
-		r.Read(m, func(a *message.Message) {
-			n.lessor.withLeft(a, leasesOf(a))
-			reply(a)
-		})
-	default:
-		n.lessor.do(r, m, reply)
+	if r := n.mine(m, reply); r != nil {
+		n.lessor.Do(r, m, reply)
 	}
 }
 
@@ -157,7 +149,7 @@ func (n *Node) Status() message.NodeStatus {
 	if n.cfg.HTTP != nil {
 		s.HTTP = n.cfg.HTTP.Addr().String()
 	}
-	s.CaughtUp, s.Cache = n.missing() == nil, n.holder.status()
+	s.CaughtUp, s.Cache = n.missing() == nil, n.holder.Status()
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = diskSpace(n.cfg.Dir)
 	s.Detector, s.Jobs = n.beliefs(), n.jobs.Running()

@@ -72,6 +72,8 @@ type Config struct {
 
 // Node is one running node.
 type Node struct {
+	leasing
+
 	cfg       Config
 	lock      *flock.Flock
 	identity  *identity
@@ -96,10 +98,6 @@ type Node struct {
 	jobs      *job.Runner
 	modules   modules
 	halted    halted // jobs
-	holder    *holder
-	runs      *runner
-	lessor    *lessor
-	lender    *lender
 	lives     *lives
 	gap       *stall.Watch
 	album     *album
@@ -145,10 +143,9 @@ type Node struct {
 	newsMu sync.Mutex    // one at a time tells transport and failure detector who is where
 	peers  map[message.NodeID]transport.Peer
 	ids    []message.NodeID
-	master master                         // whether this node leads by a user's wish
-	even   even                           // only watch uses it, but for its flags
-	holds  map[message.CompanyID]longHold // of companies that are led here. Only watch uses it
-	prefer map[message.CompanyID]bool     // led here; whoever is the first owner shall lead. Only watch uses it
+	master master                     // whether this node leads by a user's wish
+	even   even                       // only watch uses it, but for its flags
+	prefer map[message.CompanyID]bool // led here; whoever is the first owner shall lead. Only watch uses it
 
 	taskMu sync.Mutex // guards closed against a task that starts
 	closed bool
@@ -167,7 +164,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.Settings.Runs = 0 // what a node hands out by itself, no owner has acknowledged
 	}
 	n := &Node{cfg: cfg, stats: newStats(), started: time.Now(), queries: make(chan struct{}, queries),
-		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, holds: map[message.CompanyID]longHold{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
+		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -434,8 +431,8 @@ func (n *Node) Close() {
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
 		var last sync.WaitGroup
 		last.Go(func() { n.lives.close(n.ctx) }) // first of all: the other owners may be about to go
-		last.Go(func() { n.runs.leave(ctx) })
-		n.holder.close(ctx)
+		last.Go(func() { n.runs.EndSession(ctx) })
+		n.holder.ReleaseAll(ctx)
 		last.Wait()
 		cancel()
 	}
@@ -458,7 +455,7 @@ func (n *Node) Close() {
 		}
 	}
 	if n.runs != nil {
-		n.runs.close()
+		n.runs.Close()
 	}
 	if n.members != nil {
 		n.members.Close()

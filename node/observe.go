@@ -102,10 +102,10 @@ func (n *Node) learn(d *message.Directory) {
 // outgrow ends what this node holds of companies that have begun anew.
 func (n *Node) outgrow(d *message.Directory) {
 	if n.holder != nil {
-		n.holder.outgrow(d)
+		n.holder.DropStale(d)
 	}
 	if n.runs != nil {
-		n.runs.outgrow(d)
+		n.runs.DropStale(d)
 	}
 }
 

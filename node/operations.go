@@ -24,10 +24,10 @@ func init() {
 		// Bytes and allocations of the heap.
 		message.MALLOC: {anybody, allocate},
 		message.FREE:   {anybody, endingNames(logged)},
-		message.WRITE:  {anybody, write},
-		message.CAS:    {anybody, write},
-		message.ADD:    {anybody, write},
-		message.READ:   {anybody, readBytes},
+		message.WRITE:  {anybody, nil},
+		message.CAS:    {anybody, nil},
+		message.ADD:    {anybody, nil},
+		message.READ:   {anybody, nil},
 		message.DUMP:   {anybody, read},
 		message.TABLE:  {anybody, read},
 
@@ -65,13 +65,13 @@ func init() {
 		message.LEAVES: {anybody, answerLeaves},
 
 		// Leases and runs. What their holder asks of a leader is a node's: see byHolder.
-		message.LEASE:   {anybody, takeLease},
-		message.RELEASE: {anybody, giveLease},
-		message.SYNC:    {anybody, syncLeases},
-		message.LEASES:  {anybody, read},
-		message.REVOKE:  {nodesOnly, revokeLease},
-		message.TAKE:    {anybody, takeAside},
-		message.TELL:    {anybody, tellRuns},
+		message.LEASE:   {anybody, nil},
+		message.RELEASE: {anybody, nil},
+		message.SYNC:    {anybody, nil},
+		message.LEASES:  {anybody, nil},
+		message.REVOKE:  {nodesOnly, nil},
+		message.TAKE:    {anybody, nil},
+		message.TELL:    {anybody, nil},
 		message.RUN:     {nodesOnly, logged},
 		message.CLAIM:   {nodesOnly, logged},
 		message.SETTLE:  {nodesOnly, logged},
@@ -79,7 +79,7 @@ func init() {
 		// Mapped allocations. The steps of members are theirs alone: see sendersOf.
 		message.MAP:   {anybody, logged},
 		message.MAPS:  {anybody, read},
-		message.RENEW: {joinerOrNode, renewMapping},
+		message.RENEW: {joinerOrNode, nil},
 		message.MAPD:  {anybody, askMapd},
 
 		// Snapshots.

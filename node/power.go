@@ -1,11 +1,7 @@
 package node
 
 import (
-	"errors"
-	"io/fs"
-	"math"
 	"math/rand/v2"
-	"os"
 	"time"
 
 	"dmalloc/internal/server/powerfs"
@@ -23,11 +19,6 @@ func WatchPower(dir string) (fail func() error) {
 			return err
 		}
 		// Run files are never synced. After a real power failure the new boot id makes them unreadable; emptying them does the same.
-		for _, session := range runFiles(dir, math.MaxUint64) {
-			if err := os.Truncate(runFilePath(dir, session), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-		}
-		return nil
+		return truncateRunFiles(dir)
 	}
 }

@@ -27,7 +27,7 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 		seq++
 		m.Client, m.Seq, m.Low = message.ClientID{9}, seq, seq
 		if op == message.WRITE {
-			m.Flags, m.Value = message.WriteBack, n.holder.session
+			m.Flags, m.Value = message.WriteBack, n.session()
 		}
 		got := make(chan *message.Message, 1)
 		n.Handle(m, func(a *message.Message) { got <- a })
@@ -58,8 +58,8 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 				t.Errorf("%s at %s of %d, leased %v: %s, want %s", c.op, c.at, c.size, leased, got, c.want)
 			}
 		}
-		if after := n.host.Replica(1).Status().Applied; after != before || n.stats.refused.Load() != refused+6 || n.holder.cache.Stats().Dirty != 0 {
-			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.stats.refused.Load()-refused, n.holder.cache.Stats().Dirty)
+		if after := n.host.Replica(1).Status().Applied; after != before || n.stats.refused.Load() != refused+6 || n.holder.Status().Dirty != 0 {
+			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.stats.refused.Load()-refused, n.holder.Status().Dirty)
 		}
 	}
 }

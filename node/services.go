@@ -16,14 +16,11 @@ func (n *Node) openServices() (err error) {
 	}
 	n.gap = stall.New(new(boottime.Clock).Now) // after the last slow step, which would count as a stall
 
-	n.lessor, n.lender = newLessor(n), newLender(n)
+	n.openLeasing()
 
 	n.feeds, n.lives, n.mirrors = newFeeds(n), newLives(n), &mirrors{n: n, all: map[mirrorOf]*mirroring{}}
 
 	n.album = newAlbum(n)
-
-	n.holder = newHolder(n)
-	n.runs = newRunner(n)
 
 	n.pulse = newPulse(n)
 
@@ -36,8 +33,8 @@ func (n *Node) openServices() (err error) {
 				}
 			}},
 
-		service.Service{Name: "lessor", Run: n.lessor.run, Applied: n.lessor.applied, Restored: n.lessor.restored},
-		service.Service{Name: "mappings", Run: n.lender.run, Applied: n.lender.applied},
+		n.lessor.Service(),
+		n.lessor.MappingService(),
 
 		service.Service{Name: "documents", Run: n.lives.run, Applied: n.feeds.applied, Restored: n.feeds.void,
 			Tick: func() { n.feeds.rest(); n.mirrors.look() }},
@@ -53,9 +50,9 @@ func (n *Node) openServices() (err error) {
 				}
 			}},
 
-		service.Service{Name: "holder", Run: n.holder.run, Counters: n.leaseCounters, Gauges: n.leaseGauges},
-		service.Service{Name: "runs", Run: n.runs.run, Tick: n.runs.drain, Counters: n.runs.counters, Gauges: n.runs.gauges},
-		service.Service{Name: "earlier runs", Run: n.runs.settleEarlier},
+		n.holder.Service(),
+		n.runs.Service(),
+		n.runs.RecoveryService(),
 
 		service.Service{Name: "pulse", Tick: n.pulse.rest, Learn: func(*message.Directory) { n.pulse.happened() }},
 	)

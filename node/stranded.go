@@ -41,7 +41,7 @@ func (n *Node) settleStranded(r *owner.Replica, seen map[session]time.Time) map[
 		}
 		m := message.New(message.SETTLE)
 		m.Company, m.Final, m.Value, m.Source = r.ID, s.node, s.session, n.cfg.ID
-		n.lessor.do(r, m, func(*message.Message) {}) // what it did not do is asked again at the next tick
+		n.lessor.Do(r, m, func(*message.Message) {}) // what it did not do is asked again at the next tick
 	}
 	return next
 }

@@ -113,7 +113,7 @@ func (n *Node) watch() {
 			if !n.current(r) {
 				continue
 			}
-			n.giveUp(r)
+			n.lessor.EndAbandonedHold(r)
 			if sealed {
 				n.mend(r, tick%lookEvery == 0)
 			}
