@@ -1,11 +1,9 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
@@ -28,16 +27,6 @@ func must[T any](t testing.TB) func(T, error) T {
 	}
 }
 
-// textAt is what a string's place in the heap has.
-func textAt(ctx context.Context, t *testing.T, heap *client.Heap, a message.Addr, n int) string {
-	t.Helper()
-	b := make([]byte, n)
-	if err := heap.ReadAt(ctx, b, a); err != nil {
-		t.Fatalf("read %s: %v", a, err)
-	}
-	return string(b)
-}
-
 // Q4: a restore brings back the whole heap, and what it undoes is in the snapshot that it made, while others write.
 func TestRestore(t *testing.T) {
 	t.Parallel()
@@ -45,7 +34,7 @@ func TestRestore(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	heap := h.any().heap
-	words := newCounters(ctx, t, h)
+	words := fixture.NewCounters(ctx, t, h.any().heap)
 	old := must[message.Allocation](t)(heap.Malloc(ctx, 100))
 	if _, err := heap.WriteAt(ctx, []byte("before"), old.Address); err != nil {
 		t.Fatal(err)
@@ -80,7 +69,7 @@ func TestRestore(t *testing.T) {
 	t.Logf("writers waited %d ms", r.WaitedUS/1000)
 
 	for id, n := range h.nodes {
-		if got := textAt(ctx, t, n.heap, old.Address, 6); got != "before" {
+		if got := fixture.TextAt(ctx, t, n.heap, old.Address, 6); got != "before" {
 			t.Errorf("node %s reads %q", id, got)
 		}
 		if _, err := n.heap.Lookup(ctx, young.Address); message.CodeOf(err) != message.NotAllocated {
@@ -100,7 +89,7 @@ func TestRestore(t *testing.T) {
 	if _, err := heap.Restore(ctx, r.Undo.ID); err != nil {
 		t.Fatal(err)
 	}
-	if got := textAt(ctx, t, heap, old.Address, 6); got != "behind" {
+	if got := fixture.TextAt(ctx, t, heap, old.Address, 6); got != "behind" {
 		t.Errorf("after the undo it is %q", got)
 	}
 	if x, err := heap.Lookup(ctx, young.Address); err != nil || x.Size != 100 {
@@ -131,106 +120,13 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// Whoever restores may die while all companies are held. Their leaders then give the restore up, and it is not done later.
-func TestAbandonedRestore(t *testing.T) {
-	t.Parallel()
-	h := newHerd(t, 3, -1, restorable)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	heap := h.any().heap
-	x := must[message.Allocation](t)(heap.Malloc(ctx, 8))
-	before := must[*message.Directory](t)(heap.Decided(ctx))
-	const token = 99
-	c, _ := x.Address.Company()
-	hold := message.New(message.SNAP)
-	hold.Company, hold.Value, hold.Token = c, message.SnapHold, token
-	if a := must[*message.Message](t)(heap.Forward(ctx, c, hold)); a.Status != message.Done {
-		t.Fatal(a)
-	}
-	short, end := context.WithTimeout(ctx, 300*time.Millisecond)
-	if _, err := heap.FetchAdd(short, x.Address, 1); message.CodeOf(err) != message.Timeout {
-		t.Errorf("a held company counts: %v", err)
-	}
-	end()
-	if err := heap.Void(ctx, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile
-		t.Error(err)
-	}
-	if err := heap.Void(ctx, c, before.Company(c).Generation, token); err != nil {
-		t.Error(err)
-	}
-	if _, err := heap.FetchAdd(ctx, x.Address, 1); err != nil {
-		t.Error(err)
-	}
-	if err := heap.Change(ctx, message.RESTORE, message.Restore{Epoch: before.Epoch}); message.CodeOf(err) != message.Stale {
-		t.Errorf("the restore is done later: %v", err)
-	}
+type counters fixture.Counters
+
+func newCounters(ctx context.Context, t *testing.T, h *herd) counters {
+	return counters(fixture.NewCounters(ctx, t, h.any().heap))
+}
+func (c counters) check(ctx context.Context, t *testing.T, heap *client.Heap, id string) uint64 {
+	return fixture.Counters(c).Check(ctx, t, heap, id)
 }
 
-// The cluster takes snapshots by itself, and removes those that it has taken; others stay.
-func TestSchedule(t *testing.T) {
-	t.Parallel()
-	h := newHerd(t, 3, -1, restorable)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	heap := h.any().heap
-	mine := must[client.Snapped](t)(heap.Snap(ctx, "by hand"))
-	if err := heap.Schedule(ctx, message.Schedule{EveryMS: 1000, Keep: 2}); err != nil {
-		t.Fatal(err)
-	}
-	first := ""
-	h.wait("the first snapshot of the schedule to go", func() bool {
-		list := must[[]message.Snapshot](t)(heap.Snapshots(ctx))
-		if len(list) > 1 && first == "" {
-			first = list[1].ID
-		}
-		if list[0].ID != mine.ID || len(list) > 4 {
-			t.Fatalf("%+v", list)
-		}
-		return len(list) == 3 && list[1].ID != first && list[2].Scheduled && list[2].Note == "every 1s"
-	})
-	if err := heap.Schedule(ctx, message.Schedule{}); err != nil {
-		t.Error(err)
-	}
-}
-
-// A company without a majority costs a snapshot a few seconds and the others a second; it can be left out.
-func TestSnapWithout(t *testing.T) {
-	t.Parallel()
-	h := newHerd(t, 5, -1, restorable)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	heap := h.nodes[2].heap
-	d := must[*message.Directory](t)(heap.Decided(ctx))
-	h.stop(0)
-	h.stop(1)
-	var dead []message.CompanyID
-	for _, c := range d.Companies[1:] {
-		if slices.Contains(c.OwnerNodes(), 0) && slices.Contains(c.OwnerNodes(), 1) {
-			dead = append(dead, c.ID)
-		}
-	}
-	if len(dead) == 0 || len(dead) == len(d.Companies)-1 {
-		t.Fatalf("%v of %d companies are dead", dead, len(d.Companies)-1)
-	}
-	_, err := heap.Snap(ctx, "")
-	if err == nil || !strings.Contains(err.Error(), "--without "+dead[0].String()) {
-		t.Errorf("%v", err)
-	}
-	s := must[client.Snapped](t)(heap.SnapWithout(ctx, "half", dead...))
-	if !s.Incomplete || s.Companies != len(d.Companies)-1-len(dead) {
-		t.Errorf("%+v", s)
-	}
-	if _, err := heap.Restore(ctx, s.ID); message.CodeOf(err) != message.InvalidArgument {
-		t.Errorf("companies that were left out can be lost: %v", err)
-	}
-
-	var file bytes.Buffer
-	must[client.SnapFile](t)(heap.SaveSnapshot(ctx, &file, s.ID, "", nil))
-	other := newHerd(t, 1, -1, restorable).any().heap
-	if loaded := must[client.SnapFile](t)(other.LoadSnapshot(ctx, &file, nil)); !loaded.Incomplete {
-		t.Errorf("the file does not say that companies are missing: %+v", loaded)
-	}
-	if _, err := other.Restore(ctx, s.ID); err == nil || !strings.Contains(err.Error(), "left out") {
-		t.Errorf("restoring the file: %v", err)
-	}
-}
+var textAt, texts, anEntry, allocateAll = fixture.TextAt, fixture.Texts, fixture.Entry, fixture.AllocateAll

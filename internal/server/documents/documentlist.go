@@ -1,0 +1,61 @@
+package documents
+
+import (
+	"encoding/hex"
+	"strings"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/table"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/pagetable"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// keysAtOnce is how many keys are listed while their company applies nothing.
+const keysAtOnce = 1000
+
+// List lists the documents of this node's companies, for the page table.
+func (s *Service) List(yield func(pagetable.Document) bool) {
+	spaces := s.host.Directory().Namespaces()
+	for _, r := range s.host.Replicas() {
+		dirty := s.unwritten(r.ID) // before the log is read, so that a document on its way there is in one of the two
+		for i := range spaces {
+			if !documentsIn(r, &spaces[i], dirty, yield) {
+				return
+			}
+		}
+	}
+}
+
+// documentsIn lists a namespace's documents in one company, and says whether more are wanted. Those in dirty replace what the log has.
+func documentsIn(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(pagetable.Document) bool) bool {
+	id, badID := hex.DecodeString(ns.ID)
+	key, badKey := table.ParseKey(ns.Key)
+	if badID != nil || badKey != nil { // no client can have put anything there
+		return true
+	}
+	first, end := string(append(id, message.TableKeys)), string(append(id, message.TableKeys+1))
+	tell := func(row message.Row, dirty bool) bool {
+		name, err := key.Text(row.Key[len(first):])
+		return err != nil || yield(pagetable.Document{Name: ns.Name + "/" + name, Company: r.ID, Rev: row.Version, Size: row.Size, Dirty: dirty})
+	}
+	for k, row := range dirty {
+		if row.Version != 0 && strings.HasPrefix(k, first) && !tell(row, true) {
+			return false
+		}
+	}
+	for from := first; ; {
+		var rows []message.Row
+		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysAtOnce) })
+		for _, row := range rows {
+			if _, replaced := dirty[string(row.Key)]; !replaced && !tell(row, false) {
+				return false
+			}
+		}
+		if len(rows) < keysAtOnce {
+			return true
+		}
+		from = string(rows[len(rows)-1].Key) + "\x00"
+	}
+}

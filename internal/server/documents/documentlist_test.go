@@ -1,0 +1,72 @@
+package documents_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/documents"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+)
+
+// V21: SQL lists the documents that a node has, also more than are read at once.
+func TestDocumentsInSQL(t *testing.T) {
+	t.Parallel()
+	h := testcluster.New(t, 3, testcluster.Latest)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	n := h.Nodes[0]
+	ns := testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
+	testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "news", message.Pager{}))
+	const writers = 50
+	count := (ns.Companies-1)*documents.KeysPerBatch + 1
+	var all sync.WaitGroup
+	for w := range writers {
+		all.Go(func() {
+			for i := w; i < count; i += writers {
+				fixture.SetEntry(ctx, t, n.Heap(), fmt.Sprint("todo/", i), "x", "y")
+			}
+		})
+	}
+	all.Wait()
+	fixture.SetEntry(ctx, t, n.Heap(), "news/monday", "x", "rain")
+	h.WaitRows(n, "select count(*), sum(dirty) from documents", fmt.Sprintf("[[%d 0]]", count+1))
+
+	if err := n.Heap().DropNamespace(ctx, "todo"); err != nil {
+		t.Fatal(err)
+	}
+	rows, _, err := n.Heap().Documents(ctx, "news", "", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.WaitRows(n, "SELECT name, rev, size FROM Documents", fmt.Sprintf("[[news/monday %d %d]]", rows[0].Rev, rows[0].Size))
+}
+
+// V19, V21: a live document is dirty at its leader until the log has it.
+func TestDirtyDocumentsInSQL(t *testing.T) {
+	t.Parallel()
+	h, ctx := testcluster.NewLive(t)
+	const query = "select name, rev, dirty from documents"
+	fixture.SetEntry(ctx, t, h.Nodes[0].Heap(), "cursors/ann", "at", "1")
+	n, release := holdBack(ctx, h, "ann")
+	e := fixture.SetEntry(ctx, t, n.Heap(), "cursors/ann", "at", "2")
+	h.WaitRows(n, query, fmt.Sprintf("[[cursors/ann %d 1]]", e.Rev))
+	release()
+	h.WaitRows(n, query, fmt.Sprintf("[[cursors/ann %d 0]]", e.Rev))
+
+	w := testcluster.Must[*client.DocumentWatch](t)(n.Heap().OpenDocuments(ctx, []client.Seen{{Name: "cursors/ann"}}))
+	defer w.Close()
+	h.WaitRows(n, "select name from documents join watches using (name, company)", "[[cursors/ann]]")
+
+	n, release = holdBack(ctx, h, "ann")
+	defer release()
+	if err := n.Heap().DropDocument(ctx, "cursors/ann", client.AnyVersion); err != nil {
+		t.Fatal(err)
+	}
+	h.WaitRows(n, query, "[]")
+}

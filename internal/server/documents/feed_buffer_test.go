@@ -1,0 +1,64 @@
+package documents
+
+import (
+	"testing"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// What an owner keeps for watchers is bounded: who comes too late is told so, and all others are told everything.
+func TestFeedFull(t *testing.T) {
+	f := &feed{begin: 10, last: 10}
+	edit := make([]byte, feedEdit)
+	for i := range uint64(400) {
+		keys := []company.KeyChange{{Key: "12345678a", Version: 11 + i, Before: 10 + i, Edit: edit}, {Key: "87654321b", Version: 11 + i}}
+		f.note(&company.Applied{Index: 11 + i, Keys: keys})
+	}
+	if f.bytes > feedBytes || f.begin == 10 || f.last != 410 {
+		t.Fatalf("%d bytes from %d to %d", f.bytes, f.begin, f.last)
+	}
+	if _, next, lost, _ := f.since(f.begin-1, nil); !lost || next != 410 {
+		t.Errorf("too late: next %d, lost %v", next, lost)
+	}
+	entries := int(f.last - f.begin)
+	for want, tables := range map[int][][]string{2 * entries: {nil, {"12345678", "87654321"}}, entries: {{"12345678"}, {"87654321"}}, 0: {{"another!"}}} {
+		for _, x := range tables {
+			if got := countFeed(t, f, x); got != want {
+				t.Errorf("%q: %d changes are told, and there were %d", x, got, want)
+			}
+		}
+	}
+	_, _, _, more := f.since(f.last, nil)
+	f.note(&company.Applied{Index: 500})
+	select {
+	case <-more:
+		t.Error("an entry without keys wakes those who wait")
+	default:
+	}
+	f.note(&company.Applied{Index: 501, Keys: []company.KeyChange{{Key: "12345678a"}}})
+	<-more
+}
+
+// countFeed counts the changes that a feed has for who asks for them one answer after another.
+func countFeed(t *testing.T, f *feed, tables []string) (count int) {
+	for cursor := f.begin; cursor < f.last; {
+		b, next, lost, _ := f.since(cursor, tables)
+		rows, err := message.ParseFeedRows(b)
+		if err != nil || lost || next <= cursor || len(b) > message.MaxData {
+			t.Fatalf("from %d to %d: %v %v", cursor, next, lost, err)
+		}
+		cursor, count = next, count+len(rows)
+	}
+	return count
+}
+
+// An entry of a company that nobody watches costs a look at a pointer.
+func BenchmarkUnwatched(b *testing.B) {
+	s := newFeeds()
+	a := &company.Applied{Index: 7, Keys: []company.KeyChange{{Key: "12345678a", Version: 7}}}
+	b.ReportAllocs()
+	for b.Loop() {
+		s.applied(1, a)
+	}
+}

@@ -1,0 +1,64 @@
+package documents
+
+import (
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// The leader reserves space for the live documents that it has acknowledged and not written back. The reservation needs no
+// replicated state, because those documents do not outlive the leader either. Two checks keep it (LIVENODE3):
+//
+//   - A change is answered from memory only if the company has room for all unwritten documents and for all requests on their way
+//     to the log. Otherwise the change goes through the log, which stores or refuses it.
+//   - A request that takes space waits for the write-back, unless there is room for both.
+
+// Propose sends a request to the log of its company.
+func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Reply) {
+	var space uint64
+	if s.used.Load() || s.tables() != nil {
+		space = company.SpaceFor(m)
+	}
+	if space == 0 {
+		s.cfg.Lessor.Do(r, m, reply)
+		return
+	}
+	s.mu.Lock()
+	s.demand[r.ID] += space
+	c := s.of[r.ID]
+	s.mu.Unlock()
+	send := func() {
+		s.cfg.Lessor.Do(r, m, func(a *message.Message) {
+			s.mu.Lock()
+			s.demand[r.ID] -= space
+			s.mu.Unlock()
+			reply(a)
+		})
+	}
+	if c == nil {
+		send()
+		return
+	}
+	c.mu.Lock()
+	defer c.release()
+	if c.hasRoom(c.set.Space()) {
+		c.later(send)
+	} else {
+		c.drain(send)
+	}
+}
+
+// hasRoom reports whether the write-back can count on so many bytes.
+func (c *liveCompany) hasRoom(space uint64) bool {
+	if space == 0 {
+		return true
+	}
+	c.s.mu.Lock()
+	demand := c.s.demand[c.r.ID] // before the room: a request that ends in between must count in one of them
+	c.s.mu.Unlock()
+	var room uint64
+	format := c.s.host.Directory().Format()
+	service.View(c.r, func(x *company.Company) { room = x.StatusIn(format).Room })
+	return space+demand <= room
+}

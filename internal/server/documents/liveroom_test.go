@@ -1,0 +1,91 @@
+package documents_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+)
+
+func putLarge(ctx context.Context, heap *client.Heap, name string) error {
+	_, err := heap.PutDocument(ctx, name, &client.Document{Entries: []client.DocumentEntry{fixture.EntryWithSig("a", strings.Repeat("x", 100_000))}}, client.AnyVersion)
+	return err
+}
+
+// loggedDocuments counts the documents in the log. A listing has everything written back first.
+func loggedDocuments(ctx context.Context, t *testing.T, heap *client.Heap) int {
+	t.Helper()
+	rows, _, err := heap.Documents(ctx, "cursors", "", 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(rows)
+}
+
+// A full company refuses changes of live documents, and stores all that it has acknowledged before: LIVENODE3.
+func TestLiveWritesInAFullHeap(t *testing.T) {
+	t.Parallel()
+	for _, format := range []int{5, directory.Latest} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
+			h, ctx := testcluster.NewSmallLive(t, format)
+			heap := h.Nodes[0].Heap()
+			spare := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 2<<20))
+			testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
+			if err := putLarge(ctx, heap, "cursors/refused"); message.CodeOf(err) != message.OutOfMemory {
+				t.Errorf("a write to a full heap: %v", err)
+			}
+			if err := heap.Free(ctx, spare.Address); err != nil {
+				t.Fatal(err)
+			}
+			acknowledged := 0
+			for i := range 40 {
+				if err := putLarge(ctx, heap, fmt.Sprint("cursors/d", i)); err == nil {
+					acknowledged++
+				} else if message.CodeOf(err) != message.OutOfMemory {
+					t.Fatal(err)
+				}
+			}
+			if logged := loggedDocuments(ctx, t, heap); logged != acknowledged || logged < 15 {
+				t.Errorf("%d documents were acknowledged, and the log has %d", acknowledged, logged)
+			}
+			if err := heap.DropDocument(ctx, "cursors/d0", client.AnyVersion); err != nil {
+				t.Errorf("a removal from a full heap: %v", err)
+			}
+		})
+	}
+}
+
+// Allocations cannot take the space that an acknowledged document needs before it is written back: LIVENODE3.
+func TestLiveDocumentKeepsItsSpace(t *testing.T) {
+	t.Parallel()
+	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
+	heap := h.Nodes[0].Heap()
+	fixture.SetEntry(ctx, t, heap, "cursors/ann", "at", "x")
+	n, release := holdBack(ctx, h, "ann")
+	defer release()
+	if err := putLarge(ctx, heap, "cursors/bob"); err != nil {
+		t.Fatal(err)
+	}
+	filled := make(chan error, 1)
+	go func() {
+		_, err := fixture.AllocateAll(ctx, heap)
+		filled <- err
+	}()
+	c := serviceOf(n).Company(1)
+	h.Wait("the allocations end or wait for the write-back", func() bool {
+		return c.HasFlushWaiters() || len(filled) > 0
+	})
+	release()
+	if err := <-filled; err != nil {
+		t.Fatal(err)
+	}
+	if logged := loggedDocuments(ctx, t, heap); logged != 2 {
+		t.Errorf("the log has %d of 2 acknowledged documents", logged)
+	}
+}

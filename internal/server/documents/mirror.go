@@ -1,0 +1,178 @@
+package documents
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"dmalloc/internal/server/mirror"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// mirrors has a task for each company that this node leads and each namespace with the pager remote or sim.
+type mirrors struct {
+	host  service.Host
+	cfg   Config
+	feeds *feeds
+
+	mu  sync.Mutex
+	all map[mirrorOf]*mirroring
+}
+
+// mirrorOf is what a task mirrors: with other options it is another one.
+type mirrorOf struct {
+	table, options string
+	company        message.CompanyID
+}
+
+type mirroring struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	sought chan [][]byte // keys of documents that somebody watches
+}
+
+// look starts the tasks that are missing, and ends those that are this node's no longer.
+func (s *mirrors) look() {
+	wanted := map[mirrorOf]bool{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for of, m := range s.all {
+		select {
+		case <-m.done:
+			delete(s.all, of)
+		default:
+		}
+	}
+	for _, t := range s.host.Directory().Namespaces() {
+		if !t.Pager.Mirrors() {
+			continue
+		}
+		for _, r := range s.host.Replicas() {
+			if r.ID == 0 || int(r.ID) >= t.Companies || !r.Leads() || !s.cfg.Current(r) {
+				continue
+			}
+			of := mirrorOf{t.ID, string(t.Pager.Options), r.ID}
+			if wanted[of] = true; s.all[of] == nil {
+				s.start(of, t, r)
+			}
+		}
+	}
+	for of, m := range s.all {
+		if !wanted[of] {
+			m.cancel() // and at the next tick it is over
+		}
+	}
+}
+
+func (s *mirrors) start(of mirrorOf, t message.Table, r *owner.Replica) {
+	ctx, cancel := context.WithCancel(s.host.Context())
+	m := &mirroring{cancel, make(chan struct{}), make(chan [][]byte, 16)}
+	feed := &ownFeed{feeds: s.feeds, r: r, table: t.ID}
+	if s.host.Go(func() {
+		defer close(m.done)
+		defer cancel()
+		mirror.Run(ctx, mirror.Config{Heap: s.host.Heap(), Table: t, Company: r.ID, Hosts: s.cfg.Pagers, Log: s.host.Log(), Changed: feed.changed, Sought: m.sought})
+	}) {
+		s.all[of] = m
+	} else {
+		cancel()
+	}
+}
+
+// seek has a task look for documents. What does not fit is found when the namespace is listed next.
+func (s *mirrors) seek(c message.CompanyID, items []message.Item) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for of, m := range s.all {
+		var keys [][]byte
+		for i := range items {
+			if key := items[i].Key; of.company == c && len(key) > message.TableID && hex.EncodeToString(key[:message.TableID]) == of.table {
+				keys = append(keys, key)
+			}
+		}
+		if len(keys) > 0 {
+			select {
+			case m.sought <- keys:
+			default:
+			}
+		}
+	}
+}
+
+// answerSeek does SEEK.
+func (s *Service) answerSeek(m *message.Message, reply service.Reply) {
+	items, err := message.ParseItems(m.Data)
+	if err != nil {
+		reply(m.Answer(message.InvalidArgument, err.Error()))
+		return
+	}
+	switch r := s.host.Route(m, reply); {
+	case r == nil:
+	case !r.Leads():
+		reply(r.NotLeader(m))
+	default:
+		s.mirrors.seek(m.Company, items)
+		reply(m.Answer(message.Done, ""))
+	}
+}
+
+// ownFeed tells which keys of a table have changed in a company that this node has.
+type ownFeed struct {
+	feeds  *feeds
+	r      *owner.Replica
+	table  string // its id
+	begun  bool
+	cursor uint64
+}
+
+func (f *ownFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
+	id, err := hex.DecodeString(f.table)
+	if err != nil {
+		return nil, false, err
+	}
+	again := time.NewTicker(feedRests / 3) // a feed that nobody asks ends
+	defer again.Stop()
+	for {
+		feed := f.feeds.ask(f.r)
+		if !f.begun {
+			feed.mu.Lock()
+			f.cursor, f.begun = feed.last, true
+			feed.mu.Unlock()
+			return nil, true, nil
+		}
+		rows, next, lost, more := feed.since(f.cursor, []string{string(id)})
+		if f.cursor = next; lost {
+			f.begun = false
+			continue
+		}
+		if len(rows) > 0 {
+			all, err := message.ParseFeedRows(rows)
+			for i := range all {
+				keys = append(keys, all[i].Key)
+			}
+			return keys, false, err
+		}
+		select {
+		case <-more:
+		case <-again.C:
+		case <-ctx.Done():
+			return nil, false, ctx.Err()
+		}
+	}
+}
+
+// addTable has the directory log a table, unless it is a namespace that this node could not serve.
+func (s *Service) addTable(m *message.Message, reply service.Reply) {
+	var t message.Table
+	if json.Unmarshal(m.Data, &t) == nil { // the directory judges the rest
+		if err := mirror.Judge(t.Pager, s.cfg.Pagers); err != nil {
+			reply(m.Answer(message.CodeOf(err), err.Error()))
+			return
+		}
+	}
+	s.host.Submit(m, reply)
+}

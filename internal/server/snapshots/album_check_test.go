@@ -1,0 +1,153 @@
+package snapshots_test
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// rot flips bits in all files of a kind that a node has of snapshots, as if they had changed on the disk.
+func rot(t *testing.T, n *node.Node, pattern string, every int) {
+	t.Helper()
+	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
+	defer unlock()
+	all, err := filepath.Glob(filepath.Join(dir, pattern))
+	if err != nil || len(all) == 0 {
+		t.Fatal(all, err)
+	}
+	for _, name := range all {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		begin, end := len(b)/2, len(b)*3/4
+		if every == 1 { // nodes need not have the same pieces at the same places
+			begin, end = 0, len(b)
+		}
+		for at := begin; at < end; at += every {
+			b[at] ^= 8
+		}
+		if err := os.WriteFile(name, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// spoil damages all lists that a node has of snapshots, from the beginning of each file.
+func spoil(t *testing.T, n *node.Node) {
+	t.Helper()
+	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
+	defer unlock()
+	all, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	if err != nil || len(all) == 0 {
+		t.Fatal(all, err)
+	}
+	for _, name := range all {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for at := 0; at < len(b)*3/4; at += 50 {
+			b[at] ^= 8
+		}
+		if err := os.WriteFile(name, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Flipped bits are found by `snap check`, and mended from other nodes. Where no node has a piece, its allocation is named.
+func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
+	t.Parallel()
+	h := testcluster.New(t, 3, testcluster.Latest)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	heap := h.Heap()
+	c := rand.NewChaCha8([32]byte{3})
+	want := map[message.Addr][]byte{}
+	for range 4 {
+		x, err := heap.Malloc(ctx, 256<<10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := make([]byte, 256<<10)
+		_, _ = c.Read(b)
+		if _, err := heap.WriteAt(ctx, b, x.Address); err != nil {
+			t.Fatal(err)
+		}
+		want[x.Address] = b
+	}
+	s, err := heap.Snap(ctx, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole := func() bool {
+		all, err := heap.KeptSnapshots(ctx)
+		return err == nil && len(all) == 1 && all[0].Copies == 3
+	}
+	h.Wait("all nodes to have the snapshot", whole)
+	check := func(id message.NodeID) (x message.Checked) {
+		t.Helper()
+		c, err := heap.CheckSnapshot(ctx, s.ID)
+		if err != nil || len(c.Nodes) != 3 || len(c.Silent) > 0 {
+			t.Fatalf("%+v %v", c, err)
+		}
+		return c.Nodes[id]
+	}
+	if x := check(1); x.Mended != 0 || x.Pieces < 200 {
+		t.Errorf("nothing was damaged, and yet: %+v", x)
+	}
+
+	rot(t, h.Nodes[1], "*.blob", 40000)
+	if x := check(1); x.Mended == 0 || x.Lost != 0 {
+		t.Errorf("damaged pieces were not mended: %+v", x)
+	}
+	if x := check(1); x.Mended != 0 {
+		t.Errorf("they were not mended for good: %+v", x)
+	}
+
+	h.Wait("the snapshot to be whole again", whole)
+
+	rot(t, h.Nodes[2], "*.sst", 100)
+	if x := check(2); !x.Anew && x.Mended == 0 {
+		t.Errorf("a damaged list was not noticed: %+v", x)
+	}
+	h.Wait("the snapshot to be whole again", whole)
+	past, err := heap.Past(ctx, s.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for a, b := range want {
+		got := make([]byte, len(b))
+		if err := past.ReadAt(got, a); err != nil || !bytes.Equal(got, b) {
+			t.Errorf("%s is not what it was: %v", a, err)
+		}
+	}
+
+	for id := range message.NodeID(2) { // one copy is enough for all others
+		spoil(t, h.Nodes[id])
+	}
+	for id := range message.NodeID(2) {
+		if x := check(id); x.Lost != 0 {
+			t.Errorf("node 2 has all, and yet node %s says %+v", id, x)
+		}
+	}
+	h.Wait("the snapshot to be whole again", whole)
+
+	for _, n := range h.Nodes { // all of them, so nobody has them
+		rot(t, n, "*.blob", 1)
+	}
+	lost, err := heap.CheckSnapshot(ctx, s.ID)
+	if message.CodeOf(err) != message.Corrupt || len(lost.Loss.Allocations)+len(lost.Loss.Companies) == 0 {
+		t.Errorf("what is lost was not named: %+v %v", lost, err)
+	}
+	t.Log(err)
+}

@@ -1,0 +1,111 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/server/store"
+	"dmalloc/message"
+)
+
+// StoreReport is what was found of snapshots in the directory of a node that does not run.
+type StoreReport struct {
+	Dir       string
+	Bytes     uint64 // on the disk
+	Snapshots int
+	Read      int    // of those, all that is here
+	Damaged   int    // pieces
+	Err       string // why nothing could be read
+	Broken    bool   // because the lists of pieces are damaged
+	Busy      bool   // the node runs
+}
+
+// Inspect reads the snapshots of all nodes that have files in a directory, the newest of each first, until ctx ends. It changes
+// nothing there.
+func Inspect(ctx context.Context, dir string) (all []StoreReport) {
+	for _, d := range albumDirs(dir) {
+		a := StoreReport{Dir: d}
+		if err := a.look(ctx); err != nil {
+			a.Err, _, _ = strings.Cut(err.Error(), "\n")
+			a.Broken = message.CodeOf(err) == message.Corrupt
+		}
+		if store.InUse(d) { // or began meanwhile
+			a = StoreReport{Dir: d, Bytes: a.Bytes, Busy: true}
+		}
+		all = append(all, a)
+	}
+	return all
+}
+
+// albumDirs finds the snapshot stores in the data directory of a cluster, or of a node that joined one. It includes
+// those that it is not allowed to look for, so that opening them reports the reason.
+func albumDirs(dir string) (found []string) {
+	homes := []string{dir}
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "node-") {
+			homes = append(homes, filepath.Join(dir, e.Name()))
+		}
+	}
+	for _, home := range homes {
+		path := filepath.Join(home, albumDir)
+		if _, err := os.Stat(path); err == nil || errors.Is(err, fs.ErrPermission) {
+			found = append(found, path)
+		}
+	}
+	return found
+}
+
+func (a *StoreReport) look(ctx context.Context) error {
+	files, err := os.ReadDir(a.Dir)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		if info, err := f.Info(); err == nil {
+			a.Bytes += uint64(info.Size())
+		}
+	}
+	if store.InUse(a.Dir) {
+		return nil
+	}
+	s, err := store.Open(store.Config{Dir: a.Dir, ReadOnly: true})
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	labels, err := s.Labels()
+	if err != nil {
+		return err
+	}
+	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapLabel) })
+	slices.SortFunc(labels, func(x, y store.Label) int { return int(max(-1, min(1, taken(y)-taken(x)))) })
+	a.Snapshots = len(labels)
+	for _, l := range labels {
+		_, err := s.Check(ctx, l.Name, func(image.Name) error { a.Damaged++; return nil })
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		a.Read++
+	}
+	return nil
+}
+
+// taken is when a label's snapshot was taken; 0 where it does not say.
+func taken(l store.Label) int64 {
+	r, _, err := past.Parse(recordPiece(l.Value))
+	if err != nil {
+		return 0
+	}
+	return r.TakenMS
+}

@@ -1,0 +1,85 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	snapTime  = 10 * time.Minute
+	snapAgain = 10 * time.Second // after one that failed
+)
+
+// snapOnTime has the directory's leader take the scheduled snapshots. Every node follows them, because it may lead next.
+func (a *Service) snapOnTime() {
+	if a.snapping.Load() || !a.cfg.Admitted() { // the directory may not show the last snapshot yet
+		return
+	}
+	d, uptime := a.host.Directory(), time.Since(a.cfg.Started)
+	a.timer.observe(d.Snapshots, uptime, a.cfg.Now())
+	if r := a.host.Replica(0); r == nil || !r.Leads() || d.Schedule == nil || !a.timer.start(*d.Schedule, uptime) {
+		return
+	}
+	a.snapping.Store(true)
+	started := a.host.Go(func() {
+		defer a.snapping.Store(false)
+		ctx, cancel := context.WithTimeout(a.host.Context(), snapTime)
+		defer cancel()
+		if err := a.host.Heap().SnapOnTime(ctx, *d.Schedule); err != nil && a.host.Context().Err() == nil {
+			a.host.Log().Warn("take a snapshot on schedule", "error", err)
+			select {
+			case <-time.After(snapAgain):
+			case <-a.host.Context().Done():
+			}
+		}
+		a.cfg.RefreshDirectory() // which shows that it was taken
+	})
+	if !started {
+		a.snapping.Store(false)
+	}
+}
+
+// snapTimer decides when a scheduled snapshot is due. Each such snapshot evicts the oldest one, so a wrong wall clock must
+// not make them more frequent: the timer measures the interval in uptime, which cannot be set.
+//
+// The wall clock is read once, for the age of a snapshot from before this process started. If it is wrong then, one
+// snapshot is early, or late by at most one interval.
+type snapTimer struct {
+	observed bool
+	known    []string      // IDs of the scheduled snapshots at the last observation
+	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
+	began    time.Duration // uptime at which this node began to take one; 0 if it has not since the last observation
+}
+
+// observe takes in the directory's list of snapshots.
+func (t *snapTimer) observe(all []message.Snapshot, uptime time.Duration, wall time.Time) {
+	var ids []string
+	var newest message.Snapshot
+	for _, s := range all {
+		if s.Scheduled {
+			ids, newest = append(ids, s.ID), s
+		}
+	}
+	switch {
+	case len(ids) == 0 || slices.Contains(t.known, newest.ID):
+	case !t.observed:
+		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
+	case t.began != 0: // so that the time it took does not add to the interval
+		t.last = t.began
+	default:
+		t.last = uptime
+	}
+	t.observed, t.known, t.began = true, ids, 0
+}
+
+// start reports whether a snapshot is due, and if so records that this node takes it.
+func (t *snapTimer) start(s message.Schedule, uptime time.Duration) bool {
+	if len(t.known) > 0 && t.last > uptime-time.Duration(s.EveryMS)*time.Millisecond {
+		return false
+	}
+	t.began = uptime
+	return true
+}

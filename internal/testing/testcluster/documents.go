@@ -1,0 +1,58 @@
+package testcluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing"
+
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// NewLive starts three nodes with the live namespace "cursors". The context ends after a minute.
+func NewLive(t testing.TB) (*Cluster, context.Context) {
+	t.Helper()
+	c := New(t, 3, Latest)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	Must[message.Table](t)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
+	return c, ctx
+}
+
+// WaitRows polls until node n itself answers an SQL query with the given rows, as fmt prints them. A follower may lag.
+func (c *Cluster) WaitRows(n *node.Node, query, want string) {
+	c.T.Helper()
+	var got string
+	if !poll(func() bool {
+		m := message.New(message.SQL)
+		m.Data = []byte(query)
+		replies := make(chan *message.Message, 1)
+		n.Handle(m, func(a *message.Message) { replies <- a })
+		a := <-replies
+		if err := a.Err(); err != nil {
+			c.T.Fatalf("%s: %v", query, err)
+		}
+		var rows message.Rows
+		decoder := json.NewDecoder(bytes.NewReader(a.Data))
+		decoder.UseNumber()
+		if err := decoder.Decode(&rows); err != nil {
+			c.T.Fatalf("%s: %v", query, err)
+		}
+		got = fmt.Sprint(rows.Rows)
+		return got == want
+	}) {
+		c.T.Fatalf("%s returns %s, want %s", query, got, want)
+	}
+}
+
+// NewSmallLive starts one node with one small company and the live namespace "cursors".
+func NewSmallLive(t testing.TB, format int) (*Cluster, context.Context) {
+	t.Helper()
+	c := New(t, 1, func(s *message.Settings) { s.Version, s.Companies, s.Memory = format, 1, 16<<20 })
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	t.Cleanup(cancel)
+	Must[message.Table](t)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
+	return c, ctx
+}

@@ -1,0 +1,45 @@
+package node
+
+import (
+	"dmalloc/internal/server/snapshots"
+	"dmalloc/message"
+)
+
+// logRoom is the number of bytes of a disk that snapshots and spilled pages leave free for the log.
+const logRoom = 1 << 30
+
+func (n *Node) newSnapshots() *snapshots.Service {
+	return snapshots.New(host{n}, snapshots.Config{
+		Reserve: logRoom, FreeSpace: n.freeSpace,
+		Open: n.open.Load, Admitted: n.admitted, Started: n.started, Now: n.now, RefreshDirectory: n.askDirectory,
+		Seeds: n.snapshotSeeds, SeedReady: n.hurry,
+	})
+}
+
+// freeSpace returns the free bytes of the node's disk, or 0 under the injected fault of a full disk.
+func (n *Node) freeSpace() uint64 {
+	if full, _ := n.disk.State(); full {
+		return 0
+	}
+	free, _ := diskSpace(n.cfg.Dir)
+	return free
+}
+
+// snapshotSeeds returns the local replicas that need a seed. It builds both lists under one lock, so a replica that is
+// starting appears in one of them and its seed is not collected.
+func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
+	n.seatMu.Lock()
+	defer n.seatMu.Unlock()
+	for _, c := range d.Companies {
+		f := n.founder(&c)
+		if f != nil && c.Image != "" && c.Owner(f.Replica) != nil && f.Replica > n.identity.Dropped[c.ID] && n.identity.find(c.ID, f.Replica) == nil {
+			seeds.Pending = append(seeds.Pending, snapshots.Seed{Company: c.ID, Replica: f.Replica})
+		}
+	}
+	for _, k := range n.identity.Replicas {
+		if k.Seeded {
+			seeds.InUse = append(seeds.InUse, snapshots.Seed{Company: k.Company, Replica: k.Replica})
+		}
+	}
+	return seeds
+}
