@@ -41,11 +41,8 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		out.Results[i] = s.once(index, m, func() company.Result {
 			result := s.execute(m)
 			result.Index = index
-			switch {
-			case m.Op == message.TERM:
-				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: "lead"})
-			case result.Code == message.Done:
-				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: operation(m.Op)})
+			if result.Code == message.Done || m.Op == message.TERM {
+				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: m.Op.Spec().LogText})
 			}
 			return result
 		})
@@ -71,58 +68,6 @@ func (s *State) execute(m *message.Message) company.Result {
 	s.d = d
 	s.programs = s.programs.after(m)
 	return result
-}
-
-func operation(op message.Op) string {
-	switch op {
-	case message.BOOT:
-		return "boot"
-	case message.RETIRE:
-		return "retire"
-	case message.REPLACE:
-		return "replace"
-	case message.REGCHANGE:
-		return "spread registers"
-	case message.REGDONE:
-		return "registers spread"
-	case message.REGKEY:
-		return "change a writer"
-	case message.JOBADD:
-		return "add a job"
-	case message.JOBDROP:
-		return "drop a job"
-	case message.ADMIT:
-		return "admit a node"
-	case message.DISMISS:
-		return "dismiss a node"
-	case message.GONE:
-		return "a node is gone"
-	case message.MOVE:
-		return "move"
-	case message.FOUND:
-		return "found a company"
-	case message.RECOVER:
-		return "recover a company"
-	case message.NAME:
-		return "name an address"
-	case message.UPGRADE:
-		return "upgrade"
-	case message.KEEP:
-		return "keep a snapshot"
-	case message.FORGET:
-		return "forget a snapshot"
-	case message.RESTORE:
-		return "restore a snapshot"
-	case message.SCHEDULE:
-		return "schedule snapshots"
-	case message.MASTER:
-		return "choose a master"
-	case message.TABLEADD:
-		return "make a table"
-	case message.TABLEDROP:
-		return "drop a table"
-	}
-	return op.String()
 }
 
 func refuse(c message.Code, format string, args ...any) company.Result {
