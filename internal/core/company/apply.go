@@ -79,52 +79,58 @@ type entry struct {
 	*Applied
 }
 
-// operation is one row of the table below.
+// operation is a company's part of an operation; message.Spec has the rest. It has a check, and either apply or read.
 type operation struct {
-	word string // in log lines
-	do   func(*Company, *entry, *message.Message) Result
+	check func(Config, *message.Message) *Result // refuses what is wrong in every state: see Config.arguments
+	apply func(*Company, *entry, *message.Message) Result
+	read  func(*Company, *message.Message) *message.Message
 }
 
-// operations is filled by init, because the operations log by its rows. One without a row cannot be done.
-var operations [math.MaxUint8 + 1]operation
+// operations has a row for each operation that a company applies or reads.
+var operations = [math.MaxUint8 + 1]operation{
+	message.MALLOC:   {check: Config.checkMalloc, apply: (*Company).malloc},
+	message.FREE:     {check: Config.addressed, apply: (*Company).free},
+	message.WRITE:    {check: Config.checkWrite, apply: (*Company).write},
+	message.CAS:      {check: Config.checkWord, apply: (*Company).cas},
+	message.ADD:      {check: Config.checkWord, apply: (*Company).add},
+	message.RESERVE:  {check: Config.transactional, apply: (*Company).reserve},
+	message.COMMIT:   {check: Config.transactional, apply: (*Company).commit},
+	message.CONFIRM:  {check: Config.transactional, apply: (*Company).confirm},
+	message.ABORT:    {check: Config.transactional, apply: (*Company).abort},
+	message.OUTCOME:  {check: Config.transactional, apply: (*Company).outcome},
+	message.DROP:     {check: Config.transactional, apply: (*Company).drop},
+	message.FINISH:   {check: Config.transactional, apply: (*Company).finish},
+	message.TERM:     {check: Config.unchecked, apply: (*Company).term},
+	message.LEASE:    {check: Config.leasable, apply: (*Company).grant},
+	message.RELEASE:  {check: Config.checkRelease, apply: (*Company).release},
+	message.EXPIRE:   {check: Config.checkExpire, apply: (*Company).expire},
+	message.RUN:      {check: Config.runnable, apply: (*Company).setAside},
+	message.CLAIM:    {check: Config.runnable, apply: (*Company).claim},
+	message.SETTLE:   {check: Config.runnable, apply: (*Company).settle},
+	message.CAPACITY: {check: Config.unchecked, apply: (*Company).capacity},
+	message.SNAP:     {check: Config.checkSnap, apply: (*Company).snap},
+	message.CHANGE:   {check: Config.changeable, apply: (*Company).change},
+	message.PLEDGE:   {check: Config.changeable, apply: (*Company).promise},
+	message.FULFIL:   {check: Config.transactional, apply: (*Company).fulfil},
+	message.PAGEOUT:  {check: Config.checkPageOut, apply: (*Company).pageOut},
+	message.MAP:      {check: Config.addressed, apply: (*Company).mapStep},
+	message.TAG:      {check: Config.unchecked, apply: (*Company).tagStep},
 
-func init() {
-	for op, row := range map[message.Op]operation{
-		message.MALLOC:   {"allocate", (*Company).malloc},
-		message.FREE:     {"free", (*Company).free},
-		message.WRITE:    {"write", (*Company).write},
-		message.CAS:      {"cas", (*Company).cas},
-		message.ADD:      {"add", (*Company).add},
-		message.RESERVE:  {"reserve", (*Company).reserve},
-		message.COMMIT:   {"commit", (*Company).commit},
-		message.CONFIRM:  {"confirm", (*Company).confirm},
-		message.ABORT:    {"abort", (*Company).abort},
-		message.OUTCOME:  {"abort", (*Company).outcome}, // what it may change is that
-		message.DROP:     {"drop", (*Company).drop},
-		message.FINISH:   {"finish", (*Company).finish},
-		message.TERM:     {"lead", (*Company).term},
-		message.LEASE:    {"lease", (*Company).grant},
-		message.RELEASE:  {"release", (*Company).release},
-		message.EXPIRE:   {"expire", (*Company).expire},
-		message.RUN:      {"set aside", (*Company).setAside},
-		message.CLAIM:    {"claim", (*Company).claim},
-		message.SETTLE:   {"settle", (*Company).settle},
-		message.CAPACITY: {"set the capacity", (*Company).capacity},
-		message.SNAP:     {"take a snapshot", (*Company).snap},
-		message.CHANGE:   {"change", (*Company).change},
-		message.PLEDGE:   {"pledge", (*Company).promise},
-		message.FULFIL:   {"change", (*Company).fulfil},
-		message.PAGEOUT:  {"write back", (*Company).pageOut},
-		message.MAP:      {"map", (*Company).mapStep},
-		message.TAG:      {"tag", (*Company).tagStep},
-	} {
-		operations[op] = row
-	}
+	message.READ:    {check: Config.checkRead, read: (*Company).read},
+	message.DUMP:    {check: Config.addressed, read: (*Company).dump},
+	message.TABLE:   {check: Config.unchecked, read: (*Company).table},
+	message.LEASES:  {check: Config.unchecked, read: (*Company).leaseList},
+	message.MAPS:    {check: Config.unchecked, read: (*Company).readMaps},
+	message.TAGS:    {check: Config.unchecked, read: (*Company).readTags},
+	message.LOOK:    {check: Config.changeable, read: (*Company).look},
+	message.GET:     {check: Config.checkGet, read: (*Company).get},
+	message.SCAN:    {check: Config.changeable, read: (*Company).scan},
+	message.REFRESH: {check: Config.changeable, read: (*Company).refresh},
 }
 
 // log notes that m took effect.
 func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64) {
-	e.Log = append(e.Log, message.LogLine{Company: c.cfg.ID, Index: e.index, Actor: e.node, Operation: operations[m.Op].word, Address: a, Size: size})
+	e.Log = append(e.Log, message.LogLine{Company: c.cfg.ID, Index: e.index, Actor: e.node, Operation: m.Op.Spec().LogText, Address: a, Size: size})
 }
 
 // did notes that m changed the record that begins or began at a.
@@ -213,14 +219,14 @@ func passes(code message.Code) bool {
 }
 
 func (c *Company) execute(e *entry, m *message.Message, r *Result) {
-	if do := operations[m.Op].do; do == nil {
+	if apply := operations[m.Op].apply; apply == nil {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
 	} else if wrong := c.cfg.arguments(m); wrong != nil {
 		*r = *wrong
 	} else if held := c.still(m); held != nil {
 		*r = *held
 	} else {
-		*r = do(c, e, m)
+		*r = apply(c, e, m)
 	}
 	r.Index = e.index
 	if m.Flags&message.Receipt != 0 && r.Code == message.Done {

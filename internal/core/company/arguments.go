@@ -16,61 +16,78 @@ func Precheck(m *message.Message) *message.Message {
 	return nil
 }
 
-// arguments is the one place that knows what is wrong with a message, whatever the company holds. Precheck asks it, and so
-// does each owner when it applies an entry: all of them must refuse the same.
+// arguments runs the check in the operation's row, which finds what is wrong with a message whatever the company holds.
+// Precheck calls it, and so does each owner when it applies an entry: all of them must refuse the same.
 func (f Config) arguments(m *message.Message) *Result {
-	switch m.Op {
-	case message.MALLOC:
-		if m.Size == 0 {
-			return wrong("0 bytes cannot be allocated; ask for at least 1")
-		}
-		return allocatable(m)
-	case message.FREE, message.DUMP, message.MAP:
-		return f.addressed(m)
-	case message.WRITE:
-		if n := len(m.Data); n == 0 || n > message.MaxData || uint64(n) != m.Size {
-			return wrong("a write at %s of size %d carries %d bytes; carry as many as the size says, 1 to %d", m.Address, m.Size, n, message.MaxData)
-		}
-		return f.addressed(m)
-	case message.READ:
-		if m.Size == 0 || m.Size > message.MaxData {
-			return wrong("a read of %d bytes at %s; read 1 to %d at once", m.Size, m.Address, message.MaxData)
-		}
-		return f.addressed(m)
-	case message.CAS, message.ADD:
-		if m.Address%8 != 0 {
-			return wrong("%s works on the 8 bytes at an address that is a multiple of 8; %s is none", m.Op, m.Address)
-		}
-		return f.addressed(m)
-	case message.GET:
-		if n := len(m.Data); n == 0 || n > message.MaxKey {
-			return wrong("a key of %d bytes; it has 1 to %d", n, message.MaxKey)
-		}
-	case message.LEASE:
-		return f.leasable(m)
-	case message.RELEASE:
-		if m.Token == 0 && (m.Final == message.NoNode || m.Value == 0) {
-			return wrong("RELEASE names no lease: say its token, or a node and its session for all of them")
-		}
-	case message.EXPIRE:
-		if m.Token == 0 {
-			return wrong("EXPIRE names no lease: say its token")
-		}
-	case message.RUN, message.CLAIM, message.SETTLE:
-		return runnable(m)
-	case message.SNAP:
-		if m.Token == 0 || m.Value < message.SnapHold || m.Value > message.SnapLetGo || m.Length > message.MaxLease {
-			return wrong("SNAP of company %s says step %d of the hold %d, for %d ms; steps are %d to %d, a hold has a number, and lasts for %d ms at most",
-				m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapLetGo, message.MaxLease)
-		}
-	case message.PAGEOUT:
-		if _, err := message.ParseFeedRows(m.Data); err != nil || m.Size > MaxAhead {
-			return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.Size, MaxAhead)
-		}
-	case message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.SCAN, message.REFRESH:
-		return f.changeable(m)
-	case message.RESERVE, message.COMMIT, message.CONFIRM, message.ABORT, message.OUTCOME, message.DROP, message.FINISH:
-		return f.transactional(m)
+	if check := operations[m.Op].check; check != nil {
+		return check(f, m)
+	}
+	return nil
+}
+
+// unchecked is the check of an operation that accepts any arguments, or judges them itself.
+func (Config) unchecked(*message.Message) *Result { return nil }
+
+func (Config) checkMalloc(m *message.Message) *Result {
+	if m.Size == 0 {
+		return wrong("0 bytes cannot be allocated; ask for at least 1")
+	}
+	return allocatable(m)
+}
+
+func (f Config) checkWrite(m *message.Message) *Result {
+	if n := len(m.Data); n == 0 || n > message.MaxData || uint64(n) != m.Size {
+		return wrong("a write at %s of size %d carries %d bytes; carry as many as the size says, 1 to %d", m.Address, m.Size, n, message.MaxData)
+	}
+	return f.addressed(m)
+}
+
+func (f Config) checkRead(m *message.Message) *Result {
+	if m.Size == 0 || m.Size > message.MaxData {
+		return wrong("a read of %d bytes at %s; read 1 to %d at once", m.Size, m.Address, message.MaxData)
+	}
+	return f.addressed(m)
+}
+
+func (f Config) checkWord(m *message.Message) *Result {
+	if m.Address%8 != 0 {
+		return wrong("%s works on the 8 bytes at an address that is a multiple of 8; %s is none", m.Op, m.Address)
+	}
+	return f.addressed(m)
+}
+
+func (Config) checkGet(m *message.Message) *Result {
+	if n := len(m.Data); n == 0 || n > message.MaxKey {
+		return wrong("a key of %d bytes; it has 1 to %d", n, message.MaxKey)
+	}
+	return nil
+}
+
+func (Config) checkRelease(m *message.Message) *Result {
+	if m.Token == 0 && (m.Final == message.NoNode || m.Value == 0) {
+		return wrong("RELEASE names no lease: say its token, or a node and its session for all of them")
+	}
+	return nil
+}
+
+func (Config) checkExpire(m *message.Message) *Result {
+	if m.Token == 0 {
+		return wrong("EXPIRE names no lease: say its token")
+	}
+	return nil
+}
+
+func (Config) checkSnap(m *message.Message) *Result {
+	if m.Token == 0 || m.Value < message.SnapHold || m.Value > message.SnapLetGo || m.Length > message.MaxLease {
+		return wrong("SNAP of company %s says step %d of the hold %d, for %d ms; steps are %d to %d, a hold has a number, and lasts for %d ms at most",
+			m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapLetGo, message.MaxLease)
+	}
+	return nil
+}
+
+func (Config) checkPageOut(m *message.Message) *Result {
+	if _, err := message.ParseFeedRows(m.Data); err != nil || m.Size > MaxAhead {
+		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.Size, MaxAhead)
 	}
 	return nil
 }

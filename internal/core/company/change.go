@@ -437,12 +437,6 @@ func (c *Company) renounce(txn message.Txn) {
 
 // changeable judges what a message about a transaction says, whatever the company holds.
 func (f Config) changeable(m *message.Message) *Result {
-	if m.Op == message.FULFIL {
-		if m.Txn.IsZero() {
-			return wrong("FULFIL names no transaction")
-		}
-		return nil
-	}
 	items, err := message.ParseItems(m.Data)
 	switch {
 	case err != nil:

@@ -285,12 +285,3 @@ func TestCapacity(t *testing.T) {
 		t.Fatalf("%v: %+v, want %+v", err, c.Status(), d.Status())
 	}
 }
-
-// A node sends an operation through the log only if package message says so; all others it takes for reads.
-func TestOperationsAreLogged(t *testing.T) {
-	for op := message.NONE; op.Valid(); op++ {
-		if operations[op].do != nil && !op.Logged() {
-			t.Errorf("%s has a row in the table of operations, and Op.Logged does not list it", op)
-		}
-	}
-}

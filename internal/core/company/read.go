@@ -14,27 +14,8 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	if wrong := c.cfg.arguments(m); wrong != nil {
 		return wrong.Answer(m)
 	}
-	switch m.Op {
-	case message.READ:
-		return c.read(m)
-	case message.DUMP:
-		return c.dump(m)
-	case message.TABLE:
-		return c.table(m)
-	case message.LEASES:
-		return c.leaseList(m)
-	case message.MAPS:
-		return c.readMaps(m)
-	case message.TAGS:
-		return c.readTags(m)
-	case message.LOOK:
-		return c.look(m)
-	case message.GET:
-		return c.get(m)
-	case message.SCAN:
-		return c.scan(m)
-	case message.REFRESH:
-		return c.refresh(m)
+	if read := operations[m.Op].read; read != nil {
+		return read(c, m)
 	}
 	r := refuse(message.Unsupported, "a company does not read %s; it reads READ, DUMP, TABLE and LEASES", m.Op)
 	return r.Answer(m)

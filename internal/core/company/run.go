@@ -105,7 +105,7 @@ func (c *Company) remark(e *entry, r record, to mark) {
 }
 
 // runnable judges what a message about runs says.
-func runnable(m *message.Message) *Result {
+func (Config) runnable(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
 		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, m.Value)
