@@ -48,3 +48,6 @@ func toDocuments(n *Node, m *message.Message, reply service.Reply) {
 }
 
 var readKeys, answerFeed, answerSeek, hold, addTable = toDocuments, toDocuments, toDocuments, toDocuments, toDocuments
+
+// changeKeys serves CHANGE, PLEDGE and FULFIL.
+func changeKeys(n *Node, m *message.Message, reply func(*message.Message)) { n.lives.Change(m, reply) }

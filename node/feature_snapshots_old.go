@@ -10,10 +10,6 @@ import (
 
 // Forwarders for callers that still use the former names.
 
-type Albums = snapshots.Offline
-
-var OpenAlbums, LookAtAlbums = snapshots.OpenOffline, snapshots.Inspect
-
 type album struct {
 	*snapshots.Service
 	hooks service.Service
