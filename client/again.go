@@ -14,11 +14,6 @@ type doubt struct {
 	m       message.Message
 }
 
-// doubtful are the operations that do something else when they are done twice.
-func doubtful(op message.Op) bool {
-	return op == message.MALLOC || op == message.COMMIT || op == message.ADD || op == message.CAS
-}
-
 // Repeated is the answer to a change that was asked again. Which fields count depends on Op.
 type Repeated struct {
 	Op         message.Op         // MALLOC, ADD or CAS
@@ -81,7 +76,7 @@ func (h *Heap) goOn(ctx context.Context, company message.CompanyID, m *message.M
 
 // ended gives back the number of a message, unless it may have to be asked again.
 func (h *Heap) ended(company message.CompanyID, m *message.Message, unsure bool) {
-	if !unsure || !doubtful(m.Op) || h.seqs.pinned {
+	if !unsure || !m.Op.Spec().InDoubt || h.seqs.pinned {
 		h.seqs.end(m.Seq)
 		return
 	}

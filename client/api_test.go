@@ -94,6 +94,11 @@ func aliases(packages []*types.Package) *strings.Replacer {
 		for _, name := range p.Scope().Names() {
 			if a, ok := p.Scope().Lookup(name).(*types.TypeName); ok && a.IsAlias() {
 				from, to := p.Name()+"."+name, types.TypeString(types.Unalias(a.Type()), byName)
+				if alias, ok := a.Type().(*types.Alias); ok && alias.TypeParams().Len() > 0 { // the type arguments follow the name
+					to, _, _ = strings.Cut(to, "[")
+					pairs = append(pairs, from+"[", to+"[")
+					continue
+				}
 				for _, end := range []string{" ", ",", ")", "]", "}", "."} { // and not in a longer name
 					pairs = append(pairs, from+end, to+end)
 				}

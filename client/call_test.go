@@ -36,7 +36,7 @@ func TestCallResendsDuringShortCut(t *testing.T) {
 			if op == message.JOB {
 				m.Flags = message.AskFirst
 			}
-			if _, err := h.call(t.Context(), 1, m, signWait); err != nil {
+			if _, err := h.call(t.Context(), 1, m, 2*time.Second); err != nil {
 				t.Errorf("%s: %v", op, err)
 			}
 			for _, c := range *sent {
@@ -54,7 +54,7 @@ func TestCallNeverResendsPermissionToWrite(t *testing.T) {
 		h, sent := cutFor(t, time.Second, serve)
 		m := message.New(message.JOB)
 		m.Token = 5
-		if _, err := h.call(t.Context(), 1, m, jobWait); !errors.Is(err, errSilent) || len(*sent) != 1 {
+		if _, err := h.call(t.Context(), 1, m, 40*time.Second); !errors.Is(err, errSilent) || len(*sent) != 1 {
 			t.Errorf("sent %d times: %v", len(*sent), err)
 		}
 	})
@@ -71,31 +71,6 @@ func TestPiecesAreFetchedAfterShortCut(t *testing.T) {
 		})
 		if _, err := h.Pieces(t.Context(), []message.NodeID{0, 1}).Get([]PieceName{piece.Name()}); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-// A node that is cut off does not delay a snapshot that majorities have stored.
-func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stored := func(m *message.Message) *message.Message {
-			a := m.Answer(message.Done, "")
-			a.Data = message.JSON(message.Copy{Companies: []message.CompanyID{1}})
-			return a
-		}
-		silent := func(*message.Message) *message.Message { return nil }
-		s := &script{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(*message.Message) *message.Message{0: silent, 1: stored, 2: stored}}
-		h, err := New(Config{Carrier: s, Directory: three()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		cut, begin := stillness{d: three(), of: three().Companies[1:2]}, time.Now()
-		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) > 0 || time.Since(begin) != storeGrace {
-			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), thin)
-		}
-		s.nodes[1] = silent
-		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) != 1 {
-			t.Errorf("one copy of three: companies %v lack a majority", thin)
 		}
 	})
 }

@@ -146,7 +146,7 @@ func (h *Heap) saveMapped(ctx context.Context, of []message.Company) (saved bool
 		}
 		for _, x := range all {
 			for _, unit := range grant.Unsaved(x) { // a read recalls it
-				read, cancel := context.WithTimeout(ctx, holdWait)
+				read, cancel := context.WithTimeout(ctx, 5*time.Second)
 				err := h.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
 				if cancel(); err != nil {
 					return false

@@ -80,10 +80,14 @@ func namesExcept(names, omitted []message.Name) []message.Name {
 // heldNames returns the names of the allocations in the companies of a snapshot, while these are held. Nothing that is undecided
 // can be decided during the hold, and the snapshot omits such allocations.
 func (h *Heap) heldNames(ctx context.Context, s stillness) ([]message.Name, error) {
-	held := slices.DeleteFunc(slices.Clone(s.d.Names), func(n message.Name) bool {
+	return h.namesInSnapshot(ctx, s.d, s.of)
+}
+
+func (h *Heap) namesInSnapshot(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error) {
+	held := slices.DeleteFunc(slices.Clone(d.Names), func(n message.Name) bool {
 		id, _ := n.Address.Company()
-		return !slices.ContainsFunc(s.of, func(c message.Company) bool { return c.ID == id })
+		return !slices.ContainsFunc(companies, func(c message.Company) bool { return c.ID == id })
 	})
-	ended, undecided, err := h.tagStates(ctx, s.d, held)
-	return namesExcept(s.d.Names, append(ended, undecided...)), err
+	ended, undecided, err := h.tagStates(ctx, d, held)
+	return namesExcept(d.Names, append(ended, undecided...)), err
 }

@@ -62,18 +62,9 @@ func ParseLeafID(s string) (l LeafID, err error) {
 	return l, nil
 }
 
-// provable says whether an operation is a change that somebody may want to prove.
-func provable(op message.Op) bool {
-	switch op {
-	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.COMMIT, message.CHANGE:
-		return true
-	}
-	return false
-}
-
 // receiptsOf is where the leaf of a message is to be noted; nil if nobody has asked for one.
 func receiptsOf(ctx context.Context, m *message.Message) *Receipts {
-	if !provable(m.Op) {
+	if !m.Op.Spec().Receipt {
 		return nil
 	}
 	r, _ := ctx.Value(receiptsKey{}).(*Receipts)

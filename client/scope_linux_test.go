@@ -1,10 +1,9 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"go/ast"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
@@ -105,28 +104,63 @@ func methodsOf(v any) map[string]reflect.Value {
 	return all
 }
 
-// withContext lists the exported functions and methods of the client's packages whose first parameter is a context.
+// withContext lists the functions and methods that a program can call and whose first parameter is a context. A method of a
+// feature package is listed under the name that the program knows: that of Heap, or of the alias.
 func withContext(t *testing.T) (names []string) {
-	for _, path := range slices.Concat(ok(filepath.Glob("*.go"))(t), ok(filepath.Glob("*/*.go"))(t)) {
-		if strings.HasSuffix(path, "_test.go") {
-			continue
+	public := load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem")
+	named := map[*types.TypeName]string{}
+	var queue []*types.Named
+	reach := func(typ types.Type, name string) {
+		if p, isPointer := types.Unalias(typ).(*types.Pointer); isPointer {
+			typ = p.Elem()
 		}
-		file := ok(parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution))(t)
-		for _, decl := range file.Decls {
-			fn, isFunc := decl.(*ast.FuncDecl)
-			if !isFunc || !fn.Name.IsExported() || len(fn.Type.Params.List) == 0 || types.ExprString(fn.Type.Params.List[0].Type) != "context.Context" {
-				continue
-			}
-			name := fn.Name.Name
-			if fn.Recv != nil {
-				receiver, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*"), "[")
-				name = receiver + "." + name
-			}
-			if ast.IsExported(name) {
-				names = append(names, file.Name.Name+"."+name)
+		n, isNamed := types.Unalias(typ).(*types.Named)
+		if !isNamed || named[n.Obj()] != "" || types.IsInterface(n) || n.Obj().Pkg() == nil || !strings.HasPrefix(n.Obj().Pkg().Path(), "dmalloc/client") {
+			return
+		}
+		named[n.Obj()] = cmp.Or(name, n.Obj().Pkg().Name()+"."+n.Obj().Name())
+		queue = append(queue, n)
+	}
+	visit := func(name string, f *types.Signature) {
+		if f.Params().Len() > 0 && f.Params().At(0).Type().String() == "context.Context" {
+			names = append(names, name)
+		}
+		for v := range f.Results().Variables() { // a program can use a result even if its type has no alias
+			reach(v.Type(), "")
+		}
+	}
+	functions := map[string]*types.Signature{}
+	for _, p := range public {
+		for _, name := range slices.DeleteFunc(p.Scope().Names(), func(name string) bool { return !token.IsExported(name) }) {
+			switch x := p.Scope().Lookup(name).(type) {
+			case *types.TypeName:
+				reach(x.Type(), p.Name()+"."+name)
+			case *types.Func, *types.Var:
+				if f, isFunc := x.Type().(*types.Signature); isFunc {
+					functions[p.Name()+"."+name] = f
+				}
 			}
 		}
 	}
+	for name, f := range functions {
+		visit(name, f)
+	}
+	for ; len(queue) > 0; queue = queue[1:] {
+		n := queue[0]
+		for m := range types.NewMethodSet(types.NewPointer(n)).Methods() {
+			receiver := m.Obj().(*types.Func).Signature().Recv().Type()
+			if p, isPointer := receiver.(*types.Pointer); isPointer {
+				receiver = p.Elem()
+			}
+			// A method that is promoted from a listed type, such as ForNodes, is listed there. Conn adds nothing to Heap.
+			from, _ := types.Unalias(receiver).(*types.Named)
+			elsewhere := len(m.Index()) > 1 && (from != nil && named[from.Obj()] != "" || named[n.Obj()] == "client.Conn")
+			if m.Obj().Exported() && !elsewhere {
+				visit(named[n.Obj()]+"."+m.Obj().Name(), m.Type().(*types.Signature))
+			}
+		}
+	}
+	slices.Sort(names)
 	return names
 }
 
