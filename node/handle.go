@@ -20,7 +20,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		if m.Flags&message.Traced != 0 {
 			a.Path = m.Path
 		}
-		n.stats.answered(m.Op, a.Status, time.Since(n.started)-begin)
+		n.stats.Answered(m.Op, a.Status, time.Since(n.started)-begin)
 		reply(a)
 	}
 	defer func() {
@@ -64,7 +64,7 @@ func (n *Node) sensible(m *message.Message, reply func(*message.Message)) bool {
 	if wrong == nil {
 		return true
 	}
-	n.stats.refused.Add(1)
+	n.stats.Refused.Add(1)
 	reply(wrong)
 	return false
 }
@@ -174,7 +174,7 @@ func answerStatus(n *Node, m *message.Message, reply func(*message.Message)) {
 func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.keeper.Count(m.Seq, m.Low)
 	a := m.Answer(message.Done, "")
-	a.Data = message.JSON(n.stats.report(n.cfg.ID, n.counters()))
+	a.Data = message.JSON(n.stats.Report(n.cfg.ID, n.counters()))
 	reply(a)
 }
 

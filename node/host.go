@@ -52,7 +52,7 @@ func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
 
 func (h host) Submit(m *message.Message, reply service.Reply) {
 	switch {
-	case m.Op == message.TABLEADD || m.Op == message.JOBADD:
+	case m.Op.Spec().Target == message.ToDirectory:
 		directoryLogged(h.n, m, reply)
 	case m.Op.Logged():
 		logged(h.n, m, reply)

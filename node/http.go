@@ -61,7 +61,7 @@ func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWat
 
 // counters are the numbers that other rooms keep, for STATS.
 func (n *Node) counters() []message.Counter {
-	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.refused.Load()}}
+	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.Refused.Load()}}
 	out = append(out, n.host.Traffic()...)
 	out = append(out, n.host.Syncs()...)
 	out = append(out, n.services.Counters()...)
@@ -72,7 +72,7 @@ func (n *Node) counters() []message.Counter {
 
 // writeMetrics puts out this node's samples in the Prometheus text format, in no order. web.Families adds the rest.
 func (n *Node) writeMetrics(w io.Writer) {
-	n.stats.write(w)
+	n.stats.WritePrometheus(w)
 	for _, c := range n.counters() {
 		fmt.Fprintf(w, "dmalloc_%s_total %d\n", c.Name, c.Value)
 		if c.Name == "transport_connections_open" { // a gauge; the name above is one that dashboards have

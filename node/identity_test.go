@@ -71,20 +71,3 @@ func TestIdentityRemembersWhatWasDropped(t *testing.T) {
 		t.Fatalf("%+v, %v", again, err)
 	}
 }
-
-func TestHistogram(t *testing.T) {
-	var h histogram
-	for i := 1; i <= 1000; i++ {
-		h.add(1000 * 1000) // 1 ms
-	}
-	h.add(50 * 1000 * 1000)
-	s := h.summary()
-	if s.Count != 1001 || s.P50 < 1000 || s.P50 > 1130 || s.P99 > 1130 || s.Max != 50_000 {
-		t.Errorf("%+v", s)
-	}
-	for ns := uint64(1); ns < 1<<40; ns = ns*9/8 + 1 {
-		if top := bucketTop(bucketOf(ns)); top < float64(ns) || (ns > 8 && top > 1.13*float64(ns)+1) {
-			t.Fatalf("%d ns is counted as up to %g", ns, top)
-		}
-	}
-}

@@ -24,7 +24,7 @@ func (n *Node) tooLate(m *message.Message, since stall.Moment) *message.Message 
 	if !harmful(m.Op) || !n.gap.Stood(since) {
 		return nil
 	}
-	n.stats.refused.Add(1)
+	n.stats.Refused.Add(1)
 	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s stood still, and this request may have waited for longer than its client; nothing was done, send it again", n.cfg.ID))
 	if m.Op == message.JOB || m.Op == message.JOBRUN {
 		a.Value = message.JobLeft

@@ -36,13 +36,9 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	for i := range nodes {
 		nodes[i] = d.Nodes[i].ID
 	}
-	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: gossiper{n}, Nodes: nodes, Log: n.cfg.Log, Changed: n.pulse.believed, Started: n.announced, Rush: n.rush(),
-		Load: func() uint16 {
-			if n.jobs == nil {
-				return 0
-			}
-			return uint16(n.jobs.Running())
-		}})
+	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: gossiper{n}, Nodes: nodes, Log: n.cfg.Log,
+		Changed: func(member.Status) { n.pulse.Notify() }, Started: n.announced, Rush: n.rush(),
+		Load: func() uint16 { return uint16(n.jobs.Running()) }})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)
 	}
@@ -70,4 +66,13 @@ func (n *Node) beliefs() []message.Belief {
 		}
 	}
 	return all
+}
+
+// loads returns the number of running jobs that each node has last gossiped.
+func (n *Node) loads() map[message.NodeID]int {
+	loads := map[message.NodeID]int{}
+	for _, b := range n.members.View() {
+		loads[b.Node] = int(b.Load)
+	}
+	return loads
 }

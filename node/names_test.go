@@ -55,7 +55,7 @@ func (c *nameTest) logOnly(m *message.Message) (a *message.Message) {
 	m.Company = 1
 	c.wait("an entry in company 1", func() bool {
 		for _, n := range c.nodes {
-			if r := n.leading(1); r != nil {
+			if r := n.host.Replica(1); r != nil && r.Leads() {
 				answer := make(chan *message.Message, 1)
 				r.Do(m, func(a *message.Message) { answer <- a })
 				a = <-answer

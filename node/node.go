@@ -23,11 +23,15 @@ import (
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/member"
+	"dmalloc/internal/server/naming"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/spill"
+	"dmalloc/internal/server/stats"
+	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
@@ -85,9 +89,9 @@ type Node struct {
 	web       *web.Server
 	memory    memory
 	spill     *spill.File // has the companies' pages; nil: memory has
-	stats     *stats
+	stats     *stats.Stats
 	services  service.Set
-	pulse     *pulse
+	pulse     *statuswatch.Server
 	feeds     *feeds
 	mirrors   *mirrors
 	started   time.Time
@@ -96,12 +100,11 @@ type Node struct {
 	keeper    *quorum.Keeper
 	members   *member.Members
 	jobs      *job.Runner
-	modules   modules
-	halted    halted // jobs
+	names     *naming.Server
 	lives     *lives
 	gap       *stall.Watch
 	album     *album
-	ledger    *ledger
+	ledger    *receipts.Ledger
 	near      *client.Heap // prefers this node's own replicas, for jobs
 
 	directory atomic.Pointer[message.Directory]
@@ -114,9 +117,6 @@ type Node struct {
 
 	unheard  unheard
 	inflight inflight // repeatable requests that are not answered yet
-
-	nameTasks  [2]atomic.Int32 // running tasks about names: for the directory, and for all other companies
-	nameSweeps sync.Map        // the set of companies whose names are being swept
 
 	seatMu  sync.Mutex           // one change of what this node owns at a time
 	free    map[seatID]bool      // replicas here that their companies do not count
@@ -163,7 +163,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if message.AcksAsSet.All(cfg.Settings.Acks) {
 		cfg.Settings.Runs = 0 // what a node hands out by itself, no owner has acknowledged
 	}
-	n := &Node{cfg: cfg, stats: newStats(), started: time.Now(), queries: make(chan struct{}, queries),
+	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), queries: make(chan struct{}, queries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer func() {
@@ -194,7 +194,6 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.SetPeers(cfg.Peers, nil)
 	n.SetFaults(cfg.Faults)
 	n.control = client.NewControl(cfg.Control, client.Options{Certs: cfg.Certs})
-	n.jobs = job.New(job.Config{Log: cfg.Log}) // of which the members tell
 	if err := n.openMembers(n.directory.Load()); err != nil {
 		return nil, err
 	}
@@ -259,10 +258,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.host, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: observer{n}, Led: n.led, Voted: n.pulse.voted,
-		Entry: func(wait, commit time.Duration) { n.stats.queue.add(wait); n.stats.commit.add(commit) },
-		Index: n.stats.readIndex.add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
-		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.keep, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
+		Carrier: n.transport, Inbox: &n.inbox, Observer: observer{n}, Led: n.led, Voted: n.pulse.RecordVote,
+		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
+		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
+		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {
@@ -342,7 +341,7 @@ func (n *Node) seat(s owner.Seat) error {
 	}
 	if s.Company != 0 {
 		n.table.Attach(s.Company, source{r})
-		n.ledger.adopt(r) // from a seed
+		n.ledger.Adopt(r) // from a seed
 	}
 	return n.begun(s.Company, s.Replica)
 }

@@ -22,8 +22,8 @@ var operations [math.MaxUint8 + 1]operation
 func init() {
 	operations = [len(operations)]operation{
 		// Bytes and allocations of the heap.
-		message.MALLOC: {anybody, allocate},
-		message.FREE:   {anybody, endingNames(logged)},
+		message.MALLOC: {anybody, nil},
+		message.FREE:   {anybody, nil},
 		message.WRITE:  {anybody, nil},
 		message.CAS:    {anybody, nil},
 		message.ADD:    {anybody, nil},
@@ -33,7 +33,7 @@ func init() {
 
 		// Allocations over several companies.
 		message.RESERVE: {anybody, logged},
-		message.COMMIT:  {anybody, allocate},
+		message.COMMIT:  {anybody, nil},
 		message.CONFIRM: {anybody, logged},
 		message.ABORT:   {anybody, logged},
 		message.OUTCOME: {anybody, logged},
@@ -41,14 +41,14 @@ func init() {
 		message.FINISH:  {anybody, logged},
 
 		// Names of allocations.
-		message.NAME: {anybody, changeName},
+		message.NAME: {anybody, nil},
 		message.TAG:  {nodesOnly, logged},
 		message.TAGS: {anybody, read},
 
 		// Transactions and keys.
-		message.CHANGE:  {anybody, endingNames(changeKeys)},
-		message.PLEDGE:  {anybody, endingNames(changeKeys)},
-		message.FULFIL:  {anybody, endingNames(changeKeys)},
+		message.CHANGE:  {anybody, nil},
+		message.PLEDGE:  {anybody, nil},
+		message.FULFIL:  {anybody, nil},
 		message.LOOK:    {anybody, readKeys},
 		message.GET:     {anybody, readKeys},
 		message.SCAN:    {anybody, readKeys},
@@ -60,9 +60,9 @@ func init() {
 		message.TABLEDROP: {anybody, directoryLogged},
 
 		// Receipts.
-		message.SIGN:   {anybody, answerSign},
-		message.PROVE:  {anybody, answerProve},
-		message.LEAVES: {anybody, answerLeaves},
+		message.SIGN:   {anybody, nil},
+		message.PROVE:  {anybody, nil},
+		message.LEAVES: {anybody, nil},
 
 		// Leases and runs. What their holder asks of a leader is a node's: see byHolder.
 		message.LEASE:   {anybody, nil},
@@ -108,9 +108,9 @@ func init() {
 		message.REGKEY:    {anybody, directoryLogged},
 
 		// Jobs.
-		message.JOB:     {anybody, runJob},
-		message.JOBRUN:  {nodesOnly, jobHere},
-		message.JOBADD:  {anybody, addJob},
+		message.JOB:     {anybody, nil},
+		message.JOBRUN:  {nodesOnly, nil},
+		message.JOBADD:  {anybody, nil},
 		message.JOBDROP: {anybody, directoryLogged},
 
 		// What a node knows.
@@ -119,7 +119,7 @@ func init() {
 		message.DIRECTORY:   {anybody, answerDirectory},
 		message.FORMAT:      {anybody, answerFormat},
 		message.STATUS:      {anybody, answerStatus},
-		message.PULSE:       {anybody, answerPulse},
+		message.PULSE:       {anybody, nil},
 		message.STATS:       {anybody, answerStats},
 		message.ELECTIONS:   {anybody, answerElections},
 		message.WHOISLEADER: {anybody, whoIsLeader},

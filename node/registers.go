@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/sigcache"
@@ -35,12 +37,12 @@ func (a asker) Ask(ctx context.Context, to message.NodeID, m *message.Message) (
 func (n *Node) openRegisters() (err error) {
 	var signing *quorum.Signing
 	if n.cfg.Settings.Signed {
-		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.ledger.key.Private())}, Directory: n.directory.Load(), Client: n.heap}
+		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.ledger.Key().Private())}, Directory: n.directory.Load(), Client: n.heap}
 	}
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), Known: n.identity.Registers,
-		Registers: n.directory.Load().Registers, Ask: asker{carrier{n}}, Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.registerSync.add,
+		Registers: n.directory.Load().Registers, Ask: asker{carrier{n}}, Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
 		Together: n.transport.Together, Gap: n.gap, Signing: signing,
 	})
 	if err != nil {
@@ -95,4 +97,16 @@ func (n *Node) moveRegisters() {
 	if !started {
 		n.moving.Store(false)
 	}
+}
+
+// registerNodes are the nodes that keep a register now, its replicas to come last.
+func (n *Node) registerNodes(id message.RegisterID) (nodes []message.NodeID) {
+	for _, g := range ring.Groups(n.keeper.Registers(), ring.Shard(id)) {
+		for _, m := range g {
+			if !slices.Contains(nodes, m.Node) {
+				nodes = append(nodes, m.Node)
+			}
+		}
+	}
+	return nodes
 }

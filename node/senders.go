@@ -78,7 +78,7 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 func (n *Node) take(from transport.Role, m *message.Message, reply func(*message.Message)) {
 	if operations[m.Op].do != nil || n.services.Handler(m.Op) != nil {
 		if why := n.forbidden(from, m); why != "" {
-			n.stats.refused.Add(1)
+			n.stats.Refused.Add(1)
 			reply(m.Answer(message.Forbidden, why))
 			return
 		}

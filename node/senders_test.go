@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/server/stats"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
 // An operation that is added needs a row in the table, or a reason here why nobody asks a node for it.
 func TestEveryOperationHasARow(t *testing.T) {
-	n := &Node{cfg: Config{Dir: t.TempDir()}, identity: new(identity)}
+	n := &Node{cfg: Config{Dir: t.TempDir()}, identity: new(identity), stats: stats.New()}
 	if err := n.openServices(); err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		before, refused := n.host.Replica(1).Status().Applied, n.stats.refused.Load()
+		before, refused := n.host.Replica(1).Status().Applied, n.stats.Refused.Load()
 		for _, c := range []struct {
 			op   message.Op
 			at   message.Addr
@@ -58,8 +58,8 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 				t.Errorf("%s at %s of %d, leased %v: %s, want %s", c.op, c.at, c.size, leased, got, c.want)
 			}
 		}
-		if after := n.host.Replica(1).Status().Applied; after != before || n.stats.refused.Load() != refused+6 || n.holder.Status().Dirty != 0 {
-			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.stats.refused.Load()-refused, n.holder.Status().Dirty)
+		if after := n.host.Replica(1).Status().Applied; after != before || n.stats.Refused.Load() != refused+6 || n.holder.Status().Dirty != 0 {
+			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.stats.Refused.Load()-refused, n.holder.Status().Dirty)
 		}
 	}
 }

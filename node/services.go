@@ -1,8 +1,14 @@
 package node
 
 import (
+	"dmalloc/client"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/job"
+	"dmalloc/internal/server/job/dispatch"
+	"dmalloc/internal/server/naming"
+	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
@@ -11,7 +17,7 @@ import (
 // openServices builds the node's services. It runs before the transport listens and before any log is replayed, so no
 // hook or handler can meet a service that does not exist yet. The order of the list is the order of the hooks.
 func (n *Node) openServices() (err error) {
-	if n.ledger, err = openLedger(n); err != nil {
+	if n.ledger, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
 		return err
 	}
 	n.gap = stall.New(new(boottime.Clock).Now) // after the last slow step, which would count as a stall
@@ -22,16 +28,16 @@ func (n *Node) openServices() (err error) {
 
 	n.album = newAlbum(n)
 
-	n.pulse = newPulse(n)
+	n.names = naming.New(host{n}, n.freshDirectory)
+	n.jobs = job.New(job.Config{Log: n.cfg.Log})
+	jobs := dispatch.New(host{n}, dispatch.Config{
+		Runner: n.jobs, Near: func() *client.Heap { return n.near }, Loads: n.loads, Suspected: n.doubt,
+		RegisterNodes: n.registerNodes, AskOnce: asker{carrier{n}}.Ask,
+	})
+	n.pulse = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
 
 	n.services, err = service.NewSet(
-		service.Service{Name: "receipts", Run: n.ledger.run, Close: n.ledger.close,
-			Applied: func(id message.CompanyID, a *company.Applied) { n.ledger.applied(id, a.Leaves) },
-			Restored: func(id message.CompanyID) {
-				if r := n.host.Replica(id); r != nil {
-					n.ledger.adopt(r)
-				}
-			}},
+		n.ledger.Service(),
 
 		n.lessor.Service(),
 		n.lessor.MappingService(),
@@ -54,7 +60,9 @@ func (n *Node) openServices() (err error) {
 		n.runs.Service(),
 		n.runs.RecoveryService(),
 
-		service.Service{Name: "pulse", Tick: n.pulse.rest, Learn: func(*message.Directory) { n.pulse.happened() }},
+		n.names.Service(func(m *message.Message, reply service.Reply) { changeKeys(n, m, reply) }),
+		jobs.Service(),
+		n.pulse.Service(),
 	)
 	return err
 }

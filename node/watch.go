@@ -24,7 +24,7 @@ const (
 
 // announce tells the directory that the node has started, and ends the node when its files are too old.
 func (n *Node) announce() {
-	me := message.Node{ID: n.cfg.ID, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, Signs: n.ledger.key.Public()}
+	me := message.Node{ID: n.cfg.ID, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, Signs: n.ledger.Key().Public()}
 	me.Host = n.cfg.Host
 	if int(n.cfg.ID) < len(n.cfg.Hosts) {
 		me.Host = n.cfg.Hosts[n.cfg.ID]
@@ -122,7 +122,7 @@ func (n *Node) watch() {
 			if r.ID != 0 {
 				pending[r.ID] = n.settle(r, pending[r.ID])
 				stranded[r.ID] = n.settleStranded(r, stranded[r.ID])
-				n.sweepNames(r)
+				n.names.Sweep(r)
 			}
 		}
 	}
@@ -156,6 +156,19 @@ func (n *Node) askDirectoryNow(ctx context.Context) {
 	if d, err := n.heap.Directory(ctx); err == nil {
 		n.learn(d)
 	}
+}
+
+// freshDirectory fetches the current directory. If that fails, it returns the cached one with the error.
+func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
+	if r := n.host.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
+		n.readDirectory()
+		return n.directory.Load(), nil
+	}
+	d, err := n.heap.Decided(ctx)
+	if err == nil {
+		n.learn(d)
+	}
+	return n.directory.Load(), err
 }
 
 // mend takes the next step towards the owners that the directory wants for a company led here. Also where no change is
@@ -244,7 +257,7 @@ func (n *Node) settle(r *owner.Replica, seen map[company.PendingKey]time.Time) m
 			n.cfg.Log.Warn("settle a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
 			continue
 		}
-		n.stats.settled.Add(1)
+		n.stats.Settled.Add(1)
 	}
 	return next
 }

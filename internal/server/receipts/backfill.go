@@ -1,4 +1,4 @@
-package node
+package receipts
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/store"
 	"dmalloc/message"
 )
@@ -13,24 +14,24 @@ import (
 const ledgerAgain = 2 * time.Second // after which what could not be fetched is asked for again
 
 // run fetches leaves that other owners have and this node has not, until the node ends.
-func (l *ledger) run() {
+func (l *Ledger) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		select {
-		case <-l.n.ctx.Done():
+		case <-l.host.Context().Done():
 			return
 		case <-l.wake:
 		case <-timer.C:
 		}
-		if err := l.fill(); err != nil && l.n.ctx.Err() == nil {
-			l.n.cfg.Log.Debug("fetch receipts", "error", err)
+		if err := l.fill(); err != nil && l.host.Context().Err() == nil {
+			l.host.Log().Debug("fetch receipts", "error", err)
 			timer.Reset(ledgerAgain)
 		}
 	}
 }
 
-func (l *ledger) fill() error {
+func (l *Ledger) fill() error {
 	if l.empty() {
 		return nil
 	}
@@ -46,10 +47,10 @@ func (l *ledger) fill() error {
 }
 
 // fillFrom closes a gap from the first node that can.
-func (l *ledger) fillFrom(s *store.Ledger, g store.Gap) error {
+func (l *Ledger) fillFrom(s *store.Ledger, g store.Gap) error {
 	err := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
-	for _, to := range l.n.album.others(l.n.directory.Load(), g.Company) {
-		if err = s.Fill(g, func(from int64) ([][]byte, error) { return l.ask(to, g, from) }); err == nil || l.n.ctx.Err() != nil {
+	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
+		if err = s.Fill(g, func(from int64) ([][]byte, error) { return l.ask(to, g, from) }); err == nil || l.host.Context().Err() != nil {
 			return err
 		}
 	}
@@ -57,12 +58,12 @@ func (l *ledger) fillFrom(s *store.Ledger, g store.Gap) error {
 }
 
 // ask gets some leaves from a node.
-func (l *ledger) ask(to message.NodeID, g store.Gap, from int64) (all [][]byte, err error) {
-	ctx, cancel := context.WithTimeout(l.n.ctx, queryTime)
+func (l *Ledger) ask(to message.NodeID, g store.Gap, from int64) (all [][]byte, err error) {
+	ctx, cancel := context.WithTimeout(l.host.Context(), service.QueryTimeout)
 	defer cancel()
 	m := message.New(message.LEAVES)
 	m.Company, m.Token, m.Value, m.Size = g.Company, g.Generation, uint64(from), uint64(g.To)
-	a, err := l.n.heap.Ask(ctx, to, m)
+	a, err := l.host.Heap().Ask(ctx, to, m)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package node
+package stats
 
 import (
 	"fmt"
@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// histogram counts durations in buckets that grow by an eighth of a power of two, so a quantile is
+// Histogram counts durations in buckets that grow by an eighth of a power of two, so a quantile is
 // within 12 % of the truth. Its zero value is ready; all methods may run at once.
-type histogram struct {
+type Histogram struct {
 	buckets [64 * 8]atomic.Uint64
 	count   atomic.Uint64
 	sum     atomic.Uint64 // nanoseconds
@@ -37,7 +37,7 @@ func bucketTop(b int) float64 {
 	return float64(uint64(1)<<exp) * (1 + float64(eighth+1)/8)
 }
 
-func (h *histogram) add(d time.Duration) {
+func (h *Histogram) Add(d time.Duration) {
 	ns := uint64(max(d, 0))
 	h.buckets[bucketOf(ns)].Add(1)
 	h.count.Add(1)
@@ -50,20 +50,20 @@ func (h *histogram) add(d time.Duration) {
 	}
 }
 
-func (h *histogram) summary() message.Latency {
+func (h *Histogram) summary() message.Latency {
 	l := message.Latency{Count: h.count.Load(), Max: float64(h.max.Load()) / 1e3}
 	l.P50, l.P99 = h.quantile(0.5, l.Count)/1e3, h.quantile(0.99, l.Count)/1e3
 	return l
 }
 
-func (h *histogram) quantile(q float64, count uint64) float64 {
+func (h *Histogram) quantile(q float64, count uint64) float64 {
 	return min(quantile(q, count, func(b int) uint64 { return h.buckets[b].Load() }), float64(h.max.Load()))
 }
 
 // quantile is below what a share q of so many durations stayed, in nanoseconds, by how many each bucket has.
 func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
 	want := uint64(q * float64(count))
-	for b := range len(histogram{}.buckets) {
+	for b := range len(Histogram{}.buckets) {
 		n := bucket(b)
 		if n > want {
 			return bucketTop(b)
@@ -73,33 +73,33 @@ func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
 	return 0
 }
 
-// stats is what a node counts. The table is filled when it is made and only read afterwards.
-type stats struct {
-	ops       [math.MaxUint8 + 1]*histogram // by op; nil where there is none
-	queue     histogram                     // waiting for the entry before
-	commit    histogram                     // proposing, replicating, applying
-	readIndex histogram
-	// registerSync is the fsync that puts of registers share.
-	registerSync histogram
+// Stats is what a node counts. The table is filled when it is made and only read afterwards.
+type Stats struct {
+	ops       [math.MaxUint8 + 1]*Histogram // by op; nil where there is none
+	Queue     Histogram                     // waiting for the entry before
+	Commit    Histogram                     // proposing, replicating, applying
+	ReadIndex Histogram
+	// RegisterSync is the fsync that puts of registers share.
+	RegisterSync Histogram
 	codes        [256]atomic.Uint64
 	again        [math.MaxUint8 + 1]atomic.Uint64 // by op: answers that had the client ask once more
-	refused      atomic.Uint64
-	settled      atomic.Uint64
-	moves        atomic.Uint64
-	begun        atomic.Uint64 // moves that this node planned as the directory's leader
+	Refused      atomic.Uint64
+	Settled      atomic.Uint64
+	Moves        atomic.Uint64
+	Begun        atomic.Uint64 // moves that this node planned as the directory's leader
 }
 
-func newStats() *stats {
-	s := new(stats)
+func New() *Stats {
+	s := new(Stats)
 	for op := message.NONE; op.Valid(); op++ {
-		s.ops[op] = new(histogram)
+		s.ops[op] = new(Histogram)
 	}
 	return s
 }
 
-func (s *stats) answered(op message.Op, code message.Code, took time.Duration) {
+func (s *Stats) Answered(op message.Op, code message.Code, took time.Duration) {
 	if h := s.ops[op]; h != nil {
-		h.add(took)
+		h.Add(took)
 	}
 	s.codes[code].Add(1)
 	switch code {
@@ -108,14 +108,14 @@ func (s *stats) answered(op message.Op, code message.Code, took time.Duration) {
 	}
 }
 
-func (s *stats) report(id message.NodeID, more []message.Counter) message.NodeStats {
+func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeStats {
 	out := message.NodeStats{Node: id, Operations: map[string]message.Latency{}, Stages: map[string]message.Latency{}}
 	for op := message.NONE; op.Valid(); op++ {
 		if l := s.ops[op].summary(); l.Count > 0 {
 			out.Operations[op.String()] = l
 		}
 	}
-	for name, h := range map[string]*histogram{"queue": &s.queue, "commit": &s.commit, "read_index": &s.readIndex, "register_sync": &s.registerSync} {
+	for name, h := range map[string]*Histogram{"queue": &s.Queue, "commit": &s.Commit, "read_index": &s.ReadIndex, "register_sync": &s.RegisterSync} {
 		out.Stages[name] = h.summary()
 	}
 	for _, c := range message.Codes() {
@@ -123,14 +123,14 @@ func (s *stats) report(id message.NodeID, more []message.Counter) message.NodeSt
 			out.Counters = append(out.Counters, message.Counter{Name: "answers_" + c.String(), Value: v})
 		}
 	}
-	out.Counters = append(out.Counters, message.Counter{Name: "transactions_settled", Value: s.settled.Load()},
-		message.Counter{Name: "replicas_moved", Value: s.moves.Load()})
+	out.Counters = append(out.Counters, message.Counter{Name: "transactions_settled", Value: s.Settled.Load()},
+		message.Counter{Name: "replicas_moved", Value: s.Moves.Load()})
 	out.Counters = append(out.Counters, more...)
 	return out
 }
 
-// write puts the same numbers out in the Prometheus text format.
-func (s *stats) write(w io.Writer) {
+// WritePrometheus puts the same numbers out in the Prometheus text format.
+func (s *Stats) WritePrometheus(w io.Writer) {
 	for op := message.NONE; op.Valid(); op++ {
 		if h := s.ops[op]; h.count.Load() > 0 {
 			writeLatency(w, "dmalloc_operation", fmt.Sprintf("op=%q", op.String()), h)
@@ -138,24 +138,24 @@ func (s *stats) write(w io.Writer) {
 	}
 	for _, st := range []struct {
 		name string
-		h    *histogram
-	}{{"queue", &s.queue}, {"commit", &s.commit}, {"read_index", &s.readIndex}, {"register_sync", &s.registerSync}} {
+		h    *Histogram
+	}{{"queue", &s.Queue}, {"commit", &s.Commit}, {"read_index", &s.ReadIndex}, {"register_sync", &s.RegisterSync}} {
 		writeLatency(w, "dmalloc_stage", fmt.Sprintf("stage=%q", st.name), st.h)
 	}
 	for _, c := range message.Codes() {
 		fmt.Fprintf(w, "dmalloc_answers_total{code=%q} %d\n", c.String(), s.codes[c].Load())
 	}
-	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.settled.Load(), s.moves.Load())
+	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.Settled.Load(), s.Moves.Load())
 }
 
 // writeLatency puts a histogram out twice: as a summary of this node since its start, and as a Prometheus histogram, with
 // which a dashboard can look at all nodes and at the last minutes.
-func writeLatency(w io.Writer, name, label string, h *histogram) {
+func writeLatency(w io.Writer, name, label string, h *Histogram) {
 	writeSummary(w, name+"_seconds", label, h)
 	writeBuckets(w, name+"_duration_seconds", label, h)
 }
 
-func writeSummary(w io.Writer, name, label string, h *histogram) {
+func writeSummary(w io.Writer, name, label string, h *Histogram) {
 	count := h.count.Load()
 	for _, q := range []float64{0.5, 0.9, 0.99} {
 		fmt.Fprintf(w, "%s{%s,quantile=\"%g\"} %g\n", name, label, q, h.quantile(q, count)/1e9)
@@ -167,7 +167,7 @@ func writeSummary(w io.Writer, name, label string, h *histogram) {
 const firstPower, lastPower = 13, 35
 
 // writeBuckets takes the count from the buckets: durations may be added meanwhile, and the two must be equal.
-func writeBuckets(w io.Writer, name, label string, h *histogram) {
+func writeBuckets(w io.Writer, name, label string, h *Histogram) {
 	var below uint64
 	b := 0
 	for power := firstPower; power <= lastPower; power++ {

@@ -1,18 +1,19 @@
-package node
+package naming
 
 import (
 	"context"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
 // freeUntagged frees named allocations in a cluster of format 5, whose companies know nothing about names. The address can be
 // reused as soon as the free is applied, so the leader removes the names first, and restores them if the free is refused. This is
 // not atomic: a leader that dies in between leaves an allocation without its name.
-func (n *Node) freeUntagged(names []message.Name, possible bool, m *message.Message, reply func(*message.Message), next handler) {
+func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Message, reply service.Reply, next service.Handler) {
 	setAll := func(ctx context.Context, names []message.Name, remove bool) (changed []message.Name, err error) {
 		for _, e := range names {
-			switch err := n.heap.SetName(ctx, e, remove); message.CodeOf(err) {
+			switch err := s.host.Heap().SetName(ctx, e, remove); message.CodeOf(err) {
 			case message.Done:
 				changed = append(changed, e)
 			case message.NotAllocated, message.Taken: // somebody else was faster
@@ -24,7 +25,7 @@ func (n *Node) freeUntagged(names []message.Name, possible bool, m *message.Mess
 	}
 	// replyAfter changes the names on a best-effort basis, because the answer stands either way.
 	replyAfter := func(a *message.Message, names []message.Name, remove bool) {
-		if len(names) == 0 || !n.nameTask(m.Company, func(ctx context.Context) {
+		if len(names) == 0 || !s.nameTask(m.Company, func(ctx context.Context) {
 			_, _ = setAll(ctx, names, remove)
 			reply(a)
 		}) {
@@ -33,9 +34,9 @@ func (n *Node) freeUntagged(names []message.Name, possible bool, m *message.Mess
 	}
 	switch {
 	case m.Op == message.PLEDGE: // nothing is freed before FULFIL
-		next(n, m, reply)
+		next(m, reply)
 	case !possible: // a transaction whose check fails must not touch the names
-		next(n, m, func(a *message.Message) {
+		next(m, func(a *message.Message) {
 			if a.Status != message.Done {
 				reply(a)
 				return
@@ -43,13 +44,13 @@ func (n *Node) freeUntagged(names []message.Name, possible bool, m *message.Mess
 			replyAfter(a, names, true) // the state changed after the prediction
 		})
 	default:
-		n.beforeLogging(m, reply, func(ctx context.Context) {
+		s.beforeLogging(m, reply, func(ctx context.Context) {
 			removed, err := setAll(ctx, names, true)
 			if err != nil {
 				replyAfter(cannotEndName(m, names[0], err), names, false)
 				return
 			}
-			next(n, m, func(a *message.Message) {
+			next(m, func(a *message.Message) {
 				if m.Op == message.FULFIL || !stillAllocated(a) { // a FULFIL is repeated until it succeeds
 					reply(a)
 					return

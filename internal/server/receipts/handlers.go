@@ -1,4 +1,4 @@
-package node
+package receipts
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/chain"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/store"
 	"dmalloc/message"
 )
@@ -17,30 +18,30 @@ import (
 const signTime = time.Second
 
 // answerSign answers SIGN.
-func answerSign(n *Node, m *message.Message, reply func(*message.Message)) {
-	r := n.host.Replica(m.Company)
+func (l *Ledger) answerSign(m *message.Message, reply service.Reply) {
+	r := l.host.Replica(m.Company)
 	if r == nil || m.Company == 0 {
-		n.elsewhere(m, reply)
+		l.host.Redirect(m, reply)
 		return
 	}
 	if r.Status().Applied >= m.Index {
-		reply(n.ledger.sign(r, m))
+		reply(l.sign(r, m))
 		return
 	}
-	n.slot(m, reply, signTime, func(ctx context.Context) (*message.Message, error) {
+	l.host.Slow(m, reply, signTime, func(ctx context.Context) (*message.Message, error) {
 		for r.Status().Applied < m.Index {
 			select {
 			case <-time.After(time.Millisecond):
 			case <-ctx.Done():
-				return nil, message.Errorf(message.Unavailable, "node %s has not applied entry %d of company %s yet; try again", n.cfg.ID, m.Index, m.Company)
+				return nil, message.Errorf(message.Unavailable, "node %s has not applied entry %d of company %s yet; try again", l.host.ID(), m.Index, m.Company)
 			}
 		}
-		return n.ledger.sign(r, m), nil
+		return l.sign(r, m), nil
 	})
 }
 
 // sign signs a root that follows from what this node has applied.
-func (l *ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
+func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // before the tree is looked at, which may be newer
 	now, _ := treeOf(r)
 	if m.Size != 0 && (now.Origin.Generation != m.Token || m.Size != uint64(now.Size)) {
@@ -63,7 +64,7 @@ func (l *ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 }
 
 // earlier is the tree that a SIGN names as it was.
-func (l *ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
+func (l *Ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
 	same := now.Origin.Generation == m.Token
 	if m.Token > now.Origin.Generation || same && m.Size > uint64(now.Size) || l.empty() {
 		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, and the root of %d in generation %d was asked for", m.Company, now.Size, now.Origin.Generation, m.Size, m.Token)
@@ -74,14 +75,14 @@ func (l *ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkp
 	}
 	of := store.Tree{Company: m.Company, Generation: m.Token}
 	c := chain.Checkpoint{Origin: now.Origin, Size: int64(m.Size)}
-	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = m.Token, m.Company, l.n.cfg.Settings.Cluster
+	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = m.Token, m.Company, l.cluster
 	if !same {
 		last, err := s.Size(of, 1<<62)
 		if err != nil {
 			return now, err
 		}
 		if c.Size > last {
-			return now, message.Errorf(message.Missing, "node %s has %d receipts of generation %d of company %s, not %d", l.n.cfg.ID, last, m.Token, m.Company, c.Size)
+			return now, message.Errorf(message.Missing, "node %s has %d receipts of generation %d of company %s, not %d", l.host.ID(), last, m.Token, m.Company, c.Size)
 		}
 	}
 	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(of))
@@ -89,8 +90,8 @@ func (l *ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkp
 }
 
 // answerProve answers PROVE.
-func answerProve(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.ledger.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
+func (l *Ledger) answerProve(m *message.Message, reply service.Reply) {
+	l.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		if m.Length > 0 {
 			if m.Length > m.Size || m.Size > 1<<62 {
 				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot continue one with %d", m.Size, m.Length)
@@ -123,8 +124,8 @@ func appendHashes(b []byte, all []chain.Hash) []byte {
 }
 
 // answerLeaves answers LEAVES.
-func answerLeaves(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.ledger.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
+func (l *Ledger) answerLeaves(m *message.Message, reply service.Reply) {
+	l.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		for i := m.Value; i < m.Size && i < 1<<62; i++ {
 			text, err := s.Leaf(of, int64(i))
 			if err != nil && a.Value == 0 {
@@ -141,10 +142,10 @@ func answerLeaves(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 // answer has f answer from the files.
-func (l *ledger) answer(m *message.Message, reply func(*message.Message), f func(s *store.Ledger, of store.Tree, a *message.Message) error) {
-	l.n.slot(m, reply, queryTime, func(context.Context) (*message.Message, error) {
+func (l *Ledger) answer(m *message.Message, reply service.Reply, f func(s *store.Ledger, of store.Tree, a *message.Message) error) {
+	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
 		if l.empty() {
-			return nil, message.Errorf(message.Missing, "node %s has no receipts of company %s", l.n.cfg.ID, m.Company)
+			return nil, message.Errorf(message.Missing, "node %s has no receipts of company %s", l.host.ID(), m.Company)
 		}
 		s, err := l.store()
 		if err != nil {

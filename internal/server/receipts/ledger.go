@@ -1,4 +1,4 @@
-package node
+package receipts
 
 import (
 	"crypto/rand"
@@ -15,20 +15,23 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/store"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// ledger is what this node can prove: the leaves of the companies that it owns, and the key with which it signs their roots.
+// Ledger is what this node can prove: the leaves of the companies that it owns, and the key with which it signs their roots.
 //
 //	an entry is applied ─▶ applied ─▶ files
 //	a snapshot of Raft is taken ─▶ keep: the files are on the disk before the log is cut
 //	a state comes from elsewhere ─▶ adopt ─▶ run fetches the leaves that are missing here
-type ledger struct {
-	n    *Node
-	key  *chain.Key
-	wake chan struct{} // something is missing; has room for one
+type Ledger struct {
+	host    service.Host
+	cluster string
+	fail    func(error)
+	key     *chain.Key
+	wake    chan struct{} // something is missing; has room for one
 
 	mu    sync.Mutex // guards files
 	files *store.Ledger
@@ -39,15 +42,36 @@ const (
 	keyFile   = "signing.key" // beside it
 )
 
-func openLedger(n *Node) (*ledger, error) {
-	key, err := signingKey(n.cfg.Dir, chain.NodeName(n.cfg.Settings.Cluster, n.cfg.ID))
+// Open loads the node's signing key, or creates one. cluster is the cluster's ID. The ledger calls fail if it cannot store
+// a leaf, and the node must then stop.
+func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) {
+	key, err := signingKey(host.Dir(), chain.NodeName(cluster, host.ID()))
 	if err != nil {
 		return nil, err
 	}
-	l := &ledger{n: n, key: key, wake: make(chan struct{}, 1)}
+	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1)}
 	l.look()
 	return l, nil
 }
+
+// Service returns the ledger's handlers and hooks.
+func (l *Ledger) Service() service.Service {
+	return service.Service{
+		Name:     "receipts",
+		Handlers: map[message.Op]service.Handler{message.SIGN: l.answerSign, message.PROVE: l.answerProve, message.LEAVES: l.answerLeaves},
+		Run:      l.run,
+		Applied:  l.applied,
+		Restored: func(id message.CompanyID) {
+			if r := l.host.Replica(id); r != nil {
+				l.Adopt(r)
+			}
+		},
+		Close: l.close,
+	}
+}
+
+// Key returns the node's signing key.
+func (l *Ledger) Key() *chain.Key { return l.key }
 
 // signingKey reads the node's key, or makes it where there is none.
 func signingKey(dir, name string) (*chain.Key, error) {
@@ -72,32 +96,32 @@ func signingKey(dir, name string) (*chain.Key, error) {
 }
 
 // store opens the files when somebody needs them first: most clusters have no receipt.
-func (l *ledger) store() (*store.Ledger, error) {
+func (l *Ledger) store() (*store.Ledger, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.files != nil {
 		return l.files, nil
 	}
-	s, err := store.OpenLedger(filepath.Join(l.n.cfg.Dir, ledgerDir), nil)
+	s, err := store.OpenLedger(filepath.Join(l.host.Dir(), ledgerDir), nil)
 	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", l.n.cfg.ID, err)
+		return nil, fmt.Errorf("node %s: %w", l.host.ID(), err)
 	}
 	l.files = s
 	return s, nil
 }
 
 // empty says whether this node has never had a leaf.
-func (l *ledger) empty() bool {
+func (l *Ledger) empty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.files != nil {
 		return false
 	}
-	_, err := os.Stat(filepath.Join(l.n.cfg.Dir, ledgerDir))
+	_, err := os.Stat(filepath.Join(l.host.Dir(), ledgerDir))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func (l *ledger) close() error {
+func (l *Ledger) close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.files == nil {
@@ -108,21 +132,21 @@ func (l *ledger) close() error {
 
 // applied keeps the leaves of an entry. It is the one thing about an entry that waits for a disk, and only entries with receipts do.
 // What cannot be kept ends the node, as with the log: it could never be proved again.
-func (l *ledger) applied(id message.CompanyID, leaves []company.ReceiptLeaf) {
-	if len(leaves) == 0 {
+func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
+	if len(a.Leaves) == 0 {
 		return
 	}
 	s, err := l.store()
 	if err == nil {
-		err = s.Put(id, leaves)
+		err = s.Put(id, a.Leaves)
 	}
 	if err != nil {
-		l.n.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", id, err))
+		l.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", id, err))
 	}
 }
 
-// keep has the leaves on the disk before the log is cut that they came from.
-func (l *ledger) keep(message.CompanyID) error {
+// Sync has the leaves on the disk before the log is cut that they came from.
+func (l *Ledger) Sync(message.CompanyID) error {
 	if l.empty() {
 		return nil
 	}
@@ -131,13 +155,13 @@ func (l *ledger) keep(message.CompanyID) error {
 		err = s.Sync()
 	}
 	if err != nil {
-		l.n.cfg.Log.Warn("the log is not shortened, for receipts could not be written", "error", err)
+		l.host.Log().Warn("the log is not shortened, for receipts could not be written", "error", err)
 	}
 	return err
 }
 
-// adopt takes in the tree of a company whose state came from elsewhere.
-func (l *ledger) adopt(r *owner.Replica) {
+// Adopt takes in the tree of a company whose state came from elsewhere.
+func (l *Ledger) Adopt(r *owner.Replica) {
 	now, edge := treeOf(r)
 	if now.Size == 0 {
 		return
@@ -147,7 +171,7 @@ func (l *ledger) adopt(r *owner.Replica) {
 		err = s.Adopt(store.Tree{Company: r.ID, Generation: now.Origin.Generation}, edge)
 	}
 	if err != nil {
-		l.n.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", r.ID, err))
+		l.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", r.ID, err))
 		return
 	}
 	l.look()
@@ -155,14 +179,10 @@ func (l *ledger) adopt(r *owner.Replica) {
 
 // treeOf is the tree of a company as its owner here has it.
 func treeOf(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
-	r.View(func(m owner.Machine) {
-		if h, ok := m.(*owner.Heap); ok {
-			now, edge = h.Company.Ledger()
-		}
-	})
+	service.View(r, func(c *company.Company) { now, edge = c.Ledger() })
 	return now, edge
 }
 
-func (l *ledger) look() {
+func (l *Ledger) look() {
 	wait.Signal(l.wake)
 }

@@ -1,10 +1,11 @@
-package node
+package dispatch
 
 import (
 	"context"
 	"math/rand/v2"
 	"sync"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -19,7 +20,7 @@ import (
 //
 // An asker that does not send AskFirst takes the risk from the beginning. All fields belong to the task that runs the job.
 type errand struct {
-	n      *Node
+	s      *Dispatcher
 	m      *message.Message
 	reply  func(*message.Message)
 	writes bool // it may have written
@@ -34,15 +35,15 @@ func (e *errand) ask(ctx context.Context) error {
 		e.writes = true
 		return nil
 	}
-	token, leaves := e.n.halted.add()
-	e.pass(token, e.n.cfg.ID)
+	token, leaves := e.s.halted.add()
+	e.pass(token, e.s.host.ID())
 	select {
 	case l := <-leaves:
 		e.m, e.reply, e.writes = l.m, l.reply, true
 		return nil
 	case <-ctx.Done():
 	}
-	if !e.n.halted.take(token, nil) { // leave has come this very moment
+	if !e.s.halted.take(token, nil) { // leave has come this very moment
 		l := <-leaves
 		e.m, e.reply = l.m, l.reply
 	}
@@ -60,7 +61,7 @@ func (e *errand) pass(token uint64, at message.NodeID) {
 // leave is the request that lets a job go on, and gets its result.
 type leave struct {
 	m     *message.Message
-	reply func(*message.Message)
+	reply service.Reply
 }
 
 // halted are the jobs that have stopped before their first write. Each has a place of the runner, and leaves when its
@@ -97,8 +98,8 @@ func (h *halted) take(token uint64, l *leave) bool {
 }
 
 // goOn answers a JOB or JOBRUN with a token: the job that stopped here may write.
-func (n *Node) goOn(m *message.Message, reply func(*message.Message)) {
-	if !n.halted.take(m.Token, &leave{m, reply}) {
+func (s *Dispatcher) goOn(m *message.Message, reply service.Reply) {
+	if !s.halted.take(m.Token, &leave{m, reply}) {
 		a := m.Answer(message.Unavailable, "the job does not wait here any more; it has written nothing; run it again")
 		a.Value = message.JobNotBegun
 		reply(a)

@@ -1,0 +1,120 @@
+package dispatch
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// modules keeps the bytes of modules that were read. Which it keeps is of no matter: what is not there is
+// read again.
+type modules struct {
+	mu  sync.Mutex
+	all map[string][]byte // by digest
+	sum int               // bytes
+}
+
+const modulesMost = 2 * message.MaxJobModule // bytes that are kept
+
+func (m *modules) get(digest string, read func() ([]byte, error)) ([]byte, error) {
+	m.mu.Lock()
+	have, ok := m.all[digest]
+	m.mu.Unlock()
+	if ok {
+		return have, nil
+	}
+	have, err := read()
+	if err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.sum+len(have) > modulesMost || m.all == nil {
+		m.all, m.sum = map[string][]byte{}, 0
+	}
+	if _, ok := m.all[digest]; !ok {
+		m.all[digest] = have
+		m.sum += len(have)
+	}
+	return have, nil
+}
+
+// jobData is how a job reaches its addresses: through a client that prefers this node's own replicas. A
+// register is read once and then served from what was read, so that a job that reads it in pieces sees
+// one value.
+type jobData struct {
+	heap    *client.Heap
+	ask     func(context.Context) error // whether the job may write
+	touched bool
+	at      message.JobAddress // of the register that was read last
+	have    *client.Register
+}
+
+func (d *jobData) register(ctx context.Context, a message.JobAddress, offset uint64) (*client.Register, error) {
+	if d.have == nil || d.at != a || offset == 0 {
+		r, err := d.heap.ReadRegister(ctx, a.Number)
+		if err != nil {
+			return nil, err
+		}
+		d.at, d.have = a, &r
+	}
+	return d.have, nil
+}
+
+func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error) {
+	d.touched = true
+	if !a.Heap {
+		r, err := d.register(ctx, a, 0)
+		if err != nil {
+			return 0, err
+		}
+		return uint64(len(r.Value)), nil
+	}
+	allocation, err := d.heap.Lookup(ctx, message.Addr(a.Number))
+	if err != nil {
+		return 0, err
+	}
+	return allocation.Size - (a.Number - uint64(allocation.Address)), nil
+}
+
+func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error) {
+	if !a.Heap {
+		r, err := d.register(ctx, a, offset)
+		if err != nil {
+			return 0, err
+		}
+		if offset >= uint64(len(r.Value)) {
+			return 0, io.EOF
+		}
+		return copy(p, r.Value[offset:]), nil
+	}
+	size, err := d.Size(ctx, a)
+	if err != nil {
+		return 0, err
+	}
+	if offset >= size {
+		return 0, io.EOF
+	}
+	p = p[:min(uint64(len(p)), size-offset)]
+	if err := d.heap.ReadAt(ctx, p, message.Addr(a.Number+offset)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+func (d *jobData) WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error {
+	d.touched = true
+	if err := d.ask(ctx); err != nil {
+		return err
+	}
+	if a.Heap {
+		_, err := d.heap.WriteAt(ctx, p, message.Addr(a.Number+offset))
+		return err
+	}
+	d.have = nil
+	_, err := d.heap.WriteRegister(ctx, a.Number, p)
+	return err
+}

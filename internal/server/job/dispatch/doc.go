@@ -1,0 +1,19 @@
+// Package dispatch is the job scheduler of a node: it places each job on the node that holds most of its data, forwards it
+// there, and fails over to the next node as long as the job has not written anything. Package job runs the job itself.
+//
+// Nobody can ask a dead node whether its job has written. So a job pauses before its first write, and asks its client
+// for permission:
+//
+//	client ── JOB, AskFirst ──▶ node ── JOBRUN, AskFirst ──▶ node that holds the data
+//	       ◀─── AskFirst, token ─────────────────────────── pauses before its first write
+//	       ── JOB, token ──────────────────────────────────▶ resumes
+//	       ◀─── the result ─────────────────────────────────
+//
+// A client that does not set AskFirst accepts from the start that a failed job may have written.
+//
+//	DISPATCH1  A job that may have written is never started again.
+//	DISPATCH2  A module is validated before the directory lists its name.
+//
+// Each request has one goroutine. The transport bounds the open requests, and job.Runner the jobs that run.
+// Next: package job.
+package dispatch

@@ -1,0 +1,88 @@
+package stats
+
+import (
+	"math"
+	"time"
+
+	"dmalloc/message"
+)
+
+// kinds are the operations that users ask for, by the word that viewers see.
+var kinds = []struct {
+	name string
+	ops  []message.Op
+}{
+	{"read", []message.Op{message.READ}},
+	{"write", []message.Op{message.WRITE, message.CAS, message.ADD}},
+	{"malloc", []message.Op{message.MALLOC, message.RESERVE, message.TAKE}},
+	{"free", []message.Op{message.FREE}},
+	{"register", []message.Op{message.REGTAG, message.REGGET, message.REGSHOW}}, // one of them begins each operation
+	{"job", []message.Op{message.JOB}},
+}
+
+// Sample is how often each kind was answered up to a moment, and how fast.
+type Sample struct {
+	At    time.Time
+	kinds [][]uint64 // by kind: the buckets of its Histogram
+	again []uint64   // by kind: answers that had the client ask once more, here or elsewhere
+}
+
+func (s *Stats) Sample(now time.Time) *Sample {
+	t := &Sample{At: now, kinds: make([][]uint64, len(kinds)), again: make([]uint64, len(kinds))}
+	for i, k := range kinds {
+		t.kinds[i] = make([]uint64, len(Histogram{}.buckets))
+		for _, op := range k.ops {
+			h := s.ops[op]
+			if h.count.Load() == 0 {
+				continue
+			}
+			for b := range h.buckets {
+				t.kinds[i][b] += h.buckets[b].Load()
+			}
+			t.again[i] += s.again[op].Load()
+		}
+	}
+	return t
+}
+
+// Since is what was done from one tally to the next: all kinds together, and each of which there was any.
+func (t *Sample) Since(before *Sample) []message.Work {
+	seconds := t.At.Sub(before.At).Seconds()
+	all, allCount := make([]uint64, len(Histogram{}.buckets)), uint64(0)
+	out := []message.Work{{Kind: "all"}}
+	for i, k := range kinds {
+		var count uint64
+		buckets := make([]uint64, len(all))
+		for b, n := range t.kinds[i] {
+			buckets[b] = n - before.kinds[i][b]
+			all[b] += buckets[b]
+			count += buckets[b]
+		}
+		if count == 0 {
+			continue
+		}
+		count -= min(count, t.again[i]-before.again[i])
+		allCount += count
+		if count > 0 {
+			out = append(out, message.Work{Kind: k.name, Ops: perSecond(count, seconds), P99US: below99(buckets)})
+		}
+	}
+	if allCount > 0 {
+		out[0].Ops, out[0].P99US = perSecond(allCount, seconds), below99(all)
+	}
+	return out
+}
+
+// perSecond is at least 1 where there was something.
+func perSecond(count uint64, seconds float64) uint64 {
+	return max(1, uint64(math.Round(float64(count)/seconds)))
+}
+
+// below99 is what 99 of 100 durations stayed below, in microseconds.
+func below99(buckets []uint64) uint64 {
+	var count uint64
+	for _, n := range buckets {
+		count += n
+	}
+	return max(1, uint64(quantile(0.99, count, func(b int) uint64 { return buckets[b] })/1e3))
+}
