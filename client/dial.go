@@ -87,8 +87,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	}
 	o.learned = t.Keys()
 	given := o
-	control := NewControl(port, o)
-	control.cluster = who.Cluster
+	control := newControl(port, who.Cluster, o)
 	o.Chronicle = control.Chronicle
 	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
 	if err != nil {

@@ -1,7 +1,79 @@
 package client
 
-// adminClient holds the methods that Heap gets from package admin.
-type adminClient struct{}
+import (
+	"context"
+	"time"
 
-// bindAdmin connects adminClient to h. from is the Heap that h is derived from, or nil.
-func (h *Heap) bindAdmin(from *Heap) { h.adminClient = adminClient{} }
+	"dmalloc/client/admin"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/message"
+)
+
+// The results of inspecting and administering a cluster. Package admin documents them.
+type (
+	Company   = admin.Company
+	Moving    = admin.Moving
+	Failover  = admin.Failover
+	Successor = admin.Successor
+	Mastery   = admin.Mastery
+	Recovery  = admin.Recovery
+	Survivor  = admin.Survivor
+	Verified  = admin.Verified
+)
+
+// Wanted returns how many owners a company should have. See [admin.Wanted].
+func Wanted(d *message.Directory, id message.CompanyID) int { return admin.Wanted(d, id) }
+
+// Lacking returns how many live owners a company is short of. See [admin.Lacking].
+func Lacking(d *message.Directory, id message.CompanyID, alive func(message.NodeID) bool) int {
+	return admin.Lacking(d, id, alive)
+}
+
+// Survey reports what survives of a company that has lost its majority. See [admin.Survey].
+func (f ForNodes) Survey(ctx context.Context, company message.CompanyID) (Recovery, error) {
+	return admin.Survey(ctx, adminBackend{caller{f.h}}, company)
+}
+
+// CheckUpgrade checks that every node supports the newest format. See [admin.CheckUpgrade].
+func (f ForNodes) CheckUpgrade(ctx context.Context) error {
+	return admin.CheckUpgrade(ctx, caller{f.h})
+}
+
+type adminClient = admin.AdminClient
+
+func (h *Heap) bindAdmin(*Heap) { h.adminClient = admin.New(adminBackend{caller{h}}) }
+
+// adminBackend implements admin.Backend.
+type adminBackend struct{ caller }
+
+func (b adminBackend) WithoutKey() idempotency.Caller {
+	return adminBackend{b.caller.WithoutKey().(caller)}
+}
+
+func (b adminBackend) WithKey(id message.ClientID) idempotency.Caller {
+	return adminBackend{b.caller.WithKey(id).(caller)}
+}
+
+func (b adminBackend) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
+	return adminBackend{b.caller.WithCommitPoint(p).(caller)}
+}
+
+func (b adminBackend) Launcher() admin.Launcher {
+	return admin.Launcher{States: b.h.cfg.States, Faults: b.h.cfg.Faults, Chronicle: b.h.cfg.Chronicle}
+}
+
+func (b adminBackend) Leaders() *rpc.LeaderCache                  { return &b.h.leaders.LeaderCache }
+func (b adminBackend) LastHeard(n message.NodeID) time.Time       { return b.h.cfg.Carrier.Heard(n) }
+func (b adminBackend) Notify(text string)                         { b.h.say(text) }
+func (b adminBackend) ConnectedNode() message.NodeID              { return b.h.cfg.Home }
+func (b adminBackend) StartNode() message.NodeID                  { return b.h.startNode() }
+func (b adminBackend) InNode() bool                               { return b.h.cfg.Runs != nil }
+func (b adminBackend) ChooseHome(alive func(message.NodeID) bool) { b.h.house(alive) }
+func (b adminBackend) ReportRuns(ctx context.Context)             { b.h.told(ctx) }
+func (b adminBackend) KnownLiars(ctx context.Context) []Liar      { return b.h.knownLiars(ctx) }
+func (b adminBackend) TakeReadCounts() (one, two uint64)          { return b.h.takeReadCounts() }
+
+func (b adminBackend) ListAllocations(ctx context.Context, c message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
+	return b.h.tablePage(ctx, c, from, min(limit, tablePage))
+}

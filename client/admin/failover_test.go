@@ -1,0 +1,120 @@
+package admin_test
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/admin"
+	"dmalloc/message"
+)
+
+// leads is a node that says of company 1 that it leads it from the moment on when another one has asked it often enough.
+func leads(id message.NodeID, term uint64, after int) func(m *message.Message) *message.Message {
+	var asked atomic.Int32
+	return func(m *message.Message) *message.Message {
+		a := m.Answer(message.Done, "")
+		if m.Op != message.WHOISLEADER {
+			return a
+		}
+		a.Op = message.LEADERAGAIN
+		if asked.Add(1) > int32(after) {
+			a.Op, a.Final, a.Term, a.Value = message.LEADEROK, id, term, 431
+		}
+		return a
+	}
+}
+
+func TestFailover(t *testing.T) {
+	old := tells(0, three()) // it leads both companies in term 2
+	for name, c := range map[string]struct {
+		nodes  map[message.NodeID]func(m *message.Message) *message.Message
+		states []client.Node
+		faults []client.Fault
+		want   client.Failover
+		home   message.NodeID
+	}{
+		"another one takes over": {
+			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 1: leads(0, 2, 0), 2: leads(2, 3, 3)}, nil, nil,
+			client.Failover{TookOver: []client.Successor{admin.NewSuccessor(0, 2, 431, 3), admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}, 1},
+		"no majority is left": {
+			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 2: silent}, []client.Node{{ID: 1, State: "dead"}}, nil,
+			client.Failover{TookOver: []client.Successor{}, WithoutLeader: []message.CompanyID{0, 1}}, 2},
+		"those that are left cannot reach each other": {
+			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 1: silent, 2: silent}, nil, []client.Fault{{ID: 1, Kind: "one-way", Fault: "partition 1>2"}},
+			client.Failover{TookOver: []client.Successor{}, WithoutLeader: []message.CompanyID{0, 1}}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, s := openWith(t, c.nodes, client.Config{
+				Home:   0,
+				States: func(context.Context) ([]client.Node, error) { return c.states, nil },
+				Faults: func(context.Context) ([]client.Fault, error) { return c.faults, nil },
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // which none of them takes
+			defer cancel()
+			got, err := h.Failover(ctx, 0, func(context.Context) error {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				delete(s.nodes, 0)
+				return nil
+			})
+			if err != nil || !reflect.DeepEqual(got, c.want) || ctx.Err() != nil {
+				t.Errorf("%+v, %v; want %+v", got, err, c.want)
+			}
+			if h.Home() != c.home {
+				t.Errorf("the user's node is %s now, not %s", h.Home(), c.home)
+			}
+		})
+	}
+	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: old})
+	// Back within moments, it may lead as before.
+	back, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+		if m.Op == message.WHOISLEADER {
+			return leads(0, 2, 0)(m)
+		}
+		return old(m)
+	}, 1: silent, 2: silent})
+	if f, err := back.Failover(t.Context(), 0, func(context.Context) error { return nil }); err != nil || len(f.TookOver)+len(f.WithoutLeader) > 0 {
+		t.Errorf("it leads as before, and the answer is %+v, %v", f, err)
+	}
+	refusal := errors.New("it is the last one")
+	if _, err := h.Failover(t.Context(), 0, func(context.Context) error { return refusal }); err != refusal {
+		t.Errorf("%v", err)
+	}
+}
+
+// Who leads is known also where the node is too slow to say so before it dies.
+func TestFailoverOfASilentNode(t *testing.T) {
+	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: leads(1, 2, 0), 2: leads(2, 3, 0)})
+	h.Leaders().Learn(1, 0, 2)
+	f, err := h.Failover(t.Context(), 0, func(context.Context) error { return nil })
+	if want := (client.Failover{TookOver: []client.Successor{admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}); err != nil || !reflect.DeepEqual(f, want) {
+		t.Errorf("%+v, %v; want %+v", f, err, want)
+	}
+}
+
+// A node that led before it was frozen may say so still: that is no proof that it leads now.
+func TestLeadWaitsForTheNewTerm(t *testing.T) {
+	var asked atomic.Int32
+	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{1: leads(1, 3, 0), 0: func(m *message.Message) *message.Message {
+		a := m.Answer(message.Done, "")
+		if m.Op == message.WHOISLEADER {
+			a.Op, a.Final, a.Term = message.LEADEROK, 0, 2
+			if asked.Add(1) > 3 {
+				a.Term = 4
+			}
+		}
+		return a
+	}})
+	h.Leaders().Learn(1, 1, 3)
+	if err := h.Lead(t.Context(), 1, 0); err != nil {
+		t.Fatal(err)
+	}
+	if l, _ := h.Leaders().Get(1); l.Node != 0 || l.Term != 4 {
+		t.Errorf("node %s leads in term %d", l.Node, l.Term)
+	}
+}

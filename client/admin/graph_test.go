@@ -1,0 +1,58 @@
+package admin_test
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/picture"
+	"dmalloc/message"
+)
+
+// Allocations are read again only if their company has changed, and what cannot be read is said.
+func TestGraphReadsWhatChanged(t *testing.T) {
+	var read, count atomic.Uint64
+	serves := func(m *message.Message) *message.Message {
+		a := m.Answer(message.Done, "")
+		if m.Op == message.TABLE {
+			read.Add(1)
+			all := []message.Allocation{}
+			for i := range count.Load() {
+				all = append(all, message.Allocation{Address: message.HeapBase + message.Addr(4096*(i+1)), Size: 100, State: message.Allocated})
+			}
+			a.Data = message.JSON(all)
+		}
+		return a
+	}
+	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: serves, 1: serves, 2: serves})
+	d, err := h.GraphDrawer("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	leader := message.NodeID(0)
+	state := func(applied uint64) (s client.Picture) {
+		for id := range message.CompanyID(2) {
+			s.Companies = append(s.Companies, picture.Company{ID: id, State: health.Healthy, Leader: &leader, Applied: applied, Allocations: applied})
+		}
+		return s
+	}
+	for _, step := range []struct{ applied, read uint64 }{{1, 1}, {1, 1}, {2, 2}, {2, 2}} {
+		count.Store(step.applied)
+		dot, err := d.Draw(t.Context(), state(step.applied))
+		if n := strings.Count(dot, `id="block_`); err != nil || read.Load() != step.read || n != int(step.applied) {
+			t.Errorf("%v: read %d times, %d blocks drawn; want %+v", err, read.Load(), n, step)
+		}
+	}
+	d, _ = h.GraphDrawer("allocations")
+	s := state(3)
+	s.Companies[1].State, s.Companies[1].Leader = health.Unavailable, nil
+	dot, err := d.Draw(t.Context(), s)
+	if err != nil || !strings.Contains(dot, "3 allocations, not read") || !strings.Contains(dot, "company 1: unavailable") || read.Load() != 2 {
+		t.Errorf("%v, read %d times:\n%s", err, read.Load(), dot)
+	}
+	if _, err := h.Graph(t.Context(), "moon"); message.CodeOf(err) != message.InvalidArgument {
+		t.Error(err)
+	}
+}

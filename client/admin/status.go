@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/health"
+	"dmalloc/message"
+)
+
+// Status says how well the cluster works, and what would mend it. It asks every node directly and all at once, so it needs no
+// majority and takes a second at most. The only error is that of ctx.
+func (h AdminClient) Status(ctx context.Context) (health.Report, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return health.Report{}, err
+	}
+	return health.Judge(h.look(ctx)), ctx.Err()
+}
+
+// look gathers what every node, and the launcher, say now.
+func (h AdminClient) look(ctx context.Context) health.View {
+	ask, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	defer cancel()
+	v := health.View{Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
+	var (
+		mu sync.Mutex // guards v and newest
+		wg sync.WaitGroup
+	)
+	newest := h.backend.Directory()
+	if h.backend.Launcher().States != nil {
+		wg.Go(func() {
+			processes, _ := h.backend.Launcher().States(ask) // without a launcher there are still the nodes' own words
+			mu.Lock()
+			defer mu.Unlock()
+			for _, p := range processes {
+				v.Processes[p.ID] = p.State
+			}
+		})
+	}
+	if h.backend.Launcher().Faults != nil {
+		wg.Go(func() {
+			faults, _ := h.backend.Launcher().Faults(ask)
+			mu.Lock()
+			defer mu.Unlock()
+			v.Faults = faults
+		})
+	}
+	if newest.Settings.Signed {
+		wg.Go(func() {
+			liars := h.backend.KnownLiars(ask)
+			mu.Lock()
+			defer mu.Unlock()
+			v.Liars = liars
+		})
+	}
+	for _, n := range h.backend.Directory().Present() {
+		wg.Go(func() {
+			s, clock, ok := h.howAreYou(ask, n.ID)
+			if !ok {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			v.Said[n.ID], v.Clocks[n.ID] = s, clock
+		})
+		wg.Go(func() {
+			d := rpc.FetchDirectory(ask, h.backend, n.ID)
+			mu.Lock()
+			defer mu.Unlock()
+			if d != nil && d.Epoch > newest.Epoch {
+				newest = d
+			}
+		})
+	}
+	wg.Wait()
+	h.backend.SetDirectory(newest)
+	v.Directory = newest
+	return v
+}
+
+// howAreYou asks a node for its status, and compares the clocks: the node's was read while the question and
+// the answer were under way.
+func (h AdminClient) howAreYou(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, ok bool) {
+	var begin time.Time
+	a, err := rpc.CallTwice(ctx, h.backend, n, func() *message.Message {
+		begin = time.Now()
+		return message.New(message.STATUS)
+	})
+	if err != nil || json.Unmarshal(a.Data, &s) != nil {
+		return s, c, false
+	}
+	half := time.Since(begin) / 2
+	c = health.Clock{AheadMS: s.TimeMS - begin.Add(half).UnixMilli(), WithinMS: half.Milliseconds() + 1, Unmeasured: s.TimeMS == 0}
+	return s, c, true
+}

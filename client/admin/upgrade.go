@@ -1,0 +1,25 @@
+package admin
+
+import (
+	"context"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// CheckUpgrade returns an error with the code Unsupported if the program of any member, running or not, may not know the
+// newest format. It changes nothing.
+func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
+	m := message.New(message.FORMAT)
+	m.Value = directory.Latest
+	a, err := c.Do(ctx, 0, m)
+	if err != nil {
+		return err
+	}
+	if a.Status == message.InvalidArgument { // it does not know FORMAT, and would not check UPGRADE either
+		return message.Errorf(message.Unsupported, "cannot upgrade to format %d: node %s runs an older program; nothing was changed; start it with the new program, or use `node remove`",
+			m.Value, a.Source)
+	}
+	return a.Err()
+}

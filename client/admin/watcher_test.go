@@ -1,0 +1,81 @@
+package admin_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// A leader that nodes name and no election has told of yet has the elections asked for again.
+func TestWatchersAskWhoWasElected(t *testing.T) {
+	tenures := []message.Tenure{{Company: 1, Term: 1, Leader: 2, FromMS: 10, ToMS: 900}, {Company: 1, Term: 2, Leader: 0, FromMS: 1310, ToMS: 2000}, {Company: 1, Term: 3, Leader: 0, FromMS: 2100}}
+	synctest.Test(t, func(t *testing.T) {
+		var elected atomic.Bool
+		nodes := map[message.NodeID]func(*message.Message) *message.Message{}
+		for id := range message.NodeID(3) {
+			old := tells(id, three())
+			nodes[id] = func(m *message.Message) *message.Message {
+				a := old(m)
+				switch m.Op {
+				case message.PULSE:
+					return unknown(m)
+				case message.ELECTIONS:
+					a.Data = message.JSON(tenures[:2])
+					if elected.Load() {
+						a.Data = message.JSON(tenures)
+					}
+				case message.STATUS:
+					if elected.Load() {
+						a.Data = []byte(strings.ReplaceAll(string(a.Data), `"term":2`, `"term":3`))
+					}
+				}
+				return a
+			}
+		}
+		h, _ := open(t, nodes)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // of the bubble's clock
+		defer cancel()
+		_ = h.WatchPicture(ctx, func(s client.Picture) {
+			switch len(s.Events) {
+			case 1: // all that there is to tell was told
+				elected.Store(true)
+			case 2:
+				cancel()
+			}
+		})
+		if ctx.Err() != context.Canceled {
+			t.Error("the leader of term 3 was never told")
+		}
+	})
+}
+
+// unknown is how an older program answers a question that it does not know.
+func unknown(m *message.Message) *message.Message {
+	return m.Answer(message.InvalidArgument, "there is no such operation")
+}
+
+// A node whose program knows no open questions is asked once a second, not as fast as it answers.
+func TestOldNodesAreNotHurried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, asked := tells(0, three()), atomic.Int32{}
+		h, _ := open(t, map[message.NodeID]func(*message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+			if m.Op == message.PULSE {
+				asked.Add(1)
+				return unknown(m)
+			}
+			return old(m)
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // of the bubble's clock
+		defer cancel()
+		_ = h.WatchPicture(ctx, func(client.Picture) {})
+		if n := asked.Load(); n < 15 || n > 25 {
+			t.Errorf("in 20 s it was asked %d times", n)
+		}
+	})
+}

@@ -1,0 +1,200 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// Nodes is the connection to the cluster's nodes, which a Client needs to relay requests through them.
+type Nodes interface {
+	rpc.Caller
+	// ConnectedNode returns the node that the user connected to, whether or not it is up.
+	ConnectedNode() message.NodeID
+	// Send sends m to a node once and returns immediately. s receives signs of life and the reply, until cancel is called.
+	Send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func())
+	// Timeout returns how long a node may take to give its first sign of life.
+	Timeout(n message.NodeID) time.Duration
+}
+
+// relays are nodes that pass orders on to the launcher. Only nodes that the launcher started can, and any of them may be
+// dead, frozen or cut off. So one node is asked after the other, until the launcher has answered.
+type relays struct {
+	nodes Nodes
+	best  atomic.Uint32 // the node that passed on the last order, and one more; 0: the home node is asked first
+	none  atomic.Int64  // when all nodes said that they know no launcher, in nanoseconds
+}
+
+const (
+	relayRounds = 3                      // through all nodes, before an order is given up
+	relayPause  = 100 * time.Millisecond // between them
+	relayLives  = 500 * time.Millisecond // between two looks whether a node that works on an order still lives
+	noneLasts   = 5 * time.Second        // for how long the processes are not asked about where nobody knows a launcher
+)
+
+// call asks nodes until the launcher has answered.
+func (r *relays) call(ctx context.Context, m *message.Message) (*message.Message, error) {
+	if (m.Op == message.STATUS || m.Op == message.FAULTS || m.Op == message.CHRONICLE) && time.Since(time.Unix(0, r.none.Load())) < noneLasts {
+		return nil, NoLauncher(m)
+	}
+	if m.Op == message.STATUS { // which a node answers for itself
+		own := *m
+		own.Op, own.Size = message.FAULTS, message.AllProcesses
+		m = &own
+	}
+	var last error
+	for round := range relayRounds {
+		silent := false
+		for _, n := range r.order(m) {
+			a, err := r.ask(ctx, n, m, round)
+			if err == nil && a.Value == message.FromLauncher {
+				r.best.Store(uint32(n) + 1)
+				return a, nil
+			}
+			if ctx.Err() != nil {
+				return nil, r.late(ctx, m, last)
+			}
+			if err == nil {
+				err = a.Err()
+			}
+			if message.CodeOf(err) != message.Unsupported {
+				silent, last = true, fmt.Errorf("node %s: %w", n, err)
+			}
+		}
+		if !silent {
+			r.none.Store(time.Now().UnixNano())
+			return nil, NoLauncher(m)
+		}
+		select {
+		case <-time.After(relayPause << round):
+		case <-ctx.Done():
+			return nil, r.late(ctx, m, last)
+		}
+	}
+	return nil, message.Errorf(message.Unavailable, "no node could ask the launcher to %s (%v); see which nodes live with `nodes`, and try again", deed(m), last)
+}
+
+// NoLauncher returns the error for a request m in a cluster that has no launcher.
+func NoLauncher(m *message.Message) error {
+	return message.Errorf(message.Unsupported, "this cluster was not started by a launcher, and only a launcher can %s", deed(m))
+}
+
+// deed is what an order asks, for a person.
+func deed(m *message.Message) string {
+	n := message.NodeID(m.Value).String()
+	switch m.Op {
+	case message.DIE:
+		return "kill node " + n
+	case message.REVIVE:
+		return "revive node " + n
+	case message.PAUSE:
+		return "pause node " + n
+	case message.RESUME:
+		return "resume node " + n
+	case message.NODEADD:
+		return "add a node"
+	case message.NODEREMOVE:
+		return "remove node " + n
+	case message.FAULT:
+		return "begin a fault"
+	case message.HEAL:
+		return "heal faults"
+	case message.FAULTS:
+		return "list faults"
+	case message.CHRONICLE:
+		return "say what has happened"
+	case message.ANNOUNCE:
+		return "announce something"
+	case message.MONKEY:
+		return "start, stop or show the monkey"
+	case message.CORRUPT:
+		return "corrupt the files of node " + n
+	}
+	return "say how the processes are"
+}
+
+// late is the error of an order whose time is over. It may have been done.
+func (r *relays) late(ctx context.Context, m *message.Message, last error) error {
+	code := message.Canceled
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		code = message.Timeout
+	}
+	text := "the launcher has not answered in time. Whether it could " + deed(m) + " is not known; `nodes` and `faults` show it"
+	if last != nil {
+		text += fmt.Sprintf(" (%v)", last)
+	}
+	return &message.Error{Code: code, Text: text}
+}
+
+// order lists the nodes to ask: first the one that passed on the last order. A node that is about to end, or to be
+// frozen, comes last, for it could not bring the answer back.
+func (r *relays) order(m *message.Message) []message.NodeID {
+	first := r.nodes.ConnectedNode()
+	if best := r.best.Load(); best != 0 {
+		first = message.NodeID(best - 1)
+	}
+	var all []message.NodeID
+	for _, n := range r.nodes.Directory().From(first) {
+		all = append(all, n.ID)
+	}
+	if m.Op == message.DIE || m.Op == message.PAUSE || m.Op == message.NODEREMOVE {
+		if i := slices.Index(all, message.NodeID(m.Value)); i >= 0 {
+			all = append(slices.Delete(all, i, i+1), message.NodeID(m.Value))
+		}
+	}
+	return all
+}
+
+// ask has one node pass an order on, and waits for as long as the node lives.
+func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
+	type outcome struct {
+		m   *message.Message
+		err error
+	}
+	own := *m
+	own.Flags |= message.NeedCallback
+	alive, done := make(chan struct{}, 1), make(chan outcome, 1)
+	sink := transport.Funcs(func() {
+		wait.Signal(alive)
+	}, func(a *message.Message, err error) {
+		select {
+		case done <- outcome{a, err}:
+		default: // another copy was answered first
+		}
+	})
+	defer r.nodes.Send(to, &own, sink)()
+	begin, resendAfter := time.Now(), rpc.MaxResendInterval
+	timer := time.NewTimer(r.nodes.Timeout(to) << round)
+	defer timer.Stop()
+	for works := false; ; {
+		select {
+		case o := <-done:
+			return o.m, o.err
+		case <-alive:
+			works = true
+			timer.Reset(relayLives)
+		case <-timer.C:
+			if !works {
+				return nil, rpc.ErrSilent
+			}
+			if _, err := r.nodes.Call(ctx, to, message.New(message.TEST), relayLives); err != nil {
+				return nil, rpc.ErrSilent
+			}
+			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher does each order only once
+				resendAfter *= 2
+				defer r.nodes.Send(to, &own, sink)()
+			}
+			timer.Reset(relayLives)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

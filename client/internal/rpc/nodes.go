@@ -1,0 +1,40 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/message"
+)
+
+// MaxResendInterval caps the exponential backoff between copies of a request that has no reply yet.
+const MaxResendInterval = 2 * time.Second
+
+// CallTwice asks a node, and once more if it was silent: a message may have been lost with its connection.
+func CallTwice(ctx context.Context, c Caller, n message.NodeID, ask func() *message.Message) (*message.Message, error) {
+	a, err := c.Call(ctx, n, ask(), StatusRetry)
+	if err != nil && ctx.Err() == nil {
+		a, err = c.Call(ctx, n, ask(), StatusTimeout)
+	}
+	if err == nil {
+		err = a.Err()
+	}
+	return a, err
+}
+
+// FetchDirectory returns the directory of one node. It returns nil if the node does not answer, or has the cached epoch.
+func FetchDirectory(ctx context.Context, c Caller, n message.NodeID) *message.Directory {
+	a, err := CallTwice(ctx, c, n, func() *message.Message {
+		m := message.New(message.DIRECTORY)
+		m.Epoch = c.Directory().Epoch
+		return m
+	})
+	if err != nil || len(a.Data) == 0 {
+		return nil
+	}
+	d, err := DecodeDirectory(a.Data)
+	if err != nil {
+		return nil
+	}
+	return d
+}
