@@ -1,7 +1,66 @@
 package client
 
-// snapshotClient holds the methods that Heap gets from package snapshots.
-type snapshotClient struct{}
+import (
+	"context"
+	"time"
 
-// bindSnapshots connects snapshotClient to h. from is the Heap that h is derived from, or nil.
-func (h *Heap) bindSnapshots(from *Heap) { h.snapshotClient = snapshotClient{} }
+	"dmalloc/client/snapshots"
+	"dmalloc/message"
+)
+
+type snapshotClient = snapshots.SnapshotClient
+
+// Types of package snapshots.
+type (
+	Snapped       = snapshots.Snapped
+	Restored      = snapshots.Restored
+	SnapFile      = snapshots.SnapFile
+	SnapshotCheck = snapshots.SnapshotCheck
+	KeptSnapshot  = snapshots.KeptSnapshot
+	Pieces        = snapshots.Pieces
+)
+
+func (h *Heap) bindSnapshots(*Heap) { h.snapshotClient = snapshots.New(caller{h}) }
+
+func (c caller) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
+	return c.h.Settle(ctx, company, home, txn)
+}
+
+func (c caller) SaveMapped(ctx context.Context, companies []message.Company) bool {
+	return c.h.saveMapped(ctx, companies)
+}
+
+func (c caller) HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error) {
+	return c.h.namesInSnapshot(ctx, d, companies)
+}
+
+// Every formats the interval of a schedule, as in 1h, 1h30m or 20s.
+func Every(s message.Schedule) string { return snapshots.Every(s) }
+
+// Pieces returns a reader that fetches the chunks of snapshots from these nodes, in order of preference.
+func (f ForNodes) Pieces(ctx context.Context, nodes []message.NodeID) *Pieces {
+	return snapshots.NewPieces(ctx, f.h.snapshotClient, nodes)
+}
+
+// KeptElsewhere is KeptSnapshots without the copies on one node.
+func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]KeptSnapshot, error) {
+	return snapshots.KeptElsewhere(ctx, f.h.snapshotClient, except)
+}
+
+// SnapOnTime takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
+func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
+	return snapshots.SnapOnTime(ctx, f.h.snapshotClient, s)
+}
+
+// Void aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
+func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
+	return snapshots.Void(ctx, f.h.snapshotClient, company, generation, token)
+}
+
+// Temporary, for mapped.go and name_tags.go.
+const holdWait = 5 * time.Second
+
+type stillness struct {
+	d  *message.Directory
+	of []message.Company
+}

@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/past"
 	"dmalloc/message"
 )
 
@@ -15,7 +16,7 @@ type SnapshotCheck struct {
 	Bytes  uint64            `json:"bytes"` // of the heap that were read
 	Nodes  []message.Checked `json:"nodes"` // what each node found of its own copy
 	Silent []message.NodeID  `json:"silent,omitempty"`
-	Loss   PastLoss          `json:"loss"` // what no node has whole
+	Loss   past.Loss         `json:"loss"` // what no node has whole
 }
 
 // Mended is how many pieces were damaged and have been replaced.
@@ -30,8 +31,8 @@ const checkWait = 30 * time.Minute // a node reads all that it has
 
 // CheckSnapshot has every node read its copy of a snapshot and mend it from those of the others, and then reads the snapshot as
 // somebody would who restores it. If anything is lost for good, it names the allocations that are hit, and the error is Corrupt.
-func (h *Heap) CheckSnapshot(ctx context.Context, id string) (c SnapshotCheck, err error) {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c SnapshotCheck, err error) {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return c, err
 	}
@@ -42,7 +43,7 @@ func (h *Heap) CheckSnapshot(ctx context.Context, id string) (c SnapshotCheck, e
 		wg.Go(func() {
 			m := message.New(message.CHECK)
 			m.Data = []byte(id)
-			a, err := h.call(ctx, n.ID, m, checkWait)
+			a, err := h.backend.Call(ctx, n.ID, m, checkWait)
 			if err == nil {
 				err = a.Err()
 			}

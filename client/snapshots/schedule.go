@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -7,27 +7,29 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
 // Schedule has the cluster take snapshots by itself, the first one now, and remove the oldest of those beyond Keep. With EveryMS 0
 // it takes no more, and what it took stays.
-func (h *Heap) Schedule(ctx context.Context, s message.Schedule) error {
-	return changeOnce(ctx, h, message.SCHEDULE, func(h *Heap) error { return h.Change(ctx, message.SCHEDULE, s) })
+func (h SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error {
+	return idempotency.Once(ctx, h.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
 }
 
 // SnapOnTime takes the snapshot that a schedule wants now, and removes the oldest that it took and does not keep.
-func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
-	_, err := f.h.snap(ctx, message.Snapshot{Note: "every " + Every(s), Scheduled: true})
+func SnapOnTime(ctx context.Context, h SnapshotClient, s message.Schedule) error {
+	_, err := h.snap(ctx, message.Snapshot{Note: "every " + Every(s), Scheduled: true})
 	if err != nil {
 		return err
 	}
-	d, err := f.h.decided(ctx)
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
 	for _, id := range outlived(d.Snapshots, s.Keep) {
-		if e := f.h.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // somebody else was as fast
+		if e := h.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // somebody else was as fast
 			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, e))
 		}
 	}

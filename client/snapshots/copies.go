@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -21,17 +21,17 @@ type KeptSnapshot struct {
 const copiesMost = 2 * time.Second
 
 // KeptSnapshots lists the snapshots of the cluster, the oldest first, and asks every node what it has of them.
-func (h *Heap) KeptSnapshots(ctx context.Context) ([]KeptSnapshot, error) {
+func (h SnapshotClient) KeptSnapshots(ctx context.Context) ([]KeptSnapshot, error) {
 	return h.kept(ctx, message.NoNode)
 }
 
 // KeptElsewhere is KeptSnapshots without what one node has.
-func (f ForNodes) KeptElsewhere(ctx context.Context, but message.NodeID) ([]KeptSnapshot, error) {
-	return f.h.kept(ctx, but)
+func KeptElsewhere(ctx context.Context, h SnapshotClient, but message.NodeID) ([]KeptSnapshot, error) {
+	return h.kept(ctx, but)
 }
 
-func (h *Heap) kept(ctx context.Context, but message.NodeID) ([]KeptSnapshot, error) {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) kept(ctx context.Context, but message.NodeID) ([]KeptSnapshot, error) {
+	d, err := h.backend.Decided(ctx)
 	if err != nil || len(d.Snapshots) == 0 {
 		return []KeptSnapshot{}, err
 	}

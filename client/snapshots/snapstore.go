@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -15,7 +15,7 @@ const storeGrace = time.Second
 
 // storeEverywhere sends a snapshot's record to all nodes. It returns the companies that fewer than a majority of their
 // owners have stored.
-func (h *Heap) storeEverywhere(ctx context.Context, s stillness, record []byte) (thin []string) {
+func (h SnapshotClient) storeEverywhere(ctx context.Context, s stillness, record []byte) (thin []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type reply struct {
@@ -29,7 +29,7 @@ func (h *Heap) storeEverywhere(ctx context.Context, s stillness, record []byte) 
 			r := reply{node: n.ID}
 			m := message.New(message.STORE)
 			m.Token, m.Data = s.token, record
-			if a, err := h.call(ctx, n.ID, m, storeWait); err == nil && a.Status == message.Done {
+			if a, err := h.backend.Call(ctx, n.ID, m, storeWait); err == nil && a.Status == message.Done {
 				_ = json.Unmarshal(a.Data, &r.copy) // an unreadable reply counts as no copy
 			}
 			replies <- r

@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
@@ -40,25 +42,25 @@ const (
 // majority of the owners of each company. Writers wait for a few milliseconds; readers notice nothing.
 //
 // Unavailable names a company that has no majority now, and OutOfMemory says which disks are full.
-func (h *Heap) Snap(ctx context.Context, note string) (Snapped, error) {
+func (h SnapshotClient) Snap(ctx context.Context, note string) (Snapped, error) {
 	return h.SnapWithout(ctx, note)
 }
 
 // SnapWithout is Snap without companies that have no majority. Its snapshot can be read, but the heap cannot be restored from it.
-func (h *Heap) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (Snapped, error) {
+func (h SnapshotClient) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (Snapped, error) {
 	if len(note) > message.MaxNote {
 		return Snapped{}, message.Errorf(message.InvalidArgument, "the note has %d bytes, and at most %d are possible", len(note), message.MaxNote)
 	}
 	row := message.Snapshot{Note: note, Incomplete: len(without) > 0}
-	return decideOnce(ctx, h, message.KEEP,
-		func(h *Heap) (Snapped, error) { return h.snap(ctx, row, without...) },
-		func(_ *Heap, data []byte) (s Snapped, err error) {
+	return idempotency.Decide(ctx, h.backend, message.KEEP,
+		func(b Backend) (Snapped, error) { return New(b).snap(ctx, row, without...) },
+		func(_ Backend, data []byte) (s Snapped, err error) {
 			err = json.Unmarshal(data, &s.Snapshot)
 			return s, err
 		})
 }
 
-func (h *Heap) snap(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (Snapped, error) {
+func (h SnapshotClient) snap(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (Snapped, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Snapped{}, err
 	}
@@ -70,7 +72,7 @@ func (h *Heap) snap(ctx context.Context, row message.Snapshot, without ...messag
 		row, err = h.record(ctx, s, row)
 	}
 	if err == nil {
-		err = h.Change(ctx, message.KEEP, row)
+		err = rpc.Change(ctx, h.backend, message.KEEP, row)
 	}
 	if err != nil {
 		return Snapped{}, fmt.Errorf("take a snapshot: %w", err)
@@ -93,12 +95,12 @@ type stillness struct {
 
 // cut holds all companies, and when all stand still has each keep what it is. Only if every hold had stood until then were they
 // like that at one instant; otherwise it tries again.
-func (h *Heap) cut(ctx context.Context, how uint64, without ...message.CompanyID) (s stillness, err error) {
+func (h SnapshotClient) cut(ctx context.Context, how uint64, without ...message.CompanyID) (s stillness, err error) {
 	for try := 1; ; try++ {
 		if s, err = h.cutOnce(ctx, how, without); err == nil {
 			return s, nil
 		}
-		if try == 1 && (len(s.silent) > 0 || message.CodeOf(err) == message.Leased) && h.saveMapped(ctx, s.of) {
+		if try == 1 && (len(s.silent) > 0 || message.CodeOf(err) == message.Leased) && h.backend.SaveMapped(ctx, s.of) {
 			continue
 		}
 		if c := message.CodeOf(err); try == snapTries || ctx.Err() != nil || c != message.Stale && c != message.Busy && c != message.Leased {
@@ -108,10 +110,10 @@ func (h *Heap) cut(ctx context.Context, how uint64, without ...message.CompanyID
 	}
 }
 
-func (h *Heap) cutOnce(ctx context.Context, how uint64, without []message.CompanyID) (s stillness, err error) {
+func (h SnapshotClient) cutOnce(ctx context.Context, how uint64, without []message.CompanyID) (s stillness, err error) {
 	hold, cancel := context.WithTimeout(ctx, holdWait)
 	defer cancel()
-	if s.d, err = h.decided(hold); err != nil {
+	if s.d, err = h.backend.Decided(hold); err != nil {
 		return s, err
 	}
 	for _, id := range without {
@@ -149,8 +151,8 @@ func (h *Heap) cutOnce(ctx context.Context, how uint64, without []message.Compan
 }
 
 // readHeld reads the directory again while the companies are held, so that names and tables are of the same instant as the bytes.
-func (h *Heap) readHeld(ctx context.Context, s *stillness) error {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) readHeld(ctx context.Context, s *stillness) error {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -158,19 +160,19 @@ func (h *Heap) readHeld(ctx context.Context, s *stillness) error {
 		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot began; try again")
 	}
 	s.d = d
-	s.names, err = h.heldNames(ctx, *s)
+	s.names, err = h.backend.HeldNames(ctx, s.d, s.of)
 	return err
 }
 
 // letGo ends a hold, also after ctx has ended.
-func (h *Heap) letGo(ctx context.Context, s stillness) {
+func (h SnapshotClient) letGo(ctx context.Context, s stillness) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdMost*time.Millisecond)
 	defer cancel()
 	_ = h.step(ctx, &s, message.SnapLetGo, 0) // it ends by itself otherwise
 }
 
 // step has all companies take one step of SNAP, at once.
-func (h *Heap) step(ctx context.Context, s *stillness, step, length uint64) error {
+func (h SnapshotClient) step(ctx context.Context, s *stillness, step, length uint64) error {
 	all := s.of
 	errs, waiting := make([]error, len(all)), make([]uint64, len(all))
 	var wg sync.WaitGroup
@@ -178,7 +180,7 @@ func (h *Heap) step(ctx context.Context, s *stillness, step, length uint64) erro
 		wg.Go(func() {
 			m := message.New(message.SNAP)
 			m.Value, m.Token, m.Length = step, s.token, length
-			a, err := h.do(ctx, all[i].ID, m)
+			a, err := h.backend.Do(ctx, all[i].ID, m)
 			if err == nil {
 				waiting[i], err = a.Length, a.Err()
 			}
@@ -211,9 +213,9 @@ func (h *Heap) step(ctx context.Context, s *stillness, step, length uint64) erro
 }
 
 // calm ends the transactions that companies had pledged when they were held. None begins and none commits while all are.
-func (h *Heap) calm(ctx context.Context, s stillness) error {
+func (h SnapshotClient) calm(ctx context.Context, s stillness) error {
 	return wait.Each(s.unsure, func(c message.CompanyID) error {
-		a, err := h.do(ctx, c, message.New(message.LOOK))
+		a, err := h.backend.Do(ctx, c, message.New(message.LOOK))
 		if err == nil {
 			err = a.Err()
 		}
@@ -222,7 +224,7 @@ func (h *Heap) calm(ctx context.Context, s stillness) error {
 		}
 		all, err := message.ParseDoubts(a.Data)
 		for some := range slices.Chunk(all, mostCalmed) {
-			err = cmp.Or(err, wait.Each(some, func(d message.Doubt) error { return h.ForNodes.Settle(ctx, c, d.Home, d.Txn) }))
+			err = cmp.Or(err, wait.Each(some, func(d message.Doubt) error { return h.backend.Settle(ctx, c, d.Home, d.Txn) }))
 		}
 		return err
 	})
@@ -240,7 +242,7 @@ type drawing struct {
 }
 
 // drawn waits until a majority of a company's owners has what was cut on its disk, and the others have had a moment more.
-func (h *Heap) drawn(ctx context.Context, s stillness, c message.Company) (best drawing, err error) {
+func (h SnapshotClient) drawn(ctx context.Context, s stillness, c message.Company) (best drawing, err error) {
 	type said struct {
 		kept message.Kept
 		node message.NodeID
@@ -260,7 +262,7 @@ func (h *Heap) drawn(ctx context.Context, s stillness, c message.Company) (best 
 			m := message.New(message.KEPT)
 			m.Company, m.Token = c.ID, s.token
 			var a *message.Message
-			if a, x.err = h.call(ctx, o.Node, m, keptWait); x.err == nil {
+			if a, x.err = h.backend.Call(ctx, o.Node, m, keptWait); x.err == nil {
 				if x.err = a.Err(); x.err == nil {
 					x.err = json.Unmarshal(a.Data, &x.kept)
 				}
@@ -299,11 +301,11 @@ func (h *Heap) drawn(ctx context.Context, s stillness, c message.Company) (best 
 	if failed == nil {
 		failed = message.Errorf(message.Unavailable, "fewer than half of its owners answer")
 	}
-	return best, fmt.Errorf("company %s is on the disks of too few of its owners %s: %w", c.ID, list(c.OwnerNodes()), failed)
+	return best, fmt.Errorf("company %s is on the disks of too few of its owners %s: %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
 }
 
 // record makes a snapshot of what was cut, on the nodes, and the row that it is to have on the list.
-func (h *Heap) record(ctx context.Context, s stillness, row message.Snapshot) (message.Snapshot, error) {
+func (h SnapshotClient) record(ctx context.Context, s stillness, row message.Snapshot) (message.Snapshot, error) {
 	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.of)
 	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.d.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.d.Tables}
 	if directory.HasTags(s.d) {
@@ -330,7 +332,7 @@ func (h *Heap) record(ctx context.Context, s stillness, row message.Snapshot) (m
 }
 
 // store has the nodes keep the snapshot, and is satisfied when a majority of each company's owners does.
-func (h *Heap) store(ctx context.Context, s stillness, p image.Piece) error {
+func (h SnapshotClient) store(ctx context.Context, s stillness, p image.Piece) error {
 	if thin := h.storeEverywhere(ctx, s, p.Body); len(thin) > 0 {
 		return message.Errorf(message.Unavailable, "companies %s are kept by too few of their owners; it was given up", strings.Join(thin, ", "))
 	}
@@ -338,8 +340,8 @@ func (h *Heap) store(ctx context.Context, s stillness, p image.Piece) error {
 }
 
 // Snapshots lists the snapshots of the cluster, the oldest first.
-func (h *Heap) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -347,7 +349,7 @@ func (h *Heap) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
 }
 
 // FindSnapshot finds the one snapshot whose id begins with these digits, or the newest: message.LastSnapshot.
-func (h *Heap) FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error) {
+func (h SnapshotClient) FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error) {
 	all, err := h.Snapshots(ctx)
 	if err != nil {
 		return message.Snapshot{}, err
@@ -356,14 +358,14 @@ func (h *Heap) FindSnapshot(ctx context.Context, begin string) (message.Snapshot
 }
 
 // DropSnapshot removes a snapshot. Nodes delete what no other one needs.
-func (h *Heap) DropSnapshot(ctx context.Context, id string) error {
+func (h SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
 	m := message.New(message.FORGET)
 	m.Data = []byte(id)
-	return changeOnce(ctx, h, message.FORGET, func(h *Heap) error { return h.directly(ctx, m) })
+	return idempotency.Once(ctx, h.backend, message.FORGET, func(b Backend) error { return b.Commit(ctx, m) })
 }
 
 // Past opens a snapshot to read it. Its pieces come from the nodes until ctx ends.
-func (h *Heap) Past(ctx context.Context, id string) (*Past, error) {
+func (h SnapshotClient) Past(ctx context.Context, id string) (*past.Heap, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -371,10 +373,10 @@ func (h *Heap) Past(ctx context.Context, id string) (*Past, error) {
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return nil, err
 	}
-	d := h.directory()
+	d := h.backend.Directory()
 	var nodes []message.NodeID
 	for _, n := range d.Present() {
 		nodes = append(nodes, n.ID)
 	}
-	return past.Open(h.Pieces(ctx, nodes), name)
+	return past.Open(NewPieces(ctx, h, nodes), name)
 }

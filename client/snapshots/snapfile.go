@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
@@ -38,7 +40,7 @@ const (
 // SaveSnapshot writes a snapshot as a file, which LoadSnapshot reads in this cluster or another one. The ids may be shortened.
 // Without the snapshot since, "" for none, the file is of no use: it lacks what that has. progress is told how far it is; it may be
 // nil. After an error what was written is of no use.
-func (h *Heap) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (f SnapFile, err error) {
+func (h SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (f SnapFile, err error) {
 	if f.Snapshot, err = h.FindSnapshot(ctx, id); err != nil {
 		return f, err
 	}
@@ -46,7 +48,7 @@ func (h *Heap) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, 
 	if err != nil {
 		return f, err
 	}
-	d := h.directory()
+	d := h.backend.Directory()
 	var base image.Name
 	var known image.Names
 	if since != "" {
@@ -58,16 +60,16 @@ func (h *Heap) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, 
 		}
 	}
 	out := image.NewFileWriter(&reporter{Writer: w, say: progress}, base, known)
-	p, err := past.Open(h.Pieces(ctx, h.holders(d, 0)), name)
+	p, err := past.Open(NewPieces(ctx, h, h.holders(d, 0)), name)
 	if err != nil {
 		return f, fmt.Errorf("read snapshot %.8s: %w", f.ID, err)
 	}
 	for company, part := range p.Images() {
-		if err := image.Keep(out, h.Pieces(ctx, h.holders(d, company)), part); err != nil {
+		if err := image.Keep(out, NewPieces(ctx, h, h.holders(d, company)), part); err != nil {
 			return f, fmt.Errorf("save company %s of snapshot %.8s: %w", company, f.ID, err)
 		}
 	}
-	if err = image.Keep(out, h.Pieces(ctx, h.holders(d, 0)), name); err == nil {
+	if err = image.Keep(out, NewPieces(ctx, h, h.holders(d, 0)), name); err == nil {
 		err = out.End()
 	}
 	f.Bytes, f.Pieces = out.Bytes(), out.Pieces()
@@ -77,7 +79,7 @@ func (h *Heap) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, 
 func nameOf(id string) (n image.Name, err error) { return n, n.UnmarshalText([]byte(id)) }
 
 // allOf names all pieces of a snapshot.
-func (h *Heap) allOf(ctx context.Context, d *message.Directory, id string) (n image.Name, all image.Names, err error) {
+func (h SnapshotClient) allOf(ctx context.Context, d *message.Directory, id string) (n image.Name, all image.Names, err error) {
 	s, err := h.FindSnapshot(ctx, id)
 	if err == nil {
 		n, err = nameOf(s.ID)
@@ -85,16 +87,16 @@ func (h *Heap) allOf(ctx context.Context, d *message.Directory, id string) (n im
 	if err != nil {
 		return n, nil, err
 	}
-	if all, err = image.AllNames(h.Pieces(ctx, h.holders(d, 0)), n); err != nil {
+	if all, err = image.AllNames(NewPieces(ctx, h, h.holders(d, 0)), n); err != nil {
 		return n, nil, fmt.Errorf("read snapshot %.8s: %w", s.ID, err)
 	}
 	return n, all, nil
 }
 
 // holders are the nodes that may have a company's part of a snapshot, the likeliest first.
-func (h *Heap) holders(d *message.Directory, id message.CompanyID) []message.NodeID {
+func (h SnapshotClient) holders(d *message.Directory, id message.CompanyID) []message.NodeID {
 	all := ring.Keepers(d, id)
-	for _, n := range d.From(h.Home()) {
+	for _, n := range d.From(h.backend.Home()) {
 		if !slices.Contains(all, n.ID) {
 			all = append(all, n.ID)
 		}
@@ -135,15 +137,15 @@ func (r *reporter) Read(p []byte) (int, error) {
 // LoadSnapshot reads a file that SaveSnapshot wrote, here or in another cluster, and puts the snapshot on this cluster's list. It
 // returns when a majority of the owners of each company has it. progress is told how far it is, and then what it waits for; it may
 // be nil.
-func (h *Heap) LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (f SnapFile, err error) {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (f SnapFile, err error) {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return f, err
 	}
 	if err := directory.CanSnap(d); err != nil {
 		return f, err
 	}
-	if len(d.Snapshots) >= message.MaxSnapshots && h.key == nil { // a repetition may find its own snapshot on the full list
+	if len(d.Snapshots) >= message.MaxSnapshots && h.backend.Key() == nil { // a repetition may find its own snapshot on the full list
 		return f, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
 	}
 	l, err := h.newLoader(ctx)
@@ -168,9 +170,10 @@ func (h *Heap) LoadSnapshot(ctx context.Context, r io.Reader, progress func(stri
 		f.Since = file.Base.String()
 	}
 	// The caller has not seen the file, so its id cannot tell two files apart.
-	return decideOnce(ctx, h.subkey(f.ID), message.KEEP,
-		func(h *Heap) (SnapFile, error) { return h.keepFile(ctx, d, l, file, f, progress) },
-		func(h *Heap, data []byte) (SnapFile, error) {
+	return idempotency.Decide(ctx, idempotency.Subkey(h.backend, f.ID), message.KEEP,
+		func(b Backend) (SnapFile, error) { return New(b).keepFile(ctx, d, l, file, f, progress) },
+		func(b Backend, data []byte) (SnapFile, error) {
+			h := New(b)
 			if err := json.Unmarshal(data, &f.Snapshot); err != nil {
 				return f, err
 			}
@@ -182,7 +185,7 @@ func (h *Heap) LoadSnapshot(ctx context.Context, r io.Reader, progress func(stri
 }
 
 // keepFile puts a snapshot on the list whose pieces l has stored.
-func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, file past.File, f SnapFile, progress func(string)) (SnapFile, error) {
+func (h SnapshotClient) keepFile(ctx context.Context, d *message.Directory, l *loader, file past.File, f SnapFile, progress func(string)) (SnapFile, error) {
 	if i := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == f.ID }); i >= 0 {
 		f.Snapshot, f.Known = d.Snapshots[i], true
 		return f, nil
@@ -195,7 +198,7 @@ func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, fi
 	for _, n := range file.Images {
 		im, is := file.Parts[n]
 		if !is { // the file left it out
-			got, err := h.Pieces(ctx, []message.NodeID{l.to}).Get([]image.Name{n})
+			got, err := NewPieces(ctx, h, []message.NodeID{l.to}).Get([]image.Name{n})
 			if err == nil {
 				im, err = company.ParseImage(got[0])
 			}
@@ -205,7 +208,7 @@ func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, fi
 		}
 		f.Allocations, f.Size = f.Allocations+im.Allocations, f.Size+im.Size
 	}
-	if err := h.Change(ctx, message.KEEP, f.Snapshot); err != nil {
+	if err := rpc.Change(ctx, h.backend, message.KEEP, f.Snapshot); err != nil {
 		return f, fmt.Errorf("put the snapshot on the list: %w", err)
 	}
 	return f, h.copied(ctx, f.ID, file.Record.Companies, progress)
@@ -213,7 +216,7 @@ func (h *Heap) keepFile(ctx context.Context, d *message.Directory, l *loader, fi
 
 // loader sends pieces to a node, a message at a time. While that writes them, the next ones are read.
 type loader struct {
-	h     *Heap
+	h     SnapshotClient
 	ctx   context.Context //nolint:containedctx // it lives for one call
 	to    message.NodeID
 	token uint64
@@ -229,16 +232,16 @@ type loader struct {
 }
 
 // newLoader finds a node that answers: the one that the client is on, if it does.
-func (h *Heap) newLoader(ctx context.Context) (*loader, error) {
+func (h SnapshotClient) newLoader(ctx context.Context) (*loader, error) {
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
 		return nil, fmt.Errorf("draw the number of a snapshot: %w", err)
 	}
 	l := &loader{h: h, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
 	last := error(message.Errorf(message.Unavailable, "no node answers"))
-	for _, n := range h.directory().From(h.Home()) {
+	for _, n := range h.backend.Directory().From(h.backend.Home()) {
 		l.to = n.ID
-		_, err := l.say(ctx, loadPieces, nil, 0, statusMost)
+		_, err := l.say(ctx, loadPieces, nil, 0, rpc.StatusTimeout)
 		if err == nil {
 			l.wg.Go(l.alive)
 			return l, nil
@@ -257,7 +260,7 @@ func (l *loader) alive() {
 	for {
 		select {
 		case <-tick.C:
-			_, _ = l.say(l.ctx, loadPieces, nil, 1, statusMost)
+			_, _ = l.say(l.ctx, loadPieces, nil, 1, rpc.StatusTimeout)
 		case <-l.ctx.Done():
 			return
 		case <-l.quit:
@@ -276,7 +279,7 @@ const (
 func (l *loader) say(ctx context.Context, what uint64, data []byte, before uint64, most time.Duration) (added uint64, err error) {
 	m := message.New(message.STORE)
 	m.Value, m.Token, m.Size, m.Data = what, l.token, before, data
-	a, err := l.h.call(ctx, l.to, m, most)
+	a, err := l.h.backend.Call(ctx, l.to, m, most)
 	if err == nil {
 		err = a.Err()
 	}
@@ -323,7 +326,7 @@ func (l *loader) wait() error {
 	}
 	err := <-l.under
 	l.under = nil
-	if errors.Is(err, errSilent) {
+	if errors.Is(err, rpc.ErrSilent) {
 		err = message.Errorf(message.Unavailable, "node %s takes no more pieces; nothing was kept, load the file again", l.to)
 	}
 	return err
@@ -340,7 +343,7 @@ func (l *loader) flush() error {
 func (l *loader) keep(p image.Piece) error {
 	m := message.New(message.STORE)
 	m.Token, m.Data = l.token, p.Body
-	a, err := l.h.call(l.ctx, l.to, m, storeWait)
+	a, err := l.h.backend.Call(l.ctx, l.to, m, storeWait)
 	if err == nil {
 		err = a.Err()
 	}
@@ -352,13 +355,13 @@ func (l *loader) close() {
 	_ = l.wait()
 	close(l.quit)
 	l.wg.Wait()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.ctx), statusMost)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.ctx), rpc.StatusTimeout)
 	defer cancel()
-	_, _ = l.say(ctx, loadForget, nil, 0, statusMost) // it forgets by itself otherwise
+	_, _ = l.say(ctx, loadForget, nil, 0, rpc.StatusTimeout) // it forgets by itself otherwise
 }
 
 // copiesOf counts the nodes that have what they should of a snapshot, for each company.
-func (h *Heap) copiesOf(ctx context.Context, d *message.Directory, id string) map[message.CompanyID]int {
+func (h SnapshotClient) copiesOf(ctx context.Context, d *message.Directory, id string) map[message.CompanyID]int {
 	have := map[message.CompanyID]int{}
 	var mu sync.Mutex // guards have
 	var wg sync.WaitGroup
@@ -366,7 +369,7 @@ func (h *Heap) copiesOf(ctx context.Context, d *message.Directory, id string) ma
 		wg.Go(func() {
 			m := message.New(message.KEPT)
 			m.Data = []byte(id)
-			a, err := h.call(ctx, n.ID, m, statusMost)
+			a, err := h.backend.Call(ctx, n.ID, m, rpc.StatusTimeout)
 			var c message.Copy
 			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
 				return
@@ -385,16 +388,16 @@ func (h *Heap) copiesOf(ctx context.Context, d *message.Directory, id string) ma
 }
 
 // copied waits until a majority of those who keep each company has its part of a snapshot.
-func (h *Heap) copied(ctx context.Context, id string, companies []message.CompanyID, progress func(string)) error {
+func (h SnapshotClient) copied(ctx context.Context, id string, companies []message.CompanyID, progress func(string)) error {
 	tick := time.NewTicker(copyPause)
 	defer tick.Stop()
 	for {
-		d := h.directory()
+		d := h.backend.Directory()
 		have := h.copiesOf(ctx, d, id)
 		waits := ""
 		for _, c := range companies {
 			if all := ring.Keepers(d, c); 2*have[c] <= len(all) {
-				waits = fmt.Sprintf("company %s is on %d of nodes %s", c, have[c], list(all))
+				waits = fmt.Sprintf("company %s is on %d of nodes %s", c, have[c], rpc.NodeList(all))
 				break
 			}
 		}

@@ -1,4 +1,4 @@
-package client
+package snapshots
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -36,19 +38,19 @@ const (
 //
 // Missing means that there is no such snapshot, or that no node that answers has all of it. OutOfMemory: the nodes have too little
 // memory, or the cluster has as many snapshots as it can; nothing was done then.
-func (h *Heap) Restore(ctx context.Context, id string) (Restored, error) {
-	return decideOnce(ctx, h, message.RESTORE,
-		func(h *Heap) (Restored, error) { return h.restoreRetrying(ctx, id) },
-		func(h *Heap, data []byte) (Restored, error) { return h.resumeRestore(ctx, data) })
+func (h SnapshotClient) Restore(ctx context.Context, id string) (Restored, error) {
+	return idempotency.Decide(ctx, h.backend, message.RESTORE,
+		func(b Backend) (Restored, error) { return New(b).restoreRetrying(ctx, id) },
+		func(b Backend, data []byte) (Restored, error) { return New(b).resumeRestore(ctx, data) })
 }
 
 // resumeRestore waits for a restore that another attempt with the same key has committed. data is that attempt's plan.
-func (h *Heap) resumeRestore(ctx context.Context, data []byte) (Restored, error) {
+func (h SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restored, error) {
 	var plan message.Restore
 	if err := json.Unmarshal(data, &plan); err != nil || plan.Undo == nil {
 		return Restored{}, err
 	}
-	d, err := h.decided(ctx)
+	d, err := h.backend.Decided(ctx)
 	if err == nil {
 		err = h.serves(ctx, d)
 	}
@@ -56,7 +58,7 @@ func (h *Heap) resumeRestore(ctx context.Context, data []byte) (Restored, error)
 }
 
 // restoreRetrying plans the restore again if the directory changes before it commits.
-func (h *Heap) restoreRetrying(ctx context.Context, id string) (Restored, error) {
+func (h SnapshotClient) restoreRetrying(ctx context.Context, id string) (Restored, error) {
 	for try := 1; ; try++ {
 		r, err := h.restore(ctx, id)
 		if c := message.CodeOf(err); c != message.Stale || try == restoreTries || ctx.Err() != nil {
@@ -69,8 +71,8 @@ func (h *Heap) restoreRetrying(ctx context.Context, id string) (Restored, error)
 	}
 }
 
-func (h *Heap) restore(ctx context.Context, id string) (r Restored, err error) {
-	d, err := h.decided(ctx)
+func (h SnapshotClient) restore(ctx context.Context, id string) (r Restored, err error) {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -126,7 +128,7 @@ func (h *Heap) restore(ctx context.Context, id string) (r Restored, err error) {
 
 // forestall has the owners write what has changed since the last snapshot before anything is held, so that little is left to be
 // written while nobody can write.
-func (h *Heap) forestall(ctx context.Context) error {
+func (h SnapshotClient) forestall(ctx context.Context) error {
 	s, err := h.cut(ctx, message.SnapCut)
 	if err != nil {
 		return err
@@ -147,15 +149,15 @@ func (h *Heap) forestall(ctx context.Context) error {
 
 // begin has the directory decide that all companies begin anew. If that was refused, they go on; if nobody knows, they are held
 // until the directory says.
-func (h *Heap) begin(ctx context.Context, s stillness, plan message.Restore) error {
-	err := h.Change(ctx, message.RESTORE, plan)
+func (h SnapshotClient) begin(ctx context.Context, s stillness, plan message.Restore) error {
+	err := rpc.Change(ctx, h.backend, message.RESTORE, plan)
 	if err == nil {
 		return nil
 	}
 	var d *message.Directory
 	unknown := h.void(ctx) // it may still be under way
 	if unknown == nil {
-		d, unknown = h.decided(ctx)
+		d, unknown = h.backend.Decided(ctx)
 	}
 	if unknown != nil {
 		return fmt.Errorf("%w; whether it is done is not known: nothing can be written until the directory answers, and `snap ls` shows %.8s if it is", err, plan.Undo.ID)
@@ -169,9 +171,9 @@ func (h *Heap) begin(ctx context.Context, s stillness, plan message.Restore) err
 
 // serves waits until every company has a leader that began from the snapshot, and no majority is left of what it was before: who
 // reads from then on reads what was restored.
-func (h *Heap) serves(ctx context.Context, before *message.Directory) error {
+func (h SnapshotClient) serves(ctx context.Context, before *message.Directory) error {
 	for {
-		d, err := h.decided(ctx)
+		d, err := h.backend.Decided(ctx)
 		if err != nil {
 			return err
 		}
@@ -179,8 +181,8 @@ func (h *Heap) serves(ctx context.Context, before *message.Directory) error {
 		said := make([]message.NodeStatus, len(d.Nodes))
 		for _, n := range d.Present() {
 			asking.Go(func() {
-				h.Knows(ctx, n.ID, d) // who does not, asks for it
-				said[n.ID] = h.status(ctx, n.ID)
+				rpc.Knows(ctx, h.backend, n.ID, d) // who does not, asks for it
+				said[n.ID] = rpc.NodeStatus(ctx, h.backend, n.ID)
 			})
 		}
 		asking.Wait()
@@ -219,7 +221,7 @@ func lateOf(before, d *message.Directory, said []message.NodeStatus) (late []str
 }
 
 // planRestore says who founds each company: nodes that have its part of the snapshot, its owners before others.
-func (h *Heap) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
+func (h SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersLook) {
 		said := h.copies(ctx, d)
@@ -241,12 +243,12 @@ func (h *Heap) planRestore(ctx context.Context, d *message.Directory, heap *past
 }
 
 // copies asks every node what it has of snapshots. Who is silent has nothing.
-func (h *Heap) copies(ctx context.Context, d *message.Directory) [][]message.Copy {
+func (h SnapshotClient) copies(ctx context.Context, d *message.Directory) [][]message.Copy {
 	said := make([][]message.Copy, len(d.Nodes))
 	var wg sync.WaitGroup
 	for _, n := range d.Present() {
 		wg.Go(func() {
-			a, err := h.call(ctx, n.ID, message.New(message.KEPT), statusMost)
+			a, err := h.backend.Call(ctx, n.ID, message.New(message.KEPT), rpc.StatusTimeout)
 			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &said[n.ID]) != nil {
 				said[n.ID] = nil
 			}
@@ -289,14 +291,14 @@ func founders(d *message.Directory, heap *past.Heap, said [][]message.Copy) (all
 				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
 					later++
 				}
-			case len(x.Founders) < Wanted(d, id) && !slices.Contains(x.Founders, n):
+			case len(x.Founders) < ring.Wanted(d, id) && !slices.Contains(x.Founders, n):
 				x.Founders = append(x.Founders, n)
 			}
 		}
 		if len(x.Founders) == 0 {
 			return nil, true, message.Errorf(message.Missing, "company %s of it is on no node that answers; revive one that has it", id)
 		}
-		thin = thin || len(x.Founders) < Wanted(d, id) && later > 0
+		thin = thin || len(x.Founders) < ring.Wanted(d, id) && later > 0
 		all = append(all, x)
 	}
 	return all, thin, nil
@@ -324,7 +326,7 @@ func roomFor(d *message.Directory, heap *past.Heap, all []message.Restored) erro
 		}
 		if room := next.Company(x.Company).Capacity; need > room {
 			return message.Errorf(message.OutOfMemory, "company %s of it takes %s, and nodes %s have %s for it; nothing was done, start the nodes with more --memory or add nodes with `node add`",
-				x.Company, message.SizeText(need), list(x.Founders), message.SizeText(room))
+				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(room))
 		}
 	}
 	return nil
@@ -332,11 +334,11 @@ func roomFor(d *message.Directory, heap *past.Heap, all []message.Restored) erro
 
 // Void ends the hold of a company whose restore nobody has finished. From then on that restore is refused; if it was done before,
 // the hold stays, for the company goes on elsewhere.
-func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
-	if err := f.h.void(ctx); err != nil {
+func Void(ctx context.Context, h SnapshotClient, company message.CompanyID, generation, token uint64) error {
+	if err := h.void(ctx); err != nil {
 		return err
 	}
-	d, err := f.h.decided(ctx)
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -345,7 +347,7 @@ func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generatio
 	}
 	m := message.New(message.SNAP)
 	m.Value, m.Token = message.SnapLetGo, token
-	a, err := f.h.do(ctx, company, m)
+	a, err := h.backend.Do(ctx, company, m)
 	if err == nil {
 		err = a.Err()
 	}
@@ -353,8 +355,8 @@ func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generatio
 }
 
 // void has the directory refuse every restore that was planned until now.
-func (h *Heap) void(ctx context.Context) error {
+func (h SnapshotClient) void(ctx context.Context) error {
 	m := message.New(message.RESTORE)
 	m.Value = 1
-	return h.directly(ctx, m)
+	return h.backend.Commit(ctx, m)
 }

@@ -1,10 +1,11 @@
-package client
+package snapshots
 
 import (
 	"context"
 	"errors"
 	"slices"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
 )
@@ -18,19 +19,19 @@ const fetchRounds = 3
 // Pieces reads pieces of snapshots from the nodes, whichever has them: it asks the first, and the others for what that lacks or
 // has damaged. It is a Source of package image.
 type Pieces struct {
-	h     *Heap
+	h     SnapshotClient
 	ctx   context.Context //nolint:containedctx // a Source has none: it lives for one call
 	nodes []message.NodeID
 }
 
-// Pieces begins to read from these nodes, the best first.
-func (f ForNodes) Pieces(ctx context.Context, nodes []message.NodeID) *Pieces {
-	return &Pieces{h: f.h, ctx: ctx, nodes: nodes}
+// NewPieces begins to read from these nodes, the best first.
+func NewPieces(ctx context.Context, h SnapshotClient, nodes []message.NodeID) *Pieces {
+	return &Pieces{h: h, ctx: ctx, nodes: nodes}
 }
 
 // Get gives pieces by name. Missing means that no node has one of them whole.
-func (p *Pieces) Get(names []PieceName) ([]Piece, error) {
-	all := make([]Piece, 0, len(names))
+func (p *Pieces) Get(names []image.Name) ([]image.Piece, error) {
+	all := make([]image.Piece, 0, len(names))
 	for len(all) < len(names) {
 		some, err := p.some(names[len(all):min(len(names), len(all)+fetchNames)])
 		if err != nil {
@@ -42,15 +43,15 @@ func (p *Pieces) Get(names []PieceName) ([]Piece, error) {
 }
 
 // Ask begins to get pieces. Keep asks so for the next ones while it writes those before.
-func (p *Pieces) Ask(names []PieceName) (answer func() ([]Piece, error)) {
-	var got []Piece
+func (p *Pieces) Ask(names []image.Name) (answer func() ([]image.Piece, error)) {
+	var got []image.Piece
 	var err error
 	ready := make(chan struct{})
 	go func() { // ends with ctx, and who asked takes the answer
 		defer close(ready)
 		got, err = p.Get(names)
 	}()
-	return func() ([]Piece, error) {
+	return func() ([]image.Piece, error) {
 		<-ready
 		return got, err
 	}
@@ -64,11 +65,11 @@ func (p *Pieces) some(names []image.Name) ([]image.Piece, error) {
 		n := queue[i]
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
-		a, err := p.h.call(p.ctx, n, m, statusMost)
+		a, err := p.h.backend.Call(p.ctx, n, m, rpc.StatusTimeout)
 		if p.ctx.Err() != nil {
 			return nil, p.ctx.Err()
 		}
-		if errors.Is(err, errSilent) {
+		if errors.Is(err, rpc.ErrSilent) {
 			if silent[n]++; silent[n] < fetchRounds { // it may have the only copy, behind a short cut
 				queue = append(queue, n)
 			}

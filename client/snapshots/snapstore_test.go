@@ -1,0 +1,49 @@
+package snapshots
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// storingNodes is a Backend whose nodes store company 1 at once, except for the silent ones, which never answer.
+type storingNodes struct {
+	Backend
+	silent map[message.NodeID]bool
+}
+
+func (b storingNodes) Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+	if !b.silent[n] {
+		a := m.Answer(message.Done, "")
+		a.Data = message.JSON(message.Copy{Companies: []message.CompanyID{1}})
+		return a, nil
+	}
+	select {
+	case <-time.After(wait):
+		return nil, rpc.ErrSilent
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// A node that is cut off does not delay a snapshot that majorities have stored.
+func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
+		nodes := storingNodes{silent: map[message.NodeID]bool{0: true}}
+		h := New(nodes)
+		cut, begin := stillness{d: d, of: d.Companies[1:2]}, time.Now()
+		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) > 0 || time.Since(begin) != storeGrace {
+			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), thin)
+		}
+		nodes.silent[1] = true
+		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) != 1 {
+			t.Errorf("one copy of three: companies %v lack a majority", thin)
+		}
+	})
+}
