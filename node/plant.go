@@ -2,19 +2,11 @@
 
 package node
 
-// plantedDrops is a planted bug of holders, to show that a drill finds it: a lease that is called back is given back
-// without what was absorbed under it, and nothing is said.
-var plantedDrops bool
+import "dmalloc/internal/server/holder"
 
-// Plant makes every holder of this process wrong in the named way, and says whether the name is known. It is called
-// before anything runs.
-func Plant(name string) bool {
-	if name != "revoke-drops" {
-		return false
-	}
-	plantedDrops = true
-	return true
-}
+// Plant activates a planted bug in the services of every node of this process, and reports whether it knows the name.
+// Call it before any node starts.
+func Plant(name string) bool { return holder.Plant(name) }
 
-// Plants are the names that Plant knows.
-func Plants() []string { return []string{"revoke-drops"} }
+// Plants returns the names that Plant knows.
+func Plants() []string { return holder.Plants() }

@@ -38,19 +38,6 @@ func (n *Node) ended(id message.NodeID, since time.Time) bool {
 	return n.transport.Down(id)
 }
 
-// outgrow gives up what this node has leased of companies that have begun anew.
-func (h *holder) outgrow(d *message.Directory) {
-	for i := range d.Companies {
-		c := &d.Companies[i]
-		known := &h.generation[c.ID]
-		for old := known.Load(); old < c.Generation; old = known.Load() {
-			h.tell(h.cache.Outgrow(c.ID, owner.FirstIndex(c.Generation)))
-			known.CompareAndSwap(old, c.Generation)
-			h.change()
-		}
-	}
-}
-
 // unheard are the generations that began here and of which not everybody has heard, by company.
 type unheard struct {
 	mu    sync.Mutex // guards since

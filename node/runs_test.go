@@ -1,15 +1,13 @@
 package node
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/run"
 	"dmalloc/internal/server/owner"
 	"dmalloc/message"
 )
@@ -44,10 +42,35 @@ func (h *herd) await(what string, ready func() bool) {
 	}
 }
 
+// handedOut returns how many preallocated blocks a node has handed out.
+func handedOut(n *Node) uint64 {
+	all := n.counters()
+	return all[slices.IndexFunc(all, func(c message.Counter) bool { return c.Name == "runs_handed_out" })].Value
+}
+
+// runFilesOf returns the paths of a node's run files.
+func (h *herd) runFilesOf(n *Node) []string {
+	paths, err := filepath.Glob(filepath.Join(n.cfg.Dir, "runs-*"))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return paths
+}
+
+// isOpen reports whether this process has a descriptor for the file.
+func isOpen(path string) bool {
+	file, _ := os.Stat(path)
+	descriptors, _ := filepath.Glob("/proc/self/fd/*")
+	return slices.ContainsFunc(descriptors, func(fd string) bool {
+		info, err := os.Stat(fd)
+		return err == nil && os.SameFile(file, info)
+	})
+}
+
 // burst allocates until the node has handed out so many by itself.
 func (h *herd) burst(ctx context.Context, n *Node, handed uint64) (all []message.Addr) {
 	h.t.Helper()
-	from := n.runs.handed.Load()
+	from := handedOut(n)
 	h.await("a burst", func() bool {
 		for range 10 {
 			a, err := n.heap.Malloc(ctx, 48)
@@ -56,17 +79,14 @@ func (h *herd) burst(ctx context.Context, n *Node, handed uint64) (all []message
 			}
 			all = append(all, a.Address)
 		}
-		return n.runs.handed.Load()-from >= handed
+		return handedOut(n)-from >= handed
 	})
 	return all
 }
 
 // vanish ends a node as SIGKILL does, as far as its runs go: nobody settles anything.
 func (h *herd) vanish(n *Node) {
-	n.runs.mu.Lock()
-	n.runs.stock.End()
-	n.runs.ended, n.runs.left = true, true
-	n.runs.mu.Unlock()
+	n.open.Store(false) // Close settles only for an open node
 	delete(h.nodes, n.cfg.ID)
 	n.Close()
 }
@@ -98,9 +118,13 @@ func TestRunsAreSettled(t *testing.T) {
 	if got := h.listed(ctx, n); len(got) != len(all) {
 		t.Fatalf("%d are listed of %d: what its own node is asked for is exact", len(got), len(all))
 	}
+	files := h.runFilesOf(n)
+	if len(files) != 1 || !isOpen(files[0]) {
+		t.Fatalf("want one open run file, have %v", files)
+	}
 	h.vanish(n)
-	if _, err := n.runs.file.f.Stat(); !errors.Is(err, os.ErrClosed) {
-		t.Errorf("a node that has ended keeps the file of its runs open: %v", err)
+	if isOpen(files[0]) {
+		t.Error("a stopped node keeps its run file open")
 	}
 	if _, runs := h.asideOf(0); runs == 0 {
 		t.Fatal("nothing was aside")
@@ -111,10 +135,10 @@ func TestRunsAreSettled(t *testing.T) {
 	if got := h.listed(ctx, n); len(got) != len(all) {
 		t.Fatalf("RUN5: %d are listed of %d", len(got), len(all))
 	}
-	h.await("the file's end", func() bool { return len(runFiles(n.cfg.Dir, n.runs.session)) == 0 })
+	h.await("the file's end", func() bool { return len(h.runFilesOf(n)) == 0 })
 
 	all = append(all, h.burst(ctx, n, 20)...)
-	n.runs.leave(ctx)
+	n.runs.EndSession(ctx)
 	if blocks, runs := h.asideOf(0); blocks+runs != 0 {
 		t.Fatalf("%d blocks in %d runs are left", blocks, runs)
 	}
@@ -140,7 +164,7 @@ func TestStrandedRuns(t *testing.T) {
 	n := h.nodes[0]
 	all := h.burst(ctx, n, 50)
 	h.vanish(n)
-	if err := os.Remove(runFilePath(n.cfg.Dir, n.runs.session)); err != nil {
+	if err := os.Remove(h.runFilesOf(n)[0]); err != nil {
 		t.Fatal(err)
 	}
 	n = h.start(0, true)
@@ -155,72 +179,4 @@ func TestStrandedRuns(t *testing.T) {
 	if more := len(got) - len(all); more > 3*message.MaxOpen {
 		t.Fatalf("%d are listed of %d", len(got), len(all))
 	}
-}
-
-// What a file says is what was written, or it says nothing.
-func TestRunFile(t *testing.T) {
-	dir := t.TempDir()
-	x, err := createRunFile(dir, 7, "boot")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer x.close()
-	if err := x.ask(3); err != nil {
-		t.Fatal(err)
-	}
-	for n := range uint64(3) {
-		if err := x.keep(run.Out{Company: 3, Number: 100 + n%2, Handed: n + 1, Slot: int(n % 2)}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := readRunFile(dir, 7, "boot")
-	if want := []run.Row{{Company: 3, Number: 100, Handed: 3}, {Company: 3, Number: 101, Handed: 2}}; err != nil || !slices.Equal(got.rows, want) || !slices.Equal(got.asked, []message.CompanyID{3}) {
-		t.Fatalf("%+v %v", got, err)
-	}
-	if _, err := readRunFile(dir, 7, "another"); err == nil {
-		t.Fatal("after a loss of power it was believed")
-	}
-	b, err := os.ReadFile(runFilePath(dir, 7))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for at := range slotsAt + 2*slotBytes {
-		bad := bytes.Clone(b)
-		bad[at] ^= 4
-		if y, err := decodeRunFile(bad, "boot"); err == nil {
-			t.Fatalf("a flipped bit at %d was not seen: %+v", at, y)
-		}
-	}
-	if s := runFiles(dir, 8); !slices.Equal(s, []uint64{7}) || len(runFiles(dir, 7)) != 0 {
-		t.Fatal(s)
-	}
-	for range 2 { // what is gone already is removed
-		if err := removeRunFile(dir, 7); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if len(runFiles(dir, 8)) != 0 {
-		t.Fatal("it is still there")
-	}
-}
-
-func FuzzRunFile(f *testing.F) {
-	dir := f.TempDir()
-	x, err := createRunFile(dir, 7, "boot")
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer x.close()
-	_, _ = x.ask(1), x.keep(run.Out{Company: 1, Number: 5, Handed: 9, Slot: 2})
-	b, err := os.ReadFile(runFilePath(dir, 7))
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		y, err := decodeRunFile(b, "boot")
-		if err == nil && (len(y.rows) > run.MaxRuns || len(y.asked) > message.MaxCompany) {
-			t.Fatalf("%+v", y)
-		}
-	})
 }

@@ -1,20 +1,22 @@
-package node
+package lessor_test
 
 import (
 	"context"
+	"encoding/json"
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A request that meets a lease whose holder does not answer is refused, with the lease and the time that it has left.
 func TestRefusalNamesTheLease(t *testing.T) {
 	t.Parallel()
-	n := newHerd(t, 1, -1).any()
+	n := testcluster.Smoke(t, 1).Any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	x, err := n.heap.Malloc(ctx, message.PageSize)
+	x, err := n.Heap().Malloc(ctx, message.PageSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +41,10 @@ func TestRefusalNamesTheLease(t *testing.T) {
 		if want := map[message.Op]message.Code{message.WRITE: message.Leased, message.LEASES: message.Done}[m.Op]; a.Status != want {
 			t.Errorf("%s: %s, want %s", m.Op, a.Status, want)
 		}
-		all := leasesOf(a)
+		var all []message.Lease
+		if err := json.Unmarshal(a.Data, &all); err != nil {
+			t.Fatal(err)
+		}
 		if len(all) != 1 || all[0].Token != granted.Token || all[0].Holder != 5 || all[0].LeftMS == 0 {
 			t.Errorf("%s: %+v", m.Op, all)
 		}

@@ -1,4 +1,4 @@
-package node
+package holder
 
 import (
 	"context"
@@ -11,26 +11,22 @@ import (
 	"dmalloc/message"
 )
 
-// What a holder does for operations on bytes that it has leases of. usual is what is done where it has none, or
-// cannot help: its company's owner here, if there is one, or where to go instead.
-type handling func(m *message.Message, reply func(*message.Message))
-
 // read answers from the copy, and brings the pages first where a lease allows to keep them.
-func (h *holder) read(m *message.Message, reply func(*message.Message), usual handling) {
+func (h *Holder) read(m *message.Message, reply func(*message.Message)) {
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
-		usual(m, reply)
+		h.host.Submit(m, reply)
 		return
 	}
 	// A read without the flag was sent here because this node leads the company, not because it holds the lease. Such a read must
 	// not see bytes that may yet be lost. So hidden is asked after the copy was made: what the copy shows is then in the log. If
 	// it is not, the read goes to the leader, which calls the lease back first.
-	own := m.Flags&message.WriteBack != 0 || !h.n.cfg.Settings.WriteBack
+	own := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
 	hidden := func() bool { return !own && h.cache.Unwritten(m.Address, m.Size) > 0 }
 	a := h.copyOf(m)
 	if hidden() {
-		usual(m, reply)
+		h.host.Submit(m, reply)
 		return
 	}
 	if a != nil {
@@ -39,7 +35,7 @@ func (h *holder) read(m *message.Message, reply func(*message.Message), usual ha
 	}
 	f, ok := h.cache.Want(m.Address, m.Size)
 	if !ok || f.Size > message.MaxData {
-		h.asIs(m, reply, usual)
+		h.asIs(m, reply)
 		return
 	}
 	h.start(m, reply, holderTime, func(ctx context.Context) *message.Message {
@@ -53,7 +49,7 @@ func (h *holder) read(m *message.Message, reply func(*message.Message), usual ha
 }
 
 // copyOf is the answer to a READ from the copy, nil where it cannot be given.
-func (h *holder) copyOf(m *message.Message) *message.Message {
+func (h *Holder) copyOf(m *message.Message) *message.Message {
 	data := make([]byte, m.Size)
 	if !h.cache.Read(m.Address, txnOf(m), data, h.clock.Now) {
 		return nil
@@ -71,7 +67,7 @@ func txnOf(m *message.Message) message.Txn {
 }
 
 // fill brings pages under their lease's token.
-func (h *holder) fill(ctx context.Context, company message.CompanyID, f cache.Fill) message.Code {
+func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fill) message.Code {
 	q := message.New(message.READ)
 	q.Address, q.Size, q.Token = f.Address, f.Size, f.Token
 	a, err := h.forward(ctx, company, q)
@@ -94,7 +90,7 @@ func (h *holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 }
 
 // pass asks the leader for what the copy cannot answer, as the holder of a lease.
-func (h *holder) pass(ctx context.Context, m *message.Message, token uint64) *message.Message {
+func (h *Holder) pass(ctx context.Context, m *message.Message, token uint64) *message.Message {
 	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
 		return m.Answer(message.Unavailable, "this node cannot read the page now; ask the leader")
 	}
@@ -109,18 +105,18 @@ func (h *holder) pass(ctx context.Context, m *message.Message, token uint64) *me
 
 // asIs hands on what the copy cannot do. While a lease is held that will not be so for long: the client goes to the
 // leader this time, and comes back.
-func (h *holder) asIs(m *message.Message, reply func(*message.Message), usual handling) {
-	r := h.n.host.Replica(m.Company)
+func (h *Holder) asIs(m *message.Message, reply func(*message.Message)) {
+	r := h.host.Replica(m.Company)
 	if _, held := h.cache.At(m.Address, h.clock.Now()); held && (r == nil || !r.Leads()) {
 		reply(m.Answer(message.Unavailable, "this node cannot read the page now; nothing was done, ask the leader"))
 		return
 	}
-	usual(m, reply)
+	h.host.Submit(m, reply)
 }
 
 // write does WRITE, CAS and ADD under an exclusive lease: in the copy only where that may absorb it, otherwise
 // through the log and then in the copy.
-func (h *holder) write(m *message.Message, reply func(*message.Message), usual handling) {
+func (h *Holder) write(m *message.Message, reply func(*message.Message)) {
 	size := uint64(8)
 	if m.Op == message.WRITE {
 		size = uint64(len(m.Data))
@@ -147,18 +143,18 @@ func (h *holder) write(m *message.Message, reply func(*message.Message), usual h
 	}
 	m.Flags &^= message.WriteBack
 	if m.Token != 0 || !h.cache.Any() {
-		usual(m, reply)
+		h.host.Submit(m, reply)
 		return
 	}
 	l, held := h.cache.At(m.Address, h.clock.Now())
 	if !held || l.Mode != "w" || uint64(m.Address-l.Address)+size > l.Size {
-		usual(m, reply)
+		h.host.Submit(m, reply)
 		return
 	}
-	if !h.n.sensible(m, reply) {
+	if !h.cfg.Validate(m, reply) {
 		return
 	}
-	since := h.n.gap.Now()
+	since := h.cfg.Stall.Now()
 	h.start(m, reply, holderTime, func(ctx context.Context) *message.Message {
 		if fresh && l.WriteBack {
 			if a := h.absorb(ctx, m); a != nil {
@@ -171,7 +167,7 @@ func (h *holder) write(m *message.Message, reply func(*message.Message), usual h
 
 // certain has refusals name the session, which knows the write by its number from now on: what it does not absorb now
 // it never will, so that its client may go elsewhere.
-func (h *holder) certain(reply func(*message.Message)) func(*message.Message) {
+func (h *Holder) certain(reply func(*message.Message)) func(*message.Message) {
 	return func(a *message.Message) {
 		if a.Status != message.Done {
 			a.Value = h.session
@@ -181,7 +177,7 @@ func (h *holder) certain(reply func(*message.Message)) func(*message.Message) {
 }
 
 // absorb keeps a write in the copy. Nil means that it has to go through the log.
-func (h *holder) absorb(ctx context.Context, m *message.Message) *message.Message {
+func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
 	what := h.cache.Absorb(m.Address, txnOf(m), m.Data, boottime.Exact)
 	if what == cache.NotAbsorbed {
 		if f, ok := h.cache.Want(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
@@ -213,7 +209,7 @@ func absorbedAnswer(m *message.Message) *message.Message {
 
 // through has a write done by the log under the lease's token. Fenced means that nothing was done: where that was
 // because a newer lease of this node has taken the place of the older one, it is done under the newer one.
-func (h *holder) through(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
+func (h *Holder) through(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
 	for {
 		a, token := h.throughOnce(ctx, m, size, since)
 		if a.Status != message.Fenced || !h.until(ctx, func() bool { return !h.cache.Asking(m.Address, size) }) {
@@ -226,7 +222,7 @@ func (h *holder) through(ctx context.Context, m *message.Message, size uint64, s
 }
 
 // throughOnce is one attempt of through, under the lease of that token, and changes the copy then.
-func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
+func (h *Holder) throughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
 	var w *cache.Write
 	var pieces []cache.Piece
 	h.until(ctx, func() (ready bool) {
@@ -248,7 +244,7 @@ func (h *holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 	before := h.seen[m.Company].Load() // after Begin: see below
 	q := *m
 	q.Token, q.Path = w.Token, nil
-	asked, stop := stall.For(ctx, func() bool { return !h.n.gap.Stood(since) }) // it may be late, and is the client's to send again
+	asked, stop := stall.For(ctx, func() bool { return !h.cfg.Stall.Stood(since) }) // it may be late, and is the client's to send again
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {
@@ -283,7 +279,7 @@ func whatIsThere(m, a *message.Message) []byte {
 }
 
 // flush writes pieces back, several at once. It says whether all were, and what was lost.
-func (h *holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, lost []cache.Range) {
+func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, lost []cache.Range) {
 	all = true
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -306,7 +302,7 @@ func (h *holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, los
 	return all, lost
 }
 
-func (h *holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
+func (h *Holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
 	q := message.New(message.WRITE)
 	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
 	q.Length = uint64(message.AcksMajority) // it was acknowledged when it was absorbed, and a lease must be able to end while an owner is down
@@ -325,14 +321,14 @@ func (h *holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
 }
 
 // tell remembers what was lost for the next SYNC or RELEASE, and says it in the log.
-func (h *holder) tell(lost []cache.Range) {
+func (h *Holder) tell(lost []cache.Range) {
 	if len(lost) == 0 {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, x := range lost {
-		h.n.cfg.Log.Warn("bytes are lost: their lease ended before they were written back", "address", x.Address, "size", x.Size)
+		h.host.Log().Warn("bytes are lost: their lease ended before they were written back", "address", x.Address, "size", x.Size)
 		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLost {
 			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
 		}
@@ -340,7 +336,7 @@ func (h *holder) tell(lost []cache.Range) {
 }
 
 // sync writes back what is dirty of a range, or everything.
-func (h *holder) sync(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) sync(m *message.Message, reply func(*message.Message)) {
 	h.start(m, reply, flushTime, func(ctx context.Context) *message.Message {
 		before := h.dirty(m)
 		if m.Size == 0 {
@@ -366,7 +362,7 @@ func (h *holder) sync(m *message.Message, reply func(*message.Message)) {
 }
 
 // dirty is how many bytes of what a SYNC names are not written back.
-func (h *holder) dirty(m *message.Message) uint64 {
+func (h *Holder) dirty(m *message.Message) uint64 {
 	if m.Size == 0 {
 		return h.cache.Stats().Dirty
 	}
@@ -377,7 +373,7 @@ func (h *holder) dirty(m *message.Message) uint64 {
 const lostText = "a lease ended before its writes were written back"
 
 // takeLost takes out of what was lost that which lies in a range; all of it where size is 0.
-func (h *holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
+func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var rest []message.Block

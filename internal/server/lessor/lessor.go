@@ -1,4 +1,4 @@
-package node
+package lessor
 
 import (
 	"encoding/json"
@@ -10,26 +10,31 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// lessor is the leaders' side of leases: for each company with an owner here it keeps the watch over their time,
+// Lessor is the leaders' side of leases: for each company with an owner here it keeps the watch over their time,
 // has holders give back what others ask for, and expires what is over. What meets a lease waits here for a moment,
 // first come first served, and is then proposed again.
 //
 //	Do ──Leased──▶ park ──REVOKE──▶ holder ──its answer──▶ EXPIRE ──applied──▶ Do again
 //	                 └──patience over──▶ Leased, with who holds it and for how long
-type lessor struct {
-	n    *Node
-	wake chan struct{} // has room for one
+type Lessor struct {
+	host   service.Host
+	cfg    Config
+	lender *lender
+	wake   chan struct{} // has room for one
 
 	granted, revoked, expired atomic.Uint64
 
 	mu    sync.Mutex // guards what follows
 	of    map[message.CompanyID]*tenancy
 	asked []revocation
+
+	holds map[message.CompanyID]longHold // of companies that are led here. Only EndAbandonedHold uses it
 }
 
 // tenancy is what a lessor knows of one company.
@@ -67,20 +72,63 @@ const (
 	lessorIdle     = time.Minute
 )
 
-func newLessor(n *Node) *lessor {
-	return &lessor{n: n, wake: make(chan struct{}, 1), of: map[message.CompanyID]*tenancy{}}
+// Config is what a Lessor needs from its node besides service.Host.
+type Config struct {
+	Started time.Time    // when the node started
+	Stall   *stall.Watch // detects that the process was paused
+
+	// Send sends a request to a node, which may be this one, and calls done with the reply. cancel stops waiting for it.
+	Send func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+}
+
+// New returns the Lessor of a node. Its background work starts when the node runs its services.
+func New(host service.Host, cfg Config) *Lessor {
+	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), of: map[message.CompanyID]*tenancy{}, holds: map[message.CompanyID]longHold{}}
+	s.lender = newLender(s)
+	return s
+}
+
+// Service returns the hooks for leases.
+func (s *Lessor) Service() service.Service {
+	return service.Service{Name: "lessor", Run: s.run, Applied: s.applied, Restored: s.restored, Counters: s.counters,
+		Handlers: map[message.Op]service.Handler{message.LEASES: s.list}}
+}
+
+// MappingService returns the hooks for mapped allocations.
+func (s *Lessor) MappingService() service.Service {
+	return service.Service{Name: "mappings", Run: s.lender.run, Applied: s.lender.applied,
+		Handlers: map[message.Op]service.Handler{message.RENEW: s.lender.renew}}
+}
+
+// counters returns how many leases this node has granted, revoked and expired as a leader.
+func (s *Lessor) counters() []message.Counter {
+	return []message.Counter{
+		{Name: "leases_granted", Value: s.granted.Load()},
+		{Name: "leases_revoked", Value: s.revoked.Load()},
+		{Name: "leases_expired", Value: s.expired.Load()},
+	}
+}
+
+// list handles LEASES. The replica knows the leases, and the leader adds how long each has left.
+func (s *Lessor) list(m *message.Message, reply func(*message.Message)) {
+	if r := s.host.Route(m, reply); r != nil {
+		r.Read(m, func(a *message.Message) {
+			s.withLeft(a, leasesOf(a))
+			reply(a)
+		})
+	}
 }
 
 // now is this node's time for leases: it never goes back. That it stands still while the machine is suspended only
 // makes the leader more patient.
-func (s *lessor) now() time.Duration { return time.Since(s.n.started) }
+func (s *Lessor) now() time.Duration { return time.Since(s.cfg.Started) }
 
-func (s *lessor) kick() {
+func (s *Lessor) kick() {
 	wait.Signal(s.wake)
 }
 
 // tenancy is the company's, made where there is none. s.mu is held.
-func (s *lessor) tenancy(id message.CompanyID) *tenancy {
+func (s *Lessor) tenancy(id message.CompanyID) *tenancy {
 	t := s.of[id]
 	if t == nil {
 		t = &tenancy{watch: lease.NewWatch()}
@@ -90,7 +138,7 @@ func (s *lessor) tenancy(id message.CompanyID) *tenancy {
 }
 
 // applied hears of an entry, from the goroutine that applies the company's.
-func (s *lessor) applied(id message.CompanyID, a *company.Applied) {
+func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	if id != 0 && a.Held {
 		s.heldNow(id)
 	}
@@ -117,7 +165,7 @@ func (s *lessor) applied(id message.CompanyID, a *company.Applied) {
 	if a.Term != 0 {
 		t.term = 0
 		t.watch.Lost()
-		if a.Leader == s.n.cfg.ID {
+		if a.Leader == s.host.ID() {
 			t.term = a.Term
 			t.watch.Led(all, now)
 		}
@@ -126,7 +174,7 @@ func (s *lessor) applied(id message.CompanyID, a *company.Applied) {
 }
 
 // restored hears that the whole state was replaced.
-func (s *lessor) restored(id message.CompanyID) {
+func (s *Lessor) restored(id message.CompanyID) {
 	if id == 0 {
 		return
 	}
@@ -138,19 +186,16 @@ func (s *lessor) restored(id message.CompanyID) {
 }
 
 // standing lists a company's leases.
-func (s *lessor) standing(id message.CompanyID) (all []lease.Lease) {
-	if s.n.host == nil {
-		return nil
-	}
-	if r := s.n.host.Replica(id); r != nil {
-		source{r}.view(func(c *company.Company) { all = c.AllLeases() })
+func (s *Lessor) standing(id message.CompanyID) (all []lease.Lease) {
+	if r := s.host.Replica(id); r != nil {
+		service.View(r, func(c *company.Company) { all = c.AllLeases() })
 	}
 	return all
 }
 
-// do has a request done that leases may forbid.
-func (s *lessor) do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
-	since := s.n.gap.Now()
+// Do has a request done that leases may forbid.
+func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
+	since := s.cfg.Stall.Now()
 	if m.Op == message.LEASE && r.Leads() && s.queues(r, m, reply) {
 		return
 	}
@@ -158,7 +203,7 @@ func (s *lessor) do(r *owner.Replica, m *message.Message, reply func(*message.Me
 }
 
 // answered passes an answer on, or lets the request wait for what stands in its way.
-func (s *lessor) answered(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
+func (s *Lessor) answered(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
 	switch {
 	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isLent(leasesOf(a))):
 		s.park(&waiter{r: r, m: m, reply: reply, since: since}, a)
@@ -169,7 +214,7 @@ func (s *lessor) answered(r *owner.Replica, m *message.Message, since stall.Mome
 	}
 }
 
-func (s *lessor) propose(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
+func (s *Lessor) propose(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	if m.Op.Logged() {
 		r.Do(m, reply)
 	} else {
@@ -178,7 +223,7 @@ func (s *lessor) propose(r *owner.Replica, m *message.Message, reply func(*messa
 }
 
 // queues lines up a LEASE that would overtake who waits for its page.
-func (s *lessor) queues(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
+func (s *Lessor) queues(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.of[r.ID]
@@ -189,7 +234,7 @@ func (s *lessor) queues(r *owner.Replica, m *message.Message, reply func(*messag
 	if t.queue.Free(first, pages, exclusive) {
 		return false
 	}
-	w := &waiter{r: r, m: m, reply: reply, until: s.now() + lessorPatience, since: s.n.gap.Now()}
+	w := &waiter{r: r, m: m, reply: reply, until: s.now() + lessorPatience, since: s.cfg.Stall.Now()}
 	w.answer = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was done, try again")
 	var ok bool
 	if w.place, _, ok = t.queue.Enter(first, pages, exclusive); ok {
@@ -212,14 +257,14 @@ func wanted(m *message.Message, a message.Addr, size uint64) (first, pages uint6
 }
 
 // park lets a request wait for the leases that its answer names, and asks their holders to give them back.
-func (s *lessor) park(w *waiter, a *message.Message) {
+func (s *Lessor) park(w *waiter, a *message.Message) {
 	w.answer, w.leases = a, leasesOf(a)
 	if isLent(w.leases) {
 		s.mu.Lock()
 		s.tenancy(w.r.ID).queue.Leave(w.place)
 		s.mu.Unlock()
 		s.kick()
-		s.n.lender.park(w)
+		s.lender.park(w)
 		return
 	}
 	tokens := make([]uint64, len(w.leases))
@@ -250,13 +295,13 @@ func (s *lessor) park(w *waiter, a *message.Message) {
 }
 
 // refuse answers that a request is leased, and for how long at most.
-func (s *lessor) refuse(w *waiter) {
+func (s *Lessor) refuse(w *waiter) {
 	s.withLeft(w.answer, w.leases)
 	w.reply(w.answer)
 }
 
 // withLeft fills in how long the leases last that an answer lists.
-func (s *lessor) withLeft(a *message.Message, all []message.Lease) {
+func (s *Lessor) withLeft(a *message.Message, all []message.Lease) {
 	if len(all) == 0 {
 		return
 	}
@@ -282,12 +327,12 @@ func leasesOf(a *message.Message) (all []message.Lease) {
 }
 
 // revoke asks a holder to give a lease back.
-func (s *lessor) revoke(id message.CompanyID, l lease.Lease) {
+func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 	s.revoked.Add(1)
 	m := message.New(message.REVOKE)
 	shown := l.Message(id, id.Base())
 	m.Company, m.Final, m.Token, m.Value, m.Address, m.Size = id, l.Node, l.Token, l.Session, shown.Address, shown.Size
-	cancel := carrier{s.n}.start(l.Node, m, func(a *message.Message, err error) {
+	cancel := s.cfg.Send(l.Node, m, func(a *message.Message, err error) {
 		if err != nil || a.Status != message.Done {
 			return // it is asked again, or waited for
 		}
@@ -302,13 +347,13 @@ func (s *lessor) revoke(id message.CompanyID, l lease.Lease) {
 }
 
 // run expires leases and lets waiting requests go on, until the node ends.
-func (s *lessor) run() {
+func (s *Lessor) run() {
 	timer := time.NewTimer(lessorIdle)
 	defer timer.Stop()
 	for {
 		timer.Reset(s.step())
 		select {
-		case <-s.n.ctx.Done():
+		case <-s.host.Context().Done():
 			s.end()
 			return
 		case <-s.wake:
@@ -318,7 +363,7 @@ func (s *lessor) run() {
 }
 
 // end answers all that wait.
-func (s *lessor) end() {
+func (s *Lessor) end() {
 	s.mu.Lock()
 	var left []*waiter
 	for _, t := range s.of {
@@ -337,7 +382,7 @@ func (s *lessor) end() {
 }
 
 // step does what is due and says when to look again.
-func (s *lessor) step() time.Duration {
+func (s *Lessor) step() time.Duration {
 	var again, free, refused []*waiter
 	type expiry struct {
 		r           *owner.Replica
@@ -348,7 +393,7 @@ func (s *lessor) step() time.Duration {
 	s.mu.Lock()
 	now := s.now()
 	for id, t := range s.of {
-		r := s.n.host.Replica(id)
+		r := s.host.Replica(id)
 		leads := r != nil && r.Leads()
 		if leads && t.term != 0 {
 			for _, token := range t.watch.Ripe(now) {
@@ -399,7 +444,7 @@ func (s *lessor) step() time.Duration {
 }
 
 // late takes out the revocations that nobody answers. s.mu is held.
-func (s *lessor) late(now time.Duration) (cancel []func()) {
+func (s *Lessor) late(now time.Duration) (cancel []func()) {
 	i := 0
 	for i < len(s.asked) && s.asked[i].until <= now {
 		cancel = append(cancel, s.asked[i].cancel)
@@ -410,9 +455,9 @@ func (s *lessor) late(now time.Duration) (cancel []func()) {
 }
 
 // again proposes once more what has waited.
-func (s *lessor) again(w *waiter) {
+func (s *Lessor) again(w *waiter) {
 	propose := s.propose
-	if late := s.n.tooLate(w.m, w.since); late != nil {
+	if late := s.host.RejectLate(w.m, w.since); late != nil {
 		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
 	}
 	propose(w.r, w.m, func(a *message.Message) {
@@ -433,9 +478,9 @@ func (s *lessor) again(w *waiter) {
 }
 
 // expire ends a lease by the log, as the leader of a term.
-func (s *lessor) expire(r *owner.Replica, term, token uint64) {
+func (s *Lessor) expire(r *owner.Replica, term, token uint64) {
 	m := message.New(message.EXPIRE)
-	m.Company, m.Term, m.Token, m.Source = r.ID, term, token, s.n.cfg.ID
+	m.Company, m.Term, m.Token, m.Source = r.ID, term, token, s.host.ID()
 	r.Do(m, func(a *message.Message) {
 		if a.Status == message.Done && a.Value == 1 {
 			s.expired.Add(1)

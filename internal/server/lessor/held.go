@@ -1,4 +1,4 @@
-package node
+package lessor
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -24,7 +25,7 @@ func isHeld(m, a *message.Message) bool {
 }
 
 // still lets a request wait until its company may change again.
-func (s *lessor) still(w *waiter, a *message.Message) {
+func (s *Lessor) still(w *waiter, a *message.Message) {
 	w.answer, w.until = a, s.now()+heldPatience
 	s.mu.Lock()
 	t := s.tenancy(w.r.ID)
@@ -44,19 +45,19 @@ func (s *lessor) still(w *waiter, a *message.Message) {
 }
 
 // retry proposes again what has waited for a hold to end.
-func (s *lessor) retry(w *waiter) {
-	if late := s.n.tooLate(w.m, w.since); late != nil {
+func (s *Lessor) retry(w *waiter) {
+	if late := s.host.RejectLate(w.m, w.since); late != nil {
 		w.reply(late)
 		return
 	}
-	s.do(w.r, w.m, w.reply)
+	s.Do(w.r, w.m, w.reply)
 }
 
 // heldNow takes in whether a company is held.
-func (s *lessor) heldNow(id message.CompanyID) {
+func (s *Lessor) heldNow(id message.CompanyID) {
 	held := false
-	if r := s.n.host.Replica(id); r != nil {
-		source{r}.view(func(c *company.Company) {
+	if r := s.host.Replica(id); r != nil {
+		service.View(r, func(c *company.Company) {
 			token, _ := c.Held()
 			held = token != 0
 		})
@@ -76,30 +77,30 @@ const (
 	giveUpTime = 5 * time.Second
 )
 
-// giveUp ends the hold of a company that is led here if it has lasted for too long.
-func (n *Node) giveUp(r *owner.Replica) {
+// EndAbandonedHold ends the hold of a company that is led here if it has lasted for too long.
+func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 	token, left := uint64(0), uint64(0)
 	if r.ID != 0 {
-		source{r}.view(func(c *company.Company) { token, left = c.Held() })
+		service.View(r, func(c *company.Company) { token, left = c.Held() })
 	}
 	if token == 0 || left > 0 {
-		delete(n.holds, r.ID)
+		delete(s.holds, r.ID)
 		return
 	}
-	h, known := n.holds[r.ID]
+	h, known := s.holds[r.ID]
 	if !known || h.token != token {
 		h = longHold{token, time.Now()}
-		n.holds[r.ID] = h
+		s.holds[r.ID] = h
 	}
 	if time.Since(h.since) < heldMost {
 		return
 	}
-	n.holds[r.ID] = longHold{token, time.Now()} // and again after as long, if this fails
-	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, giveUpTime)
+	s.holds[r.ID] = longHold{token, time.Now()} // and again after as long, if this fails
+	s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), giveUpTime)
 		defer cancel()
-		if err := n.heap.Void(ctx, r.ID, r.Generation, token); err != nil {
-			n.cfg.Log.Warn("end a hold that nobody has ended", "company", r.ID, "error", err)
+		if err := s.host.Heap().Void(ctx, r.ID, r.Generation, token); err != nil {
+			s.host.Log().Warn("end a hold that nobody has ended", "company", r.ID, "error", err)
 		}
 	})
 }

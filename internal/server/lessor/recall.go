@@ -1,14 +1,12 @@
-package node
+package lessor
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -113,7 +111,7 @@ func (s *lender) hopeless(w *recaller, l *loan, r message.Recall, now time.Time)
 		lost = grant.Unsaved(l.Mapping)
 	}
 	if i := slices.IndexFunc(lost, func(u int) bool { return r.First <= u && u < r.End }); i >= 0 {
-		return grant.Loss(l.Mapping, s.n.directory.Load().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
+		return grant.Loss(l.Mapping, s.host.Directory().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
 	}
 	if !r.Close {
 		return nil
@@ -142,19 +140,12 @@ func (s *lender) again(w *recaller) {
 			}
 		})
 		if !more {
-			s.n.lessor.answered(w.r, w.m, w.since, a, w.reply)
+			s.lessor.answered(w.r, w.m, w.since, a, w.reply)
 		}
 	}
-	if late := s.n.tooLate(w.m, w.since); late != nil {
+	if late := s.host.RejectLate(w.m, w.since); late != nil {
 		then(late)
 		return
 	}
-	s.n.lessor.propose(w.r, w.m, then)
-}
-
-// askMapd answers MAPD with what this node's mapd says.
-func askMapd(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.query(m, reply, queryTime, func(ctx context.Context) (any, error) {
-		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)
-	})
+	s.lessor.propose(w.r, w.m, then)
 }

@@ -1,4 +1,4 @@
-package node
+package holder
 
 import (
 	"encoding/binary"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"sort"
@@ -39,6 +40,8 @@ const (
 	slotBytes     = 32
 	runFileBytes  = slotsAt + run.MaxRuns*slotBytes
 )
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // bootID names this run of the machine's system; empty where it is not told.
 func bootID() string {
@@ -181,4 +184,15 @@ func removeRunFile(dir string, session uint64) error {
 		return nil
 	}
 	return err
+}
+
+// TruncateRunFiles empties the run files in a node's directory, to simulate a power failure. Run files are never synced,
+// and after a real failure the new boot ID makes them unreadable. Emptying them has the same effect.
+func TruncateRunFiles(dir string) error {
+	for _, session := range runFiles(dir, math.MaxUint64) {
+		if err := os.Truncate(runFilePath(dir, session), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

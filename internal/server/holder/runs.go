@@ -1,4 +1,4 @@
-package node
+package holder
 
 import (
 	"context"
@@ -9,17 +9,19 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/run"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// runner is this node's side of runs: it hands out what is set aside for it, and tells the companies. Package run
+// Allocator is this node's side of runs: it hands out what is set aside for it, and tells the companies. Package run
 // decides; here are the messages, the clock and the file.
 //
 //	Take ─▶ stock ─▶ file ─▶ the user        (RUN1, RUN2: no message)
 //	run  ─▶ stock.Due ─▶ RUN, CLAIM, SETTLE ─▶ leaders ─▶ stock
-type runner struct {
-	n       *Node
+type Allocator struct {
+	host    service.Host
+	cfg     AllocatorConfig
 	session uint64
 	wake    chan struct{} // has room for one
 	tells   chan struct{} // TELLs that wait
@@ -35,7 +37,7 @@ type runner struct {
 	left    bool          // that is done
 }
 
-var _ client.Runs = (*runner)(nil)
+var _ client.Runs = (*Allocator)(nil)
 
 const (
 	tellSlots = 64 // beyond them Busy
@@ -44,24 +46,46 @@ const (
 	earlierIn = 200 * time.Millisecond // between attempts to settle what a process before had
 )
 
-func newRunner(n *Node) *runner {
-	return &runner{n: n, session: n.holder.session, wake: make(chan struct{}, 1), tells: make(chan struct{}, tellSlots),
-		stock: run.New(n.cfg.Settings.Runs), changed: make(chan struct{})}
+// AllocatorConfig is what an Allocator needs from its node besides service.Host.
+type AllocatorConfig struct {
+	Session uint64    // as in Config
+	Blocks  int       // blocks per run; 0 disables preallocation
+	Started time.Time // when the node started
+
+	// Admitted reports whether the directory knows of this start of the node.
+	Admitted func() bool
 }
 
-func (s *runner) now() time.Duration { return time.Since(s.n.started) }
+// NewAllocator returns the Allocator of a node. Its background work starts when the node runs its services.
+func NewAllocator(host service.Host, cfg AllocatorConfig) *Allocator {
+	return &Allocator{host: host, cfg: cfg, session: cfg.Session, wake: make(chan struct{}, 1), tells: make(chan struct{}, tellSlots),
+		stock: run.New(cfg.Blocks), changed: make(chan struct{})}
+}
 
-func (s *runner) kick() {
+// Service returns the handlers and the background loop of the allocator.
+func (s *Allocator) Service() service.Service {
+	return service.Service{Name: "runs", Run: s.run, Tick: s.drain, Counters: s.counters, Gauges: s.gauges,
+		Handlers: map[message.Op]service.Handler{message.TAKE: s.takeAside, message.TELL: s.tellRuns}}
+}
+
+// RecoveryService returns the task that settles the runs of the node's earlier processes.
+func (s *Allocator) RecoveryService() service.Service {
+	return service.Service{Name: "earlier runs", Run: s.settleEarlier}
+}
+
+func (s *Allocator) now() time.Duration { return time.Since(s.cfg.Started) }
+
+func (s *Allocator) kick() {
 	wait.Signal(s.wake)
 }
 
 // Take hands out a block of a size, if one is at hand.
-func (s *runner) Take(size uint64) (message.Allocation, bool) {
+func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	s.mu.Lock()
 	out, ok, kick := s.stock.Take(size, s.now())
 	if ok {
 		if err := s.file.keep(out); err != nil { // RUN2: what cannot be kept is not handed out, and neither is more
-			s.n.cfg.Log.Error("write down which blocks are handed out", "error", err)
+			s.host.Log().Error("write down which blocks are handed out", "error", err)
 			s.stock.End()
 			ok = false
 		}
@@ -79,7 +103,7 @@ func (s *runner) Take(size uint64) (message.Allocation, bool) {
 }
 
 // Handed says of which run a block is that the companies may not know to be handed out.
-func (s *runner) Handed(a message.Addr) (session, number, handed uint64, ok bool) {
+func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	number, handed, ok = s.stock.Handed(a)
@@ -87,13 +111,13 @@ func (s *runner) Handed(a message.Addr) (session, number, handed uint64, ok bool
 }
 
 // Tell waits until the companies know what was handed out when it was called, and until nothing is open; not for long.
-func (s *runner) Tell(ctx context.Context) error {
+func (s *Allocator) Tell(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTime)
 	defer cancel()
 	return s.tell(ctx, func() { s.stock.Tell(s.now()) })
 }
 
-func (s *runner) tell(ctx context.Context, mark func()) error {
+func (s *Allocator) tell(ctx context.Context, mark func()) error {
 	s.mu.Lock()
 	mark()
 	s.mu.Unlock()
@@ -114,7 +138,7 @@ func (s *runner) tell(ctx context.Context, mark func()) error {
 }
 
 // change wakes who waits for something to be told.
-func (s *runner) change() {
+func (s *Allocator) change() {
 	s.mu.Lock()
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -123,15 +147,15 @@ func (s *runner) change() {
 }
 
 // run asks for what is due, until the node ends.
-func (s *runner) run() {
-	if s.n.cfg.Settings.Runs == 0 {
+func (s *Allocator) run() {
+	if s.cfg.Blocks == 0 {
 		return
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
-		case <-s.n.ctx.Done():
+		case <-s.host.Context().Done():
 			return
 		case <-s.wake:
 		case <-timer.C:
@@ -140,7 +164,7 @@ func (s *runner) run() {
 	}
 }
 
-func (s *runner) step() time.Duration {
+func (s *Allocator) step() time.Duration {
 	s.mu.Lock()
 	asks, wait := s.stock.Due(s.now())
 	s.mu.Unlock()
@@ -149,8 +173,8 @@ func (s *runner) step() time.Duration {
 		if a.Kind == run.Run {
 			send = s.setAside
 		}
-		s.n.spawn(func() { // at most one for each run and each size
-			ctx, cancel := context.WithTimeout(s.n.ctx, runTime)
+		s.host.Go(func() { // at most one for each run and each size
+			ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
 			defer cancel()
 			send(ctx, a)
 			s.change()
@@ -160,22 +184,22 @@ func (s *runner) step() time.Duration {
 }
 
 // message is one of this node in its session.
-func (s *runner) message(op message.Op) *message.Message {
+func (s *Allocator) message(op message.Op) *message.Message {
 	m := message.New(op)
-	m.Final, m.Value = s.n.cfg.ID, s.session
+	m.Final, m.Value = s.host.ID(), s.session
 	return m
 }
 
 // forward has a company's leader do m.
-func (s *runner) forward(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
-	m.Source = s.n.cfg.ID
-	return s.n.heap.Forward(ctx, c, m)
+func (s *Allocator) forward(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
+	m.Source = s.host.ID()
+	return s.host.Heap().Forward(ctx, c, m)
 }
 
 // setAside asks for a run. That the company is asked is kept first: a run of which no answer comes is given back by the
 // process that follows, or when this one ends.
-func (s *runner) setAside(ctx context.Context, ask run.Ask) {
-	c, ok := s.n.heap.Roomiest(ask.Size * ask.Count)
+func (s *Allocator) setAside(ctx context.Context, ask run.Ask) {
+	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count)
 	if ok {
 		ok = s.prepare(c)
 	}
@@ -191,7 +215,7 @@ func (s *runner) setAside(ctx context.Context, ask run.Ask) {
 			given = &run.Given{Company: c, Number: a.Token, End: a.Length, Pieces: a.Blocks}
 			s.runs.Add(1)
 		case a.Status == message.OutOfMemory:
-			s.n.heap.Roomy(c, a.Value)
+			s.host.Heap().Roomy(c, a.Value)
 			full = true
 		default:
 			full = true
@@ -203,7 +227,7 @@ func (s *runner) setAside(ctx context.Context, ask run.Ask) {
 }
 
 // prepare keeps that a company is asked.
-func (s *runner) prepare(c message.CompanyID) bool {
+func (s *Allocator) prepare(c message.CompanyID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -211,19 +235,19 @@ func (s *runner) prepare(c message.CompanyID) bool {
 	}
 	var err error
 	if s.file == nil {
-		s.file, err = createRunFile(s.n.cfg.Dir, s.session, bootID())
+		s.file, err = createRunFile(s.host.Dir(), s.session, bootID())
 	}
 	if err == nil {
 		err = s.file.ask(c)
 	}
 	if err != nil {
-		s.n.cfg.Log.Warn("this node cannot set blocks aside; allocations go the usual way", "error", err)
+		s.host.Log().Warn("this node cannot set blocks aside; allocations go the usual way", "error", err)
 	}
 	return err == nil
 }
 
 // settled asks a company to take in what was handed out of a run, or to take it back.
-func (s *runner) settled(ctx context.Context, ask run.Ask) {
+func (s *Allocator) settled(ctx context.Context, ask run.Ask) {
 	m := s.message(message.CLAIM)
 	if ask.Kind == run.Settle {
 		m.Op = message.SETTLE
@@ -244,8 +268,8 @@ func (s *runner) settled(ctx context.Context, ask run.Ask) {
 	s.mu.Unlock()
 }
 
-// outgrow forgets what was set aside here of companies that were restored from a snapshot since: they don't know it.
-func (s *runner) outgrow(d *message.Directory) {
+// DropStale forgets what was set aside here of companies that were restored from a snapshot since: they don't know it.
+func (s *Allocator) DropStale(d *message.Directory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range d.Companies {
@@ -256,8 +280,8 @@ func (s *runner) outgrow(d *message.Directory) {
 }
 
 // drain gives everything back when this node is to leave.
-func (s *runner) drain() {
-	me := s.n.directory.Load().Node(s.n.cfg.ID)
+func (s *Allocator) drain() {
+	me := s.host.Directory().Node(s.host.ID())
 	if me == nil || !me.Leaving {
 		return
 	}
@@ -267,15 +291,15 @@ func (s *runner) drain() {
 	if idle {
 		return
 	}
-	s.n.spawn(func() {
-		ctx, cancel := context.WithTimeout(s.n.ctx, runTime)
+	s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
 		defer cancel()
-		s.leave(ctx)
+		s.EndSession(ctx)
 	})
 }
 
-// leave ends the session: what was not handed out comes back. What cannot be told now the next process tells.
-func (s *runner) leave(ctx context.Context) {
+// EndSession ends the session: what was not handed out comes back. What cannot be told now the next process tells.
+func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
 	rows, idle := s.stock.End(), s.file == nil || s.left || s.leaving
 	s.ended = true
@@ -285,20 +309,20 @@ func (s *runner) leave(ctx context.Context) {
 		return
 	}
 	left := false
-	if x, err := readRunFile(s.n.cfg.Dir, s.session, bootID()); err == nil { // else the leaders settle it
+	if x, err := readRunFile(s.host.Dir(), s.session, bootID()); err == nil { // else the leaders settle it
 		x.rows = rows
 		left = s.settleAll(ctx, x)
 	}
 	if left {
-		_ = removeRunFile(s.n.cfg.Dir, s.session) // otherwise it is settled once more, which does nothing
+		_ = removeRunFile(s.host.Dir(), s.session) // otherwise it is settled once more, which does nothing
 	}
 	s.mu.Lock()
 	s.leaving, s.left = false, left
 	s.mu.Unlock()
 }
 
-// close lets go of the file. leave has seen to it that nothing is handed out any more.
-func (s *runner) close() {
+// Close lets go of the file. leave has seen to it that nothing is handed out any more.
+func (s *Allocator) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file != nil {
@@ -307,7 +331,7 @@ func (s *runner) close() {
 }
 
 // settleAll has every company that was asked settle a session, and says whether all did.
-func (s *runner) settleAll(ctx context.Context, x earlier) bool {
+func (s *Allocator) settleAll(ctx context.Context, x earlier) bool {
 	var wg sync.WaitGroup
 	var failed atomic.Bool
 	for _, c := range x.asked {
@@ -330,38 +354,38 @@ func (s *runner) settleAll(ctx context.Context, x earlier) bool {
 
 // settleEarlier gives back what the processes before this one had and did not hand out, as far as their files are to be
 // relied on. The directory has to know this start first: then no older copy of the files is used.
-func (s *runner) settleEarlier() {
-	for _, session := range runFiles(s.n.cfg.Dir, s.session) {
-		x, err := readRunFile(s.n.cfg.Dir, session, bootID())
+func (s *Allocator) settleEarlier() {
+	for _, session := range runFiles(s.host.Dir(), s.session) {
+		x, err := readRunFile(s.host.Dir(), session, bootID())
 		if err != nil {
-			s.n.cfg.Log.Warn("which blocks an earlier start of this node handed out is unknown; all that it may have handed out stay allocated", "session", session, "why", err.Error())
-			_ = removeRunFile(s.n.cfg.Dir, session) // the leaders settle it
+			s.host.Log().Warn("which blocks an earlier start of this node handed out is unknown; all that it may have handed out stay allocated", "session", session, "why", err.Error())
+			_ = removeRunFile(s.host.Dir(), session) // the leaders settle it
 			continue
 		}
-		for !s.n.admitted() || !s.try(x) {
+		for !s.cfg.Admitted() || !s.try(x) {
 			select {
 			case <-time.After(earlierIn):
-			case <-s.n.ctx.Done():
+			case <-s.host.Context().Done():
 				return
 			}
 		}
-		if err := removeRunFile(s.n.cfg.Dir, session); err != nil {
-			s.n.cfg.Log.Warn("remove the list of blocks that an earlier start handed out", "error", err)
+		if err := removeRunFile(s.host.Dir(), session); err != nil {
+			s.host.Log().Warn("remove the list of blocks that an earlier start handed out", "error", err)
 		}
 	}
 }
 
-func (s *runner) try(x earlier) bool {
-	ctx, cancel := context.WithTimeout(s.n.ctx, runTime)
+func (s *Allocator) try(x earlier) bool {
+	ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
 	defer cancel()
 	return s.settleAll(ctx, x)
 }
 
 // takeAside is TAKE: a client, another process, wants a block from this node.
-func takeAside(n *Node, m *message.Message, reply func(*message.Message)) {
-	x, ok := n.runs.Take(m.Size)
+func (s *Allocator) takeAside(m *message.Message, reply func(*message.Message)) {
+	x, ok := s.Take(m.Size)
 	if !ok {
-		reply(m.Answer(message.Busy, "node "+n.cfg.ID.String()+" has no block of that size set aside; nothing was done, allocate the usual way"))
+		reply(m.Answer(message.Busy, "node "+s.host.ID().String()+" has no block of that size set aside; nothing was done, allocate the usual way"))
 		return
 	}
 	a := m.Answer(message.Done, "")
@@ -370,17 +394,16 @@ func takeAside(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 // tellRuns is TELL: what was handed out is to be known, all of it or that of one block's run.
-func tellRuns(n *Node, m *message.Message, reply func(*message.Message)) {
-	s := n.runs
+func (s *Allocator) tellRuns(m *message.Message, reply func(*message.Message)) {
 	select {
 	case s.tells <- struct{}{}:
 	default:
 		reply(m.Answer(message.Busy, "too many requests are waiting for this node to report its blocks; try again"))
 		return
 	}
-	started := n.spawn(func() {
+	started := s.host.Go(func() {
 		defer func() { <-s.tells }()
-		ctx, cancel := context.WithTimeout(n.ctx, tellTime)
+		ctx, cancel := context.WithTimeout(s.host.Context(), tellTime)
 		defer cancel()
 		mark := func() { s.stock.Tell(s.now()) }
 		if m.Address != 0 {
@@ -398,11 +421,11 @@ func tellRuns(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 }
 
-func (s *runner) counters() []message.Counter {
+func (s *Allocator) counters() []message.Counter {
 	return []message.Counter{{Name: "runs_handed_out", Value: s.handed.Load()}, {Name: "runs_set_aside", Value: s.runs.Load()}, {Name: "runs_claims", Value: s.claims.Load()}}
 }
 
-func (s *runner) gauges() []message.Counter {
+func (s *Allocator) gauges() []message.Counter {
 	s.mu.Lock()
 	x := s.stock.Stats()
 	s.mu.Unlock()

@@ -1,4 +1,4 @@
-package node
+package holder
 
 import (
 	"context"
@@ -8,16 +8,19 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cache"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// holder is this node's side of the leases that it has: it takes them, answers from what it keeps under them, has
+// Holder is this node's side of the leases that it has: it takes them, answers from what it keeps under them, has
 // writes go through the log with their tokens or keeps them, and gives back what is asked for. Package cache decides;
 // here are the messages.
-type holder struct {
-	n       *Node
+type Holder struct {
+	host    service.Host
+	cfg     Config
 	cache   *cache.Cache
 	clock   boottime.Clock
 	session uint64
@@ -52,29 +55,41 @@ const (
 	maxLost     = 256 // ranges remembered as lost
 )
 
-func newHolder(n *Node) *holder {
-	budget := n.cfg.Settings.Cache
+// Config is what a Holder needs from its node besides service.Host.
+type Config struct {
+	Session   uint64       // identifies this process of the node, and grows with every start
+	Budget    uint64       // size of the cache in bytes; 0 means message.DefaultCache
+	WriteBack bool         // whether writes under an exclusive lease may stay in the cache
+	Stall     *stall.Watch // detects that the process was paused
+
+	// Validate reports whether m is well-formed. If not, it sends the refusal.
+	Validate func(m *message.Message, reply service.Reply) bool
+}
+
+// New returns the Holder of a node. Its background work starts when the node runs its Service.
+func New(host service.Host, cfg Config) *Holder {
+	budget := cfg.Budget
 	if budget == 0 {
 		budget = message.DefaultCache
 	}
-	return &holder{n: n, cache: cache.New(budget), session: n.cfg.Incarnation<<32 | n.identity.Boot&(1<<32-1),
+	return &Holder{host: host, cfg: cfg, cache: cache.New(budget), session: cfg.Session,
 		slots: make(chan struct{}, holderSlots), wake: make(chan struct{}, 1), changed: make(chan struct{}),
 		running: map[asked][]func(*message.Message){}, dones: dones{of: map[asked]done{}}}
 }
 
 // Read is how this node's own clients read what it keeps, without a message. It is client.Local.
-func (h *holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
+func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 	return h.cache.Read(a, txn, p, h.clock.Now)
 }
 
-var _ client.Local = (*holder)(nil)
+var _ client.Local = (*Holder)(nil)
 
-func (h *holder) kick() {
+func (h *Holder) kick() {
 	wait.Signal(h.wake)
 }
 
 // change wakes who waits for something to be written back or to end.
-func (h *holder) change() {
+func (h *Holder) change() {
 	h.mu.Lock()
 	close(h.changed)
 	h.changed = make(chan struct{})
@@ -82,7 +97,7 @@ func (h *holder) change() {
 }
 
 // until waits until ready says so. It is asked again whenever something was written back or has ended.
-func (h *holder) until(ctx context.Context, ready func() bool) bool {
+func (h *Holder) until(ctx context.Context, ready func() bool) bool {
 	for {
 		h.mu.Lock()
 		changed := h.changed
@@ -100,7 +115,7 @@ func (h *holder) until(ctx context.Context, ready func() bool) bool {
 
 // start runs f for a request in a goroutine of its own, if there is a slot. Copies of a request that come meanwhile
 // get its answer, too: what a holder does for a request it does once at a time.
-func (h *holder) start(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
+func (h *Holder) start(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
 	key := asked{m.Client, m.Seq}
 	single := m.Seq != 0
 	if single {
@@ -135,9 +150,9 @@ func (h *holder) start(m *message.Message, reply func(*message.Message), limit t
 		finish(m.Answer(message.Busy, "the node is busy with requests under leases; nothing was done, try again"))
 		return
 	}
-	started := h.n.spawn(func() {
+	started := h.host.Go(func() {
 		defer func() { <-h.slots }()
-		ctx, cancel := context.WithTimeout(h.n.ctx, limit)
+		ctx, cancel := context.WithTimeout(h.host.Context(), limit)
 		defer cancel()
 		finish(f(ctx))
 	})
@@ -148,16 +163,16 @@ func (h *holder) start(m *message.Message, reply func(*message.Message), limit t
 }
 
 // forward has the leader do m. Without an answer, whether it was done is not known.
-func (h *holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	m.Source, m.Target = h.n.cfg.ID, message.NoNode
-	a, err := h.n.heap.Forward(ctx, company, m)
+func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	m.Source, m.Target = h.host.ID(), message.NoNode
+	a, err := h.host.Heap().Forward(ctx, company, m)
 	if err == nil && a.Status == message.Done {
 		h.learn(company, a.Index)
 	}
 	return a, err
 }
 
-func (h *holder) learn(company message.CompanyID, index uint64) {
+func (h *Holder) learn(company message.CompanyID, index uint64) {
 	seen := &h.seen[company]
 	for {
 		old := seen.Load()
@@ -168,13 +183,13 @@ func (h *holder) learn(company message.CompanyID, index uint64) {
 }
 
 // take is LEASE as a user's client asks it: this node is to hold the lease.
-func (h *holder) take(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) take(m *message.Message, reply func(*message.Message)) {
 	switch {
 	case m.Length == 0 || m.Length > message.MaxLease:
 		reply(m.Answer(message.InvalidArgument, "a lease lasts 1 ms to 30 s; for longer, take it again before it ends"))
 		return
 	case m.Company == 0 || m.Company > message.MaxCompany:
-		h.n.elsewhere(m, reply)
+		h.host.Redirect(m, reply)
 		return
 	case h.ended.Load():
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
@@ -185,7 +200,7 @@ func (h *holder) take(m *message.Message, reply func(*message.Message)) {
 
 // grant asks the leader for a lease, when all is written back that was absorbed under those whose place it may take:
 // the leader ends those with the grant, and their tokens fence what comes later.
-func (h *holder) grant(ctx context.Context, m *message.Message) *message.Message {
+func (h *Holder) grant(ctx context.Context, m *message.Message) *message.Message {
 	question, known := h.cache.Ask(m.Address, m.Size), true
 	defer func() {
 		h.cache.Answered(question, known)
@@ -211,12 +226,12 @@ func (h *holder) grant(ctx context.Context, m *message.Message) *message.Message
 }
 
 // ask has the leader grant what a client asks for. An error says that it may have.
-func (h *holder) ask(ctx context.Context, m *message.Message) (*message.Message, error) {
+func (h *Holder) ask(ctx context.Context, m *message.Message) (*message.Message, error) {
 	q := message.New(message.LEASE)
 	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
 	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
-	q.Final, q.Value = h.n.cfg.ID, h.session
-	if h.n.cfg.Settings.WriteBack && q.Flags&message.Exclusive != 0 {
+	q.Final, q.Value = h.host.ID(), h.session
+	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
 	}
 	sent := boottime.Exact() // LEASE11: before the first attempt
@@ -227,7 +242,7 @@ func (h *holder) ask(ctx context.Context, m *message.Message) (*message.Message,
 	if a.Status != message.Done {
 		return answerAs(m, a), nil
 	}
-	l := message.Lease{Company: m.Company, Address: a.Address, Size: a.Size, Mode: "r", Token: a.Token, Holder: h.n.cfg.ID, Session: h.session,
+	l := message.Lease{Company: m.Company, Address: a.Address, Size: a.Size, Mode: "r", Token: a.Token, Holder: h.host.ID(), Session: h.session,
 		LengthMS: a.Length, WriteBack: q.Flags&message.WriteBack != 0}
 	if q.Flags&message.Exclusive != 0 {
 		l.Mode = "w"
@@ -252,14 +267,14 @@ func (h *holder) ask(ctx context.Context, m *message.Message) (*message.Message,
 }
 
 // giveBack tells the leader that a lease is not used any more. Where that fails it expires.
-func (h *holder) giveBack(ctx context.Context, l message.Lease) (*message.Message, error) {
+func (h *Holder) giveBack(ctx context.Context, l message.Lease) (*message.Message, error) {
 	q := message.New(message.RELEASE)
-	q.Token, q.Final, q.Address, q.Size = l.Token, h.n.cfg.ID, l.Address, l.Size
+	q.Token, q.Final, q.Address, q.Size = l.Token, h.host.ID(), l.Address, l.Size
 	return h.forward(ctx, l.Company, q)
 }
 
 // open answers for what got no answer in time: it may have been done, or may be still.
-func (h *holder) open(m *message.Message, err error) *message.Message {
+func (h *Holder) open(m *message.Message, err error) *message.Message {
 	a := m.Fail(err)
 	if a.Status == message.Timeout || a.Status == message.Canceled || a.Status == message.Unavailable {
 		a.Status = message.Retry
@@ -275,7 +290,7 @@ func answerAs(m, a *message.Message) *message.Message {
 }
 
 // release is RELEASE as a user's client asks it.
-func (h *holder) release(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	l, ok := h.cache.At(m.Address, h.clock.Now())
 	if !ok {
 		a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
@@ -302,8 +317,8 @@ func (h *holder) release(m *message.Message, reply func(*message.Message)) {
 }
 
 // revoke is REVOKE: a leader wants a lease back. Done says that it is not used any more, and never will be (LEASE15).
-func (h *holder) revoke(m *message.Message, reply func(*message.Message)) {
-	if m.Value > h.session || m.Final != h.n.cfg.ID {
+func (h *Holder) revoke(m *message.Message, reply func(*message.Message)) {
+	if m.Value > h.session || m.Final != h.host.ID() {
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
 		return
 	}
@@ -324,7 +339,7 @@ func (h *holder) revoke(m *message.Message, reply func(*message.Message)) {
 }
 
 // leave writes back what is dirty under a lease that is not used any more.
-func (h *holder) leave(ctx context.Context, l message.Lease, pieces []cache.Piece) {
+func (h *Holder) leave(ctx context.Context, l message.Lease, pieces []cache.Piece) {
 	h.flush(ctx, pieces)
 	if !h.until(ctx, func() bool { return h.cache.Gone(l) }) {
 		h.tell(h.cache.Abandon(l))
@@ -333,7 +348,7 @@ func (h *holder) leave(ctx context.Context, l message.Lease, pieces []cache.Piec
 }
 
 // run expires leases and writes back what is dirty before they end, until the node ends.
-func (h *holder) run() {
+func (h *Holder) run() {
 	timer := time.NewTimer(holderIdle)
 	defer timer.Stop()
 	var flushing sync.WaitGroup
@@ -344,7 +359,7 @@ func (h *holder) run() {
 		h.change()
 		if len(pieces) > 0 {
 			flushing.Go(func() {
-				ctx, cancel := context.WithTimeout(h.n.ctx, flushTime)
+				ctx, cancel := context.WithTimeout(h.host.Context(), flushTime)
 				defer cancel()
 				h.flush(ctx, pieces)
 			})
@@ -358,7 +373,7 @@ func (h *holder) run() {
 		}
 		timer.Reset(wait)
 		select {
-		case <-h.n.ctx.Done():
+		case <-h.host.Context().Done():
 			return
 		case <-h.wake:
 		case <-timer.C:
@@ -366,8 +381,8 @@ func (h *holder) run() {
 	}
 }
 
-// close writes everything back and gives all leases back, as far as that can be done in the time.
-func (h *holder) close(ctx context.Context) {
+// ReleaseAll writes everything back and gives all leases back, as far as that can be done in the time.
+func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.ended.Store(true)
 	all := h.cache.Held(h.clock.Now())
 	if len(all) == 0 {
@@ -384,7 +399,7 @@ func (h *holder) close(ctx context.Context) {
 	for id := range byCompany {
 		wg.Go(func() {
 			q := message.New(message.RELEASE)
-			q.Final, q.Value = h.n.cfg.ID, h.session
+			q.Final, q.Value = h.host.ID(), h.session
 			_, _ = h.forward(ctx, id, q) // without it they expire
 		})
 	}

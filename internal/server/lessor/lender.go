@@ -1,4 +1,4 @@
-package node
+package lessor
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -20,8 +21,9 @@ import (
 //	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its expiry was proposed.
 //	LENDER2  A member expires no sooner than its lease and 1 % after this leader has last renewed it, or first seen it.
 type lender struct {
-	n    *Node
-	wake chan struct{} // has room for one
+	host   service.Host
+	lessor *Lessor
+	wake   chan struct{} // has room for one
 
 	mu   sync.Mutex // guards what follows
 	of   map[message.CompanyID]*lending
@@ -69,9 +71,9 @@ const (
 	mostPolls  = 1 << 16 // of a company
 )
 
-func newLender(n *Node) *lender {
+func newLender(lessor *Lessor) *lender {
 	// Turns of two leaders differ, for each counts on from its start.
-	return &lender{n: n, wake: make(chan struct{}, 1), of: map[message.CompanyID]*lending{}, turn: uint64(n.started.UnixNano())}
+	return &lender{host: lessor.host, lessor: lessor, wake: make(chan struct{}, 1), of: map[message.CompanyID]*lending{}, turn: uint64(lessor.cfg.Started.UnixNano())}
 }
 
 // with changes what is known of a company, and has the lender look at it.
@@ -94,19 +96,19 @@ func (s *lender) applied(id message.CompanyID, a *company.Applied) {
 		if a.Term == 0 {
 			return
 		}
-		if t.term, t.loans = 0, nil; a.Leader == s.n.cfg.ID {
+		if t.term, t.loans = 0, nil; a.Leader == s.host.ID() {
 			t.term = a.Term
 		}
 	})
 }
 
-func renewMapping(n *Node, m *message.Message, reply func(*message.Message)) {
+func (s *lender) renew(m *message.Message, reply func(*message.Message)) {
 	p := &poll{m: m, reply: reply}
 	if err := json.Unmarshal(m.Data, &p.said); err != nil {
 		reply(m.Answer(message.InvalidArgument, "RENEW does not say who renews"))
 		return
 	}
-	r := n.mine(m, reply)
+	r := s.host.Route(m, reply)
 	if r == nil {
 		return
 	}
@@ -118,7 +120,7 @@ func renewMapping(n *Node, m *message.Message, reply func(*message.Message)) {
 			return
 		}
 		full := false
-		n.lender.with(r.ID, func(t *lending) {
+		s.with(r.ID, func(t *lending) {
 			if p.term, full = a.Value, len(t.polls) >= mostPolls; !full {
 				t.polls = append(t.polls, p)
 			}
@@ -137,7 +139,7 @@ func (s *lender) run() {
 			again = time.After(lenderLook)
 		}
 		select {
-		case <-s.n.ctx.Done():
+		case <-s.host.Context().Done():
 			s.step() // answers all that wait
 			return
 		case <-s.wake:
@@ -178,10 +180,10 @@ func (s *lender) look(id message.CompanyID, todo *later) bool {
 	t.polls, t.waiting = nil, nil
 	s.mu.Unlock()
 	var all []*message.Mapping
-	r := s.n.host.Replica(id)
-	leads := r != nil && r.Leads() && s.n.ctx.Err() == nil
+	r := s.host.Replica(id)
+	leads := r != nil && r.Leads() && s.host.Context().Err() == nil
 	if leads {
-		source{r}.view(func(c *company.Company) { all = c.Mappings() })
+		service.View(r, func(c *company.Company) { all = c.Mappings() })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,7 +240,7 @@ func (s *lender) expire(r *owner.Replica, t *lending, now time.Time, todo *later
 			}
 			x.expired = now
 			m := message.New(message.MAP)
-			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.n.cfg.ID
+			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.host.ID()
 			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
 			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
 		}

@@ -1,4 +1,4 @@
-package node
+package lessor
 
 import (
 	"testing"
@@ -6,8 +6,14 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
+
+// fakeHost is node 0. Any other method of service.Host panics.
+type fakeHost struct{ service.Host }
+
+func (fakeHost) ID() message.NodeID { return 0 }
 
 // LENDER1, LENDER2.
 func TestLenderRenewsAndExpires(t *testing.T) {
@@ -25,7 +31,7 @@ func TestLenderRenewsAndExpires(t *testing.T) {
 	}
 	expires := func(after time.Duration) bool {
 		var todo later
-		(&lender{n: &Node{}}).expire(&owner.Replica{}, l, began.Add(after), &todo)
+		(&lender{host: fakeHost{}}).expire(&owner.Replica{}, l, began.Add(after), &todo)
 		return len(todo) > 0
 	}
 	if expires(3 * time.Second) {

@@ -1,0 +1,99 @@
+package holder
+
+import (
+	"context"
+
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// Service returns the handlers and the background loop of the holder.
+func (h *Holder) Service() service.Service {
+	return service.Service{Name: "holder", Run: h.run, Counters: h.counters, Gauges: h.gauges, Handlers: map[message.Op]service.Handler{
+		message.READ:    h.read,
+		message.WRITE:   h.write,
+		message.CAS:     h.write,
+		message.ADD:     h.write,
+		message.LEASE:   h.takeLease,
+		message.RELEASE: h.giveLease,
+		message.REVOKE:  h.revoke,
+		message.SYNC:    h.sync,
+	}}
+}
+
+// The messages of leases come in two forms: a client's to the node that is to be the holder, and a holder's to the
+// leader. Only the second names a lease, or the session of its holder.
+
+func (h *Holder) takeLease(m *message.Message, reply func(*message.Message)) {
+	if m.Value == 0 {
+		h.take(m, reply)
+		return
+	}
+	h.host.Submit(m, reply)
+}
+
+func (h *Holder) giveLease(m *message.Message, reply func(*message.Message)) {
+	if m.Token == 0 && m.Value == 0 {
+		h.release(m, reply)
+		return
+	}
+	h.host.Submit(m, reply)
+}
+
+// counters count what was done with leases, as their holder and as leader.
+func (h *Holder) counters() []message.Counter {
+	s := h.cache.Stats()
+	return []message.Counter{
+		{Name: "cache_hits", Value: s.Hits},
+		{Name: "cache_misses", Value: s.Misses},
+		{Name: "cache_evictions", Value: s.Evictions},
+		{Name: "cache_lost_bytes", Value: s.Lost},
+	}
+}
+
+// gauges are what is kept under leases now.
+func (h *Holder) gauges() []message.Counter {
+	s := h.cache.Stats()
+	return []message.Counter{
+		{Name: "cache_bytes", Value: s.Bytes},
+		{Name: "cache_budget_bytes", Value: s.Budget},
+		{Name: "cache_pages", Value: s.Pages},
+		{Name: "cache_dirty_bytes", Value: s.Dirty},
+		{Name: "leases_held", Value: s.Leases},
+	}
+}
+
+func (h *Holder) Status() message.CacheStatus {
+	s := h.cache.Stats()
+	return message.CacheStatus{Bytes: s.Bytes, Budget: s.Budget, Pages: s.Pages, Dirty: s.Dirty, Leases: s.Leases, Lost: s.Lost}
+}
+
+// Held is how many bytes of copies the node keeps.
+func (h *Holder) Held() uint64 { return h.cache.Stats().Bytes }
+
+// SetBudget bounds what the node keeps. Dirty bytes that have to go are written back in a task.
+func (h *Holder) SetBudget(bytes uint64) {
+	pieces := h.cache.SetBudget(bytes)
+	if len(pieces) == 0 {
+		return
+	}
+	h.host.Go(func() {
+		ctx, cancel := context.WithTimeout(h.host.Context(), flushTime)
+		defer cancel()
+		h.flush(ctx, pieces)
+	})
+}
+
+// DropStale gives up what this node has leased of companies that have begun anew.
+func (h *Holder) DropStale(d *message.Directory) {
+	for i := range d.Companies {
+		c := &d.Companies[i]
+		known := &h.generation[c.ID]
+		for old := known.Load(); old < c.Generation; old = known.Load() {
+			h.tell(h.cache.Outgrow(c.ID, owner.FirstIndex(c.Generation)))
+			known.CompareAndSwap(old, c.Generation)
+			h.change()
+		}
+	}
+}

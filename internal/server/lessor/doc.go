@@ -1,0 +1,2 @@
+// Package lessor is the leader's side of leases and of mapped allocations.
+package lessor
