@@ -19,40 +19,40 @@ import (
 // writes go through the log with their tokens or keeps them, and gives back what is asked for. Package cache decides;
 // here are the messages.
 type Holder struct {
-	host    service.Host
-	cfg     Config
-	cache   *cache.Cache
-	clock   boottime.Clock
-	session uint64
-	slots   chan struct{} // requests under way that wait
-	wake    chan struct{} // has room for one
-	ended   atomic.Bool   // no further lease is taken
-	dones   dones
+	host     service.Host
+	cfg      Config
+	cache    *cache.Cache
+	clock    boottime.Clock
+	session  uint64
+	slots    chan struct{} // requests under way that wait
+	wake     chan struct{} // has room for one
+	stopping atomic.Bool   // no further lease is taken
+	dedup    dedupTable
 
 	// seen is, by company, the greatest log index of which an answer told. What was done at or before it was done
 	// before what is sent now.
-	seen [message.MaxCompany + 1]atomic.Uint64
+	maxIndex [message.MaxCompany + 1]atomic.Uint64
 
 	generation [message.MaxCompany + 1]atomic.Uint64 // of each company, as this node has heard
 
-	mu      sync.Mutex // guards what follows
-	changed chan struct{}
-	running map[asked][]func(*message.Message) // who else waits for the answer of a request under way
-	lost    []message.Block                    // not yet told to a SYNC; bounded
+	mu       sync.Mutex // guards what follows
+	changed  chan struct{}
+	inflight map[requestID][]func(*message.Message) // who else waits for the answer of a request under way
+	lost     []message.Block                        // not yet told to a SYNC; bounded
 }
 
-// asked is the name of a request.
-type asked struct {
+// requestID is the name of a request.
+type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
 const (
-	holderSlots = 4096            // beyond them Busy
-	holderTime  = 3 * time.Second // for what a holder asks of a leader for somebody
-	flushTime   = 5 * time.Second // for writing one piece back
-	holderIdle  = time.Minute
-	maxLost     = 256 // ranges remembered as lost
+	maxInflight    = 4096            // beyond them Busy
+	forwardTimeout = 3 * time.Second // for what a holder asks of a leader for somebody
+	flushTimeout   = 5 * time.Second // for writing one piece back
+	idleInterval   = time.Minute
+	maxLostRanges  = 256 // ranges remembered as lost
 )
 
 // Config is what a Holder needs from its node besides service.Host.
@@ -73,8 +73,8 @@ func New(host service.Host, cfg Config) *Holder {
 		budget = message.DefaultCache
 	}
 	return &Holder{host: host, cfg: cfg, cache: cache.New(budget), session: cfg.Session,
-		slots: make(chan struct{}, holderSlots), wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		running: map[asked][]func(*message.Message){}, dones: dones{of: map[asked]done{}}}
+		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
+		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
 }
 
 // Read is how this node's own clients read what it keeps, without a message. It is client.Local.
@@ -84,20 +84,20 @@ func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 
 var _ client.Local = (*Holder)(nil)
 
-func (h *Holder) kick() {
+func (h *Holder) wakeUp() {
 	wait.Signal(h.wake)
 }
 
-// change wakes who waits for something to be written back or to end.
-func (h *Holder) change() {
+// broadcast wakes who waits for something to be written back or to end.
+func (h *Holder) broadcast() {
 	h.mu.Lock()
 	close(h.changed)
 	h.changed = make(chan struct{})
 	h.mu.Unlock()
 }
 
-// until waits until ready says so. It is asked again whenever something was written back or has ended.
-func (h *Holder) until(ctx context.Context, ready func() bool) bool {
+// waitUntil waits until ready says so. It is asked again whenever something was written back or has ended.
+func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
 	for {
 		h.mu.Lock()
 		changed := h.changed
@@ -113,29 +113,29 @@ func (h *Holder) until(ctx context.Context, ready func() bool) bool {
 	}
 }
 
-// start runs f for a request in a goroutine of its own, if there is a slot. Copies of a request that come meanwhile
+// runRequest runs f for a request in a goroutine of its own, if there is a slot. Copies of a request that come meanwhile
 // get its answer, too: what a holder does for a request it does once at a time.
-func (h *Holder) start(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
-	key := asked{m.Client, m.Seq}
+func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
+	key := requestID{m.Client, m.Seq}
 	single := m.Seq != 0
 	if single {
 		h.mu.Lock()
-		if others, ok := h.running[key]; ok {
+		if others, ok := h.inflight[key]; ok {
 			if len(others) < 16 { // a copy that is not answered is asked again
-				h.running[key] = append(others, reply)
+				h.inflight[key] = append(others, reply)
 			}
 			h.mu.Unlock()
 			return
 		}
-		h.running[key] = nil
+		h.inflight[key] = nil
 		h.mu.Unlock()
 	}
 	finish := func(a *message.Message) {
 		var others []func(*message.Message)
 		if single {
 			h.mu.Lock()
-			others = h.running[key]
-			delete(h.running, key)
+			others = h.inflight[key]
+			delete(h.inflight, key)
 			h.mu.Unlock()
 		}
 		reply(a)
@@ -167,13 +167,13 @@ func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *mess
 	m.Source, m.Target = h.host.ID(), message.NoNode
 	a, err := h.host.Heap().Forward(ctx, company, m)
 	if err == nil && a.Status == message.Done {
-		h.learn(company, a.Index)
+		h.observeIndex(company, a.Index)
 	}
 	return a, err
 }
 
-func (h *Holder) learn(company message.CompanyID, index uint64) {
-	seen := &h.seen[company]
+func (h *Holder) observeIndex(company message.CompanyID, index uint64) {
+	seen := &h.maxIndex[company]
 	for {
 		old := seen.Load()
 		if index <= old || seen.CompareAndSwap(old, index) {
@@ -182,8 +182,8 @@ func (h *Holder) learn(company message.CompanyID, index uint64) {
 	}
 }
 
-// take is LEASE as a user's client asks it: this node is to hold the lease.
-func (h *Holder) take(m *message.Message, reply func(*message.Message)) {
+// acquire is LEASE as a user's client asks it: this node is to hold the lease.
+func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 	switch {
 	case m.Length == 0 || m.Length > message.MaxLease:
 		reply(m.Answer(message.InvalidArgument, "a lease lasts 1 ms to 30 s; for longer, take it again before it ends"))
@@ -191,22 +191,22 @@ func (h *Holder) take(m *message.Message, reply func(*message.Message)) {
 	case m.Company == 0 || m.Company > message.MaxCompany:
 		h.host.Redirect(m, reply)
 		return
-	case h.ended.Load():
+	case h.stopping.Load():
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
 		return
 	}
-	h.start(m, reply, holderTime, func(ctx context.Context) *message.Message { return h.grant(ctx, m) })
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message { return h.flushAndAcquire(ctx, m) })
 }
 
-// grant asks the leader for a lease, when all is written back that was absorbed under those whose place it may take:
+// flushAndAcquire asks the leader for a lease, when all is written back that was absorbed under those whose place it may take:
 // the leader ends those with the grant, and their tokens fence what comes later.
-func (h *Holder) grant(ctx context.Context, m *message.Message) *message.Message {
+func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
 	question, known := h.cache.Ask(m.Address, m.Size), true
 	defer func() {
 		h.cache.Answered(question, known)
-		h.change()
+		h.broadcast()
 	}()
-	written := h.until(ctx, func() bool {
+	written := h.waitUntil(ctx, func() bool {
 		pieces, ready := h.cache.Asked(question)
 		if len(pieces) > 0 {
 			h.flush(ctx, pieces)
@@ -217,16 +217,16 @@ func (h *Holder) grant(ctx context.Context, m *message.Message) *message.Message
 	if !written {
 		return m.Answer(message.Unavailable, "the node could not write back what an older lease holds; nothing was done, try again")
 	}
-	a, err := h.ask(ctx, m)
+	a, err := h.requestLease(ctx, m)
 	if err != nil {
 		known = false
-		return h.open(m, err)
+		return h.unknownOutcome(m, err)
 	}
 	return a
 }
 
-// ask has the leader grant what a client asks for. An error says that it may have.
-func (h *Holder) ask(ctx context.Context, m *message.Message) (*message.Message, error) {
+// requestLease has the leader grant what a client asks for. An error says that it may have.
+func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message.Message, error) {
 	q := message.New(message.LEASE)
 	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
 	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
@@ -240,7 +240,7 @@ func (h *Holder) ask(ctx context.Context, m *message.Message) (*message.Message,
 		return nil, err
 	}
 	if a.Status != message.Done {
-		return answerAs(m, a), nil
+		return relayResponse(m, a), nil
 	}
 	l := message.Lease{Company: m.Company, Address: a.Address, Size: a.Size, Mode: "r", Token: a.Token, Holder: h.host.ID(), Session: h.session,
 		LengthMS: a.Length, WriteBack: q.Flags&message.WriteBack != 0}
@@ -248,15 +248,15 @@ func (h *Holder) ask(ctx context.Context, m *message.Message) (*message.Message,
 		l.Mode = "w"
 	}
 	ok, lost := h.cache.Granted(l, sent, boottime.Exact())
-	h.tell(lost)
-	h.kick()
-	h.change()
-	if ok && h.ended.Load() { // Close has looked at the leases already
+	h.recordLost(lost)
+	h.wakeUp()
+	h.broadcast()
+	if ok && h.stopping.Load() { // Close has looked at the leases already
 		h.cache.Abandon(l)
 		ok = false
 	}
 	if !ok {
-		h.giveBack(ctx, l)
+		h.sendRelease(ctx, l)
 		return m.Answer(message.Retry, "the lease came too late and was given back; ask again"), nil
 	}
 	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - boottime.Exact()).Milliseconds()))
@@ -266,15 +266,15 @@ func (h *Holder) ask(ctx context.Context, m *message.Message) (*message.Message,
 	return out, nil
 }
 
-// giveBack tells the leader that a lease is not used any more. Where that fails it expires.
-func (h *Holder) giveBack(ctx context.Context, l message.Lease) (*message.Message, error) {
+// sendRelease tells the leader that a lease is not used any more. Where that fails it expires.
+func (h *Holder) sendRelease(ctx context.Context, l message.Lease) (*message.Message, error) {
 	q := message.New(message.RELEASE)
 	q.Token, q.Final, q.Address, q.Size = l.Token, h.host.ID(), l.Address, l.Size
 	return h.forward(ctx, l.Company, q)
 }
 
-// open answers for what got no answer in time: it may have been done, or may be still.
-func (h *Holder) open(m *message.Message, err error) *message.Message {
+// unknownOutcome answers for what got no answer in time: it may have been done, or may be still.
+func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message {
 	a := m.Fail(err)
 	if a.Status == message.Timeout || a.Status == message.Canceled || a.Status == message.Unavailable {
 		a.Status = message.Retry
@@ -282,8 +282,8 @@ func (h *Holder) open(m *message.Message, err error) *message.Message {
 	return a
 }
 
-// answerAs is the answer of somebody else to what was asked here.
-func answerAs(m, a *message.Message) *message.Message {
+// relayResponse is the answer of somebody else to what was asked here.
+func relayResponse(m, a *message.Message) *message.Message {
 	out := *a
 	out.Client, out.Seq, out.Source, out.Target, out.Company = m.Client, m.Seq, m.Target, m.Source, m.Company
 	return &out
@@ -300,12 +300,12 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 		return
 	}
-	h.start(m, reply, holderTime+flushTime, func(ctx context.Context) *message.Message {
-		h.leave(ctx, l, h.cache.Release(l))
-		if a, err := h.giveBack(ctx, l); err != nil {
-			return h.open(m, err)
+	h.runRequest(m, reply, forwardTimeout+flushTimeout, func(ctx context.Context) *message.Message {
+		h.flushLease(ctx, l, h.cache.Release(l))
+		if a, err := h.sendRelease(ctx, l); err != nil {
+			return h.unknownOutcome(m, err)
 		} else if a.Status != message.Done && a.Status != message.Fenced {
-			return answerAs(m, a)
+			return relayResponse(m, a)
 		}
 		out := m.Answer(message.Done, "")
 		out.Data, out.Token = message.JSON(l), l.Token
@@ -316,8 +316,8 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// revoke is REVOKE: a leader wants a lease back. Done says that it is not used any more, and never will be (LEASE15).
-func (h *Holder) revoke(m *message.Message, reply func(*message.Message)) {
+// handleRevoke is REVOKE: a leader wants a lease back. Done says that it is not used any more, and never will be (LEASE15).
+func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) {
 	if m.Value > h.session || m.Final != h.host.ID() {
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
 		return
@@ -328,43 +328,43 @@ func (h *Holder) revoke(m *message.Message, reply func(*message.Message)) {
 	}
 	pieces := h.cache.Revoke(l)
 	if len(pieces) == 0 && h.cache.Gone(l) {
-		h.change()
+		h.broadcast()
 		reply(m.Answer(message.Done, ""))
 		return
 	}
-	h.start(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
-		h.leave(ctx, l, pieces)
+	h.runRequest(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
+		h.flushLease(ctx, l, pieces)
 		return m.Answer(message.Done, "")
 	})
 }
 
-// leave writes back what is dirty under a lease that is not used any more.
-func (h *Holder) leave(ctx context.Context, l message.Lease, pieces []cache.Piece) {
+// flushLease writes back what is dirty under a lease that is not used any more.
+func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.Piece) {
 	h.flush(ctx, pieces)
-	if !h.until(ctx, func() bool { return h.cache.Gone(l) }) {
-		h.tell(h.cache.Abandon(l))
+	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
+		h.recordLost(h.cache.Abandon(l))
 	}
-	h.change()
+	h.broadcast()
 }
 
 // run expires leases and writes back what is dirty before they end, until the node ends.
 func (h *Holder) run() {
-	timer := time.NewTimer(holderIdle)
+	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
 	var flushing sync.WaitGroup
 	defer flushing.Wait()
 	for {
 		now := boottime.Exact()
 		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...)
-		h.change()
+		h.broadcast()
 		if len(pieces) > 0 {
 			flushing.Go(func() {
-				ctx, cancel := context.WithTimeout(h.host.Context(), flushTime)
+				ctx, cancel := context.WithTimeout(h.host.Context(), flushTimeout)
 				defer cancel()
 				h.flush(ctx, pieces)
 			})
 		}
-		wait := holderIdle
+		wait := idleInterval
 		if next, ok := h.cache.Next(); ok {
 			wait = min(wait, max(next-boottime.Exact(), time.Millisecond))
 		}
@@ -383,7 +383,7 @@ func (h *Holder) run() {
 
 // ReleaseAll writes everything back and gives all leases back, as far as that can be done in the time.
 func (h *Holder) ReleaseAll(ctx context.Context) {
-	h.ended.Store(true)
+	h.stopping.Store(true)
 	all := h.cache.Held(h.clock.Now())
 	if len(all) == 0 {
 		return
@@ -394,7 +394,7 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 		h.flush(ctx, h.cache.Release(l))
 		byCompany[l.Company] = true
 	}
-	h.tell(h.cache.Drop())
+	h.recordLost(h.cache.Drop())
 	var wg sync.WaitGroup
 	for id := range byCompany {
 		wg.Go(func() {

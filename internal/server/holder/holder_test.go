@@ -24,7 +24,7 @@ func call(n *node.Node, m *message.Message) *message.Message {
 
 // A node that asks for a lease again while it writes under the old one loses nothing of what it has absorbed: what is
 // on its way to the log under the old token would be fenced by its own new lease.
-func TestRenewalFencesNothing(t *testing.T) {
+func TestRenewalLosesNoWrites(t *testing.T) {
 	t.Parallel()
 	n := testcluster.New(t, 1, writeBack).Any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -121,7 +121,7 @@ func TestWriteOfAnotherSession(t *testing.T) {
 }
 
 // Who gives a lease back hears what of its writes is lost: the leader has ended it before they were written back.
-func TestReleaseSaysWhatIsLost(t *testing.T) {
+func TestReleaseReportsLostWrites(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Smoke(t, 1, writeBack).Any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

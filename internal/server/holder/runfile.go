@@ -31,14 +31,14 @@ type runFile struct {
 }
 
 const (
-	runFilePrefix = "runs-"
-	runMagic      = "DMRUNS1\n"
-	bootAt        = 16
-	headSum       = 56
-	askedAt       = 64
-	slotsAt       = 256
-	slotBytes     = 32
-	runFileBytes  = slotsAt + run.MaxRuns*slotBytes
+	runFilePrefix   = "runs-"
+	runMagic        = "DMRUNS1\n"
+	bootIDOffset    = 16
+	headerCRCOffset = 56
+	companiesOffset = 64
+	slotsOffset     = 256
+	slotBytes       = 32
+	runFileBytes    = slotsOffset + run.MaxRuns*slotBytes
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -61,8 +61,8 @@ func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	b := make([]byte, runFileBytes)
 	copy(b, runMagic)
 	binary.LittleEndian.PutUint64(b[8:], session)
-	copy(b[bootAt:headSum], boot)
-	binary.LittleEndian.PutUint32(b[headSum:], crc32.Checksum(b[:headSum], castagnoli))
+	copy(b[bootIDOffset:headerCRCOffset], boot)
+	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
 	f, err := os.OpenFile(runFilePath(dir, session), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("write down which blocks are handed out: %w", err)
@@ -74,17 +74,17 @@ func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	return &runFile{f, session}, nil
 }
 
-// ask keeps that a company is asked for a run.
-func (x *runFile) ask(id message.CompanyID) error {
-	_, err := x.f.WriteAt([]byte{1}, askedAt+int64(id))
+// recordCompany keeps that a company is asked for a run.
+func (x *runFile) recordCompany(id message.CompanyID) error {
+	_, err := x.f.WriteAt([]byte{1}, companiesOffset+int64(id))
 	return err
 }
 
-// keep keeps how much of a run is handed out.
-func (x *runFile) keep(o run.Out) error {
+// recordHanded keeps how much of a run is handed out.
+func (x *runFile) recordHanded(o run.Out) error {
 	var b [slotBytes]byte
 	encodeSlot(b[:], x.session, run.Row{Company: o.Company, Number: o.Number, Handed: o.Handed})
-	_, err := x.f.WriteAt(b[:], slotsAt+int64(o.Slot)*slotBytes)
+	_, err := x.f.WriteAt(b[:], slotsOffset+int64(o.Slot)*slotBytes)
 	return err
 }
 
@@ -99,40 +99,40 @@ func encodeSlot(b []byte, session uint64, r run.Row) {
 
 func (x *runFile) close() { _ = x.f.Close() }
 
-// earlier is what a process before this one has kept.
-type earlier struct {
-	session uint64
-	asked   []message.CompanyID
-	rows    []run.Row
+// sessionRecord is what a process before this one has kept.
+type sessionRecord struct {
+	session   uint64
+	companies []message.CompanyID
+	rows      []run.Row
 }
 
-var errRunFile = errors.New("the file is damaged")
+var errCorruptRunFile = errors.New("the file is damaged")
 
 // decodeRunFile reads a file of a session. An error says that nothing of it can be relied on.
-func decodeRunFile(b []byte, boot string) (x earlier, err error) {
-	if len(b) != runFileBytes || string(b[:8]) != runMagic || binary.LittleEndian.Uint64(b[headSum:]) != uint64(crc32.Checksum(b[:headSum], castagnoli)) {
-		return x, errRunFile
+func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
+	if len(b) != runFileBytes || string(b[:8]) != runMagic || binary.LittleEndian.Uint64(b[headerCRCOffset:]) != uint64(crc32.Checksum(b[:headerCRCOffset], castagnoli)) {
+		return x, errCorruptRunFile
 	}
-	if kept := strings.TrimRight(string(b[bootAt:headSum]), "\x00"); boot == "" || kept != boot {
+	if kept := strings.TrimRight(string(b[bootIDOffset:headerCRCOffset]), "\x00"); boot == "" || kept != boot {
 		return x, errors.New("the machine has restarted since")
 	}
 	x.session = binary.LittleEndian.Uint64(b[8:])
 	asked := map[message.CompanyID]bool{}
-	for id := range message.CompanyID(slotsAt - askedAt) {
-		switch b[askedAt+int(id)] {
+	for id := range message.CompanyID(slotsOffset - companiesOffset) {
+		switch b[companiesOffset+int(id)] {
 		case 0:
 		case 1:
 			if id == 0 || id > message.MaxCompany {
-				return x, errRunFile
+				return x, errCorruptRunFile
 			}
 			asked[id] = true
-			x.asked = append(x.asked, id)
+			x.companies = append(x.companies, id)
 		default:
-			return x, errRunFile
+			return x, errCorruptRunFile
 		}
 	}
 	var zero, again [slotBytes]byte
-	for at := slotsAt; at < runFileBytes; at += slotBytes {
+	for at := slotsOffset; at < runFileBytes; at += slotBytes {
 		slot := b[at : at+slotBytes]
 		if string(slot) == string(zero[:]) {
 			continue
@@ -141,15 +141,15 @@ func decodeRunFile(b []byte, boot string) (x earlier, err error) {
 		clear(again[:])
 		encodeSlot(again[:], x.session, r)
 		if string(slot) != string(again[:]) || !asked[r.Company] || r.Handed > message.MaxRun {
-			return x, errRunFile
+			return x, errCorruptRunFile
 		}
 		x.rows = append(x.rows, r)
 	}
 	return x, nil
 }
 
-// runFiles lists the sessions before one of which there is a file, the oldest first.
-func runFiles(dir string, before uint64) (sessions []uint64) {
+// listRunFiles lists the sessions before one of which there is a file, the oldest first.
+func listRunFiles(dir string, before uint64) (sessions []uint64) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil
@@ -165,14 +165,14 @@ func runFiles(dir string, before uint64) (sessions []uint64) {
 }
 
 // readRunFile reads the file of a session.
-func readRunFile(dir string, session uint64, boot string) (earlier, error) {
+func readRunFile(dir string, session uint64, boot string) (sessionRecord, error) {
 	b, err := os.ReadFile(runFilePath(dir, session))
 	if err != nil {
-		return earlier{}, err
+		return sessionRecord{}, err
 	}
 	x, err := decodeRunFile(b, boot)
 	if err == nil && x.session != session {
-		err = errRunFile
+		err = errCorruptRunFile
 	}
 	return x, err
 }
@@ -189,7 +189,7 @@ func removeRunFile(dir string, session uint64) error {
 // TruncateRunFiles empties the run files in a node's directory, to simulate a power failure. Run files are never synced,
 // and after a real failure the new boot ID makes them unreadable. Emptying them has the same effect.
 func TruncateRunFiles(dir string) error {
-	for _, session := range runFiles(dir, math.MaxUint64) {
+	for _, session := range listRunFiles(dir, math.MaxUint64) {
 		if err := os.Truncate(runFilePath(dir, session), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -18,16 +18,16 @@ func TestRunFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer x.close()
-	if err := x.ask(3); err != nil {
+	if err := x.recordCompany(3); err != nil {
 		t.Fatal(err)
 	}
 	for n := range uint64(3) {
-		if err := x.keep(run.Out{Company: 3, Number: 100 + n%2, Handed: n + 1, Slot: int(n % 2)}); err != nil {
+		if err := x.recordHanded(run.Out{Company: 3, Number: 100 + n%2, Handed: n + 1, Slot: int(n % 2)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	got, err := readRunFile(dir, 7, "boot")
-	if want := []run.Row{{Company: 3, Number: 100, Handed: 3}, {Company: 3, Number: 101, Handed: 2}}; err != nil || !slices.Equal(got.rows, want) || !slices.Equal(got.asked, []message.CompanyID{3}) {
+	if want := []run.Row{{Company: 3, Number: 100, Handed: 3}, {Company: 3, Number: 101, Handed: 2}}; err != nil || !slices.Equal(got.rows, want) || !slices.Equal(got.companies, []message.CompanyID{3}) {
 		t.Fatalf("%+v %v", got, err)
 	}
 	if _, err := readRunFile(dir, 7, "another"); err == nil {
@@ -37,14 +37,14 @@ func TestRunFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := range slotsAt + 2*slotBytes {
+	for at := range slotsOffset + 2*slotBytes {
 		bad := bytes.Clone(b)
 		bad[at] ^= 4
 		if y, err := decodeRunFile(bad, "boot"); err == nil {
 			t.Fatalf("a flipped bit at %d was not seen: %+v", at, y)
 		}
 	}
-	if s := runFiles(dir, 8); !slices.Equal(s, []uint64{7}) || len(runFiles(dir, 7)) != 0 {
+	if s := listRunFiles(dir, 8); !slices.Equal(s, []uint64{7}) || len(listRunFiles(dir, 7)) != 0 {
 		t.Fatal(s)
 	}
 	for range 2 { // what is gone already is removed
@@ -52,7 +52,7 @@ func TestRunFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(runFiles(dir, 8)) != 0 {
+	if len(listRunFiles(dir, 8)) != 0 {
 		t.Fatal("it is still there")
 	}
 }
@@ -64,7 +64,7 @@ func FuzzRunFile(f *testing.F) {
 		f.Fatal(err)
 	}
 	defer x.close()
-	_, _ = x.ask(1), x.keep(run.Out{Company: 1, Number: 5, Handed: 9, Slot: 2})
+	_, _ = x.recordCompany(1), x.recordHanded(run.Out{Company: 1, Number: 5, Handed: 9, Slot: 2})
 	b, err := os.ReadFile(runFilePath(dir, 7))
 	if err != nil {
 		f.Fatal(err)
@@ -72,7 +72,7 @@ func FuzzRunFile(f *testing.F) {
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		y, err := decodeRunFile(b, "boot")
-		if err == nil && (len(y.rows) > run.MaxRuns || len(y.asked) > message.MaxCompany) {
+		if err == nil && (len(y.rows) > run.MaxRuns || len(y.companies) > message.MaxCompany) {
 			t.Fatalf("%+v", y)
 		}
 	})

@@ -23,53 +23,53 @@ import (
 //	Do ──Leased──▶ park ──REVOKE──▶ holder ──its answer──▶ EXPIRE ──applied──▶ Do again
 //	                 └──patience over──▶ Leased, with who holds it and for how long
 type Lessor struct {
-	host   service.Host
-	cfg    Config
-	lender *lender
-	wake   chan struct{} // has room for one
+	host     service.Host
+	cfg      Config
+	mappings *mappingManager
+	wake     chan struct{} // has room for one
 
 	granted, revoked, expired atomic.Uint64
 
-	mu    sync.Mutex // guards what follows
-	of    map[message.CompanyID]*tenancy
-	asked []revocation
+	mu          sync.Mutex // guards what follows
+	companies   map[message.CompanyID]*companyLeases
+	revocations []revocation
 
-	holds map[message.CompanyID]longHold // of companies that are led here. Only EndAbandonedHold uses it
+	holds map[message.CompanyID]restoreHold // of companies that are led here. Only EndAbandonedHold uses it
 }
 
-// tenancy is what a lessor knows of one company.
-type tenancy struct {
-	watch   *lease.Watch
-	term    uint64 // in which this node came to lead, 0 while another does
-	queue   lease.Queue
-	waiting []*waiter
-	held    bool          // for a snapshot: nothing may change
-	still   []*waiter     // what waits for the end of that
-	looked  time.Duration // when one of them was sent on last, to see whether it has ended
+// companyLeases is what a lessor knows of one company.
+type companyLeases struct {
+	watch     *lease.Watch
+	term      uint64 // in which this node came to lead, 0 while another does
+	queue     lease.Queue
+	waiting   []*waiter
+	held      bool          // for a snapshot: nothing may change
+	blocked   []*waiter     // what waits for the end of that
+	lastProbe time.Duration // when one of them was sent on last, to see whether it has ended
 }
 
 // waiter is a request that meets leases.
 type waiter struct {
-	r      *owner.Replica
-	m      *message.Message
-	reply  func(*message.Message)
-	answer *message.Message // the last one, that it is leased
-	leases []message.Lease  // that it waits for: those of the answer
-	until  time.Duration    // then it is answered that
-	place  uint64           // in the queue
-	since  stall.Moment     // when it came
+	replica  *owner.Replica
+	request  *message.Message
+	reply    func(*message.Message)
+	refusal  *message.Message // the last one, that it is leased
+	leases   []message.Lease  // that it waits for: those of the answer
+	deadline time.Duration    // then it is answered that
+	ticket   uint64           // in the queue
+	arrived  stall.Moment     // when it came
 }
 
 // revocation is a REVOKE under way.
 type revocation struct {
-	cancel func()
-	until  time.Duration
+	cancel   func()
+	deadline time.Duration
 }
 
 const (
-	lessorPatience = 200 * time.Millisecond // for which a request waits here; its client asks again
-	revokeTime     = 2 * time.Second        // for which the answer to a REVOKE is listened for
-	lessorIdle     = time.Minute
+	leaseWaitTimeout = 200 * time.Millisecond // for which a request waits here; its client asks again
+	revokeTimeout    = 2 * time.Second        // for which the answer to a REVOKE is listened for
+	idleInterval     = time.Minute
 )
 
 // Config is what a Lessor needs from its node besides service.Host.
@@ -83,21 +83,21 @@ type Config struct {
 
 // New returns the Lessor of a node. Its background work starts when the node runs its services.
 func New(host service.Host, cfg Config) *Lessor {
-	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), of: map[message.CompanyID]*tenancy{}, holds: map[message.CompanyID]longHold{}}
-	s.lender = newLender(s)
+	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyLeases{}, holds: map[message.CompanyID]restoreHold{}}
+	s.mappings = newMappingManager(s)
 	return s
 }
 
 // Service returns the hooks for leases.
 func (s *Lessor) Service() service.Service {
 	return service.Service{Name: "lessor", Run: s.run, Applied: s.applied, Restored: s.restored, Counters: s.counters,
-		Handlers: map[message.Op]service.Handler{message.LEASES: s.list}}
+		Handlers: map[message.Op]service.Handler{message.LEASES: s.handleLeases}}
 }
 
 // MappingService returns the hooks for mapped allocations.
 func (s *Lessor) MappingService() service.Service {
-	return service.Service{Name: "mappings", Run: s.lender.run, Applied: s.lender.applied,
-		Handlers: map[message.Op]service.Handler{message.RENEW: s.lender.renew}}
+	return service.Service{Name: "mappings", Run: s.mappings.run, Applied: s.mappings.applied,
+		Handlers: map[message.Op]service.Handler{message.RENEW: s.mappings.handleRenew}}
 }
 
 // counters returns how many leases this node has granted, revoked and expired as a leader.
@@ -109,11 +109,11 @@ func (s *Lessor) counters() []message.Counter {
 	}
 }
 
-// list handles LEASES. The replica knows the leases, and the leader adds how long each has left.
-func (s *Lessor) list(m *message.Message, reply func(*message.Message)) {
+// handleLeases handles LEASES. The replica knows the leases, and the leader adds how long each has left.
+func (s *Lessor) handleLeases(m *message.Message, reply func(*message.Message)) {
 	if r := s.host.Route(m, reply); r != nil {
 		r.Read(m, func(a *message.Message) {
-			s.withLeft(a, leasesOf(a))
+			s.setTimeLeft(a, decodeLeases(a))
 			reply(a)
 		})
 	}
@@ -123,16 +123,16 @@ func (s *Lessor) list(m *message.Message, reply func(*message.Message)) {
 // makes the leader more patient.
 func (s *Lessor) now() time.Duration { return time.Since(s.cfg.Started) }
 
-func (s *Lessor) kick() {
+func (s *Lessor) wakeUp() {
 	wait.Signal(s.wake)
 }
 
-// tenancy is the company's, made where there is none. s.mu is held.
-func (s *Lessor) tenancy(id message.CompanyID) *tenancy {
-	t := s.of[id]
+// stateOf is the company's, made where there is none. s.mu is held.
+func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
+	t := s.companies[id]
 	if t == nil {
-		t = &tenancy{watch: lease.NewWatch()}
-		s.of[id] = t
+		t = &companyLeases{watch: lease.NewWatch()}
+		s.companies[id] = t
 	}
 	return t
 }
@@ -140,18 +140,18 @@ func (s *Lessor) tenancy(id message.CompanyID) *tenancy {
 // applied hears of an entry, from the goroutine that applies the company's.
 func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	if id != 0 && a.Held {
-		s.heldNow(id)
+		s.refreshHold(id)
 	}
 	if id == 0 || len(a.Leases) == 0 && a.Term == 0 {
 		return
 	}
 	var all []lease.Lease
 	if a.Term != 0 {
-		all = s.standing(id) // of this moment: the next entry is applied after this call
+		all = s.currentLeases(id) // of this moment: the next entry is applied after this call
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t, now := s.tenancy(id), s.now()
+	t, now := s.stateOf(id), s.now()
 	for _, e := range a.Leases {
 		if e.Ended {
 			t.watch.Ended(e.Lease.Token)
@@ -170,7 +170,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 			t.watch.Led(all, now)
 		}
 	}
-	s.kick()
+	s.wakeUp()
 }
 
 // restored hears that the whole state was replaced.
@@ -178,15 +178,15 @@ func (s *Lessor) restored(id message.CompanyID) {
 	if id == 0 {
 		return
 	}
-	all := s.standing(id)
+	all := s.currentLeases(id)
 	s.mu.Lock()
-	s.tenancy(id).watch.Found(all, s.now())
+	s.stateOf(id).watch.Found(all, s.now())
 	s.mu.Unlock()
-	s.heldNow(id)
+	s.refreshHold(id)
 }
 
-// standing lists a company's leases.
-func (s *Lessor) standing(id message.CompanyID) (all []lease.Lease) {
+// currentLeases lists a company's leases.
+func (s *Lessor) currentLeases(id message.CompanyID) (all []lease.Lease) {
 	if r := s.host.Replica(id); r != nil {
 		service.View(r, func(c *company.Company) { all = c.AllLeases() })
 	}
@@ -196,25 +196,25 @@ func (s *Lessor) standing(id message.CompanyID) (all []lease.Lease) {
 // Do has a request done that leases may forbid.
 func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	since := s.cfg.Stall.Now()
-	if m.Op == message.LEASE && r.Leads() && s.queues(r, m, reply) {
+	if m.Op == message.LEASE && r.Leads() && s.queueBehindWaiters(r, m, reply) {
 		return
 	}
-	s.propose(r, m, func(a *message.Message) { s.answered(r, m, since, a, reply) })
+	s.submit(r, m, func(a *message.Message) { s.handleResponse(r, m, since, a, reply) })
 }
 
-// answered passes an answer on, or lets the request wait for what stands in its way.
-func (s *Lessor) answered(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
+// handleResponse passes an answer on, or lets the request wait for what stands in its way.
+func (s *Lessor) handleResponse(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
 	switch {
-	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isLent(leasesOf(a))):
-		s.park(&waiter{r: r, m: m, reply: reply, since: since}, a)
-	case isHeld(m, a):
-		s.still(&waiter{r: r, m: m, reply: reply, since: since}, a)
+	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isMapping(decodeLeases(a))):
+		s.waitForLeases(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
+	case blockedByHold(m, a):
+		s.waitForHold(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
 	default:
 		reply(a)
 	}
 }
 
-func (s *Lessor) propose(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
+func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	if m.Op.Logged() {
 		r.Do(m, reply)
 	} else {
@@ -222,30 +222,30 @@ func (s *Lessor) propose(r *owner.Replica, m *message.Message, reply func(*messa
 	}
 }
 
-// queues lines up a LEASE that would overtake who waits for its page.
-func (s *Lessor) queues(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
+// queueBehindWaiters lines up a LEASE that would overtake who waits for its page.
+func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := s.of[r.ID]
+	t := s.companies[r.ID]
 	if t == nil || t.queue.Len() == 0 {
 		return false
 	}
-	first, pages, exclusive := wanted(m, m.Address, max(m.Size, 1))
+	first, pages, exclusive := requestedPages(m, m.Address, max(m.Size, 1))
 	if t.queue.Free(first, pages, exclusive) {
 		return false
 	}
-	w := &waiter{r: r, m: m, reply: reply, until: s.now() + lessorPatience, since: s.cfg.Stall.Now()}
-	w.answer = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was done, try again")
+	w := &waiter{replica: r, request: m, reply: reply, deadline: s.now() + leaseWaitTimeout, arrived: s.cfg.Stall.Now()}
+	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was done, try again")
 	var ok bool
-	if w.place, _, ok = t.queue.Enter(first, pages, exclusive); ok {
+	if w.ticket, _, ok = t.queue.Enter(first, pages, exclusive); ok {
 		t.waiting = append(t.waiting, w)
-		s.kick()
+		s.wakeUp()
 	}
 	return ok
 }
 
-// wanted is which pages a request is about, and whether it wants them for itself.
-func wanted(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
+// requestedPages is which pages a request is about, and whether it wants them for itself.
+func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
 	id, ok := a.Company()
 	if !ok {
 		return 0, 1, true
@@ -256,15 +256,15 @@ func wanted(m *message.Message, a message.Addr, size uint64) (first, pages uint6
 	return first, pages, m.Op != message.READ && (m.Op != message.LEASE || m.Flags&message.Exclusive != 0)
 }
 
-// park lets a request wait for the leases that its answer names, and asks their holders to give them back.
-func (s *Lessor) park(w *waiter, a *message.Message) {
-	w.answer, w.leases = a, leasesOf(a)
-	if isLent(w.leases) {
+// waitForLeases lets a request wait for the leases that its answer names, and asks their holders to give them back.
+func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
+	w.refusal, w.leases = a, decodeLeases(a)
+	if isMapping(w.leases) {
 		s.mu.Lock()
-		s.tenancy(w.r.ID).queue.Leave(w.place)
+		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
 		s.mu.Unlock()
-		s.kick()
-		s.lender.park(w)
+		s.wakeUp()
+		s.mappings.waitForRecall(w)
 		return
 	}
 	tokens := make([]uint64, len(w.leases))
@@ -272,15 +272,15 @@ func (s *Lessor) park(w *waiter, a *message.Message) {
 		tokens[i] = w.leases[i].Token
 	}
 	s.mu.Lock()
-	t, now := s.tenancy(w.r.ID), s.now()
+	t, now := s.stateOf(w.replica.ID), s.now()
 	ok := t.watch.Leads()
-	if ok && w.place == 0 {
-		first, pages, exclusive := wanted(w.m, a.Address, max(a.Size, 1))
-		w.place, _, ok = t.queue.Enter(first, pages, exclusive)
-		w.until = now + lessorPatience
+	if ok && w.ticket == 0 {
+		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
+		w.ticket, _, ok = t.queue.Enter(first, pages, exclusive)
+		w.deadline = now + leaseWaitTimeout
 	}
 	if !ok {
-		t.queue.Leave(w.place)
+		t.queue.Leave(w.ticket)
 		s.mu.Unlock()
 		s.refuse(w)
 		return
@@ -289,26 +289,26 @@ func (s *Lessor) park(w *waiter, a *message.Message) {
 	send := t.watch.Ask(tokens, now)
 	s.mu.Unlock()
 	for _, l := range send {
-		s.revoke(w.r.ID, l)
+		s.revoke(w.replica.ID, l)
 	}
-	s.kick()
+	s.wakeUp()
 }
 
 // refuse answers that a request is leased, and for how long at most.
 func (s *Lessor) refuse(w *waiter) {
-	s.withLeft(w.answer, w.leases)
-	w.reply(w.answer)
+	s.setTimeLeft(w.refusal, w.leases)
+	w.reply(w.refusal)
 }
 
-// withLeft fills in how long the leases last that an answer lists.
-func (s *Lessor) withLeft(a *message.Message, all []message.Lease) {
+// setTimeLeft fills in how long the leases last that an answer lists.
+func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
 	if len(all) == 0 {
 		return
 	}
 	s.mu.Lock()
 	now := s.now()
 	for i := range all {
-		if t := s.of[all[i].Company]; t != nil {
+		if t := s.companies[all[i].Company]; t != nil {
 			all[i].LeftMS = t.watch.Left(all[i].Token, now)
 		}
 		if all[i].Mapped {
@@ -319,7 +319,7 @@ func (s *Lessor) withLeft(a *message.Message, all []message.Lease) {
 	a.Data = message.JSON(all)
 }
 
-func leasesOf(a *message.Message) (all []message.Lease) {
+func decodeLeases(a *message.Message) (all []message.Lease) {
 	if len(a.Data) == 0 || json.Unmarshal(a.Data, &all) != nil {
 		return nil
 	}
@@ -337,24 +337,24 @@ func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 			return // it is asked again, or waited for
 		}
 		s.mu.Lock()
-		s.tenancy(id).watch.Consent(l.Token)
+		s.stateOf(id).watch.Consent(l.Token)
 		s.mu.Unlock()
-		s.kick()
+		s.wakeUp()
 	})
 	s.mu.Lock()
-	s.asked = append(s.asked, revocation{cancel, s.now() + revokeTime})
+	s.revocations = append(s.revocations, revocation{cancel, s.now() + revokeTimeout})
 	s.mu.Unlock()
 }
 
 // run expires leases and lets waiting requests go on, until the node ends.
 func (s *Lessor) run() {
-	timer := time.NewTimer(lessorIdle)
+	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
 	for {
 		timer.Reset(s.step())
 		select {
 		case <-s.host.Context().Done():
-			s.end()
+			s.shutdown()
 			return
 		case <-s.wake:
 		case <-timer.C:
@@ -362,19 +362,19 @@ func (s *Lessor) run() {
 	}
 }
 
-// end answers all that wait.
-func (s *Lessor) end() {
+// shutdown answers all that wait.
+func (s *Lessor) shutdown() {
 	s.mu.Lock()
 	var left []*waiter
-	for _, t := range s.of {
-		left = append(append(left, t.waiting...), t.still...)
-		t.waiting, t.still = nil, nil
+	for _, t := range s.companies {
+		left = append(append(left, t.waiting...), t.blocked...)
+		t.waiting, t.blocked = nil, nil
 	}
-	asked := s.asked
-	s.asked = nil
+	asked := s.revocations
+	s.revocations = nil
 	s.mu.Unlock()
 	for _, w := range left {
-		w.reply(w.answer)
+		w.reply(w.refusal)
 	}
 	for _, x := range asked {
 		x.cancel()
@@ -389,10 +389,10 @@ func (s *Lessor) step() time.Duration {
 		term, token uint64
 	}
 	var over []expiry
-	wait := lessorIdle
+	wait := idleInterval
 	s.mu.Lock()
 	now := s.now()
-	for id, t := range s.of {
+	for id, t := range s.companies {
 		r := s.host.Replica(id)
 		leads := r != nil && r.Leads()
 		if leads && t.term != 0 {
@@ -403,24 +403,24 @@ func (s *Lessor) step() time.Duration {
 				wait = min(wait, next)
 			}
 		}
-		thawed, cold, look := t.thaw(now, leads)
+		thawed, cold, look := t.takeUnblocked(now, leads)
 		wait = min(wait, look)
 		free, refused = append(free, thawed...), append(refused, cold...)
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
 			switch {
-			case !leads || now >= w.until:
-				t.queue.Leave(w.place)
+			case !leads || now >= w.deadline:
+				t.queue.Leave(w.ticket)
 				refused = append(refused, w)
-			case !slices.ContainsFunc(w.leases, func(l message.Lease) bool { return t.watch.Knows(l.Token) }) && t.queue.Turn(w.place):
+			case !slices.ContainsFunc(w.leases, func(l message.Lease) bool { return t.watch.Knows(l.Token) }) && t.queue.Turn(w.ticket):
 				again = append(again, w)
 			default:
-				wait = min(wait, w.until-now)
+				wait = min(wait, w.deadline-now)
 				return false
 			}
 			return true
 		})
 	}
-	late := s.late(now)
+	late := s.takeTimedOutRevocations(now)
 	s.mu.Unlock()
 	for _, cancel := range late {
 		cancel()
@@ -429,10 +429,10 @@ func (s *Lessor) step() time.Duration {
 		s.expire(x.r, x.term, x.token)
 	}
 	for _, w := range again {
-		s.again(w)
+		s.retryAfterLeases(w)
 	}
 	for _, w := range free {
-		s.retry(w)
+		s.retryAfterHold(w)
 	}
 	for _, w := range refused {
 		s.refuse(w)
@@ -443,34 +443,34 @@ func (s *Lessor) step() time.Duration {
 	return max(wait, time.Millisecond)
 }
 
-// late takes out the revocations that nobody answers. s.mu is held.
-func (s *Lessor) late(now time.Duration) (cancel []func()) {
+// takeTimedOutRevocations takes out the revocations that nobody answers. s.mu is held.
+func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 	i := 0
-	for i < len(s.asked) && s.asked[i].until <= now {
-		cancel = append(cancel, s.asked[i].cancel)
+	for i < len(s.revocations) && s.revocations[i].deadline <= now {
+		cancel = append(cancel, s.revocations[i].cancel)
 		i++
 	}
-	s.asked = slices.Delete(s.asked, 0, i)
+	s.revocations = slices.Delete(s.revocations, 0, i)
 	return cancel
 }
 
-// again proposes once more what has waited.
-func (s *Lessor) again(w *waiter) {
-	propose := s.propose
-	if late := s.host.RejectLate(w.m, w.since); late != nil {
+// retryAfterLeases proposes once more what has waited.
+func (s *Lessor) retryAfterLeases(w *waiter) {
+	propose := s.submit
+	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
 		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
 	}
-	propose(w.r, w.m, func(a *message.Message) {
+	propose(w.replica, w.request, func(a *message.Message) {
 		if a.Status == message.Leased {
-			s.park(w, a) // somebody was faster; it keeps its place
+			s.waitForLeases(w, a) // somebody was faster; it keeps its place
 			return
 		}
 		s.mu.Lock()
-		s.tenancy(w.r.ID).queue.Leave(w.place)
+		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
 		s.mu.Unlock()
-		s.kick()
-		if isHeld(w.m, a) {
-			s.still(&waiter{r: w.r, m: w.m, reply: w.reply, since: w.since}, a)
+		s.wakeUp()
+		if blockedByHold(w.request, a) {
+			s.waitForHold(&waiter{replica: w.replica, request: w.request, reply: w.reply, arrived: w.arrived}, a)
 			return
 		}
 		w.reply(a)

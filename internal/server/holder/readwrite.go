@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// read answers from the copy, and brings the pages first where a lease allows to keep them.
-func (h *Holder) read(m *message.Message, reply func(*message.Message)) {
+// handleRead answers from the copy, and brings the pages first where a lease allows to keep them.
+func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
@@ -24,7 +24,7 @@ func (h *Holder) read(m *message.Message, reply func(*message.Message)) {
 	own := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
 	hidden := func() bool { return !own && h.cache.Unwritten(m.Address, m.Size) > 0 }
-	a := h.copyOf(m)
+	a := h.readCached(m)
 	if hidden() {
 		h.host.Submit(m, reply)
 		return
@@ -35,21 +35,21 @@ func (h *Holder) read(m *message.Message, reply func(*message.Message)) {
 	}
 	f, ok := h.cache.Want(m.Address, m.Size)
 	if !ok || f.Size > message.MaxData {
-		h.asIs(m, reply)
+		h.readUncached(m, reply)
 		return
 	}
-	h.start(m, reply, holderTime, func(ctx context.Context) *message.Message {
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
 		if code := h.fill(ctx, m.Company, f); code == message.Done {
-			if a := h.copyOf(m); a != nil && !hidden() {
+			if a := h.readCached(m); a != nil && !hidden() {
 				return a
 			}
 		}
-		return h.pass(ctx, m, f.Token)
+		return h.readThrough(ctx, m, f.Token)
 	})
 }
 
-// copyOf is the answer to a READ from the copy, nil where it cannot be given.
-func (h *Holder) copyOf(m *message.Message) *message.Message {
+// readCached is the answer to a READ from the copy, nil where it cannot be given.
+func (h *Holder) readCached(m *message.Message) *message.Message {
 	data := make([]byte, m.Size)
 	if !h.cache.Read(m.Address, txnOf(m), data, h.clock.Now) {
 		return nil
@@ -89,8 +89,8 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 	return message.Done
 }
 
-// pass asks the leader for what the copy cannot answer, as the holder of a lease.
-func (h *Holder) pass(ctx context.Context, m *message.Message, token uint64) *message.Message {
+// readThrough asks the leader for what the copy cannot answer, as the holder of a lease.
+func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
 	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
 		return m.Answer(message.Unavailable, "this node cannot read the page now; ask the leader")
 	}
@@ -98,14 +98,14 @@ func (h *Holder) pass(ctx context.Context, m *message.Message, token uint64) *me
 	q.Address, q.Size, q.Txn, q.Flags, q.Token = m.Address, m.Size, m.Txn, m.Flags&message.PartOf, token
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
-		return h.open(m, err)
+		return h.unknownOutcome(m, err)
 	}
-	return answerAs(m, a)
+	return relayResponse(m, a)
 }
 
-// asIs hands on what the copy cannot do. While a lease is held that will not be so for long: the client goes to the
+// readUncached hands on what the copy cannot do. While a lease is held that will not be so for long: the client goes to the
 // leader this time, and comes back.
-func (h *Holder) asIs(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) {
 	r := h.host.Replica(m.Company)
 	if _, held := h.cache.At(m.Address, h.clock.Now()); held && (r == nil || !r.Leads()) {
 		reply(m.Answer(message.Unavailable, "this node cannot read the page now; nothing was done, ask the leader"))
@@ -114,9 +114,9 @@ func (h *Holder) asIs(m *message.Message, reply func(*message.Message)) {
 	h.host.Submit(m, reply)
 }
 
-// write does WRITE, CAS and ADD under an exclusive lease: in the copy only where that may absorb it, otherwise
+// handleWrite does WRITE, CAS and ADD under an exclusive lease: in the copy only where that may absorb it, otherwise
 // through the log and then in the copy.
-func (h *Holder) write(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 	size := uint64(8)
 	if m.Op == message.WRITE {
 		size = uint64(len(m.Data))
@@ -129,17 +129,17 @@ func (h *Holder) write(m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Fenced, "the node has started again since it may have taken this write; nothing was done now"))
 			return
 		}
-		switch h.dones.begin(m, boottime.Exact()) {
-		case doneAbsorbed:
-			reply(absorbedAnswer(m))
+		switch h.dedup.begin(m, boottime.Exact()) {
+		case writeAbsorbed:
+			reply(absorbedResponse(m))
 			return
-		case doneFull:
+		case dedupFull:
 			reply(m.Answer(message.Busy, "the node has kept too many writes to itself of late; nothing was done, ask the leader"))
 			return
-		case doneFresh:
+		case writeNew:
 			fresh = true
 		}
-		m.Value, reply = 0, h.certain(reply)
+		m.Value, reply = 0, h.withSession(reply)
 	}
 	m.Flags &^= message.WriteBack
 	if m.Token != 0 || !h.cache.Any() {
@@ -155,19 +155,19 @@ func (h *Holder) write(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	since := h.cfg.Stall.Now()
-	h.start(m, reply, holderTime, func(ctx context.Context) *message.Message {
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
 		if fresh && l.WriteBack {
 			if a := h.absorb(ctx, m); a != nil {
 				return a
 			}
 		}
-		return h.through(ctx, m, size, since)
+		return h.writeThrough(ctx, m, size, since)
 	})
 }
 
-// certain has refusals name the session, which knows the write by its number from now on: what it does not absorb now
+// withSession has refusals name the session, which knows the write by its number from now on: what it does not absorb now
 // it never will, so that its client may go elsewhere.
-func (h *Holder) certain(reply func(*message.Message)) func(*message.Message) {
+func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message) {
 	return func(a *message.Message) {
 		if a.Status != message.Done {
 			a.Value = h.session
@@ -187,32 +187,32 @@ func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Messag
 	}
 	switch what {
 	case cache.Absorbed:
-		h.dones.kept(m)
-		h.kick()
-		return absorbedAnswer(m)
+		h.dedup.markAbsorbed(m)
+		h.wakeUp()
+		return absorbedResponse(m)
 	case cache.Late:
 		if _, lost := h.flush(ctx, h.cache.Flush(m.Address, uint64(len(m.Data)))); len(lost) > 0 {
 			return m.Answer(message.Fenced, "the lease ended before the write was done; nothing was done")
 		}
-		h.dones.kept(m)
-		return absorbedAnswer(m)
+		h.dedup.markAbsorbed(m)
+		return absorbedResponse(m)
 	}
 	return nil
 }
 
-func absorbedAnswer(m *message.Message) *message.Message {
+func absorbedResponse(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
 	a.Address, a.Size = m.Address, uint64(len(m.Data))
 	a.Flags |= message.WriteBack
 	return a
 }
 
-// through has a write done by the log under the lease's token. Fenced means that nothing was done: where that was
+// writeThrough has a write done by the log under the lease's token. Fenced means that nothing was done: where that was
 // because a newer lease of this node has taken the place of the older one, it is done under the newer one.
-func (h *Holder) through(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
+func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
 	for {
-		a, token := h.throughOnce(ctx, m, size, since)
-		if a.Status != message.Fenced || !h.until(ctx, func() bool { return !h.cache.Asking(m.Address, size) }) {
+		a, token := h.writeThroughOnce(ctx, m, size, since)
+		if a.Status != message.Fenced || !h.waitUntil(ctx, func() bool { return !h.cache.Asking(m.Address, size) }) {
 			return a
 		}
 		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token {
@@ -221,11 +221,11 @@ func (h *Holder) through(ctx context.Context, m *message.Message, size uint64, s
 	}
 }
 
-// throughOnce is one attempt of through, under the lease of that token, and changes the copy then.
-func (h *Holder) throughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
+// writeThroughOnce is one attempt of through, under the lease of that token, and changes the copy then.
+func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
 	var w *cache.Write
 	var pieces []cache.Piece
-	h.until(ctx, func() (ready bool) {
+	h.waitUntil(ctx, func() (ready bool) {
 		var wait bool
 		w, pieces, wait = h.cache.Begin(m.Address, size, boottime.Exact())
 		return !wait
@@ -234,14 +234,14 @@ func (h *Holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 		return m.Answer(message.Unavailable, "the lease allows no writes at the moment; nothing was done, ask the leader"), 0
 	}
 	end := func(o cache.Outcome, bytes []byte) {
-		h.tell(h.cache.End(w, o, bytes))
-		h.change()
+		h.recordLost(h.cache.End(w, o, bytes))
+		h.broadcast()
 	}
 	if ok, _ := h.flush(ctx, pieces); !ok {
 		end(cache.Refused, nil)
 		return m.Answer(message.Unavailable, "the node could not write back earlier writes; nothing was done, ask the leader"), 0
 	}
-	before := h.seen[m.Company].Load() // after Begin: see below
+	before := h.maxIndex[m.Company].Load() // after Begin: see below
 	q := *m
 	q.Token, q.Path = w.Token, nil
 	asked, stop := stall.For(ctx, func() bool { return !h.cfg.Stall.Stood(since) }) // it may be late, and is the client's to send again
@@ -250,7 +250,7 @@ func (h *Holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 	switch {
 	case err != nil:
 		end(cache.Unknown, nil)
-		return h.open(m, err), 0
+		return h.unknownOutcome(m, err), 0
 	case a.Status == message.Fenced:
 		end(cache.Fenced, nil)
 	case a.Status == message.TooOld: // an earlier attempt may have done it, and its client may have heard so from the leader
@@ -260,13 +260,13 @@ func (h *Holder) throughOnce(ctx context.Context, m *message.Message, size uint6
 		// may be newer. Whoever begins a write while another is under way spoils the page in package cache.
 		end(cache.Refused, nil)
 	default:
-		end(cache.Written, whatIsThere(m, a))
+		end(cache.Written, writtenBytes(m, a))
 	}
-	return answerAs(m, a), w.Token
+	return relayResponse(m, a), w.Token
 }
 
-// whatIsThere is what an operation that was done has left at its address.
-func whatIsThere(m, a *message.Message) []byte {
+// writtenBytes is what an operation that was done has left at its address.
+func writtenBytes(m, a *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
 		return m.Data
@@ -294,8 +294,8 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, los
 			all = all && outcome == cache.Written
 			lost = append(lost, gone...)
 			mu.Unlock()
-			h.tell(gone)
-			h.change()
+			h.recordLost(gone)
+			h.broadcast()
 		})
 	}
 	wg.Wait()
@@ -320,8 +320,8 @@ func (h *Holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
 	return cache.Fenced // whatever it is, asking again will not make it better
 }
 
-// tell remembers what was lost for the next SYNC or RELEASE, and says it in the log.
-func (h *Holder) tell(lost []cache.Range) {
+// recordLost remembers what was lost for the next SYNC or RELEASE, and says it in the log.
+func (h *Holder) recordLost(lost []cache.Range) {
 	if len(lost) == 0 {
 		return
 	}
@@ -329,22 +329,22 @@ func (h *Holder) tell(lost []cache.Range) {
 	defer h.mu.Unlock()
 	for _, x := range lost {
 		h.host.Log().Warn("bytes are lost: their lease ended before they were written back", "address", x.Address, "size", x.Size)
-		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLost {
+		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLostRanges {
 			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
 		}
 	}
 }
 
-// sync writes back what is dirty of a range, or everything.
-func (h *Holder) sync(m *message.Message, reply func(*message.Message)) {
-	h.start(m, reply, flushTime, func(ctx context.Context) *message.Message {
-		before := h.dirty(m)
+// handleSync writes back what is dirty of a range, or everything.
+func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
+	h.runRequest(m, reply, flushTimeout, func(ctx context.Context) *message.Message {
+		before := h.dirtyBytes(m)
 		if m.Size == 0 {
 			h.flush(ctx, h.cache.FlushAll())
 		} else {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
-		ok := h.until(ctx, func() bool { return h.dirty(m) == 0 })
+		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 })
 		lost := h.takeLost(m.Address, m.Size)
 		a := m.Answer(message.Done, "")
 		a.Value = before
@@ -361,8 +361,8 @@ func (h *Holder) sync(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// dirty is how many bytes of what a SYNC names are not written back.
-func (h *Holder) dirty(m *message.Message) uint64 {
+// dirtyBytes is how many bytes of what a SYNC names are not written back.
+func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 	if m.Size == 0 {
 		return h.cache.Stats().Dirty
 	}

@@ -11,29 +11,29 @@ import (
 // Service returns the handlers and the background loop of the holder.
 func (h *Holder) Service() service.Service {
 	return service.Service{Name: "holder", Run: h.run, Counters: h.counters, Gauges: h.gauges, Handlers: map[message.Op]service.Handler{
-		message.READ:    h.read,
-		message.WRITE:   h.write,
-		message.CAS:     h.write,
-		message.ADD:     h.write,
-		message.LEASE:   h.takeLease,
-		message.RELEASE: h.giveLease,
-		message.REVOKE:  h.revoke,
-		message.SYNC:    h.sync,
+		message.READ:    h.handleRead,
+		message.WRITE:   h.handleWrite,
+		message.CAS:     h.handleWrite,
+		message.ADD:     h.handleWrite,
+		message.LEASE:   h.handleLease,
+		message.RELEASE: h.handleRelease,
+		message.REVOKE:  h.handleRevoke,
+		message.SYNC:    h.handleSync,
 	}}
 }
 
 // The messages of leases come in two forms: a client's to the node that is to be the holder, and a holder's to the
 // leader. Only the second names a lease, or the session of its holder.
 
-func (h *Holder) takeLease(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) handleLease(m *message.Message, reply func(*message.Message)) {
 	if m.Value == 0 {
-		h.take(m, reply)
+		h.acquire(m, reply)
 		return
 	}
 	h.host.Submit(m, reply)
 }
 
-func (h *Holder) giveLease(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) handleRelease(m *message.Message, reply func(*message.Message)) {
 	if m.Token == 0 && m.Value == 0 {
 		h.release(m, reply)
 		return
@@ -79,7 +79,7 @@ func (h *Holder) SetBudget(bytes uint64) {
 		return
 	}
 	h.host.Go(func() {
-		ctx, cancel := context.WithTimeout(h.host.Context(), flushTime)
+		ctx, cancel := context.WithTimeout(h.host.Context(), flushTimeout)
 		defer cancel()
 		h.flush(ctx, pieces)
 	})
@@ -91,9 +91,9 @@ func (h *Holder) DropStale(d *message.Directory) {
 		c := &d.Companies[i]
 		known := &h.generation[c.ID]
 		for old := known.Load(); old < c.Generation; old = known.Load() {
-			h.tell(h.cache.Outgrow(c.ID, owner.FirstIndex(c.Generation)))
+			h.recordLost(h.cache.Outgrow(c.ID, owner.FirstIndex(c.Generation)))
 			known.CompareAndSwap(old, c.Generation)
-			h.change()
+			h.broadcast()
 		}
 	}
 }

@@ -16,22 +16,22 @@ type fakeHost struct{ service.Host }
 func (fakeHost) ID() message.NodeID { return 0 }
 
 // LENDER1, LENDER2.
-func TestLenderRenewsAndExpires(t *testing.T) {
+func TestMemberRenewalAndExpiry(t *testing.T) {
 	who, began := message.Mapper{Node: 1, Session: 7}, time.Unix(1000, 0)
 	m, _ := grant.Step(grant.Open(message.HeapBase, 4096, 9, 1), message.MapJoin, 0, message.MapStep{Member: who})
-	l := &lending{term: 3}
-	l.follow([]*message.Mapping{m}, began)
+	l := &companyMappings{term: 3}
+	l.sync([]*message.Mapping{m}, began)
 	renew := func(after time.Duration, term, token uint64, who message.Mapper, want message.Code) {
 		t.Helper()
 		q := message.New(message.RENEW)
 		q.Address, q.Token = m.Address, token
-		if a := l.answer(&poll{m: q, said: message.Renewal{Member: who}, term: term}, true, began.Add(after)); a.Status != want {
+		if a := l.renewResponse(&longPoll{request: q, renewal: message.Renewal{Member: who}, term: term}, true, began.Add(after)); a.Status != want {
 			t.Errorf("after %v: %s, want %s", after, a.Status, want)
 		}
 	}
 	expires := func(after time.Duration) bool {
-		var todo later
-		(&lender{host: fakeHost{}}).expire(&owner.Replica{}, l, began.Add(after), &todo)
+		var todo deferred
+		(&mappingManager{host: fakeHost{}}).expireMembers(&owner.Replica{}, l, began.Add(after), &todo)
 		return len(todo) > 0
 	}
 	if expires(3 * time.Second) {
@@ -48,16 +48,16 @@ func TestLenderRenewsAndExpires(t *testing.T) {
 }
 
 // A free is not refused for a program that had ended before it came.
-func TestLenderAsksAnewForPrograms(t *testing.T) {
+func TestFreeIgnoresStaleProgramList(t *testing.T) {
 	m, _ := grant.Step(grant.Open(message.HeapBase, 4096, 9, 1), message.MapJoin, 0, message.MapStep{Member: message.Mapper{Node: 1}})
-	closing, member := message.Recall{Close: true}, &mapper{turn: 5, programs: []string{"a.out (7)"}}
-	l := &loan{Mapping: m, turn: 5, recalls: []message.Recall{closing}, members: map[message.NodeID]*mapper{1: member}}
-	s, w := &lender{turn: 5}, &recaller{}
-	if err := s.hopeless(w, l, closing, time.Time{}); err != nil {
+	closing, member := message.Recall{Close: true}, &memberState{version: 5, programs: []string{"a.out (7)"}}
+	l := &mappingState{Mapping: m, version: 5, recalls: []message.Recall{closing}, members: map[message.NodeID]*memberState{1: member}}
+	s, w := &mappingManager{lastVersion: 5}, &recallWaiter{}
+	if err := s.permanentError(w, l, closing, time.Time{}); err != nil {
 		t.Fatal(err)
 	}
-	member.turn = l.turn
-	if err := s.hopeless(w, l, closing, time.Time{}); err == nil || err.Code != message.InUse {
+	member.version = l.version
+	if err := s.permanentError(w, l, closing, time.Time{}); err == nil || err.Code != message.InUse {
 		t.Fatal(err)
 	}
 }

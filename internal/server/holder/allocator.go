@@ -20,30 +20,30 @@ import (
 //	Take ─▶ stock ─▶ file ─▶ the user        (RUN1, RUN2: no message)
 //	run  ─▶ stock.Due ─▶ RUN, CLAIM, SETTLE ─▶ leaders ─▶ stock
 type Allocator struct {
-	host    service.Host
-	cfg     AllocatorConfig
-	session uint64
-	wake    chan struct{} // has room for one
-	tells   chan struct{} // TELLs that wait
+	host      service.Host
+	cfg       AllocatorConfig
+	session   uint64
+	wake      chan struct{} // has room for one
+	tellSlots chan struct{} // TELLs that wait
 
 	handed, runs, claims atomic.Uint64
 
-	mu      sync.Mutex // guards what follows
-	stock   *run.Stock
-	file    *runFile      // nil until a run is asked for
-	changed chan struct{} // closed when something was told
-	ended   bool          // nothing is handed out any more
-	leaving bool          // a task gives back what was not
-	left    bool          // that is done
+	mu       sync.Mutex // guards what follows
+	stock    *run.Stock
+	file     *runFile      // nil until a run is asked for
+	changed  chan struct{} // closed when something was told
+	ended    bool          // nothing is handed out any more
+	settling bool          // a task gives back what was not
+	settled  bool          // that is done
 }
 
 var _ client.Runs = (*Allocator)(nil)
 
 const (
-	tellSlots = 64 // beyond them Busy
-	tellTime  = time.Second
-	runTime   = 3 * time.Second        // for what the runner asks of a leader
-	earlierIn = 200 * time.Millisecond // between attempts to settle what a process before had
+	maxTells              = 64 // beyond them Busy
+	tellTimeout           = time.Second
+	leaderTimeout         = 3 * time.Second        // for what the runner asks of a leader
+	recoveryRetryInterval = 200 * time.Millisecond // between attempts to settle what a process before had
 )
 
 // AllocatorConfig is what an Allocator needs from its node besides service.Host.
@@ -58,24 +58,24 @@ type AllocatorConfig struct {
 
 // NewAllocator returns the Allocator of a node. Its background work starts when the node runs its services.
 func NewAllocator(host service.Host, cfg AllocatorConfig) *Allocator {
-	return &Allocator{host: host, cfg: cfg, session: cfg.Session, wake: make(chan struct{}, 1), tells: make(chan struct{}, tellSlots),
+	return &Allocator{host: host, cfg: cfg, session: cfg.Session, wake: make(chan struct{}, 1), tellSlots: make(chan struct{}, maxTells),
 		stock: run.New(cfg.Blocks), changed: make(chan struct{})}
 }
 
 // Service returns the handlers and the background loop of the allocator.
 func (s *Allocator) Service() service.Service {
 	return service.Service{Name: "runs", Run: s.run, Tick: s.drain, Counters: s.counters, Gauges: s.gauges,
-		Handlers: map[message.Op]service.Handler{message.TAKE: s.takeAside, message.TELL: s.tellRuns}}
+		Handlers: map[message.Op]service.Handler{message.TAKE: s.handleTake, message.TELL: s.handleTell}}
 }
 
 // RecoveryService returns the task that settles the runs of the node's earlier processes.
 func (s *Allocator) RecoveryService() service.Service {
-	return service.Service{Name: "earlier runs", Run: s.settleEarlier}
+	return service.Service{Name: "earlier runs", Run: s.recoverSessions}
 }
 
 func (s *Allocator) now() time.Duration { return time.Since(s.cfg.Started) }
 
-func (s *Allocator) kick() {
+func (s *Allocator) wakeUp() {
 	wait.Signal(s.wake)
 }
 
@@ -84,7 +84,7 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	s.mu.Lock()
 	out, ok, kick := s.stock.Take(size, s.now())
 	if ok {
-		if err := s.file.keep(out); err != nil { // RUN2: what cannot be kept is not handed out, and neither is more
+		if err := s.file.recordHanded(out); err != nil { // RUN2: what cannot be kept is not handed out, and neither is more
 			s.host.Log().Error("write down which blocks are handed out", "error", err)
 			s.stock.End()
 			ok = false
@@ -92,7 +92,7 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	}
 	s.mu.Unlock()
 	if kick {
-		s.kick()
+		s.wakeUp()
 	}
 	if !ok {
 		return message.Allocation{}, false
@@ -112,12 +112,12 @@ func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok b
 
 // Tell waits until the companies know what was handed out when it was called, and until nothing is open; not for long.
 func (s *Allocator) Tell(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, tellTime)
+	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
-	return s.tell(ctx, func() { s.stock.Tell(s.now()) })
+	return s.waitReported(ctx, func() { s.stock.Tell(s.now()) })
 }
 
-func (s *Allocator) tell(ctx context.Context, mark func()) error {
+func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	s.mu.Lock()
 	mark()
 	s.mu.Unlock()
@@ -128,7 +128,7 @@ func (s *Allocator) tell(ctx context.Context, mark func()) error {
 		if !telling {
 			return nil
 		}
-		s.kick()
+		s.wakeUp()
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -137,13 +137,13 @@ func (s *Allocator) tell(ctx context.Context, mark func()) error {
 	}
 }
 
-// change wakes who waits for something to be told.
-func (s *Allocator) change() {
+// broadcast wakes who waits for something to be told.
+func (s *Allocator) broadcast() {
 	s.mu.Lock()
 	close(s.changed)
 	s.changed = make(chan struct{})
 	s.mu.Unlock()
-	s.kick()
+	s.wakeUp()
 }
 
 // run asks for what is due, until the node ends.
@@ -169,22 +169,22 @@ func (s *Allocator) step() time.Duration {
 	asks, wait := s.stock.Due(s.now())
 	s.mu.Unlock()
 	for _, a := range asks {
-		send := s.settled
+		send := s.claimOrSettle
 		if a.Kind == run.Run {
-			send = s.setAside
+			send = s.requestRun
 		}
 		s.host.Go(func() { // at most one for each run and each size
-			ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
+			ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
 			defer cancel()
 			send(ctx, a)
-			s.change()
+			s.broadcast()
 		})
 	}
 	return wait
 }
 
-// message is one of this node in its session.
-func (s *Allocator) message(op message.Op) *message.Message {
+// newRequest is one of this node in its session.
+func (s *Allocator) newRequest(op message.Op) *message.Message {
 	m := message.New(op)
 	m.Final, m.Value = s.host.ID(), s.session
 	return m
@@ -196,17 +196,17 @@ func (s *Allocator) forward(ctx context.Context, c message.CompanyID, m *message
 	return s.host.Heap().Forward(ctx, c, m)
 }
 
-// setAside asks for a run. That the company is asked is kept first: a run of which no answer comes is given back by the
+// requestRun asks for a run. That the company is asked is kept first: a run of which no answer comes is given back by the
 // process that follows, or when this one ends.
-func (s *Allocator) setAside(ctx context.Context, ask run.Ask) {
+func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count)
 	if ok {
-		ok = s.prepare(c)
+		ok = s.recordCompany(c)
 	}
 	var given *run.Given
 	full := !ok
 	if ok {
-		m := s.message(message.RUN)
+		m := s.newRequest(message.RUN)
 		m.Size, m.Length = ask.Size, ask.Count
 		a, err := s.forward(ctx, c, m)
 		switch {
@@ -226,8 +226,8 @@ func (s *Allocator) setAside(ctx context.Context, ask run.Ask) {
 	s.mu.Unlock()
 }
 
-// prepare keeps that a company is asked.
-func (s *Allocator) prepare(c message.CompanyID) bool {
+// recordCompany keeps that a company is asked.
+func (s *Allocator) recordCompany(c message.CompanyID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -238,7 +238,7 @@ func (s *Allocator) prepare(c message.CompanyID) bool {
 		s.file, err = createRunFile(s.host.Dir(), s.session, bootID())
 	}
 	if err == nil {
-		err = s.file.ask(c)
+		err = s.file.recordCompany(c)
 	}
 	if err != nil {
 		s.host.Log().Warn("this node cannot set blocks aside; allocations go the usual way", "error", err)
@@ -246,9 +246,9 @@ func (s *Allocator) prepare(c message.CompanyID) bool {
 	return err == nil
 }
 
-// settled asks a company to take in what was handed out of a run, or to take it back.
-func (s *Allocator) settled(ctx context.Context, ask run.Ask) {
-	m := s.message(message.CLAIM)
+// claimOrSettle asks a company to take in what was handed out of a run, or to take it back.
+func (s *Allocator) claimOrSettle(ctx context.Context, ask run.Ask) {
+	m := s.newRequest(message.CLAIM)
 	if ask.Kind == run.Settle {
 		m.Op = message.SETTLE
 	}
@@ -286,13 +286,13 @@ func (s *Allocator) drain() {
 		return
 	}
 	s.mu.Lock()
-	idle := s.left || s.leaving || s.file == nil
+	idle := s.settled || s.settling || s.file == nil
 	s.mu.Unlock()
 	if idle {
 		return
 	}
 	s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
+		ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
 		defer cancel()
 		s.EndSession(ctx)
 	})
@@ -301,9 +301,9 @@ func (s *Allocator) drain() {
 // EndSession ends the session: what was not handed out comes back. What cannot be told now the next process tells.
 func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
-	rows, idle := s.stock.End(), s.file == nil || s.left || s.leaving
+	rows, idle := s.stock.End(), s.file == nil || s.settled || s.settling
 	s.ended = true
-	s.leaving = s.leaving || !idle
+	s.settling = s.settling || !idle
 	s.mu.Unlock()
 	if idle {
 		return
@@ -311,13 +311,13 @@ func (s *Allocator) EndSession(ctx context.Context) {
 	left := false
 	if x, err := readRunFile(s.host.Dir(), s.session, bootID()); err == nil { // else the leaders settle it
 		x.rows = rows
-		left = s.settleAll(ctx, x)
+		left = s.settleSession(ctx, x)
 	}
 	if left {
 		_ = removeRunFile(s.host.Dir(), s.session) // otherwise it is settled once more, which does nothing
 	}
 	s.mu.Lock()
-	s.leaving, s.left = false, left
+	s.settling, s.settled = false, left
 	s.mu.Unlock()
 }
 
@@ -330,13 +330,13 @@ func (s *Allocator) Close() {
 	}
 }
 
-// settleAll has every company that was asked settle a session, and says whether all did.
-func (s *Allocator) settleAll(ctx context.Context, x earlier) bool {
+// settleSession has every company that was asked settle a session, and says whether all did.
+func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 	var wg sync.WaitGroup
 	var failed atomic.Bool
-	for _, c := range x.asked {
+	for _, c := range x.companies {
 		wg.Go(func() {
-			m := s.message(message.SETTLE)
+			m := s.newRequest(message.SETTLE)
 			m.Value, m.Length = x.session, 1
 			for _, r := range x.rows {
 				if r.Company == c {
@@ -352,19 +352,19 @@ func (s *Allocator) settleAll(ctx context.Context, x earlier) bool {
 	return !failed.Load()
 }
 
-// settleEarlier gives back what the processes before this one had and did not hand out, as far as their files are to be
+// recoverSessions gives back what the processes before this one had and did not hand out, as far as their files are to be
 // relied on. The directory has to know this start first: then no older copy of the files is used.
-func (s *Allocator) settleEarlier() {
-	for _, session := range runFiles(s.host.Dir(), s.session) {
+func (s *Allocator) recoverSessions() {
+	for _, session := range listRunFiles(s.host.Dir(), s.session) {
 		x, err := readRunFile(s.host.Dir(), session, bootID())
 		if err != nil {
 			s.host.Log().Warn("which blocks an earlier start of this node handed out is unknown; all that it may have handed out stay allocated", "session", session, "why", err.Error())
 			_ = removeRunFile(s.host.Dir(), session) // the leaders settle it
 			continue
 		}
-		for !s.cfg.Admitted() || !s.try(x) {
+		for !s.cfg.Admitted() || !s.trySettle(x) {
 			select {
-			case <-time.After(earlierIn):
+			case <-time.After(recoveryRetryInterval):
 			case <-s.host.Context().Done():
 				return
 			}
@@ -375,14 +375,14 @@ func (s *Allocator) settleEarlier() {
 	}
 }
 
-func (s *Allocator) try(x earlier) bool {
-	ctx, cancel := context.WithTimeout(s.host.Context(), runTime)
+func (s *Allocator) trySettle(x sessionRecord) bool {
+	ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
 	defer cancel()
-	return s.settleAll(ctx, x)
+	return s.settleSession(ctx, x)
 }
 
-// takeAside is TAKE: a client, another process, wants a block from this node.
-func (s *Allocator) takeAside(m *message.Message, reply func(*message.Message)) {
+// handleTake is TAKE: a client, another process, wants a block from this node.
+func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message)) {
 	x, ok := s.Take(m.Size)
 	if !ok {
 		reply(m.Answer(message.Busy, "node "+s.host.ID().String()+" has no block of that size set aside; nothing was done, allocate the usual way"))
@@ -393,30 +393,30 @@ func (s *Allocator) takeAside(m *message.Message, reply func(*message.Message)) 
 	reply(a)
 }
 
-// tellRuns is TELL: what was handed out is to be known, all of it or that of one block's run.
-func (s *Allocator) tellRuns(m *message.Message, reply func(*message.Message)) {
+// handleTell is TELL: what was handed out is to be known, all of it or that of one block's run.
+func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message)) {
 	select {
-	case s.tells <- struct{}{}:
+	case s.tellSlots <- struct{}{}:
 	default:
 		reply(m.Answer(message.Busy, "too many requests are waiting for this node to report its blocks; try again"))
 		return
 	}
 	started := s.host.Go(func() {
-		defer func() { <-s.tells }()
-		ctx, cancel := context.WithTimeout(s.host.Context(), tellTime)
+		defer func() { <-s.tellSlots }()
+		ctx, cancel := context.WithTimeout(s.host.Context(), tellTimeout)
 		defer cancel()
 		mark := func() { s.stock.Tell(s.now()) }
 		if m.Address != 0 {
 			mark = func() { s.stock.TellOf(m.Address) }
 		}
-		if err := s.tell(ctx, mark); err != nil {
+		if err := s.waitReported(ctx, mark); err != nil {
 			reply(m.Fail(err))
 			return
 		}
 		reply(m.Answer(message.Done, ""))
 	})
 	if !started {
-		<-s.tells
+		<-s.tellSlots
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // A holder drops its leases of a company when it hears of a new generation, and rejects a grant of the old generation
 // that arrives later.
-func TestHoldersHearOfANewGeneration(t *testing.T) {
+func TestNewGenerationDropsLeases(t *testing.T) {
 	h := New(nil, Config{Session: 1})
 	const c = message.CompanyID(1)
 	l := message.Lease{Company: c, Address: c.Base(), Size: message.PageSize, Mode: "w", Token: 7, Session: 1, LengthMS: message.MaxLease}

@@ -1,0 +1,278 @@
+package lessor
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/lease"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// mappingManager is the leaders' side of mapped allocations. It keeps the time of their members, and tells the homes what waiting requests
+// need (recall.go). Members always have a RENEW waiting here, and its answer carries the news.
+//
+//	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its expiry was proposed.
+//	LENDER2  A member expires no sooner than its lease and 1 % after this leader has last renewed it, or first seen it.
+type mappingManager struct {
+	host   service.Host
+	lessor *Lessor
+	wake   chan struct{} // has room for one
+
+	mu          sync.Mutex // guards what follows
+	companies   map[message.CompanyID]*companyMappings
+	lastVersion uint64
+}
+
+// companyMappings is what a lender knows of a company.
+type companyMappings struct {
+	term     uint64 // in which this node leads; 0 while another does
+	mappings map[message.Addr]*mappingState
+	polls    []*longPoll
+	waiting  []*recallWaiter
+}
+
+// mappingState is what it knows of a mapping.
+type mappingState struct {
+	*message.Mapping
+	members map[message.NodeID]*memberState // the present ones
+	lost    []int                           // units, as the home of this epoch says
+	version uint64                          // is another one whenever recalls is
+	recalls []message.Recall
+}
+
+type memberState struct {
+	joined         uint64
+	renewed        time.Time
+	expiryProposed time.Time // when that was last proposed
+	version        uint64    // that it knew when it said which programs it has
+	programs       []string
+}
+
+// longPoll is a RENEW that waits for news.
+type longPoll struct {
+	request  *message.Message
+	renewal  message.Renewal
+	term     uint64 // of the log's last leader
+	deadline time.Time
+	reply    func(*message.Message)
+}
+
+const (
+	longPollTimeout      = 500 * time.Millisecond
+	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100
+	mappingCheckInterval = 50 * time.Millisecond
+	maxLongPolls         = 1 << 16 // of a company
+)
+
+func newMappingManager(lessor *Lessor) *mappingManager {
+	// Turns of two leaders differ, for each counts on from its start.
+	return &mappingManager{host: lessor.host, lessor: lessor, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyMappings{}, lastVersion: uint64(lessor.cfg.Started.UnixNano())}
+}
+
+// update changes what is known of a company, and has the lender look at it.
+func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)) {
+	s.mu.Lock()
+	if s.companies[id] == nil {
+		s.companies[id] = &companyMappings{}
+	}
+	f(s.companies[id])
+	s.mu.Unlock()
+	wait.Signal(s.wake)
+}
+
+// applied hears of an entry, from the goroutine that applies the company's.
+func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
+	if id == 0 || !a.Mapped && a.Term == 0 {
+		return
+	}
+	s.update(id, func(t *companyMappings) {
+		if a.Term == 0 {
+			return
+		}
+		if t.term, t.mappings = 0, nil; a.Leader == s.host.ID() {
+			t.term = a.Term
+		}
+	})
+}
+
+func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Message)) {
+	p := &longPoll{request: m, reply: reply}
+	if err := json.Unmarshal(m.Data, &p.renewal); err != nil {
+		reply(m.Answer(message.InvalidArgument, "RENEW does not say who renews"))
+		return
+	}
+	r := s.host.Route(m, reply)
+	if r == nil {
+		return
+	}
+	q := *m
+	q.Op, q.Value, q.Data = message.MAPS, message.MapsTerm, nil
+	r.Read(&q, func(a *message.Message) {
+		if a.Status != message.Done {
+			reply(a)
+			return
+		}
+		full := false
+		s.update(r.ID, func(t *companyMappings) {
+			if p.term, full = a.Value, len(t.polls) >= maxLongPolls; !full {
+				t.polls = append(t.polls, p)
+			}
+		})
+		if full {
+			reply(m.Answer(message.Busy, fmt.Sprintf("%d members wait for news of company %s already; try again", maxLongPolls, r.ID)))
+		}
+	})
+}
+
+// run does what is due until the node ends. Without mappings it sleeps.
+func (s *mappingManager) run() {
+	for {
+		var again <-chan time.Time
+		if s.step() {
+			again = time.After(mappingCheckInterval)
+		}
+		select {
+		case <-s.host.Context().Done():
+			s.step() // answers all that wait
+			return
+		case <-s.wake:
+		case <-again:
+		}
+	}
+}
+
+// deferred is what is done when no lock is held.
+type deferred []func()
+
+func (l *deferred) reply(to func(*message.Message), a *message.Message) {
+	*l = append(*l, func() { to(a) })
+}
+
+func (s *mappingManager) step() (busy bool) {
+	s.mu.Lock()
+	ids := make([]message.CompanyID, 0, len(s.companies))
+	for id := range s.companies {
+		ids = append(ids, id)
+	}
+	s.mu.Unlock()
+	var todo deferred
+	for _, id := range ids {
+		busy = s.stepCompany(id, &todo) || busy
+	}
+	for _, f := range todo {
+		f()
+	}
+	return busy
+}
+
+// stepCompany does what is due in a company, and says whether it has to be looked at again.
+func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool {
+	s.mu.Lock()
+	t := s.companies[id]
+	polls, waiting := t.polls, t.waiting // only these are older than the state that is read next
+	t.polls, t.waiting = nil, nil
+	s.mu.Unlock()
+	var all []*message.Mapping
+	r := s.host.Replica(id)
+	leads := r != nil && r.Leads() && s.host.Context().Err() == nil
+	if leads {
+		service.View(r, func(c *company.Company) { all = c.Mappings() })
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if leads = leads && t.term != 0; leads {
+		t.sync(all, now)
+		s.expireMembers(r, t, now, todo)
+	}
+	waiting = slices.DeleteFunc(waiting, func(w *recallWaiter) bool { return s.advance(t, w, leads, now, todo) })
+	t.waiting = append(waiting, t.waiting...)
+	s.updateRecalls(t)
+	for _, p := range polls {
+		if a := t.renewResponse(p, leads, now); a != nil {
+			todo.reply(p.reply, a)
+		} else {
+			t.polls = append(t.polls, p)
+		}
+	}
+	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, (*message.Mapping).Attended)
+}
+
+// sync takes in the mappings as they are now.
+func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
+	next := make(map[message.Addr]*mappingState, len(all))
+	for _, m := range all {
+		l := t.mappings[m.Address]
+		if l == nil || l.Token != m.Token {
+			l = &mappingState{}
+		}
+		if l.Mapping == nil || l.Epoch != m.Epoch {
+			before := l.members
+			l.members, l.lost = map[message.NodeID]*memberState{}, nil
+			for _, x := range m.Members {
+				known := before[x.Node]
+				if known == nil || known.joined != x.Joined {
+					known = &memberState{joined: x.Joined, renewed: now}
+				}
+				if x.Left == 0 {
+					l.members[x.Node] = known
+				}
+			}
+		}
+		l.Mapping, next[m.Address] = m, l
+	}
+	t.mappings = next
+}
+
+// expireMembers proposes the end of members whose time is over: LENDER2.
+func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
+	for _, l := range t.mappings {
+		for node, x := range l.members {
+			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < lease.Again {
+				continue
+			}
+			x.expiryProposed = now
+			m := message.New(message.MAP)
+			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.host.ID()
+			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
+			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+		}
+	}
+}
+
+// renewResponse is that to a RENEW, nil while it waits: LENDER1.
+func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
+	l, who := t.mappings[p.request.Address], p.renewal.Member
+	switch {
+	case !leads || p.term != t.term:
+		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node does not lead company %s", p.request.Company))
+	case l == nil || l.Token != p.request.Token:
+		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s has ended", p.request.Address))
+	}
+	x := l.members[who.Node]
+	if x == nil || !x.expiryProposed.IsZero() || l.Member(who.Node).Session != who.Session {
+		return p.request.Answer(message.Fenced, fmt.Sprintf("the time of node %s in the mapping at %s is over; join again", who.Node, l.Address))
+	}
+	if p.deadline.IsZero() {
+		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs
+		if who.Node == l.Home && p.request.Length == l.Epoch {
+			l.lost = p.renewal.Lost
+		}
+	}
+	news := message.Renewed{Turn: l.version, Recalls: l.recalls}
+	if p.request.Length != l.Epoch {
+		news.Mapping = l.Mapping
+	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {
+		return nil
+	}
+	a := p.request.Answer(message.Done, "")
+	a.Data, a.Term = message.JSON(news), t.term
+	return a
+}
