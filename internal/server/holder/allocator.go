@@ -14,39 +14,37 @@ import (
 	"dmalloc/message"
 )
 
-// Allocator is this node's side of runs: it hands out what is set aside for it, and tells the companies. Package run
-// decides; here are the messages, the clock and the file.
-//
-//	Take ─▶ stock ─▶ file ─▶ the user        (RUN1, RUN2: no message)
-//	run  ─▶ stock.Due ─▶ RUN, CLAIM, SETTLE ─▶ leaders ─▶ stock
+// Allocator serves small allocations from runs: batches of blocks that a company has preallocated for this node. Package
+// run makes the decisions, and Allocator adds the messages, the clock, the lock and the run file. It implements
+// client.Runs and is safe for concurrent use.
 type Allocator struct {
 	host      service.Host
 	cfg       AllocatorConfig
 	session   uint64
-	wake      chan struct{} // has room for one
-	tellSlots chan struct{} // TELLs that wait
+	wake      chan struct{} // capacity 1
+	tellSlots chan struct{} // semaphore for pending TELL requests
 
 	handed, runs, claims atomic.Uint64
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	stock    *run.Stock
-	file     *runFile      // nil until a run is asked for
-	changed  chan struct{} // closed when something was told
-	ended    bool          // nothing is handed out any more
-	settling bool          // a task gives back what was not
-	settled  bool          // that is done
+	file     *runFile      // nil until the first run is requested
+	changed  chan struct{} // closed and replaced whenever a request to a leader finishes
+	ended    bool          // no more blocks are handed out
+	settling bool          // EndSession is returning the unused blocks
+	settled  bool          // all companies have settled the session
 }
 
 var _ client.Runs = (*Allocator)(nil)
 
 const (
-	maxTells              = 64 // beyond them Busy
+	maxTells              = 64 // further requests get Busy
 	tellTimeout           = time.Second
-	leaderTimeout         = 3 * time.Second        // for what the runner asks of a leader
-	recoveryRetryInterval = 200 * time.Millisecond // between attempts to settle what a process before had
+	leaderTimeout         = 3 * time.Second        // for a request to a leader
+	recoveryRetryInterval = 200 * time.Millisecond // between attempts to settle an earlier session
 )
 
-// AllocatorConfig is what an Allocator needs from its node besides service.Host.
+// AllocatorConfig holds what an Allocator needs from its node besides service.Host.
 type AllocatorConfig struct {
 	Session uint64    // as in Config
 	Blocks  int       // blocks per run; 0 disables preallocation
@@ -62,7 +60,7 @@ func NewAllocator(host service.Host, cfg AllocatorConfig) *Allocator {
 		stock: run.New(cfg.Blocks), changed: make(chan struct{})}
 }
 
-// Service returns the handlers and the background loop of the allocator.
+// Service returns the service for runs: the TAKE and TELL handlers, and the loop that requests and claims runs.
 func (s *Allocator) Service() service.Service {
 	return service.Service{Name: "runs", Run: s.run, Tick: s.drain, Counters: s.counters, Gauges: s.gauges,
 		Handlers: map[message.Op]service.Handler{message.TAKE: s.handleTake, message.TELL: s.handleTell}}
@@ -79,12 +77,12 @@ func (s *Allocator) wakeUp() {
 	wait.Signal(s.wake)
 }
 
-// Take hands out a block of a size, if one is at hand.
+// Take hands out a preallocated block of the given size. It returns false if none is available.
 func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	s.mu.Lock()
 	out, ok, kick := s.stock.Take(size, s.now())
 	if ok {
-		if err := s.file.recordHanded(out); err != nil { // RUN2: what cannot be kept is not handed out, and neither is more
+		if err := s.file.recordHanded(out); err != nil { // RUN2: a block that cannot be recorded is not handed out, nor is any later one
 			s.host.Log().Error("write down which blocks are handed out", "error", err)
 			s.stock.End()
 			ok = false
@@ -102,7 +100,8 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 		Blocks: []message.Block{{Address: out.Address, Size: size, Company: out.Company, Behind: out.Address}}}, true
 }
 
-// Handed says of which run a block is that the companies may not know to be handed out.
+// Handed returns the run of a block whose company may not know yet that it was handed out, and how many blocks of that run
+// were handed out.
 func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,13 +109,15 @@ func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok b
 	return s.session, number, handed, ok
 }
 
-// Tell waits until the companies know what was handed out when it was called, and until nothing is open; not for long.
+// Tell waits until the companies know of all blocks handed out before the call, and no block is open. It gives up after
+// one second.
 func (s *Allocator) Tell(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
 	return s.waitReported(ctx, func() { s.stock.Tell(s.now()) })
 }
 
+// waitReported calls mark under the lock, and waits until the companies know what it has marked.
 func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	s.mu.Lock()
 	mark()
@@ -137,7 +138,7 @@ func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	}
 }
 
-// broadcast wakes who waits for something to be told.
+// broadcast wakes all callers of waitReported, and the loop.
 func (s *Allocator) broadcast() {
 	s.mu.Lock()
 	close(s.changed)
@@ -146,7 +147,7 @@ func (s *Allocator) broadcast() {
 	s.wakeUp()
 }
 
-// run asks for what is due, until the node ends.
+// run sends the requests that are due until the node stops.
 func (s *Allocator) run() {
 	if s.cfg.Blocks == 0 {
 		return
@@ -183,21 +184,21 @@ func (s *Allocator) step() time.Duration {
 	return wait
 }
 
-// newRequest is one of this node in its session.
+// newRequest returns a request that names this node and its session.
 func (s *Allocator) newRequest(op message.Op) *message.Message {
 	m := message.New(op)
 	m.Final, m.Value = s.host.ID(), s.session
 	return m
 }
 
-// forward has a company's leader do m.
+// forward sends m to the company's leader.
 func (s *Allocator) forward(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	m.Source = s.host.ID()
 	return s.host.Heap().Forward(ctx, c, m)
 }
 
-// requestRun asks for a run. That the company is asked is kept first: a run of which no answer comes is given back by the
-// process that follows, or when this one ends.
+// requestRun asks a company for a run. It records the company first, so that a run whose response is lost is still
+// returned, by EndSession or by the next process.
 func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count)
 	if ok {
@@ -226,7 +227,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 	s.mu.Unlock()
 }
 
-// recordCompany keeps that a company is asked.
+// recordCompany notes in the run file that a company is asked for a run, and reports whether that succeeded.
 func (s *Allocator) recordCompany(c message.CompanyID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -246,7 +247,7 @@ func (s *Allocator) recordCompany(c message.CompanyID) bool {
 	return err == nil
 }
 
-// claimOrSettle asks a company to take in what was handed out of a run, or to take it back.
+// claimOrSettle tells a company how many blocks of a run were handed out (CLAIM), or returns the rest of the run (SETTLE).
 func (s *Allocator) claimOrSettle(ctx context.Context, ask run.Ask) {
 	m := s.newRequest(message.CLAIM)
 	if ask.Kind == run.Settle {
@@ -268,7 +269,8 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask run.Ask) {
 	s.mu.Unlock()
 }
 
-// DropStale forgets what was set aside here of companies that were restored from a snapshot since: they don't know it.
+// DropStale forgets the runs that a company granted before it was restored from a snapshot, because it no longer knows
+// them.
 func (s *Allocator) DropStale(d *message.Directory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -279,7 +281,7 @@ func (s *Allocator) DropStale(d *message.Directory) {
 	}
 }
 
-// drain gives everything back when this node is to leave.
+// drain ends the session once the directory says that this node is leaving the cluster.
 func (s *Allocator) drain() {
 	me := s.host.Directory().Node(s.host.ID())
 	if me == nil || !me.Leaving {
@@ -298,7 +300,8 @@ func (s *Allocator) drain() {
 	})
 }
 
-// EndSession ends the session: what was not handed out comes back. What cannot be told now the next process tells.
+// EndSession stops handing out blocks and returns the unused ones to their companies. If that fails, the node's next
+// process does it from the run file.
 func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
 	rows, idle := s.stock.End(), s.file == nil || s.settled || s.settling
@@ -309,19 +312,19 @@ func (s *Allocator) EndSession(ctx context.Context) {
 		return
 	}
 	left := false
-	if x, err := readRunFile(s.host.Dir(), s.session, bootID()); err == nil { // else the leaders settle it
+	if x, err := readRunFile(s.host.Dir(), s.session, bootID()); err == nil { // otherwise the leaders settle the session
 		x.rows = rows
 		left = s.settleSession(ctx, x)
 	}
 	if left {
-		_ = removeRunFile(s.host.Dir(), s.session) // otherwise it is settled once more, which does nothing
+		_ = removeRunFile(s.host.Dir(), s.session) // if this fails, settling again is harmless
 	}
 	s.mu.Lock()
 	s.settling, s.settled = false, left
 	s.mu.Unlock()
 }
 
-// Close lets go of the file. leave has seen to it that nothing is handed out any more.
+// Close closes the run file. Call it after EndSession, which ensures that no more blocks are handed out.
 func (s *Allocator) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -330,7 +333,7 @@ func (s *Allocator) Close() {
 	}
 }
 
-// settleSession has every company that was asked settle a session, and says whether all did.
+// settleSession sends SETTLE to every company that a session has asked for a run, and reports whether all succeeded.
 func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 	var wg sync.WaitGroup
 	var failed atomic.Bool
@@ -352,14 +355,14 @@ func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 	return !failed.Load()
 }
 
-// recoverSessions gives back what the processes before this one had and did not hand out, as far as their files are to be
-// relied on. The directory has to know this start first: then no older copy of the files is used.
+// recoverSessions returns the unused blocks of this node's earlier processes, if their run files can be trusted. It first
+// waits until the directory knows of this start, which proves that the data directory is not an old copy.
 func (s *Allocator) recoverSessions() {
 	for _, session := range listRunFiles(s.host.Dir(), s.session) {
 		x, err := readRunFile(s.host.Dir(), session, bootID())
 		if err != nil {
 			s.host.Log().Warn("which blocks an earlier start of this node handed out is unknown; all that it may have handed out stay allocated", "session", session, "why", err.Error())
-			_ = removeRunFile(s.host.Dir(), session) // the leaders settle it
+			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session
 			continue
 		}
 		for !s.cfg.Admitted() || !s.trySettle(x) {
@@ -381,7 +384,7 @@ func (s *Allocator) trySettle(x sessionRecord) bool {
 	return s.settleSession(ctx, x)
 }
 
-// handleTake is TAKE: a client, another process, wants a block from this node.
+// handleTake hands out a block to a client in another process.
 func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message)) {
 	x, ok := s.Take(m.Size)
 	if !ok {
@@ -393,7 +396,7 @@ func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message))
 	reply(a)
 }
 
-// handleTell is TELL: what was handed out is to be known, all of it or that of one block's run.
+// handleTell replies when the companies know what was handed out: of all runs, or of the run that contains m.Address.
 func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message)) {
 	select {
 	case s.tellSlots <- struct{}{}:

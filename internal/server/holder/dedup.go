@@ -7,12 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// dedupTable are the writes that came to be absorbed: a copy of one that was is answered alike, and one that went to the
-// log is not absorbed when it comes again. They are forgotten when no lease of then can last any more.
+// dedupTable deduplicates write-back requests. A retry of an absorbed write gets the same response, and a write that went
+// to the log is never absorbed later. An entry is kept until every lease from its time has ended.
 type dedupTable struct {
 	mu      sync.Mutex
 	entries map[requestID]dedupEntry
-	order   []requestID // by at
+	order   []requestID // oldest first
 }
 
 type dedupEntry struct {
@@ -24,10 +24,10 @@ type dedupEntry struct {
 type writeState uint8
 
 const (
-	writeNew      writeState = iota // it is here for the first time
-	writeLogged                     // it was here, and was not absorbed
-	writeAbsorbed                   // it was
-	dedupFull                       // nobody can know
+	writeNew      writeState = iota // not seen before
+	writeLogged                     // seen, and not absorbed
+	writeAbsorbed                   // seen and absorbed
+	dedupFull                       // the table is full, so the write cannot be recorded
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 	dedupRetention  = 2 * message.MaxLease * time.Millisecond
 )
 
-// begin notes a write, and says what is known of it.
+// begin records a write if it is new, and returns its state.
 func (d *dedupTable) begin(m *message.Message, now time.Duration) writeState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,7 +58,7 @@ func (d *dedupTable) begin(m *message.Message, now time.Duration) writeState {
 	return writeNew
 }
 
-// markAbsorbed notes that a write was absorbed.
+// markAbsorbed records that a write was absorbed.
 func (d *dedupTable) markAbsorbed(m *message.Message) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

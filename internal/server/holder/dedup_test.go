@@ -25,7 +25,7 @@ func TestDedupTable(t *testing.T) {
 	is(2, 0, writeNew)
 	d.markAbsorbed(write(2))
 	is(2, dedupRetention, writeAbsorbed)
-	is(0, 0, writeLogged) // without a number nobody could tell it from another
+	is(0, 0, writeLogged) // a write without a sequence number cannot be deduplicated
 	is(2, dedupRetention+1, writeNew)
 	for seq := uint64(10); len(d.entries) < maxDedupEntries; seq++ {
 		d.begin(write(seq), dedupRetention+1)

@@ -15,47 +15,47 @@ import (
 	"dmalloc/message"
 )
 
-// Holder is this node's side of the leases that it has: it takes them, answers from what it keeps under them, has
-// writes go through the log with their tokens or keeps them, and gives back what is asked for. Package cache decides;
-// here are the messages.
+// Holder is a node's cache of leased pages. It acquires and releases leases, serves reads from the cache, and writes
+// through to the log or, with write-back, absorbs writes. Package cache makes the decisions, and Holder sends the
+// messages. It is safe for concurrent use.
 type Holder struct {
 	host     service.Host
 	cfg      Config
 	cache    *cache.Cache
 	clock    boottime.Clock
 	session  uint64
-	slots    chan struct{} // requests under way that wait
-	wake     chan struct{} // has room for one
-	stopping atomic.Bool   // no further lease is taken
+	slots    chan struct{} // semaphore for requests in progress
+	wake     chan struct{} // capacity 1
+	stopping atomic.Bool   // no more leases are acquired
 	dedup    dedupTable
 
-	// seen is, by company, the greatest log index of which an answer told. What was done at or before it was done
-	// before what is sent now.
+	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any
+	// request that is sent now.
 	maxIndex [message.MaxCompany + 1]atomic.Uint64
 
-	generation [message.MaxCompany + 1]atomic.Uint64 // of each company, as this node has heard
+	generation [message.MaxCompany + 1]atomic.Uint64 // the latest known generation, by company
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	changed  chan struct{}
-	inflight map[requestID][]func(*message.Message) // who else waits for the answer of a request under way
-	lost     []message.Block                        // not yet told to a SYNC; bounded
+	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
+	lost     []message.Block                        // lost writes not yet reported; at most maxLostRanges
 }
 
-// requestID is the name of a request.
+// requestID identifies a client's request across retries.
 type requestID struct {
 	client message.ClientID
 	seq    uint64
 }
 
 const (
-	maxInflight    = 4096            // beyond them Busy
-	forwardTimeout = 3 * time.Second // for what a holder asks of a leader for somebody
-	flushTimeout   = 5 * time.Second // for writing one piece back
+	maxInflight    = 4096            // further requests get Busy
+	forwardTimeout = 3 * time.Second // for a request to a leader on a client's behalf
+	flushTimeout   = 5 * time.Second // for writing back one piece
 	idleInterval   = time.Minute
-	maxLostRanges  = 256 // ranges remembered as lost
+	maxLostRanges  = 256 // further losses are only logged
 )
 
-// Config is what a Holder needs from its node besides service.Host.
+// Config holds what a Holder needs from its node besides service.Host.
 type Config struct {
 	Session   uint64       // identifies this process of the node, and grows with every start
 	Budget    uint64       // size of the cache in bytes; 0 means message.DefaultCache
@@ -77,7 +77,8 @@ func New(host service.Host, cfg Config) *Holder {
 		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
 }
 
-// Read is how this node's own clients read what it keeps, without a message. It is client.Local.
+// Read copies cached bytes into p, and reports whether a valid lease covers them. It implements client.Local, so the
+// node's own clients read without sending a message.
 func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 	return h.cache.Read(a, txn, p, h.clock.Now)
 }
@@ -88,7 +89,7 @@ func (h *Holder) wakeUp() {
 	wait.Signal(h.wake)
 }
 
-// broadcast wakes who waits for something to be written back or to end.
+// broadcast wakes all callers of waitUntil.
 func (h *Holder) broadcast() {
 	h.mu.Lock()
 	close(h.changed)
@@ -96,7 +97,8 @@ func (h *Holder) broadcast() {
 	h.mu.Unlock()
 }
 
-// waitUntil waits until ready says so. It is asked again whenever something was written back or has ended.
+// waitUntil waits until ready returns true, and returns false if ctx ends first. It checks again after every write-back
+// and every end of a lease or write.
 func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
 	for {
 		h.mu.Lock()
@@ -113,15 +115,15 @@ func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
 	}
 }
 
-// runRequest runs f for a request in a goroutine of its own, if there is a slot. Copies of a request that come meanwhile
-// get its answer, too: what a holder does for a request it does once at a time.
+// runRequest runs f for a request in a new goroutine, or replies Busy if there is no slot. Duplicates that arrive
+// meanwhile share the response, so a request never runs twice at the same time.
 func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
 	key := requestID{m.Client, m.Seq}
 	single := m.Seq != 0
 	if single {
 		h.mu.Lock()
 		if others, ok := h.inflight[key]; ok {
-			if len(others) < 16 { // a copy that is not answered is asked again
+			if len(others) < 16 { // the client retries a duplicate that gets no response
 				h.inflight[key] = append(others, reply)
 			}
 			h.mu.Unlock()
@@ -162,7 +164,7 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 	}
 }
 
-// forward has the leader do m. Without an answer, whether it was done is not known.
+// forward sends m to the company's leader. After an error the outcome is unknown.
 func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	m.Source, m.Target = h.host.ID(), message.NoNode
 	a, err := h.host.Heap().Forward(ctx, company, m)
@@ -182,7 +184,7 @@ func (h *Holder) observeIndex(company message.CompanyID, index uint64) {
 	}
 }
 
-// acquire is LEASE as a user's client asks it: this node is to hold the lease.
+// acquire handles a client's LEASE, which asks this node to become the holder.
 func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 	switch {
 	case m.Length == 0 || m.Length > message.MaxLease:
@@ -198,8 +200,8 @@ func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message { return h.flushAndAcquire(ctx, m) })
 }
 
-// flushAndAcquire asks the leader for a lease, when all is written back that was absorbed under those whose place it may take:
-// the leader ends those with the grant, and their tokens fence what comes later.
+// flushAndAcquire requests a lease after writing back the dirty pages of the leases that it may replace. The grant ends
+// those leases, and would fence a later write-back under their tokens (LEASE18).
 func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
 	question, known := h.cache.Ask(m.Address, m.Size), true
 	defer func() {
@@ -225,7 +227,7 @@ func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *messa
 	return a
 }
 
-// requestLease has the leader grant what a client asks for. An error says that it may have.
+// requestLease asks the leader for the lease that m describes. After an error the lease may have been granted.
 func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message.Message, error) {
 	q := message.New(message.LEASE)
 	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
@@ -251,7 +253,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	h.recordLost(lost)
 	h.wakeUp()
 	h.broadcast()
-	if ok && h.stopping.Load() { // Close has looked at the leases already
+	if ok && h.stopping.Load() { // ReleaseAll has already listed the leases
 		h.cache.Abandon(l)
 		ok = false
 	}
@@ -266,14 +268,15 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	return out, nil
 }
 
-// sendRelease tells the leader that a lease is not used any more. Where that fails it expires.
+// sendRelease tells the leader that a lease is no longer used. If that fails, the lease expires.
 func (h *Holder) sendRelease(ctx context.Context, l message.Lease) (*message.Message, error) {
 	q := message.New(message.RELEASE)
 	q.Token, q.Final, q.Address, q.Size = l.Token, h.host.ID(), l.Address, l.Size
 	return h.forward(ctx, l.Company, q)
 }
 
-// unknownOutcome answers for what got no answer in time: it may have been done, or may be still.
+// unknownOutcome returns the response for a forwarded request that failed without a reply. The request may have run, or
+// may still run.
 func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message {
 	a := m.Fail(err)
 	if a.Status == message.Timeout || a.Status == message.Canceled || a.Status == message.Unavailable {
@@ -282,14 +285,14 @@ func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message 
 	return a
 }
 
-// relayResponse is the answer of somebody else to what was asked here.
+// relayResponse returns a copy of the leader's response a, addressed to the sender of m.
 func relayResponse(m, a *message.Message) *message.Message {
 	out := *a
 	out.Client, out.Seq, out.Source, out.Target, out.Company = m.Client, m.Seq, m.Target, m.Source, m.Company
 	return &out
 }
 
-// release is RELEASE as a user's client asks it.
+// release handles a client's RELEASE. It writes back dirty pages, releases the lease, and reports lost writes.
 func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	l, ok := h.cache.At(m.Address, h.clock.Now())
 	if !ok {
@@ -316,7 +319,7 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// handleRevoke is REVOKE: a leader wants a lease back. Done says that it is not used any more, and never will be (LEASE15).
+// handleRevoke gives a lease back to the leader. Done promises that the lease will never be used again (LEASE15).
 func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) {
 	if m.Value > h.session || m.Final != h.host.ID() {
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
@@ -338,7 +341,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 	})
 }
 
-// flushLease writes back what is dirty under a lease that is not used any more.
+// flushLease writes back the dirty pieces of a lease that is no longer used. What is still dirty when ctx ends is lost.
 func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.Piece) {
 	h.flush(ctx, pieces)
 	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
@@ -347,7 +350,7 @@ func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache
 	h.broadcast()
 }
 
-// run expires leases and writes back what is dirty before they end, until the node ends.
+// run expires leases, and writes back dirty pages before their lease ends, until the node stops.
 func (h *Holder) run() {
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
@@ -369,7 +372,7 @@ func (h *Holder) run() {
 			wait = min(wait, max(next-boottime.Exact(), time.Millisecond))
 		}
 		if len(pieces) > 0 {
-			wait = min(wait, 100*time.Millisecond) // what was busy is looked at again
+			wait = min(wait, 100*time.Millisecond) // check again for pages that were busy
 		}
 		timer.Reset(wait)
 		select {
@@ -381,7 +384,8 @@ func (h *Holder) run() {
 	}
 }
 
-// ReleaseAll writes everything back and gives all leases back, as far as that can be done in the time.
+// ReleaseAll stops acquiring leases, writes back all dirty pages and releases all leases, as far as ctx allows. The node
+// must call it before it cancels its own context, while it can still reach the leaders.
 func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.stopping.Store(true)
 	all := h.cache.Held(h.clock.Now())
@@ -400,7 +404,7 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 		wg.Go(func() {
 			q := message.New(message.RELEASE)
 			q.Final, q.Value = h.host.ID(), h.session
-			_, _ = h.forward(ctx, id, q) // without it they expire
+			_, _ = h.forward(ctx, id, q) // on failure the leases expire
 		})
 	}
 	wg.Wait()

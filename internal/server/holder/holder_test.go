@@ -22,8 +22,7 @@ func call(n *node.Node, m *message.Message) *message.Message {
 	return <-got
 }
 
-// A node that asks for a lease again while it writes under the old one loses nothing of what it has absorbed: what is
-// on its way to the log under the old token would be fenced by its own new lease.
+// Renewing a lease while writing under it loses no absorbed write, although the new lease fences the old token.
 func TestRenewalLosesNoWrites(t *testing.T) {
 	t.Parallel()
 	n := testcluster.New(t, 1, writeBack).Any()
@@ -39,7 +38,7 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 	}
 	stop := make(chan struct{})
 	var others sync.WaitGroup
-	others.Go(func() { // sends what is absorbed beside it to the log, before each addition
+	others.Go(func() { // each addition first writes back the dirty bytes of its page
 		for {
 			select {
 			case <-stop:
@@ -78,7 +77,7 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 	if lost := n.Status().Cache.Lost; lost != 0 {
 		t.Errorf("%d bytes that were absorbed are lost", lost)
 	}
-	// Where a renewal's answer came too late to be used the lease is over already, and everything was written back before.
+	// If a renewal's response came too late, the lease has already ended, and everything was written back before.
 	if _, err := n.Heap().Release(ctx, x.Address); err != nil && message.CodeOf(err) != message.Fenced {
 		t.Fatal(err)
 	}
@@ -91,7 +90,7 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 	}
 }
 
-// A write that was under way while the holder began anew is not absorbed: nobody here knows whether it was before.
+// A write that was in flight while the holder restarted is not absorbed, because the old session may have absorbed it.
 func TestWriteOfAnotherSession(t *testing.T) {
 	t.Parallel()
 	n := testcluster.New(t, 1, writeBack).Any()
@@ -120,7 +119,7 @@ func TestWriteOfAnotherSession(t *testing.T) {
 	}
 }
 
-// Who gives a lease back hears what of its writes is lost: the leader has ended it before they were written back.
+// RELEASE reports the writes that were lost because the leader ended the lease before they were written back.
 func TestReleaseReportsLostWrites(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Smoke(t, 1, writeBack).Any()
@@ -150,8 +149,7 @@ func TestReleaseReportsLostWrites(t *testing.T) {
 	}
 }
 
-// A holder has heard of indexes of the log of before. What it writes under a lease of the company that has begun anew
-// it reads, from its copy, too.
+// After a recovery, a holder reads its own writes from the cache, although it has seen log indexes of the old generation.
 func TestLeaseAfterRecovery(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 5)
@@ -169,7 +167,7 @@ func TestLeaseAfterRecovery(t *testing.T) {
 	if _, err := holder.Lease(ctx, a, "w", 30*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	for range 50 { // entries, of which this node hears as the holder of a lease
+	for range 50 { // raises the highest index that the holder has seen
 		if _, err := holder.WriteAt(ctx, []byte("before"), a); err != nil {
 			t.Fatal(err)
 		}
@@ -191,7 +189,7 @@ func TestLeaseAfterRecovery(t *testing.T) {
 		t.Errorf("token %d after %v: those that were lost may be given again", l.Token, before)
 	}
 	p := make([]byte, 5)
-	if err := holder.ReadAt(ctx, p, a); err != nil { // now there is a copy
+	if err := holder.ReadAt(ctx, p, a); err != nil { // fills the cache
 		t.Fatal(err)
 	}
 	if _, err := holder.WriteAt(ctx, []byte("after"), a); err != nil {

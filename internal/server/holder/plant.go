@@ -2,12 +2,12 @@
 
 package holder
 
-// plantedDrops is a planted bug of holders, to show that a drill finds it: a lease that is called back is given back
-// without what was absorbed under it, and nothing is said.
+// plantedDrops enables a planted bug that a drill must find: a revoked lease is released without writing back its dirty
+// pages, and the loss is not reported.
 var plantedDrops bool
 
-// Plant makes every holder of this process wrong in the named way, and says whether the name is known. It is called
-// before anything runs.
+// Plant enables the named bug in every holder of this process, and reports whether it knows the name. Call it before any
+// node starts.
 func Plant(name string) bool {
 	if name != "revoke-drops" {
 		return false
@@ -16,5 +16,5 @@ func Plant(name string) bool {
 	return true
 }
 
-// Plants are the names that Plant knows.
+// Plants returns the names that Plant knows.
 func Plants() []string { return []string{"revoke-drops"} }

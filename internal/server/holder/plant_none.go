@@ -2,6 +2,5 @@
 
 package holder
 
-// A bug that a drill must find stands behind the build tag planted (plant.go). Here it is a constant, and what asks for
-// it is not even compiled.
+// plantedDrops is constant without the build tag planted (see plant.go), so the compiler removes the bug.
 const plantedDrops = false

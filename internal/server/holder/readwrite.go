@@ -11,16 +11,17 @@ import (
 	"dmalloc/message"
 )
 
-// handleRead answers from the copy, and brings the pages first where a lease allows to keep them.
+// handleRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
+// the usual path through Host.Submit.
 func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
 		return
 	}
-	// A read without the flag was sent here because this node leads the company, not because it holds the lease. Such a read must
-	// not see bytes that may yet be lost. So hidden is asked after the copy was made: what the copy shows is then in the log. If
-	// it is not, the read goes to the leader, which calls the lease back first.
+	// A read without the flag was sent here because this node leads the company, not because it holds the lease. It must
+	// not see dirty bytes, which may still be lost (LEASE6). So hidden is checked after copying: if nothing is dirty then,
+	// the copied bytes are in the log. Otherwise the read goes to the leader, which revokes the lease first.
 	own := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
 	hidden := func() bool { return !own && h.cache.Unwritten(m.Address, m.Size) > 0 }
@@ -48,7 +49,7 @@ func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// readCached is the answer to a READ from the copy, nil where it cannot be given.
+// readCached returns the response to a READ from the cache, or nil on a miss.
 func (h *Holder) readCached(m *message.Message) *message.Message {
 	data := make([]byte, m.Size)
 	if !h.cache.Read(m.Address, txnOf(m), data, h.clock.Now) {
@@ -66,7 +67,7 @@ func txnOf(m *message.Message) message.Txn {
 	return message.Txn{}
 }
 
-// fill brings pages under their lease's token.
+// fill fetches pages into the cache, using their lease's token.
 func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fill) message.Code {
 	q := message.New(message.READ)
 	q.Address, q.Size, q.Token = f.Address, f.Size, f.Token
@@ -89,7 +90,7 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 	return message.Done
 }
 
-// readThrough asks the leader for what the copy cannot answer, as the holder of a lease.
+// readThrough reads from the leader, under the lease's token, what the cache cannot serve.
 func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
 	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
 		return m.Answer(message.Unavailable, "this node cannot read the page now; ask the leader")
@@ -103,8 +104,8 @@ func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint
 	return relayResponse(m, a)
 }
 
-// readUncached hands on what the copy cannot do. While a lease is held that will not be so for long: the client goes to the
-// leader this time, and comes back.
+// readUncached handles a READ that cannot be cached. If this node holds the lease but does not lead the company, it
+// replies Unavailable and does not redirect, so the client asks the leader once and then returns to the holder.
 func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) {
 	r := h.host.Replica(m.Company)
 	if _, held := h.cache.At(m.Address, h.clock.Now()); held && (r == nil || !r.Leads()) {
@@ -114,18 +115,18 @@ func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) 
 	h.host.Submit(m, reply)
 }
 
-// handleWrite does WRITE, CAS and ADD under an exclusive lease: in the copy only where that may absorb it, otherwise
-// through the log and then in the copy.
+// handleWrite serves WRITE, CAS and ADD under an exclusive lease. It absorbs the write in the cache if write-back allows
+// that, and otherwise writes through. Other writes take the usual path through Host.Submit.
 func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 	size := uint64(8)
 	if m.Op == message.WRITE {
 		size = uint64(len(m.Data))
 	}
-	fresh := false // it may be absorbed
+	fresh := false // only the first copy of a write may be absorbed
 	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
 		if m.Value != h.session {
-			// It was under way while this node ended and began anew. The older session may have absorbed it, and written
-			// it back; what it knew of numbers died with it.
+			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
+			// and its deduplication table is gone.
 			reply(m.Answer(message.Fenced, "the node has started again since it may have taken this write; nothing was done now"))
 			return
 		}
@@ -165,8 +166,8 @@ func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// withSession has refusals name the session, which knows the write by its number from now on: what it does not absorb now
-// it never will, so that its client may go elsewhere.
+// withSession wraps reply so that refusals carry the session. That tells the client that this session has recorded the
+// write and will never absorb it, so it is safe to send it elsewhere.
 func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message) {
 	return func(a *message.Message) {
 		if a.Status != message.Done {
@@ -176,7 +177,7 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 	}
 }
 
-// absorb keeps a write in the copy. Nil means that it has to go through the log.
+// absorb applies a write to the cache only. It returns nil if the write must go through the log.
 func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
 	what := h.cache.Absorb(m.Address, txnOf(m), m.Data, boottime.Exact)
 	if what == cache.NotAbsorbed {
@@ -207,8 +208,8 @@ func absorbedResponse(m *message.Message) *message.Message {
 	return a
 }
 
-// writeThrough has a write done by the log under the lease's token. Fenced means that nothing was done: where that was
-// because a newer lease of this node has taken the place of the older one, it is done under the newer one.
+// writeThrough sends a write to the log under the lease's token. A fenced write had no effect, so if a newer lease of this
+// node has replaced the old one, writeThrough retries under the new token.
 func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
 	for {
 		a, token := h.writeThroughOnce(ctx, m, size, since)
@@ -221,7 +222,7 @@ func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint
 	}
 }
 
-// writeThroughOnce is one attempt of through, under the lease of that token, and changes the copy then.
+// writeThroughOnce makes one attempt, updates the cache, and returns the response and the token that it used.
 func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
 	var w *cache.Write
 	var pieces []cache.Piece
@@ -241,10 +242,10 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 		end(cache.Refused, nil)
 		return m.Answer(message.Unavailable, "the node could not write back earlier writes; nothing was done, ask the leader"), 0
 	}
-	before := h.maxIndex[m.Company].Load() // after Begin: see below
+	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
 	q := *m
 	q.Token, q.Path = w.Token, nil
-	asked, stop := stall.For(ctx, func() bool { return !h.cfg.Stall.Stood(since) }) // it may be late, and is the client's to send again
+	asked, stop := stall.For(ctx, func() bool { return !h.cfg.Stall.Stood(since) }) // after a stall only the client may resend it
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {
@@ -253,11 +254,12 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 		return h.unknownOutcome(m, err), 0
 	case a.Status == message.Fenced:
 		end(cache.Fenced, nil)
-	case a.Status == message.TooOld: // an earlier attempt may have done it, and its client may have heard so from the leader
+	case a.Status == message.TooOld: // an earlier attempt may have succeeded, and the leader may have told the client so
 		end(cache.Unknown, nil)
 	case a.Status != message.Done, a.Index <= before:
-		// The second is an answer that was kept: the write was done before this one was begun, and what the copy holds
-		// may be newer. Whoever begins a write while another is under way spoils the page in package cache.
+		// An old index marks a stored response to a retry: the write was applied before this attempt began, so the cache
+		// may hold newer bytes. Concurrent writes need no check here, because package cache invalidates a page on which
+		// they overlap.
 		end(cache.Refused, nil)
 	default:
 		end(cache.Written, writtenBytes(m, a))
@@ -265,7 +267,7 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	return relayResponse(m, a), w.Token
 }
 
-// writtenBytes is what an operation that was done has left at its address.
+// writtenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address.
 func writtenBytes(m, a *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
@@ -278,7 +280,7 @@ func writtenBytes(m, a *message.Message) []byte {
 	return binary.LittleEndian.AppendUint64(nil, a.Value)
 }
 
-// flush writes pieces back, several at once. It says whether all were, and what was lost.
+// flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.
 func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, lost []cache.Range) {
 	all = true
 	var mu sync.Mutex
@@ -305,7 +307,7 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, los
 func (h *Holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
 	q := message.New(message.WRITE)
 	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
-	q.Length = uint64(message.AcksMajority) // it was acknowledged when it was absorbed, and a lease must be able to end while an owner is down
+	q.Length = uint64(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
 	if !p.Txn.IsZero() {
 		q.Flags |= message.PartOf
 		q.Txn = p.Txn
@@ -317,10 +319,10 @@ func (h *Holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
 	case a.Status == message.Done:
 		return cache.Written
 	}
-	return cache.Fenced // whatever it is, asking again will not make it better
+	return cache.Fenced // no refusal is worth a retry
 }
 
-// recordLost remembers what was lost for the next SYNC or RELEASE, and says it in the log.
+// recordLost logs lost writes, and remembers them for the next SYNC or RELEASE.
 func (h *Holder) recordLost(lost []cache.Range) {
 	if len(lost) == 0 {
 		return
@@ -335,7 +337,7 @@ func (h *Holder) recordLost(lost []cache.Range) {
 	}
 }
 
-// handleSync writes back what is dirty of a range, or everything.
+// handleSync writes back the dirty bytes of a range, or all of them if the size is 0.
 func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, flushTimeout, func(ctx context.Context) *message.Message {
 		before := h.dirtyBytes(m)
@@ -361,7 +363,7 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// dirtyBytes is how many bytes of what a SYNC names are not written back.
+// dirtyBytes returns how many bytes in the range of a SYNC are not written back.
 func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 	if m.Size == 0 {
 		return h.cache.Stats().Dirty
@@ -369,10 +371,10 @@ func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 	return h.cache.Unwritten(m.Address, m.Size)
 }
 
-// lostText is why an answer names lost bytes.
+// lostText is the text of a response that reports lost writes.
 const lostText = "a lease ended before its writes were written back"
 
-// takeLost takes out of what was lost that which lies in a range; all of it where size is 0.
+// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0.
 func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -17,14 +17,14 @@ import (
 	"dmalloc/message"
 )
 
-// runFile keeps what a process has handed out of its runs for the process that follows. Its writes go to the system's
-// memory only: they outlive the process, and not a loss of power, which the machine's boot id tells.
+// runFile records how many blocks of each run a process has handed out, for the node's next process. It is never synced,
+// so it survives a crash of the process but not a power failure, which a changed boot ID reveals.
 //
-//	0    "DMRUNS1\n", session, boot id (40 bytes, with zeros), CRC-32C of all that in 8 bytes
-//	64   a byte for each company that was asked for a run, by id
-//	256  a slot for each run: number, company, blocks handed out, CRC-32C of session and all that; zeros for none
+//	0    "DMRUNS1\n", session, boot ID (40 bytes, zero-padded), CRC-32C of these in 8 bytes
+//	64   one byte per company, by ID: 1 if it was asked for a run
+//	256  one slot per run: number, company, blocks handed out, CRC-32C of these and the session; zeros if unused
 //
-// It has its full length from the beginning, so a disk that is full does not matter.
+// The file is created at its full size, so a full disk cannot fail a later write.
 type runFile struct {
 	f       *os.File
 	session uint64
@@ -43,7 +43,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// bootID names this run of the machine's system; empty where it is not told.
+// bootID returns the kernel's boot ID, or "" if it is not available.
 func bootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -56,7 +56,7 @@ func runFilePath(dir string, session uint64) string {
 	return filepath.Join(dir, runFilePrefix+strconv.FormatUint(session, 16))
 }
 
-// createRunFile makes the file of a session.
+// createRunFile creates the file of a session.
 func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	b := make([]byte, runFileBytes)
 	copy(b, runMagic)
@@ -74,13 +74,13 @@ func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	return &runFile{f, session}, nil
 }
 
-// recordCompany keeps that a company is asked for a run.
+// recordCompany notes that a company is asked for a run.
 func (x *runFile) recordCompany(id message.CompanyID) error {
 	_, err := x.f.WriteAt([]byte{1}, companiesOffset+int64(id))
 	return err
 }
 
-// recordHanded keeps how much of a run is handed out.
+// recordHanded notes how many blocks of a run are handed out.
 func (x *runFile) recordHanded(o run.Out) error {
 	var b [slotBytes]byte
 	encodeSlot(b[:], x.session, run.Row{Company: o.Company, Number: o.Number, Handed: o.Handed})
@@ -92,14 +92,14 @@ func encodeSlot(b []byte, session uint64, r run.Row) {
 	binary.LittleEndian.PutUint64(b, r.Number)
 	binary.LittleEndian.PutUint32(b[8:], uint32(r.Company))
 	binary.LittleEndian.PutUint32(b[12:], uint32(r.Handed))
-	binary.LittleEndian.PutUint64(b[16:], session) // for the sum alone
+	binary.LittleEndian.PutUint64(b[16:], session) // only for the checksum
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli))
 	clear(b[16:24])
 }
 
 func (x *runFile) close() { _ = x.f.Close() }
 
-// sessionRecord is what a process before this one has kept.
+// sessionRecord is the decoded content of a run file.
 type sessionRecord struct {
 	session   uint64
 	companies []message.CompanyID
@@ -108,7 +108,7 @@ type sessionRecord struct {
 
 var errCorruptRunFile = errors.New("the file is damaged")
 
-// decodeRunFile reads a file of a session. An error says that nothing of it can be relied on.
+// decodeRunFile decodes a run file. After an error, no part of the result can be trusted.
 func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 	if len(b) != runFileBytes || string(b[:8]) != runMagic || binary.LittleEndian.Uint64(b[headerCRCOffset:]) != uint64(crc32.Checksum(b[:headerCRCOffset], castagnoli)) {
 		return x, errCorruptRunFile
@@ -148,7 +148,7 @@ func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 	return x, nil
 }
 
-// listRunFiles lists the sessions before one of which there is a file, the oldest first.
+// listRunFiles returns the sessions older than before that have a file, oldest first.
 func listRunFiles(dir string, before uint64) (sessions []uint64) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -177,7 +177,7 @@ func readRunFile(dir string, session uint64, boot string) (sessionRecord, error)
 	return x, err
 }
 
-// removeRunFile removes it; where that fails it is settled once more, which does nothing.
+// removeRunFile removes the file of a session. If that fails, the session is settled again later, which is harmless.
 func removeRunFile(dir string, session uint64) error {
 	err := os.Remove(runFilePath(dir, session))
 	if errors.Is(err, fs.ErrNotExist) {

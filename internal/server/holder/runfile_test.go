@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// What a file says is what was written, or it says nothing.
+// A run file decodes to exactly what was written, or fails to decode.
 func TestRunFile(t *testing.T) {
 	dir := t.TempDir()
 	x, err := createRunFile(dir, 7, "boot")
@@ -47,7 +47,7 @@ func TestRunFile(t *testing.T) {
 	if s := listRunFiles(dir, 8); !slices.Equal(s, []uint64{7}) || len(listRunFiles(dir, 7)) != 0 {
 		t.Fatal(s)
 	}
-	for range 2 { // what is gone already is removed
+	for range 2 { // removing a missing file succeeds
 		if err := removeRunFile(dir, 7); err != nil {
 			t.Fatal(err)
 		}

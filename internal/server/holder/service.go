@@ -8,7 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Service returns the handlers and the background loop of the holder.
+// Service returns the service for leased pages: the handlers of reads, writes and lease operations, and the write-back
+// loop.
 func (h *Holder) Service() service.Service {
 	return service.Service{Name: "holder", Run: h.run, Counters: h.counters, Gauges: h.gauges, Handlers: map[message.Op]service.Handler{
 		message.READ:    h.handleRead,
@@ -22,8 +23,8 @@ func (h *Holder) Service() service.Service {
 	}}
 }
 
-// The messages of leases come in two forms: a client's to the node that is to be the holder, and a holder's to the
-// leader. Only the second names a lease, or the session of its holder.
+// LEASE and RELEASE each have two forms: from a client to the holder, and from the holder to the leader. Only the second
+// carries a token or the holder's session.
 
 func (h *Holder) handleLease(m *message.Message, reply func(*message.Message)) {
 	if m.Value == 0 {
@@ -41,7 +42,7 @@ func (h *Holder) handleRelease(m *message.Message, reply func(*message.Message))
 	h.host.Submit(m, reply)
 }
 
-// counters count what was done with leases, as their holder and as leader.
+// counters returns the cache's counters.
 func (h *Holder) counters() []message.Counter {
 	s := h.cache.Stats()
 	return []message.Counter{
@@ -52,7 +53,7 @@ func (h *Holder) counters() []message.Counter {
 	}
 }
 
-// gauges are what is kept under leases now.
+// gauges returns the cache's current size and number of leases.
 func (h *Holder) gauges() []message.Counter {
 	s := h.cache.Stats()
 	return []message.Counter{
@@ -64,15 +65,16 @@ func (h *Holder) gauges() []message.Counter {
 	}
 }
 
+// Status returns the state of the cache, for STATUS.
 func (h *Holder) Status() message.CacheStatus {
 	s := h.cache.Stats()
 	return message.CacheStatus{Bytes: s.Bytes, Budget: s.Budget, Pages: s.Pages, Dirty: s.Dirty, Leases: s.Leases, Lost: s.Lost}
 }
 
-// Held is how many bytes of copies the node keeps.
+// Held returns the size of the cached pages in bytes.
 func (h *Holder) Held() uint64 { return h.cache.Stats().Bytes }
 
-// SetBudget bounds what the node keeps. Dirty bytes that have to go are written back in a task.
+// SetBudget limits the size of the cache. Dirty pages that must be evicted are written back in the background.
 func (h *Holder) SetBudget(bytes uint64) {
 	pieces := h.cache.SetBudget(bytes)
 	if len(pieces) == 0 {
@@ -85,7 +87,9 @@ func (h *Holder) SetBudget(bytes uint64) {
 	})
 }
 
-// DropStale gives up what this node has leased of companies that have begun anew.
+// DropStale drops the leases of companies that have started a new generation, after a recovery or restore. The new
+// generation may not know those leases, so it could not revoke them. The node must call DropStale before it tells anyone
+// that it has seen d.
 func (h *Holder) DropStale(d *message.Directory) {
 	for i := range d.Companies {
 		c := &d.Companies[i]

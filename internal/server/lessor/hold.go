@@ -10,21 +10,21 @@ import (
 	"dmalloc/message"
 )
 
-// What would change a company that is held for a snapshot waits here, with its leader, until the hold ends: HOLD1. Those who read
-// notice nothing.
+// A hold is a write barrier: while a snapshot or restore holds a company, the company refuses changes (HOLD1). The leader
+// keeps those requests until the hold ends. Reads are not affected.
 
 const (
-	holdWaitTimeout   = 2 * time.Second // for which a request waits here; its client asks again
+	holdWaitTimeout   = 2 * time.Second // how long a request waits for a hold; then its client retries
 	holdProbeInterval = 250 * time.Millisecond
-	maxBlocked        = 1 << 14 // requests of a company that wait
+	maxBlocked        = 1 << 14 // per company
 )
 
-// blockedByHold says whether an answer is that the company is held.
+// blockedByHold reports whether a is the refusal of m by a held company.
 func blockedByHold(m, a *message.Message) bool {
 	return a.Status == message.Busy && a.Token != 0 && m.Op.Logged() && m.Op != message.SNAP
 }
 
-// waitForHold lets a request wait until its company may change again.
+// waitForHold makes a request wait until its company accepts changes again.
 func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
 	w.refusal, w.deadline = a, s.now()+holdWaitTimeout
 	s.mu.Lock()
@@ -35,7 +35,7 @@ func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
 	}
 	s.mu.Unlock()
 	switch {
-	case !held: // the hold has ended since the answer
+	case !held: // the hold ended after the refusal
 		s.retryAfterHold(w)
 	case full:
 		w.reply(a)
@@ -44,7 +44,7 @@ func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
 	}
 }
 
-// retryAfterHold proposes again what has waited for a hold to end.
+// retryAfterHold submits a request again that has waited for a hold.
 func (s *Lessor) retryAfterHold(w *waiter) {
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
 		w.reply(late)
@@ -53,7 +53,7 @@ func (s *Lessor) retryAfterHold(w *waiter) {
 	s.Do(w.replica, w.request, w.reply)
 }
 
-// refreshHold takes in whether a company is held.
+// refreshHold reads from the local replica whether a company is held.
 func (s *Lessor) refreshHold(id message.CompanyID) {
 	held := false
 	if r := s.host.Replica(id); r != nil {
@@ -68,16 +68,17 @@ func (s *Lessor) refreshHold(id message.CompanyID) {
 	s.wakeUp()
 }
 
-// A hold without an end is of a restore, and ends when the companies begin anew. Where they don't, because who restored is gone, it
-// is given up by the companies' leaders. They first have the directory see to it that this restore will not be done: what is
-// written afterwards would be lost with it.
+// A restore's hold has no deadline: it ends when the companies start a new generation. If the client that restores
+// disappears, the leaders end the hold. They first abort the restore in the directory, because a restore that completed
+// later would discard the writes accepted in between.
 
 const (
 	abandonedAfter = 30 * time.Second
 	abortTimeout   = 5 * time.Second
 )
 
-// EndAbandonedHold ends the hold of a company that is led here if it has lasted for too long.
+// EndAbandonedHold aborts a restore that has held r's company for 30 seconds. The node calls it periodically, from one
+// goroutine, for each replica that it leads. It does not block.
 func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 	token, left := uint64(0), uint64(0)
 	if r.ID != 0 {
@@ -95,7 +96,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 	if time.Since(h.since) < abandonedAfter {
 		return
 	}
-	s.holds[r.ID] = restoreHold{token, time.Now()} // and again after as long, if this fails
+	s.holds[r.ID] = restoreHold{token, time.Now()} // if the abort fails, try again after the same time
 	s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), abortTimeout)
 		defer cancel()
@@ -105,14 +106,15 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 	})
 }
 
-// restoreHold is a hold without an end, and since when this node knows it.
+// restoreHold records when this node first saw a hold without a deadline.
 type restoreHold struct {
 	token uint64
 	since time.Time
 }
 
-// takeUnblocked takes out who need not wait any more, and says when to look again. A hold that has outlived its time ends with the next
-// entry, so one request goes on to see to that. s.mu is held.
+// takeUnblocked removes the blocked requests to retry and those to refuse, and returns the time until the next check. An
+// expired hold ends only with the next log entry, so one request is retried periodically as a probe. The caller holds
+// Lessor.mu.
 func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, refused []*waiter, wait time.Duration) {
 	wait = idleInterval
 	if len(t.blocked) == 0 {

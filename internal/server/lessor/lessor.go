@@ -16,63 +16,59 @@ import (
 	"dmalloc/message"
 )
 
-// Lessor is the leaders' side of leases: for each company with an owner here it keeps the watch over their time,
-// has holders give back what others ask for, and expires what is over. What meets a lease waits here for a moment,
-// first come first served, and is then proposed again.
-//
-//	Do ──Leased──▶ park ──REVOKE──▶ holder ──its answer──▶ EXPIRE ──applied──▶ Do again
-//	                 └──patience over──▶ Leased, with who holds it and for how long
+// Lessor enforces leases for the companies that this node leads. It times them, revokes those that block a request, and
+// expires those that have run out. It is safe for concurrent use, except for EndAbandonedHold.
 type Lessor struct {
 	host     service.Host
 	cfg      Config
 	mappings *mappingManager
-	wake     chan struct{} // has room for one
+	wake     chan struct{} // capacity 1
 
 	granted, revoked, expired atomic.Uint64
 
-	mu          sync.Mutex // guards what follows
+	mu          sync.Mutex // guards companies and revocations
 	companies   map[message.CompanyID]*companyLeases
 	revocations []revocation
 
-	holds map[message.CompanyID]restoreHold // of companies that are led here. Only EndAbandonedHold uses it
+	holds map[message.CompanyID]restoreHold // only EndAbandonedHold uses it, so it needs no lock
 }
 
-// companyLeases is what a lessor knows of one company.
+// companyLeases is the lessor's state for one company.
 type companyLeases struct {
 	watch     *lease.Watch
-	term      uint64 // in which this node came to lead, 0 while another does
+	term      uint64 // the term in which this node leads; 0 on a follower
 	queue     lease.Queue
 	waiting   []*waiter
-	held      bool          // for a snapshot: nothing may change
-	blocked   []*waiter     // what waits for the end of that
-	lastProbe time.Duration // when one of them was sent on last, to see whether it has ended
+	held      bool          // a snapshot or restore holds the company, so nothing may change
+	blocked   []*waiter     // requests that wait for the hold to end
+	lastProbe time.Duration // when a blocked request was last retried to see whether the hold has ended
 }
 
-// waiter is a request that meets leases.
+// waiter is a request that a lease, a mapping or a hold has blocked.
 type waiter struct {
 	replica  *owner.Replica
 	request  *message.Message
 	reply    func(*message.Message)
-	refusal  *message.Message // the last one, that it is leased
-	leases   []message.Lease  // that it waits for: those of the answer
-	deadline time.Duration    // then it is answered that
-	ticket   uint64           // in the queue
-	arrived  stall.Moment     // when it came
+	refusal  *message.Message // the latest refusal
+	leases   []message.Lease  // the leases that the refusal names
+	deadline time.Duration    // when the client gets the refusal
+	ticket   uint64           // its position in the queue; 0 if it has none
+	arrived  stall.Moment     // to reject it if the process stalls while it waits
 }
 
-// revocation is a REVOKE under way.
+// revocation is a REVOKE in flight.
 type revocation struct {
 	cancel   func()
 	deadline time.Duration
 }
 
 const (
-	leaseWaitTimeout = 200 * time.Millisecond // for which a request waits here; its client asks again
-	revokeTimeout    = 2 * time.Second        // for which the answer to a REVOKE is listened for
+	leaseWaitTimeout = 200 * time.Millisecond // how long a request waits for leases; then its client retries
+	revokeTimeout    = 2 * time.Second        // how long to wait for the response to a REVOKE
 	idleInterval     = time.Minute
 )
 
-// Config is what a Lessor needs from its node besides service.Host.
+// Config holds what a Lessor needs from its node besides service.Host.
 type Config struct {
 	Started time.Time    // when the node started
 	Stall   *stall.Watch // detects that the process was paused
@@ -88,13 +84,14 @@ func New(host service.Host, cfg Config) *Lessor {
 	return s
 }
 
-// Service returns the hooks for leases.
+// Service returns the service for leases: the LEASES handler, the hooks that follow the log, and the expiry loop.
 func (s *Lessor) Service() service.Service {
 	return service.Service{Name: "lessor", Run: s.run, Applied: s.applied, Restored: s.restored, Counters: s.counters,
 		Handlers: map[message.Op]service.Handler{message.LEASES: s.handleLeases}}
 }
 
-// MappingService returns the hooks for mapped allocations.
+// MappingService returns the service for mapped allocations: the RENEW handler, and the loop that expires members and
+// publishes recalls.
 func (s *Lessor) MappingService() service.Service {
 	return service.Service{Name: "mappings", Run: s.mappings.run, Applied: s.mappings.applied,
 		Handlers: map[message.Op]service.Handler{message.RENEW: s.mappings.handleRenew}}
@@ -119,15 +116,15 @@ func (s *Lessor) handleLeases(m *message.Message, reply func(*message.Message)) 
 	}
 }
 
-// now is this node's time for leases: it never goes back. That it stands still while the machine is suspended only
-// makes the leader more patient.
+// now returns the monotonic time for leases. It stops while the machine is suspended, which is safe: the leader only waits
+// longer.
 func (s *Lessor) now() time.Duration { return time.Since(s.cfg.Started) }
 
 func (s *Lessor) wakeUp() {
 	wait.Signal(s.wake)
 }
 
-// stateOf is the company's, made where there is none. s.mu is held.
+// stateOf returns the state of a company, and creates it if necessary. The caller holds s.mu.
 func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
 	t := s.companies[id]
 	if t == nil {
@@ -137,7 +134,7 @@ func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
 	return t
 }
 
-// applied hears of an entry, from the goroutine that applies the company's.
+// applied follows grants, releases, holds and changes of leader. It runs on the company's apply goroutine.
 func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	if id != 0 && a.Held {
 		s.refreshHold(id)
@@ -147,7 +144,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	}
 	var all []lease.Lease
 	if a.Term != 0 {
-		all = s.currentLeases(id) // of this moment: the next entry is applied after this call
+		all = s.currentLeases(id) // consistent with a, because the next entry is applied after this call
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,7 +170,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	s.wakeUp()
 }
 
-// restored hears that the whole state was replaced.
+// restored reloads a company's leases and hold after a snapshot has replaced its state.
 func (s *Lessor) restored(id message.CompanyID) {
 	if id == 0 {
 		return
@@ -185,7 +182,7 @@ func (s *Lessor) restored(id message.CompanyID) {
 	s.refreshHold(id)
 }
 
-// currentLeases lists a company's leases.
+// currentLeases returns the leases in the local replica of a company.
 func (s *Lessor) currentLeases(id message.CompanyID) (all []lease.Lease) {
 	if r := s.host.Replica(id); r != nil {
 		service.View(r, func(c *company.Company) { all = c.AllLeases() })
@@ -193,7 +190,8 @@ func (s *Lessor) currentLeases(id message.CompanyID) (all []lease.Lease) {
 	return all
 }
 
-// Do has a request done that leases may forbid.
+// Do proposes m to r, or reads from r, and calls reply with the result. If a lease, a mapping or a hold blocks m, Do
+// retries it when the obstacle is gone, and replies with the refusal if that takes too long. Do does not block.
 func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	since := s.cfg.Stall.Now()
 	if m.Op == message.LEASE && r.Leads() && s.queueBehindWaiters(r, m, reply) {
@@ -202,7 +200,7 @@ func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Me
 	s.submit(r, m, func(a *message.Message) { s.handleResponse(r, m, since, a, reply) })
 }
 
-// handleResponse passes an answer on, or lets the request wait for what stands in its way.
+// handleResponse passes the replica's response on, or makes the request wait for what blocks it.
 func (s *Lessor) handleResponse(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
 	switch {
 	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isMapping(decodeLeases(a))):
@@ -222,7 +220,7 @@ func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*messag
 	}
 }
 
-// queueBehindWaiters lines up a LEASE that would overtake who waits for its page.
+// queueBehindWaiters queues a LEASE that would overtake requests waiting for its pages, and reports whether it did.
 func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +242,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 	return ok
 }
 
-// requestedPages is which pages a request is about, and whether it wants them for itself.
+// requestedPages returns the pages that a request touches, and whether it needs exclusive access.
 func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
 	id, ok := a.Company()
 	if !ok {
@@ -256,7 +254,7 @@ func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pag
 	return first, pages, m.Op != message.READ && (m.Op != message.LEASE || m.Flags&message.Exclusive != 0)
 }
 
-// waitForLeases lets a request wait for the leases that its answer names, and asks their holders to give them back.
+// waitForLeases makes a request wait for the leases that the refusal a names, and revokes them.
 func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	w.refusal, w.leases = a, decodeLeases(a)
 	if isMapping(w.leases) {
@@ -294,13 +292,13 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	s.wakeUp()
 }
 
-// refuse answers that a request is leased, and for how long at most.
+// refuse sends a waiter its refusal, with the time that each blocking lease has left.
 func (s *Lessor) refuse(w *waiter) {
 	s.setTimeLeft(w.refusal, w.leases)
 	w.reply(w.refusal)
 }
 
-// setTimeLeft fills in how long the leases last that an answer lists.
+// setTimeLeft stores the leases in a.Data, each with the time that it has left.
 func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
 	if len(all) == 0 {
 		return
@@ -312,7 +310,7 @@ func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
 			all[i].LeftMS = t.watch.Left(all[i].Token, now)
 		}
 		if all[i].Mapped {
-			all[i].LeftMS = all[i].LengthMS // its members renew it all the time
+			all[i].LeftMS = all[i].LengthMS // its members renew it continuously
 		}
 	}
 	s.mu.Unlock()
@@ -326,7 +324,7 @@ func decodeLeases(a *message.Message) (all []message.Lease) {
 	return all
 }
 
-// revoke asks a holder to give a lease back.
+// revoke asks a holder to release a lease. Its consent lets the lease expire early (LEASE14).
 func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 	s.revoked.Add(1)
 	m := message.New(message.REVOKE)
@@ -334,7 +332,7 @@ func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 	m.Company, m.Final, m.Token, m.Value, m.Address, m.Size = id, l.Node, l.Token, l.Session, shown.Address, shown.Size
 	cancel := s.cfg.Send(l.Node, m, func(a *message.Message, err error) {
 		if err != nil || a.Status != message.Done {
-			return // it is asked again, or waited for
+			return // a later request revokes it again, or it times out
 		}
 		s.mu.Lock()
 		s.stateOf(id).watch.Consent(l.Token)
@@ -346,7 +344,7 @@ func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 	s.mu.Unlock()
 }
 
-// run expires leases and lets waiting requests go on, until the node ends.
+// run expires leases and resumes waiting requests until the node stops.
 func (s *Lessor) run() {
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
@@ -362,7 +360,7 @@ func (s *Lessor) run() {
 	}
 }
 
-// shutdown answers all that wait.
+// shutdown refuses all waiting requests and cancels the revocations in flight.
 func (s *Lessor) shutdown() {
 	s.mu.Lock()
 	var left []*waiter
@@ -381,7 +379,7 @@ func (s *Lessor) shutdown() {
 	}
 }
 
-// step does what is due and says when to look again.
+// step does the work that is due, and returns the time until the next step.
 func (s *Lessor) step() time.Duration {
 	var again, free, refused []*waiter
 	type expiry struct {
@@ -438,12 +436,13 @@ func (s *Lessor) step() time.Duration {
 		s.refuse(w)
 	}
 	if len(refused) > 0 {
-		return 0 // it may be the turn of those behind them
+		return 0 // the requests queued after them may be able to run now
 	}
 	return max(wait, time.Millisecond)
 }
 
-// takeTimedOutRevocations takes out the revocations that nobody answers. s.mu is held.
+// takeTimedOutRevocations removes the revocations past their deadline and returns their cancel functions. The caller holds
+// s.mu.
 func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 	i := 0
 	for i < len(s.revocations) && s.revocations[i].deadline <= now {
@@ -454,7 +453,7 @@ func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 	return cancel
 }
 
-// retryAfterLeases proposes once more what has waited.
+// retryAfterLeases submits a request again after the leases that blocked it have ended.
 func (s *Lessor) retryAfterLeases(w *waiter) {
 	propose := s.submit
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
@@ -462,7 +461,7 @@ func (s *Lessor) retryAfterLeases(w *waiter) {
 	}
 	propose(w.replica, w.request, func(a *message.Message) {
 		if a.Status == message.Leased {
-			s.waitForLeases(w, a) // somebody was faster; it keeps its place
+			s.waitForLeases(w, a) // another lease was granted first; the request keeps its ticket
 			return
 		}
 		s.mu.Lock()
@@ -477,7 +476,7 @@ func (s *Lessor) retryAfterLeases(w *waiter) {
 	})
 }
 
-// expire ends a lease by the log, as the leader of a term.
+// expire proposes the end of a lease. The term fences the proposal if this node has been deposed (LEASE4).
 func (s *Lessor) expire(r *owner.Replica, term, token uint64) {
 	m := message.New(message.EXPIRE)
 	m.Company, m.Term, m.Token, m.Source = r.ID, term, token, s.host.ID()

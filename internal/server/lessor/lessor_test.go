@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// A request that meets a lease whose holder does not answer is refused, with the lease and the time that it has left.
+// If the holder of a lease does not respond, a conflicting request is refused with the lease and its remaining time.
 func TestRefusalNamesTheLease(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Smoke(t, 1).Any()
@@ -26,7 +26,7 @@ func TestRefusalNamesTheLease(t *testing.T) {
 		n.Handle(m, func(a *message.Message) { got <- a })
 		return <-got
 	}
-	lease := message.New(message.LEASE) // of a node that is not there
+	lease := message.New(message.LEASE) // for a node that does not exist
 	lease.Address, lease.Size, lease.Flags = x.Address, message.PageSize, message.Exclusive
 	lease.Final, lease.Value, lease.Length = 5, 1, message.MaxLease
 	granted := ask(lease)

@@ -15,51 +15,53 @@ import (
 	"dmalloc/message"
 )
 
-// mappingManager is the leaders' side of mapped allocations. It keeps the time of their members, and tells the homes what waiting requests
-// need (recall.go). Members always have a RENEW waiting here, and its answer carries the news.
+// mappingManager is the leader's side of mapped allocations. It times the leases of their members, and tells each
+// mapping's home which units waiting requests need (recall.go). Every member keeps a RENEW pending as a long poll, and the
+// response carries the changes.
 //
-//	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its expiry was proposed.
-//	LENDER2  A member expires no sooner than its lease and 1 % after this leader has last renewed it, or first seen it.
+//	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its
+//	         expiry was proposed.
+//	LENDER2  A member expires no sooner than its lease time plus 1 % after this leader last renewed it or first saw it.
 type mappingManager struct {
 	host   service.Host
 	lessor *Lessor
-	wake   chan struct{} // has room for one
+	wake   chan struct{} // capacity 1
 
-	mu          sync.Mutex // guards what follows
+	mu          sync.Mutex // guards the fields below
 	companies   map[message.CompanyID]*companyMappings
 	lastVersion uint64
 }
 
-// companyMappings is what a lender knows of a company.
+// companyMappings is the manager's state for one company.
 type companyMappings struct {
-	term     uint64 // in which this node leads; 0 while another does
+	term     uint64 // the term in which this node leads; 0 on a follower
 	mappings map[message.Addr]*mappingState
 	polls    []*longPoll
 	waiting  []*recallWaiter
 }
 
-// mappingState is what it knows of a mapping.
+// mappingState is a replicated mapping together with what only its leader knows.
 type mappingState struct {
 	*message.Mapping
-	members map[message.NodeID]*memberState // the present ones
-	lost    []int                           // units, as the home of this epoch says
-	version uint64                          // is another one whenever recalls is
+	members map[message.NodeID]*memberState // those that have not left
+	lost    []int                           // units with lost pages, as reported by the home of this epoch
+	version uint64                          // changes whenever recalls does; Turn on the wire
 	recalls []message.Recall
 }
 
 type memberState struct {
 	joined         uint64
 	renewed        time.Time
-	expiryProposed time.Time // when that was last proposed
-	version        uint64    // that it knew when it said which programs it has
+	expiryProposed time.Time // zero if never
+	version        uint64    // the mapping's version that the member knew when it listed its programs
 	programs       []string
 }
 
-// longPoll is a RENEW that waits for news.
+// longPoll is a RENEW that waits for a change.
 type longPoll struct {
 	request  *message.Message
 	renewal  message.Renewal
-	term     uint64 // of the log's last leader
+	term     uint64 // the term of the latest leader in the log
 	deadline time.Time
 	reply    func(*message.Message)
 }
@@ -68,15 +70,15 @@ const (
 	longPollTimeout      = 500 * time.Millisecond
 	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100
 	mappingCheckInterval = 50 * time.Millisecond
-	maxLongPolls         = 1 << 16 // of a company
+	maxLongPolls         = 1 << 16 // per company
 )
 
 func newMappingManager(lessor *Lessor) *mappingManager {
-	// Turns of two leaders differ, for each counts on from its start.
+	// Counting from the start time keeps the versions of different leaders distinct.
 	return &mappingManager{host: lessor.host, lessor: lessor, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyMappings{}, lastVersion: uint64(lessor.cfg.Started.UnixNano())}
 }
 
-// update changes what is known of a company, and has the lender look at it.
+// update calls f with a company's state under the lock, and wakes the loop.
 func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)) {
 	s.mu.Lock()
 	if s.companies[id] == nil {
@@ -87,7 +89,7 @@ func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)
 	wait.Signal(s.wake)
 }
 
-// applied hears of an entry, from the goroutine that applies the company's.
+// applied follows changes of mappings and of the leader. It runs on the company's apply goroutine.
 func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
 	if id == 0 || !a.Mapped && a.Term == 0 {
 		return
@@ -102,6 +104,7 @@ func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
 	})
 }
 
+// handleRenew confirms the term with a read (LENDER1), and then queues the RENEW as a long poll.
 func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Message)) {
 	p := &longPoll{request: m, reply: reply}
 	if err := json.Unmarshal(m.Data, &p.renewal); err != nil {
@@ -131,7 +134,7 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 	})
 }
 
-// run does what is due until the node ends. Without mappings it sleeps.
+// run does the work that is due until the node stops. It sleeps while there are no mappings.
 func (s *mappingManager) run() {
 	for {
 		var again <-chan time.Time
@@ -140,7 +143,7 @@ func (s *mappingManager) run() {
 		}
 		select {
 		case <-s.host.Context().Done():
-			s.step() // answers all that wait
+			s.step() // replies to all pending requests
 			return
 		case <-s.wake:
 		case <-again:
@@ -148,7 +151,7 @@ func (s *mappingManager) run() {
 	}
 }
 
-// deferred is what is done when no lock is held.
+// deferred collects calls to make after the lock is released.
 type deferred []func()
 
 func (l *deferred) reply(to func(*message.Message), a *message.Message) {
@@ -172,11 +175,11 @@ func (s *mappingManager) step() (busy bool) {
 	return busy
 }
 
-// stepCompany does what is due in a company, and says whether it has to be looked at again.
+// stepCompany does the work that is due in one company, and reports whether it needs another step.
 func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool {
 	s.mu.Lock()
 	t := s.companies[id]
-	polls, waiting := t.polls, t.waiting // only these are older than the state that is read next
+	polls, waiting := t.polls, t.waiting // only these are older than the state read below
 	t.polls, t.waiting = nil, nil
 	s.mu.Unlock()
 	var all []*message.Mapping
@@ -205,7 +208,7 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, (*message.Mapping).Attended)
 }
 
-// sync takes in the mappings as they are now.
+// sync updates t from the replica's current mappings.
 func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 	next := make(map[message.Addr]*mappingState, len(all))
 	for _, m := range all {
@@ -231,7 +234,7 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 	t.mappings = next
 }
 
-// expireMembers proposes the end of members whose time is over: LENDER2.
+// expireMembers proposes the expiry of members whose lease has run out (LENDER2).
 func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
 		for node, x := range l.members {
@@ -247,7 +250,7 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 	}
 }
 
-// renewResponse is that to a RENEW, nil while it waits: LENDER1.
+// renewResponse returns the response to a RENEW, or nil if the poll keeps waiting (LENDER1).
 func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
 	l, who := t.mappings[p.request.Address], p.renewal.Member
 	switch {

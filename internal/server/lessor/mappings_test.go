@@ -47,7 +47,7 @@ func TestMemberRenewalAndExpiry(t *testing.T) {
 	renew(6100*time.Millisecond, 3, 9, who, message.Fenced)
 }
 
-// A free is not refused for a program that had ended before it came.
+// A FREE is not refused because of a program that exited before the request arrived.
 func TestFreeIgnoresStaleProgramList(t *testing.T) {
 	m, _ := grant.Step(grant.Open(message.HeapBase, 4096, 9, 1), message.MapJoin, 0, message.MapStep{Member: message.Mapper{Node: 1}})
 	closing, member := message.Recall{Close: true}, &memberState{version: 5, programs: []string{"a.out (7)"}}

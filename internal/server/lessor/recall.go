@@ -12,26 +12,26 @@ import (
 
 // recallWaiter is a request that waits for units which are lent to programs.
 //
-//	Do ──Leased──▶ park ──answer to RENEW──▶ home ──MapSave, MapReturn──▶ Do again
+//	Do ──Leased──▶ waitForRecall ──RENEW response──▶ home ──MapSave, MapReturn──▶ retry
 type recallWaiter struct {
 	*waiter
-	needs    []*message.Message // its refusals. The units of all stay recalled, because it needs them at the same time
+	needs    []*message.Message // all its refusals; their units stay recalled, because it needs them at the same time
 	deadline time.Time
-	version  uint64 // members that know it have listed their programs since the request came; 0: they were not asked
+	version  uint64 // members that know this version listed their programs after the request arrived; 0: not asked yet
 	proposed bool
 	answered bool
 }
 
 const (
-	recallWaitTimeout = 2 * time.Second // for which a request waits here; its client asks again
-	recallLinger      = time.Second     // and finds its units still recalled
-	maxRecallWaiters  = 1 << 12         // of a company
+	recallWaitTimeout = 2 * time.Second // how long a request waits for a recall; then its client retries
+	recallLinger      = time.Second     // how long the units stay recalled for that retry
+	maxRecallWaiters  = 1 << 12         // per company
 )
 
-// isMapping says whether the leases of a refusal are a mapping.
+// isMapping reports whether a refusal's leases describe a mapping.
 func isMapping(leases []message.Lease) bool { return len(leases) == 1 && leases[0].Mapped }
 
-// waitForRecall lets a request wait for what its answer names.
+// waitForRecall makes a request wait for the units that its refusal names.
 func (s *mappingManager) waitForRecall(w *waiter) {
 	full := false
 	s.update(w.replica.ID, func(t *companyMappings) {
@@ -45,7 +45,7 @@ func (s *mappingManager) waitForRecall(w *waiter) {
 	}
 }
 
-// forEachRecall calls f with what a request needs of each mapping.
+// forEachRecall calls f with what a request needs from each mapping.
 func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
 	for _, a := range w.needs {
 		for _, l := range t.mappings {
@@ -60,7 +60,7 @@ func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState,
 	}
 }
 
-// updateRecalls makes each mapping's list of recalls. s.mu is held.
+// updateRecalls rebuilds each mapping's recalls from the waiting requests. The caller holds s.mu.
 func (s *mappingManager) updateRecalls(t *companyMappings) {
 	next := map[*mappingState][]message.Recall{}
 	for _, w := range t.waiting {
@@ -78,7 +78,8 @@ func (s *mappingManager) updateRecalls(t *companyMappings) {
 	}
 }
 
-// advance lets a request go on, or refuses it, if its time has come. True means that it needs nothing any more. s.mu is held.
+// advance retries or refuses a waiting request if either is due, and reports whether the waiter can be removed. The caller
+// holds s.mu.
 func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool, now time.Time, todo *deferred) bool {
 	if w.proposed || w.answered {
 		return w.answered && !now.Before(w.deadline)
@@ -104,7 +105,8 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 	return false
 }
 
-// permanentError says why waiting for a recall is of no use, nil if it is.
+// permanentError returns the reason why a recall cannot succeed: pages are lost, or programs still map the memory. It
+// returns nil if waiting may help.
 func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r message.Recall, now time.Time) *message.Error {
 	lost := l.lost
 	if !l.Attended() {
@@ -128,7 +130,7 @@ func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r mess
 	return nil
 }
 
-// retry proposes once more what has waited.
+// retry submits a request again after its recalls are met.
 func (s *mappingManager) retry(w *recallWaiter) {
 	then := func(a *message.Message) {
 		more, need := a.Status == message.Leased && isMapping(decodeLeases(a)), *a
