@@ -17,21 +17,11 @@ const formatTime = time.Second
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
-	switch m.Op {
-	case message.TAG:
-		return 6, "names are not tied to allocations"
-	case message.RECORD:
-		return 6, "the directory stores no answers"
-	case message.MALLOC, message.RESERVE, message.COMMIT:
-		if m.Length != 0 {
-			return logsMore, "allocations have no acks of their own"
-		}
-	case message.CHANGE, message.PLEDGE, message.FULFIL, message.PAGEOUT:
-		return logsMore, "there are no transactions and no tables"
-	case message.MAP:
-		return logsMore, "nothing can be mapped"
-	case message.SNAP:
-		return logsMore, "there are no snapshots"
+	if spec := m.Op.Spec(); spec.Format > message.OldestFormat {
+		return spec.Format, spec.Lacks
+	}
+	if m.Length != 0 && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
+		return logsMore, "allocations have no acks of their own"
 	}
 	if m.Flags&message.Receipt != 0 {
 		return logsMore, "there are no receipts"

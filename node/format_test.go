@@ -6,7 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// A new logged operation must be listed here: an older program that is sent it in the log cannot apply it.
+// An older program cannot apply a newer operation, so the format of a released operation must never change. Package message
+// checks that every later operation declares one.
 func TestEveryLoggedOperationHasAFormat(t *testing.T) {
 	const byDirectory = -1 // the directory refuses it, when it applies it, unless the format has it
 	decided := map[message.Op]int{}
@@ -28,11 +29,39 @@ func TestEveryLoggedOperationHasAFormat(t *testing.T) {
 	for op := message.Op(0); op.Valid(); op++ {
 		want, listed := decided[op]
 		got, _ := formatFor(message.New(op))
+		if format := op.Spec().Format; op > message.FORMAT && format > message.OldestFormat {
+			want = format
+		}
 		switch {
-		case op.Logged() != listed:
-			t.Errorf("%s: logged %v, listed %v; decide which format it needs, in formatFor and here", op, op.Logged(), listed)
+		case op <= message.FORMAT && op.Logged() != listed:
+			t.Errorf("%s: logged %v, listed %v", op, op.Logged(), listed)
 		case got != max(want, 0):
 			t.Errorf("%s needs format %d, and formatFor says %d", op, want, got)
+		}
+	}
+}
+
+// Acks of an allocation and receipts came with format 5, also in operations that are older. A newer operation cannot be
+// logged before format 5 anyway, so only the older ones need a decision.
+func TestFieldsThatNeedFormat5(t *testing.T) {
+	lengthIsAcks := map[message.Op]bool{message.MALLOC: true, message.RESERVE: true, message.COMMIT: true}
+	for op := message.NONE; op.Valid(); op++ {
+		if !op.Logged() {
+			continue
+		}
+		plain, _ := formatFor(message.New(op))
+		if op > message.FORMAT && plain < 5 {
+			t.Errorf("%s is new but needs only format %d; decide what its fields need, in formatFor and here", op, plain)
+		}
+		want := plain
+		if lengthIsAcks[op] {
+			want = 5
+		}
+		if got, _ := formatFor(&message.Message{Op: op, Length: 1}); got != want {
+			t.Errorf("%s with a length needs format %d, want %d", op, got, want)
+		}
+		if got, _ := formatFor(&message.Message{Op: op, Flags: message.Receipt}); got != max(plain, 5) {
+			t.Errorf("%s with a receipt needs format %d, want %d", op, got, max(plain, 5))
 		}
 	}
 }

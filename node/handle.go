@@ -43,12 +43,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		h(m, answer)
 		return
 	}
-	do := operations[m.Op].do
-	if do == nil {
-		answer(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not answer %s", n.cfg.ID, m.Op)))
-		return
-	}
-	do(n, m, answer)
+	n.route(m, answer)
 }
 
 // logged is for what changes a heap company.

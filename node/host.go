@@ -50,16 +50,7 @@ func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
 	return nil
 }
 
-func (h host) Submit(m *message.Message, reply service.Reply) {
-	switch {
-	case m.Op.Spec().Target == message.ToDirectory:
-		directoryLogged(h.n, m, reply)
-	case m.Op.Logged():
-		logged(h.n, m, reply)
-	default:
-		read(h.n, m, reply)
-	}
-}
+func (h host) Submit(m *message.Message, reply service.Reply) { h.n.route(m, reply) }
 
 func (h host) RejectLate(m *message.Message, since stall.Moment) *message.Message {
 	return h.n.tooLate(m, since)

@@ -8,20 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// harmful says whether an operation does harm if it is done after newer ones though its client has given it up.
-func harmful(op message.Op) bool {
-	switch op {
-	case message.REGPUT, message.JOB, message.JOBRUN, message.LEADER,
-		message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.FAULT, message.HEAL, message.CORRUPT, message.NODEADD, message.NODEREMOVE:
-		return true
-	}
-	return op.Logged()
-}
-
 // tooLate answers a request that may have waited here while this process stood still; nil if there is none to refuse. Nothing
 // was done, and whoever still waits sends it again.
 func (n *Node) tooLate(m *message.Message, since stall.Moment) *message.Message {
-	if !harmful(m.Op) || !n.gap.Stood(since) {
+	if !m.Op.Spec().NotLate || !n.gap.Stood(since) {
 		return nil
 	}
 	n.stats.Refused.Add(1)

@@ -1,172 +1,87 @@
 package node
 
 import (
-	"math"
+	"fmt"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
-// handler does one operation. It must not wait: what takes long goes to another goroutine, which replies.
-type handler func(n *Node, m *message.Message, reply func(*message.Message))
-
-// operation is a row of the table of what a node answers.
-type operation struct {
-	from sender // who may ask
-	do   handler
-}
-
-// operations is the table, by number. An operation without a row is refused. It is filled by init, because some handlers
-// send requests, which may be to this very node.
-var operations [math.MaxUint8 + 1]operation
-
-func init() {
-	operations = [len(operations)]operation{
-		// Bytes and allocations of the heap.
-		message.MALLOC: {anybody, nil},
-		message.FREE:   {anybody, nil},
-		message.WRITE:  {anybody, nil},
-		message.CAS:    {anybody, nil},
-		message.ADD:    {anybody, nil},
-		message.READ:   {anybody, nil},
-		message.DUMP:   {anybody, read},
-		message.TABLE:  {anybody, read},
-
-		// Allocations over several companies.
-		message.RESERVE: {anybody, logged},
-		message.COMMIT:  {anybody, nil},
-		message.CONFIRM: {anybody, logged},
-		message.ABORT:   {anybody, logged},
-		message.OUTCOME: {anybody, logged},
-		message.DROP:    {anybody, logged},
-		message.FINISH:  {anybody, logged},
-
-		// Names of allocations.
-		message.NAME: {anybody, nil},
-		message.TAG:  {nodesOnly, logged},
-		message.TAGS: {anybody, read},
-
-		// Transactions and keys.
-		message.CHANGE:  {anybody, nil},
-		message.PLEDGE:  {anybody, nil},
-		message.FULFIL:  {anybody, nil},
-		message.LOOK:    {anybody, readKeys},
-		message.GET:     {anybody, readKeys},
-		message.SCAN:    {anybody, readKeys},
-		message.REFRESH: {anybody, readKeys},
-		message.FEED:    {anybody, answerFeed},
-		message.SEEK:    {anybody, answerSeek},
-
-		message.TABLEADD:  {anybody, addTable},
-		message.TABLEDROP: {anybody, directoryLogged},
-
-		// Receipts.
-		message.SIGN:   {anybody, nil},
-		message.PROVE:  {anybody, nil},
-		message.LEAVES: {anybody, nil},
-
-		// Leases and runs. What their holder asks of a leader is a node's: see byHolder.
-		message.LEASE:   {anybody, nil},
-		message.RELEASE: {anybody, nil},
-		message.SYNC:    {anybody, nil},
-		message.LEASES:  {anybody, nil},
-		message.REVOKE:  {nodesOnly, nil},
-		message.TAKE:    {anybody, nil},
-		message.TELL:    {anybody, nil},
-		message.RUN:     {nodesOnly, logged},
-		message.CLAIM:   {nodesOnly, logged},
-		message.SETTLE:  {nodesOnly, logged},
-
-		// Mapped allocations. The steps of members are theirs alone: see sendersOf.
-		message.MAP:   {anybody, logged},
-		message.MAPS:  {anybody, read},
-		message.RENEW: {joinerOrNode, nil},
-		message.MAPD:  {anybody, askMapd},
-
-		// Snapshots.
-		message.SNAP:     {anybody, hold},
-		message.KEPT:     {anybody, answerKept},
-		message.CHECK:    {anybody, answerCheck},
-		message.FETCH:    {anybody, answerFetch},
-		message.STORE:    {anybody, answerStore},
-		message.KEEP:     {anybody, directoryLogged},
-		message.FORGET:   {anybody, directoryLogged},
-		message.RESTORE:  {anybody, directoryLogged},
-		message.SCHEDULE: {anybody, directoryLogged},
-		message.MASTER:   {anybody, directoryLogged},
+// coreService lists the operations that the node handles itself. An operation that no service handles is routed by its
+// message.Spec (see route), so a plain logged operation or a plain read needs no entry here.
+func (n *Node) coreService() service.Service {
+	handlers := map[message.Op]service.Handler{}
+	for op, h := range map[message.Op]func(*Node, *message.Message, service.Reply){
+		message.LOOK:     readKeys,
+		message.GET:      readKeys,
+		message.SCAN:     readKeys,
+		message.REFRESH:  readKeys,
+		message.FEED:     answerFeed,
+		message.SEEK:     answerSeek,
+		message.TABLEADD: addTable,
+		message.SNAP:     hold,
+		message.KEPT:     answerKept,
+		message.CHECK:    answerCheck,
+		message.FETCH:    answerFetch,
+		message.STORE:    answerStore,
 
 		// Registers.
-		message.REGTAG:    {anybody, registers},
-		message.REGGET:    {anybody, registers},
-		message.REGPUT:    {anybody, registers},
-		message.REGCONF:   {anybody, registers},
-		message.REGLIST:   {anybody, registers},
-		message.REGDIGEST: {nodesOnly, registers},
-		message.REGSHOW:   {anybody, registers},
-		message.REGPERMIT: {anybody, registers},
-		message.REGSTORE:  {anybody, registers},
-		message.REGLIARS:  {anybody, registers},
-		message.REGKEY:    {anybody, directoryLogged},
+		message.REGTAG:    registers,
+		message.REGGET:    registers,
+		message.REGPUT:    registers,
+		message.REGCONF:   registers,
+		message.REGLIST:   registers,
+		message.REGDIGEST: registers,
+		message.REGSHOW:   registers,
+		message.REGPERMIT: registers,
+		message.REGSTORE:  registers,
+		message.REGLIARS:  registers,
 
-		// Jobs.
-		message.JOB:     {anybody, nil},
-		message.JOBRUN:  {nodesOnly, nil},
-		message.JOBADD:  {anybody, nil},
-		message.JOBDROP: {anybody, directoryLogged},
+		// Status and diagnostics.
+		message.NONE:        test,
+		message.TEST:        test,
+		message.DIRECTORY:   answerDirectory,
+		message.FORMAT:      answerFormat,
+		message.STATUS:      answerStatus,
+		message.STATS:       answerStats,
+		message.ELECTIONS:   answerElections,
+		message.WHOISLEADER: whoIsLeader,
+		message.SQL:         answerSQL,
+		message.LOG:         answerLog,
+		message.VERIFY:      answerVerify,
+		message.SPACE:       answerSpace,
+		message.GOROUTINES:  answerGoroutines,
+		message.METRICS:     answerMetrics,
+		message.JOURNAL:     answerJournal,
+		message.MAPD:        askMapd,
 
-		// What a node knows.
-		message.NONE:        {anybody, test},
-		message.TEST:        {anybody, test},
-		message.DIRECTORY:   {anybody, answerDirectory},
-		message.FORMAT:      {anybody, answerFormat},
-		message.STATUS:      {anybody, answerStatus},
-		message.PULSE:       {anybody, nil},
-		message.STATS:       {anybody, answerStats},
-		message.ELECTIONS:   {anybody, answerElections},
-		message.WHOISLEADER: {anybody, whoIsLeader},
-		message.SQL:         {anybody, answerSQL},
-		message.LOG:         {anybody, answerLog},
-		message.VERIFY:      {anybody, answerVerify},
-		message.SPACE:       {anybody, answerSpace},
-		message.GOROUTINES:  {anybody, answerGoroutines},
-		message.METRICS:     {anybody, answerMetrics},
-		message.JOURNAL:     {anybody, answerJournal},
+		// Membership, leadership and upgrades.
+		message.GOSSIP:  gossip,
+		message.MEMBER:  answerMember,
+		message.APPLIED: answerApplied,
+		message.LEADER:  moveLeader,
+		message.UPGRADE: upgradeFormat,
+		message.ADMIT:   admitProgram,
+		message.BOOT:    admitProgram,
+	} {
+		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
+	}
+	return service.Service{Name: "core", Handlers: handlers}
+}
 
-		// Nodes among themselves.
-		message.GOSSIP:  {nodesOnly, gossip},
-		message.MEMBER:  {nodesOnly, answerMember},
-		message.APPLIED: {nodesOnly, answerApplied},
-
-		// What changes who owns what. What a user asks is anybody's; what was planned, or tells what has become of a plan, is a node's.
-		message.LEADER:    {anybody, moveLeader},
-		message.REGCHANGE: {anybody, directoryLogged},
-		message.RECOVER:   {anybody, directoryLogged},
-		message.UPGRADE:   {anybody, upgradeFormat},
-		message.RECORD:    {anybody, directoryLogged},
-		message.ADMIT:     {joinerOrNode, admitProgram},
-		message.RETIRE:    {launcherOrNode, directoryLogged},
-		message.DISMISS:   {launcherOrNode, directoryLogged},
-		message.GONE:      {launcherOrNode, directoryLogged},
-		message.BOOT:      {nodesOnly, admitProgram},
-		message.MOVE:      {nodesOnly, directoryLogged},
-		message.REPLACE:   {nodesOnly, directoryLogged},
-		message.FOUND:     {nodesOnly, directoryLogged},
-		message.REGDONE:   {nodesOnly, directoryLogged},
-		message.CAPACITY:  {nodesOnly, logged},
-
-		// The launcher judges for itself.
-		message.DIE:        {anybody, toLauncher},
-		message.REVIVE:     {anybody, toLauncher},
-		message.PAUSE:      {anybody, toLauncher},
-		message.RESUME:     {anybody, toLauncher},
-		message.NODEADD:    {anybody, toLauncher},
-		message.NODEREMOVE: {anybody, toLauncher},
-		message.FAULT:      {anybody, toLauncher},
-		message.HEAL:       {anybody, toLauncher},
-		message.FAULTS:     {anybody, toLauncher},
-		message.CORRUPT:    {anybody, toLauncher},
-		message.RAISE:      {anybody, toLauncher},
-		message.CHRONICLE:  {anybody, toLauncher},
-		message.ANNOUNCE:   {anybody, toLauncher},
-		message.MONKEY:     {anybody, toLauncher},
+// route serves a request by the target in its operation's Spec. It refuses every operation that needs a handler, or is
+// not a request.
+func (n *Node) route(m *message.Message, reply service.Reply) {
+	switch spec := m.Op.Spec(); {
+	case spec.Target == message.ToCompany && spec.Logged:
+		logged(n, m, reply)
+	case spec.Target == message.ToCompany:
+		read(n, m, reply)
+	case spec.Target == message.ToDirectory:
+		directoryLogged(n, m, reply)
+	case spec.Target == message.ToLauncher:
+		toLauncher(n, m, reply)
+	default:
+		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not answer %s", n.cfg.ID, m.Op)))
 	}
 }

@@ -7,46 +7,33 @@ import (
 	"dmalloc/message"
 )
 
-// sender is who may send an operation to a node. What a node passes on for a client is the client's. Without certificates
-// it keeps nobody out who says that it is a node: see transport.Role.
-type sender uint8
-
-const (
-	nodesOnly      sender = iota // nodes among themselves
-	anybody                      // shells, programs, users by whatever way
-	launcherOrNode               // who starts the processes, and nodes
-	joinerOrNode                 // also who is about to be a node: with certificates one that has a node's
-)
-
-func (s sender) String() string {
-	return [...]string{"nodes", "anybody", "nodes and the launcher", "nodes, the launcher, and peers with a node's certificate"}[s]
-}
-
-// mayBe says whether a role is among the senders.
-func (s sender) mayBe(r transport.Role, certificates bool) bool {
+// allows reports whether a peer in the given role is among the senders. Without certificates, a node cannot verify the role
+// that a peer claims: see transport.Role.
+func allows(s message.Sender, r transport.Role, certificates bool) bool {
 	switch s {
-	case anybody:
+	case message.FromAnyone:
 		return true
-	case launcherOrNode:
+	case message.FromNodes:
+		return r == transport.RoleNode
+	case message.FromLauncherOrNodes:
 		return r == transport.RoleNode || r == transport.RoleLauncher
-	case joinerOrNode:
+	case message.FromJoinersOrNodes:
 		return r != transport.RoleClient || !certificates
 	}
-	return r == transport.RoleNode
+	return false
 }
 
-// sendersOf is who may send a message.
-func sendersOf(m *message.Message) sender {
-	if m.Op == message.REGCHANGE && m.Value != 0 || byHolder(m) {
-		return nodesOnly // as planned, or as the holder of a lease or of a run
-	}
+// sendersOf returns who may send m. Some operations are stricter than their Spec for certain values of their fields.
+func sendersOf(m *message.Message) message.Sender {
 	switch {
+	case m.Op == message.REGCHANGE && m.Value != 0, byHolder(m): // as planned, or as the holder of a lease or of a run
+		return message.FromNodes
 	case m.Op == message.MAP && m.Value == message.MapExpire:
-		return nodesOnly
+		return message.FromNodes
 	case m.Op == message.MAP && m.Value >= message.MapJoin:
-		return joinerOrNode // a mapd shows the certificate of its node
+		return message.FromJoinersOrNodes // a mapd shows the certificate of its node
 	}
-	return operations[m.Op].from
+	return m.Op.Spec().From
 }
 
 // byHolder says whether a message is what the holder of a lease or of a run asks of the company's leader, in its own
@@ -64,7 +51,7 @@ func byHolder(m *message.Message) bool {
 // forbidden says why a message is not taken from whom it comes, empty if it is.
 func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 	s := sendersOf(m)
-	if s.mayBe(from, n.cfg.Certs != nil) {
+	if allows(s, from, n.cfg.Certs != nil) {
 		if byHolder(m) && m.Final != m.Source {
 			return fmt.Sprintf("node %s sent %s in the name of node %s; only the holder of a lease or run may do that", m.Source, m.Op, m.Final)
 		}
@@ -76,7 +63,7 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 
 // take is Handle for what came over the network.
 func (n *Node) take(from transport.Role, m *message.Message, reply func(*message.Message)) {
-	if operations[m.Op].do != nil || n.services.Handler(m.Op) != nil {
+	if m.Op.Valid() && m.Op.Spec().From != message.FromNobody { // Handle refuses the others as unsupported
 		if why := n.forbidden(from, m); why != "" {
 			n.stats.Refused.Add(1)
 			reply(m.Answer(message.Forbidden, why))

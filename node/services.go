@@ -63,6 +63,7 @@ func (n *Node) openServices() (err error) {
 		n.names.Service(func(m *message.Message, reply service.Reply) { changeKeys(n, m, reply) }),
 		jobs.Service(),
 		n.pulse.Service(),
+		n.coreService(),
 	)
 	return err
 }
