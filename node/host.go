@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// host is the node as its services see it. It is an adapter, so that Node need not export these methods.
+// host is the node as other packages see it: it implements service.Host, client.Carrier, owner.Observer and the failure
+// detector's carrier. It is the only type that holds a *Node, and exists so that Node need not export these methods.
 type host struct{ n *Node }
 
 func (h host) ID() message.NodeID            { return h.n.cfg.ID }

@@ -8,13 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// gossiper carries the failure detector's packets.
-type gossiper struct{ n *Node }
-
-func (g gossiper) Send(to message.NodeID, packet []byte) error {
+// Send carries a packet of the failure detector.
+func (h host) Send(to message.NodeID, packet []byte) error {
 	m := message.New(message.GOSSIP)
 	m.Target, m.Final, m.Data = to, to, packet
-	return g.n.transport.Tell(to, m)
+	return h.n.transport.Tell(to, m)
 }
 
 const (
@@ -36,7 +34,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	for i := range nodes {
 		nodes[i] = d.Nodes[i].ID
 	}
-	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: gossiper{n}, Nodes: nodes, Log: n.cfg.Log,
+	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: host{n}, Nodes: nodes, Log: n.cfg.Log,
 		Changed: func(member.Status) { n.pulse.Notify() }, Started: n.announced, Rush: n.rush(),
 		Load: func() uint16 { return uint16(n.jobs.Running()) }})
 	if err != nil {

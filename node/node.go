@@ -200,7 +200,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
 	n.table.Documents = n.documents
 	n.memory.cached = n.holder
-	c := client.Config{Carrier: carrier{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
+	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
 	if n.heap, err = client.New(c); err != nil {
 		return nil, err
 	}
@@ -258,10 +258,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.host, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: observer{n}, Led: n.led, Voted: n.pulse.RecordVote,
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.led, Voted: n.pulse.RecordVote,
 		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
-		Together: n.transport.Together, Gap: n.gap, Ask: carrier{n}.start, Keep: n.ledger.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
+		Together: n.transport.Together, Gap: n.gap, Ask: host{n}.start, Keep: n.ledger.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {

@@ -11,32 +11,30 @@ import (
 	"dmalloc/message"
 )
 
-// observer hears of applied entries from the goroutines that apply them: it only notes.
-type observer struct{ n *Node }
-
-func (o observer) Applied(id message.CompanyID, a *company.Applied) {
+// Applied and Restored make host an owner.Observer. They run on the goroutines that apply entries, and must not block.
+func (h host) Applied(id message.CompanyID, a *company.Applied) {
 	if id == 0 {
-		o.n.readDirectory()
+		h.n.readDirectory()
 	}
-	o.n.services.Applied(id, a)
-	o.n.table.Changed(id, a.Changed, a.Log)
+	h.n.services.Applied(id, a)
+	h.n.table.Changed(id, a.Changed, a.Log)
 	if len(a.Leases) > 0 {
 		tokens := make([]uint64, len(a.Leases))
 		for i, l := range a.Leases {
 			tokens[i] = l.Lease.Token
 		}
-		o.n.table.Leased(id, tokens)
+		h.n.table.Leased(id, tokens)
 	}
 }
 
-func (o observer) Restored(id message.CompanyID) {
+func (h host) Restored(id message.CompanyID) {
 	if id == 0 {
-		o.n.readDirectory()
+		h.n.readDirectory()
 		return
 	}
-	o.n.services.Restored(id)
-	if r := o.n.host.Replica(id); r != nil {
-		o.n.table.Attach(id, source{r})
+	h.n.services.Restored(id)
+	if r := h.n.host.Replica(id); r != nil {
+		h.n.table.Attach(id, source{r})
 	}
 }
 

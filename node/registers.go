@@ -13,17 +13,22 @@ import (
 	"dmalloc/message"
 )
 
-// asker is how the keeper of registers asks other nodes, and this one too.
-type asker struct{ carrier }
+// askFunc adapts a function to quorum.Asker.
+type askFunc func(context.Context, message.NodeID, *message.Message) (*message.Message, error)
 
-func (a asker) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+func (f askFunc) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	return f(ctx, to, m)
+}
+
+// askOnce sends a request to a node, which may be this one, and waits for the reply. It never resends.
+func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
 	}
 	m.Target, m.Final = to, to
 	done := make(chan outcome, 1)
-	cancel := a.start(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
+	cancel := host{n}.start(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
 	defer cancel()
 	select {
 	case o := <-done:
@@ -42,7 +47,7 @@ func (n *Node) openRegisters() (err error) {
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), Known: n.identity.Registers,
-		Registers: n.directory.Load().Registers, Ask: asker{carrier{n}}, Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
+		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.askDirectoryNow, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
 		Together: n.transport.Together, Gap: n.gap, Signing: signing,
 	})
 	if err != nil {

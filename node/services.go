@@ -32,7 +32,7 @@ func (n *Node) openServices() (err error) {
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
 		Runner: n.jobs, Near: func() *client.Heap { return n.near }, Loads: n.loads, Suspected: n.doubt,
-		RegisterNodes: n.registerNodes, AskOnce: asker{carrier{n}}.Ask,
+		RegisterNodes: n.registerNodes, AskOnce: n.askOnce,
 	})
 	n.pulse = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
 
