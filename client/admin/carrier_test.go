@@ -48,7 +48,7 @@ func (*fakeCarrier) Forget(uint64)                   {}
 func (*fakeCarrier) SetDirectory(*message.Directory) {}
 
 // three returns a directory in which three nodes own companies 0 and 1.
-func three() *message.Directory {
+func threeNodes() *message.Directory {
 	d := &message.Directory{Epoch: 1, Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}}
 	for id := range message.CompanyID(2) {
 		d.Companies = append(d.Companies, message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Capacity: 1 << 20,
@@ -63,7 +63,7 @@ func open(t *testing.T, nodes fakeNodes) (*client.Heap, *fakeCarrier) {
 
 func openWith(t *testing.T, nodes fakeNodes, cfg client.Config) (*client.Heap, *fakeCarrier) {
 	c := &fakeCarrier{nodes: nodes, heard: map[message.NodeID]time.Time{}}
-	cfg.Carrier, cfg.Directory, cfg.Attempt = c, three(), 20*time.Millisecond
+	cfg.Carrier, cfg.Directory, cfg.Attempt = c, threeNodes(), 20*time.Millisecond
 	h, err := client.New(cfg)
 	if err != nil {
 		t.Fatal(err)

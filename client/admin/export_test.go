@@ -8,11 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-func (h AdminClient) Leaders() *rpc.LeaderCache { return h.backend.Leaders() }
+func (ac AdminClient) Leaders() *rpc.LeaderCache { return ac.backend.Leaders() }
 
-func (h AdminClient) GraphDrawer(what string) (*drawer, error) { return h.drawer(what) }
+func (ac AdminClient) NewRenderer(what string) (*renderer, error) { return ac.newRenderer(what) }
 
-func (d *drawer) Draw(ctx context.Context, s picture.State) (string, error) { return d.draw(ctx, s) }
+func (r *renderer) Render(ctx context.Context, s picture.State) (string, error) {
+	return r.render(ctx, s)
+}
 
 func NewSuccessor(c message.CompanyID, n message.NodeID, gapMS int64, term uint64) Successor {
 	return Successor{c, n, gapMS, term}

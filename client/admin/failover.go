@@ -29,32 +29,32 @@ type Successor struct {
 	term    uint64
 }
 
-// lookAgain is how often owners are asked whether they lead now.
-const lookAgain = 10 * time.Millisecond
+// leaderPollInterval is how often owners are asked whether they lead now.
+const leaderPollInterval = 10 * time.Millisecond
 
 // Failover takes a node down, which is what down does, and waits until other nodes lead the companies that it led, or ctx
 // ends. It does not wait for companies that nobody can lead. The error is that of down.
 //
 // Where this process is itself the node that goes down, it cannot tell what follows, and the Failover is empty.
-func (h AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
+func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Failover{}, err
 	}
 	f := Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}
-	if h.backend.InNode() && node == h.backend.ConnectedNode() {
+	if ac.backend.InNode() && node == ac.backend.ConnectedNode() {
 		return f, down(ctx)
 	}
-	led := h.terms(ctx, node)
+	led := ac.ledTerms(ctx, node)
 	if err := down(ctx); err != nil {
 		return f, err
 	}
-	able := h.electors(ctx, node)
+	candidatesOf := ac.candidates(ctx, node)
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
 	)
-	for _, c := range h.backend.Directory().Companies {
-		owners := able(c)
+	for _, c := range ac.backend.Directory().Companies {
+		owners := candidatesOf(c)
 		term, was := led[c.ID]
 		if len(owners) > 0 && !was {
 			continue
@@ -63,7 +63,7 @@ func (h AdminClient) Failover(ctx context.Context, node message.NodeID, down fun
 			if len(owners) > 0 {
 				owners = append(owners, node) // it may be back before anybody else is elected
 			}
-			s, ok := h.successor(ctx, c.ID, term, owners)
+			s, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -80,10 +80,10 @@ func (h AdminClient) Failover(ctx context.Context, node message.NodeID, down fun
 	return f, nil
 }
 
-// terms are those in which a node leads its companies, as it says itself or, where it does not answer in time, as this client knows.
-func (h AdminClient) terms(ctx context.Context, node message.NodeID) map[message.CompanyID]uint64 {
+// ledTerms are those in which a node leads its companies, as it says itself or, where it does not answer in time, as this client knows.
+func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[message.CompanyID]uint64 {
 	led := map[message.CompanyID]uint64{}
-	s := rpc.NodeStatus(ctx, h.backend, node)
+	s := rpc.NodeStatus(ctx, ac.backend, node)
 	for _, r := range s.Replicas {
 		if r.Leader != nil && *r.Leader == node {
 			led[r.Company] = r.Term
@@ -92,30 +92,30 @@ func (h AdminClient) terms(ctx context.Context, node message.NodeID) map[message
 	if len(s.Replicas) > 0 {
 		return led
 	}
-	for _, c := range h.backend.Directory().Companies {
-		if l, known := h.backend.Leaders().Get(c.ID); known && l.Node == node {
+	for _, c := range ac.backend.Directory().Companies {
+		if l, known := ac.backend.Leaders().Get(c.ID); known && l.Node == node {
 			led[c.ID] = l.Term
 		}
 	}
 	return led
 }
 
-// electors returns a function that lists the owners of a company that may lead it after a node is down: none where they are
+// candidates returns a function that lists the owners of a company that may lead it after a node is down: none where they are
 // no majority, or cannot reach each other.
-func (h AdminClient) electors(ctx context.Context, down message.NodeID) func(message.Company) []message.NodeID {
+func (ac AdminClient) candidates(ctx context.Context, down message.NodeID) func(message.Company) []message.NodeID {
 	dead := map[message.NodeID]bool{down: true}
-	if h.backend.Launcher().States != nil {
-		processes, _ := h.backend.Launcher().States(ctx) // of a node that joined by itself the launcher knows nothing
+	if ac.backend.Launcher().States != nil {
+		processes, _ := ac.backend.Launcher().States(ctx) // of a node that joined by itself the launcher knows nothing
 		for _, p := range processes {
 			dead[p.ID] = dead[p.ID] || p.State == "dead" || p.State == "paused"
 		}
 	}
 	var faults []health.Fault
-	if h.backend.Launcher().Faults != nil {
-		faults, _ = h.backend.Launcher().Faults(ctx)
+	if ac.backend.Launcher().Faults != nil {
+		faults, _ = ac.backend.Launcher().Faults(ctx)
 	}
-	h.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
-	cut := health.CutBy(faults, len(h.backend.Directory().Nodes))
+	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
+	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes))
 	return func(c message.Company) []message.NodeID {
 		var all []message.NodeID
 		voters := 0
@@ -131,30 +131,30 @@ func (h AdminClient) electors(ctx context.Context, down message.NodeID) func(mes
 	}
 }
 
-// successor waits until one of these owners says that it leads the company, in a later term or, if it led before and is the
+// awaitSuccessor waits until one of these owners says that it leads the company, in a later term or, if it led before and is the
 // last of them, in the same one.
-func (h AdminClient) successor(ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID) (s Successor, ok bool) {
+func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID) (s Successor, ok bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan Successor, len(owners))
 	var wg sync.WaitGroup
 	for i, n := range owners {
-		least := term + 1
+		minTerm := term + 1
 		if i == len(owners)-1 {
-			least = term
+			minTerm = term
 		}
 		wg.Go(func() { // ends when it leads, or with ctx
 			for ctx.Err() == nil {
 				m := message.New(message.WHOISLEADER)
 				m.Company = c
-				if a, err := h.backend.Call(ctx, n, m, rpc.StatusWait); err == nil && a.Op == message.LEADEROK && a.Final == n && a.Term >= least {
-					h.backend.Leaders().Learn(c, n, a.Term)
+				if a, err := ac.backend.Call(ctx, n, m, rpc.StatusWait); err == nil && a.Op == message.LEADEROK && a.Final == n && a.Term >= minTerm {
+					ac.backend.Leaders().Learn(c, n, a.Term)
 					found <- Successor{Company: c, Node: n, GapMS: int64(a.Value), term: a.Term}
 					cancel()
 					return
 				}
 				select {
-				case <-time.After(lookAgain):
+				case <-time.After(leaderPollInterval):
 				case <-ctx.Done():
 				}
 			}

@@ -14,7 +14,7 @@ import (
 )
 
 // leads is a node that says of company 1 that it leads it from the moment on when another one has asked it often enough.
-func leads(id message.NodeID, term uint64, after int) func(m *message.Message) *message.Message {
+func electedNode(id message.NodeID, term uint64, after int) func(m *message.Message) *message.Message {
 	var asked atomic.Int32
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
@@ -30,22 +30,22 @@ func leads(id message.NodeID, term uint64, after int) func(m *message.Message) *
 }
 
 func TestFailover(t *testing.T) {
-	old := tells(0, three()) // it leads both companies in term 2
+	old := healthyNode(0, threeNodes()) // it leads both companies in term 2
 	for name, c := range map[string]struct {
-		nodes  map[message.NodeID]func(m *message.Message) *message.Message
+		nodes  fakeNodes
 		states []client.Node
 		faults []client.Fault
 		want   client.Failover
 		home   message.NodeID
 	}{
 		"another one takes over": {
-			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 1: leads(0, 2, 0), 2: leads(2, 3, 3)}, nil, nil,
+			fakeNodes{0: old, 1: electedNode(0, 2, 0), 2: electedNode(2, 3, 3)}, nil, nil,
 			client.Failover{TookOver: []client.Successor{admin.NewSuccessor(0, 2, 431, 3), admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}, 1},
 		"no majority is left": {
-			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 2: silent}, []client.Node{{ID: 1, State: "dead"}}, nil,
+			fakeNodes{0: old, 2: silent}, []client.Node{{ID: 1, State: "dead"}}, nil,
 			client.Failover{TookOver: []client.Successor{}, WithoutLeader: []message.CompanyID{0, 1}}, 2},
 		"those that are left cannot reach each other": {
-			map[message.NodeID]func(m *message.Message) *message.Message{0: old, 1: silent, 2: silent}, nil, []client.Fault{{ID: 1, Kind: "one-way", Fault: "partition 1>2"}},
+			fakeNodes{0: old, 1: silent, 2: silent}, nil, []client.Fault{{ID: 1, Kind: "one-way", Fault: "partition 1>2"}},
 			client.Failover{TookOver: []client.Successor{}, WithoutLeader: []message.CompanyID{0, 1}}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,11 +70,11 @@ func TestFailover(t *testing.T) {
 			}
 		})
 	}
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: old})
+	h, _ := open(t, fakeNodes{0: old})
 	// Back within moments, it may lead as before.
-	back, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+	back, _ := open(t, fakeNodes{0: func(m *message.Message) *message.Message {
 		if m.Op == message.WHOISLEADER {
-			return leads(0, 2, 0)(m)
+			return electedNode(0, 2, 0)(m)
 		}
 		return old(m)
 	}, 1: silent, 2: silent})
@@ -88,8 +88,8 @@ func TestFailover(t *testing.T) {
 }
 
 // Who leads is known also where the node is too slow to say so before it dies.
-func TestFailoverOfASilentNode(t *testing.T) {
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: leads(1, 2, 0), 2: leads(2, 3, 0)})
+func TestFailoverOfUnresponsiveNode(t *testing.T) {
+	h, _ := open(t, fakeNodes{0: silent, 1: electedNode(1, 2, 0), 2: electedNode(2, 3, 0)})
 	h.Leaders().Learn(1, 0, 2)
 	f, err := h.Failover(t.Context(), 0, func(context.Context) error { return nil })
 	if want := (client.Failover{TookOver: []client.Successor{admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}); err != nil || !reflect.DeepEqual(f, want) {
@@ -100,7 +100,7 @@ func TestFailoverOfASilentNode(t *testing.T) {
 // A node that led before it was frozen may say so still: that is no proof that it leads now.
 func TestLeadWaitsForTheNewTerm(t *testing.T) {
 	var asked atomic.Int32
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{1: leads(1, 3, 0), 0: func(m *message.Message) *message.Message {
+	h, _ := open(t, fakeNodes{1: electedNode(1, 3, 0), 0: func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
 		if m.Op == message.WHOISLEADER {
 			a.Op, a.Final, a.Term = message.LEADEROK, 0, 2

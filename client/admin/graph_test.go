@@ -12,7 +12,7 @@ import (
 )
 
 // Allocations are read again only if their company has changed, and what cannot be read is said.
-func TestGraphReadsWhatChanged(t *testing.T) {
+func TestGraphRereadsOnlyChangedCompanies(t *testing.T) {
 	var read, count atomic.Uint64
 	serves := func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
@@ -26,8 +26,8 @@ func TestGraphReadsWhatChanged(t *testing.T) {
 		}
 		return a
 	}
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: serves, 1: serves, 2: serves})
-	d, err := h.GraphDrawer("")
+	h, _ := open(t, fakeNodes{0: serves, 1: serves, 2: serves})
+	d, err := h.NewRenderer("")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,15 +40,15 @@ func TestGraphReadsWhatChanged(t *testing.T) {
 	}
 	for _, step := range []struct{ applied, read uint64 }{{1, 1}, {1, 1}, {2, 2}, {2, 2}} {
 		count.Store(step.applied)
-		dot, err := d.Draw(t.Context(), state(step.applied))
+		dot, err := d.Render(t.Context(), state(step.applied))
 		if n := strings.Count(dot, `id="block_`); err != nil || read.Load() != step.read || n != int(step.applied) {
 			t.Errorf("%v: read %d times, %d blocks drawn; want %+v", err, read.Load(), n, step)
 		}
 	}
-	d, _ = h.GraphDrawer("allocations")
+	d, _ = h.NewRenderer("allocations")
 	s := state(3)
 	s.Companies[1].State, s.Companies[1].Leader = health.Unavailable, nil
-	dot, err := d.Draw(t.Context(), s)
+	dot, err := d.Render(t.Context(), s)
 	if err != nil || !strings.Contains(dot, "3 allocations, not read") || !strings.Contains(dot, "company 1: unavailable") || read.Load() != 2 {
 		t.Errorf("%v, read %d times:\n%s", err, read.Load(), dot)
 	}

@@ -14,15 +14,15 @@ import (
 
 // Status says how well the cluster works, and what would mend it. It asks every node directly and all at once, so it needs no
 // majority and takes a second at most. The only error is that of ctx.
-func (h AdminClient) Status(ctx context.Context) (health.Report, error) {
+func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return health.Report{}, err
 	}
-	return health.Judge(h.look(ctx)), ctx.Err()
+	return health.Judge(ac.collectHealth(ctx)), ctx.Err()
 }
 
-// look gathers what every node, and the launcher, say now.
-func (h AdminClient) look(ctx context.Context) health.View {
+// collectHealth gathers what every node, and the launcher, say now.
+func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	ask, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
 	v := health.View{Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
@@ -30,10 +30,10 @@ func (h AdminClient) look(ctx context.Context) health.View {
 		mu sync.Mutex // guards v and newest
 		wg sync.WaitGroup
 	)
-	newest := h.backend.Directory()
-	if h.backend.Launcher().States != nil {
+	newest := ac.backend.Directory()
+	if ac.backend.Launcher().States != nil {
 		wg.Go(func() {
-			processes, _ := h.backend.Launcher().States(ask) // without a launcher there are still the nodes' own words
+			processes, _ := ac.backend.Launcher().States(ask) // without a launcher there are still the nodes' own words
 			mu.Lock()
 			defer mu.Unlock()
 			for _, p := range processes {
@@ -41,9 +41,9 @@ func (h AdminClient) look(ctx context.Context) health.View {
 			}
 		})
 	}
-	if h.backend.Launcher().Faults != nil {
+	if ac.backend.Launcher().Faults != nil {
 		wg.Go(func() {
-			faults, _ := h.backend.Launcher().Faults(ask)
+			faults, _ := ac.backend.Launcher().Faults(ask)
 			mu.Lock()
 			defer mu.Unlock()
 			v.Faults = faults
@@ -51,15 +51,15 @@ func (h AdminClient) look(ctx context.Context) health.View {
 	}
 	if newest.Settings.Signed {
 		wg.Go(func() {
-			liars := h.backend.KnownLiars(ask)
+			liars := ac.backend.KnownLiars(ask)
 			mu.Lock()
 			defer mu.Unlock()
 			v.Liars = liars
 		})
 	}
-	for _, n := range h.backend.Directory().Present() {
+	for _, n := range ac.backend.Directory().Present() {
 		wg.Go(func() {
-			s, clock, ok := h.howAreYou(ask, n.ID)
+			s, clock, ok := ac.probeNode(ask, n.ID)
 			if !ok {
 				return
 			}
@@ -68,7 +68,7 @@ func (h AdminClient) look(ctx context.Context) health.View {
 			v.Said[n.ID], v.Clocks[n.ID] = s, clock
 		})
 		wg.Go(func() {
-			d := rpc.FetchDirectory(ask, h.backend, n.ID)
+			d := rpc.FetchDirectory(ask, ac.backend, n.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
@@ -77,16 +77,16 @@ func (h AdminClient) look(ctx context.Context) health.View {
 		})
 	}
 	wg.Wait()
-	h.backend.SetDirectory(newest)
+	ac.backend.SetDirectory(newest)
 	v.Directory = newest
 	return v
 }
 
-// howAreYou asks a node for its status, and compares the clocks: the node's was read while the question and
+// probeNode asks a node for its status, and compares the clocks: the node's was read while the question and
 // the answer were under way.
-func (h AdminClient) howAreYou(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, ok bool) {
+func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, ok bool) {
 	var begin time.Time
-	a, err := rpc.CallTwice(ctx, h.backend, n, func() *message.Message {
+	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message {
 		begin = time.Now()
 		return message.New(message.STATUS)
 	})

@@ -10,7 +10,7 @@ import (
 )
 
 // tells is a node that says how it is and gives out a directory.
-func tells(id message.NodeID, d *message.Directory) func(m *message.Message) *message.Message {
+func healthyNode(id message.NodeID, d *message.Directory) func(m *message.Message) *message.Message {
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
 		switch m.Op {
@@ -34,26 +34,26 @@ func tells(id message.NodeID, d *message.Directory) func(m *message.Message) *me
 // Status needs nobody in particular: it goes by whoever answers, takes in the newest directory among them, and
 // asks once more where a message may have been lost.
 func TestStatus(t *testing.T) {
-	newer := three()
+	newer := threeNodes()
 	newer.Epoch = 7
 	var lost atomic.Int32
-	forgetful := func(m *message.Message) *message.Message {
+	dropsFirst := func(m *message.Message) *message.Message {
 		if m.Op == message.STATUS && lost.Add(1) == 1 {
 			return nil
 		}
-		return tells(1, three())(m)
+		return healthyNode(1, threeNodes())(m)
 	}
 	for name, c := range map[string]struct {
-		nodes    map[message.NodeID]func(m *message.Message) *message.Message
+		nodes    fakeNodes
 		state    health.State
 		answer   int
 		epoch    uint64
 		revive   int
 		warnings int
 	}{
-		"all":                     {map[message.NodeID]func(m *message.Message) *message.Message{0: tells(0, newer), 1: tells(1, three()), 2: tells(2, three())}, health.Healthy, 3, 7, 0, 3},
-		"one is gone, one forgot": {map[message.NodeID]func(m *message.Message) *message.Message{0: tells(0, three()), 1: forgetful}, health.Degraded, 2, 1, 0, 2},
-		"one left":                {map[message.NodeID]func(m *message.Message) *message.Message{1: tells(1, newer), 2: silent}, health.Unavailable, 1, 7, 2, 1},
+		"all":                     {fakeNodes{0: healthyNode(0, newer), 1: healthyNode(1, threeNodes()), 2: healthyNode(2, threeNodes())}, health.Healthy, 3, 7, 0, 3},
+		"one is gone, one forgot": {fakeNodes{0: healthyNode(0, threeNodes()), 1: dropsFirst}, health.Degraded, 2, 1, 0, 2},
+		"one left":                {fakeNodes{1: healthyNode(1, newer), 2: silent}, health.Unavailable, 1, 7, 2, 1},
 		"nobody":                  {nil, health.Unavailable, 0, 1, 3, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -26,15 +26,15 @@ type Verified struct {
 }
 
 const (
-	sumWait     = 20 * time.Second // for one owner's sums
-	sumPatience = 300              // milliseconds that an owner waits for an entry before it shows what it has
-	sumTries    = 8
+	checksumTimeout   = 20 * time.Second // for one owner's sums
+	applyWaitMS       = 300              // milliseconds that an owner waits for an entry before it shows what it has
+	maxVerifyAttempts = 8
 )
 
 // Verify compares what the owners of a company hold, or of every company if all is set. Differences and owners that do not
 // answer are in the rows. An error means that nothing could be compared.
-func (h AdminClient) Verify(ctx context.Context, company message.CompanyID, all bool) ([]Verified, error) {
-	d, err := h.Directory(ctx)
+func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all bool) ([]Verified, error) {
+	d, err := ac.Directory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (h AdminClient) Verify(ctx context.Context, company message.CompanyID, all 
 	var out []Verified
 	for i := range d.Companies {
 		if all || d.Companies[i].ID == company {
-			out = append(out, h.verify(ctx, &d.Companies[i]))
+			out = append(out, ac.verifyCompany(ctx, &d.Companies[i]))
 		}
 		if err := ctx.Err(); err != nil {
 			if len(out) > 0 && out[len(out)-1].Missing != "" {
@@ -56,22 +56,22 @@ func (h AdminClient) Verify(ctx context.Context, company message.CompanyID, all 
 	return out, nil
 }
 
-// said are the sums of one company by node, and why those who gave none did not.
-type said struct {
+// checksums are the sums of one company by node, and why those who gave none did not.
+type checksums struct {
 	sums    map[message.NodeID]message.Sums
 	missing map[message.NodeID]string
 }
 
-// verify asks the owners for their state at one place of the log until as many as possible agree on where.
-func (h AdminClient) verify(ctx context.Context, c *message.Company) Verified {
+// verifyCompany asks the owners for their state at one place of the log until as many as possible agree on where.
+func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Verified {
 	var (
-		got   said
+		got   checksums
 		from  uint64
 		ahead = uint64(8)
 	)
-	for try := 0; try < sumTries && ctx.Err() == nil; try++ {
-		got = h.sums(ctx, c, from)
-		first, last := got.span()
+	for try := 0; try < maxVerifyAttempts && ctx.Err() == nil; try++ {
+		got = ac.collectChecksums(ctx, c, from)
+		first, last := got.indexRange()
 		if first == last {
 			break
 		}
@@ -79,10 +79,10 @@ func (h AdminClient) verify(ctx context.Context, c *message.Company) Verified {
 		from = last + ahead
 		ahead *= 4
 	}
-	return h.judge(ctx, c, got)
+	return ac.compareChecksums(ctx, c, got)
 }
 
-func (s said) span() (first, last uint64) {
+func (s checksums) indexRange() (first, last uint64) {
 	for _, x := range s.sums {
 		if first == 0 || x.Index < first {
 			first = x.Index
@@ -92,18 +92,18 @@ func (s said) span() (first, last uint64) {
 	return first, last
 }
 
-func (h AdminClient) sums(ctx context.Context, c *message.Company, from uint64) said {
+func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64) checksums {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
 	)
-	got := said{map[message.NodeID]message.Sums{}, map[message.NodeID]string{}}
+	got := checksums{map[message.NodeID]message.Sums{}, map[message.NodeID]string{}}
 	for _, o := range c.Owners {
 		if o.Joining {
 			continue
 		}
 		wg.Go(func() {
-			x, err := h.sumsOf(ctx, o.Node, c.ID, from, 0)
+			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, 0)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -117,16 +117,16 @@ func (h AdminClient) sums(ctx context.Context, c *message.Company, from uint64) 
 	return got
 }
 
-func (h AdminClient) sumsOf(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64) (x message.Sums, err error) {
-	wait := sumWait
+func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64) (x message.Sums, err error) {
+	wait := checksumTimeout
 	if level == 0 { // do not wait long for who is dead or frozen
-		if a, err := h.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
+		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
 			return x, message.Errorf(message.Unavailable, "node %s does not answer", node)
 		}
 	}
 	m := message.New(message.VERIFY)
-	m.Company, m.Index, m.Size, m.Value = c, index, level, sumPatience
-	a, err := h.backend.Call(ctx, node, m, wait)
+	m.Company, m.Index, m.Size, m.Value = c, index, level, applyWaitMS
+	a, err := ac.backend.Call(ctx, node, m, wait)
 	if err == nil {
 		err = a.Err()
 	}
@@ -139,8 +139,8 @@ func (h AdminClient) sumsOf(ctx context.Context, node message.NodeID, c message.
 	return x, nil
 }
 
-// judge compares the owners that are at the place where most of them are.
-func (h AdminClient) judge(ctx context.Context, c *message.Company, got said) Verified {
+// compareChecksums compares the owners that are at the place where most of them are.
+func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, got checksums) Verified {
 	v := Verified{Company: c.ID, Owners: []message.NodeID{}}
 	at := map[uint64]int{}
 	for _, x := range got.sums {
@@ -177,19 +177,19 @@ func (h AdminClient) judge(ctx context.Context, c *message.Company, got said) Ve
 	}
 	slices.Sort(v.Differ)
 	if len(v.Differ) > 0 {
-		h.blame(ctx, c, got, &v)
+		ac.describeDivergence(ctx, c, got, &v)
 	}
 	return v
 }
 
-// blame says who is wrong and where they first differ from the others.
-func (h AdminClient) blame(ctx context.Context, c *message.Company, got said, v *Verified) {
+// describeDivergence says who is wrong and where they first differ from the others.
+func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company, got checksums, v *Verified) {
 	where := "in a place that can no longer be found"
 	a, b := v.Owners[0], v.Differ[0]
 	if got.sums[a].State != got.sums[b].State {
 		where = "in their allocations, transactions or kept answers"
 	}
-	if page, found := h.firstPage(ctx, c, v.Index, a, b); found {
+	if page, found := ac.firstDivergentPage(ctx, c, v.Index, a, b); found {
 		v.Page = &page
 		where = "first in the page at " + page.String()
 	}
@@ -200,22 +200,22 @@ func (h AdminClient) blame(ctx context.Context, c *message.Company, got said, v 
 	v.Wrong = fmt.Sprintf("nodes %s and %s differ about company %s at index %d, and neither side is a majority: %s", rpc.NodeList(v.Owners), rpc.NodeList(v.Differ), c.ID, v.Index, where)
 }
 
-// firstPage finds the first page in which two owners differ, from the sums that they keep.
-func (h AdminClient) firstPage(ctx context.Context, c *message.Company, index uint64, a, b message.NodeID) (message.Addr, bool) {
-	part, ok := h.firstSum(ctx, c, index, 1, a, b)
+// firstDivergentPage finds the first page in which two owners differ, from the sums that they keep.
+func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company, index uint64, a, b message.NodeID) (message.Addr, bool) {
+	part, ok := ac.firstDivergentPart(ctx, c, index, 1, a, b)
 	if !ok {
 		return 0, false
 	}
-	page, ok := h.firstSum(ctx, c, index, 2+part, a, b)
+	page, ok := ac.firstDivergentPart(ctx, c, index, 2+part, a, b)
 	return c.Base + message.Addr(page*message.PageSize), ok
 }
 
-func (h AdminClient) firstSum(ctx context.Context, c *message.Company, index, level uint64, a, b message.NodeID) (uint64, bool) {
-	x, err := h.sumsOf(ctx, a, c.ID, index, level)
+func (ac AdminClient) firstDivergentPart(ctx context.Context, c *message.Company, index, level uint64, a, b message.NodeID) (uint64, bool) {
+	x, err := ac.fetchChecksums(ctx, a, c.ID, index, level)
 	if err != nil {
 		return 0, false
 	}
-	y, err := h.sumsOf(ctx, b, c.ID, index, level)
+	y, err := ac.fetchChecksums(ctx, b, c.ID, index, level)
 	if err != nil {
 		return 0, false
 	}

@@ -15,17 +15,17 @@ func (c *Client) FailPower(ctx context.Context, id message.NodeID, machine bool)
 	if machine {
 		m.Size |= message.DieMachine
 	}
-	return c.tell(ctx, m)
+	return c.send(ctx, m)
 }
 
 // FailPowerAll is FailPower for all running nodes at once. They start again after off, or after a second if that is 0. It
 // returns when they have caught up.
 func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 	m := message.New(message.DIE)
-	m.Value, m.Size, m.Data = message.AllNodes, message.DiePower, message.JSON(message.ReturnRequest{AfterMS: whole(off)})
+	m.Value, m.Size, m.Data = message.AllNodes, message.DiePower, message.JSON(message.ReturnRequest{AfterMS: ceilMillis(off)})
 	m.Client, m.Seq = c.id, c.seq.Add(1)
 	// A node that passes the order on dies with it. So ask again until one is back: the launcher does each number once.
-	for giveUp := time.Now().Add(off + restartTime); ; {
+	for giveUp := time.Now().Add(off + restartTimeout); ; {
 		a, err := c.Call(ctx, m)
 		if err == nil {
 			return a.Err()
@@ -34,12 +34,12 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 			return err
 		}
 		select {
-		case <-time.After(relayPause):
+		case <-time.After(relayBackoff):
 		case <-ctx.Done():
 			return err
 		}
 	}
 }
 
-// restartTime is how long FailPowerAll waits for the first node to listen again.
-const restartTime = time.Minute
+// restartTimeout is how long FailPowerAll waits for the first node to listen again.
+const restartTimeout = time.Minute

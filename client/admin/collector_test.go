@@ -11,10 +11,10 @@ import (
 )
 
 // The past stands in the first picture, and what happens while somebody watches comes at once, each thing once.
-func TestPicturesTellWhatHappened(t *testing.T) {
+func TestPictureIncludesEvents(t *testing.T) {
 	elections := message.JSON([]message.Tenure{{Company: 1, Term: 1, Leader: 2, FromMS: 10, ToMS: 900}, {Company: 1, Term: 2, Leader: 0, FromMS: 1310, GapMS: 410}})
-	old := tells(0, three())
-	nodes := map[message.NodeID]func(*message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+	old := healthyNode(0, threeNodes())
+	nodes := fakeNodes{0: func(m *message.Message) *message.Message {
 		a := old(m)
 		if m.Op == message.ELECTIONS {
 			a = m.Answer(message.Done, "")

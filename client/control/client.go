@@ -55,7 +55,7 @@ type Client struct {
 	seq   atomic.Uint64
 	slots chan struct{} // orders under way on the direct way; beyond them Busy
 	pipe  atomic.Pointer[Way]
-	nodes atomic.Pointer[relays]
+	relay atomic.Pointer[relay]
 
 	mu   sync.Mutex
 	link *transport.Transport // made at the first call
@@ -75,21 +75,21 @@ type Way func(ctx context.Context, m *message.Message) (*message.Message, error)
 // LauncherID is the id of the launcher on a connection to it. Such a connection carries nothing else.
 const LauncherID message.NodeID = 0
 
-// maxOrders bounds the orders that a process has under way at the launcher.
-const maxOrders = 64
+// maxInFlight bounds the orders that a process has under way at the launcher.
+const maxInFlight = 64
 
 var _ Launcher = (*Client)(nil)
 
 // New returns a Client. It connects at its first call.
 func New(cfg Config) Client {
-	return Client{cfg: cfg, id: idempotency.NewID(), slots: make(chan struct{}, maxOrders)}
+	return Client{cfg: cfg, id: idempotency.NewID(), slots: make(chan struct{}, maxInFlight)}
 }
 
 // SetPipe gives this process a way of its own to the launcher, instead of the port.
 func (c *Client) SetPipe(w Way) { c.pipe.Store(&w) }
 
 // SetNodes lets orders go through the nodes that a heap knows, where this process has no way of its own.
-func (c *Client) SetNodes(n Nodes) { c.nodes.Store(&relays{nodes: n}) }
+func (c *Client) SetNodes(n Nodes) { c.relay.Store(&relay{nodes: n}) }
 
 // Call has the launcher answer a message, by whatever way reaches it.
 func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message, error) {
@@ -101,7 +101,7 @@ func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message
 		own.Client, own.Seq = c.id, c.seq.Add(1)
 	}
 	own.Token = c.cfg.Cluster
-	nodes := c.nodes.Load()
+	nodes := c.relay.Load()
 	a, err := c.Pass(ctx, &own)
 	if nodes == nil || ctx.Err() != nil || err == nil && a.Value == message.FromLauncher {
 		return a, err
@@ -122,16 +122,16 @@ func (c *Client) Pass(ctx context.Context, m *message.Message) (*message.Message
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	default:
-		return nil, message.Errorf(message.Busy, "%d orders to the launcher are under way; try again", maxOrders)
+		return nil, message.Errorf(message.Busy, "%d orders to the launcher are under way; try again", maxInFlight)
 	}
 	if pipe != nil {
 		return (*pipe)(ctx, m)
 	}
-	return c.dial(ctx, m)
+	return c.callPort(ctx, m)
 }
 
-// dial asks the launcher at its port.
-func (c *Client) dial(ctx context.Context, m *message.Message) (*message.Message, error) {
+// callPort asks the launcher at its port.
+func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Message, error) {
 	c.mu.Lock()
 	if c.link == nil {
 		tls, keys := c.cfg.Credentials()
@@ -153,27 +153,8 @@ func (c *Client) dial(ctx context.Context, m *message.Message) (*message.Message
 	return a, err
 }
 
-// States asks the launcher what became of the processes.
-func (c *Client) States(ctx context.Context) ([]Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
-	defer cancel()
-	var nodes []Node
-	err := c.ask(ctx, message.New(message.STATUS), &nodes)
-	return nodes, err
-}
-
-// order has the launcher do something to a process. With more it concerns its disk or its machine, too.
-func (c *Client) order(ctx context.Context, op message.Op, id message.NodeID, more bool) error {
-	m := message.New(op)
-	m.Value = uint64(id)
-	if more {
-		m.Size = 1
-	}
-	return c.tell(ctx, m)
-}
-
-// tell has the launcher do m, whose answer says no more than that.
-func (c *Client) tell(ctx context.Context, m *message.Message) error {
+// send has the launcher do m, whose answer says no more than that.
+func (c *Client) send(ctx context.Context, m *message.Message) error {
 	a, err := c.Call(ctx, m)
 	if err == nil {
 		err = a.Err()
@@ -181,8 +162,8 @@ func (c *Client) tell(ctx context.Context, m *message.Message) error {
 	return err
 }
 
-// ask has the launcher answer m with JSON.
-func (c *Client) ask(ctx context.Context, m *message.Message, to any) error {
+// query has the launcher answer m with JSON.
+func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 	a, err := c.Call(ctx, m)
 	if err == nil {
 		err = a.Err()
@@ -196,40 +177,10 @@ func (c *Client) ask(ctx context.Context, m *message.Message, to any) error {
 	return nil
 }
 
-// Kill ends a node's process with SIGKILL, and returns when it is gone.
-func (c *Client) Kill(ctx context.Context, id message.NodeID) error {
-	return c.order(ctx, message.DIE, id, false)
-}
-
-// KillMachine is Kill that takes the node's mapd along, and so the pages that programs have there.
-func (c *Client) KillMachine(ctx context.Context, id message.NodeID) error {
-	return c.order(ctx, message.DIE, id, true)
-}
-
-// PauseMachine is Pause that cuts the node's mapd off, too, until Resume.
-func (c *Client) PauseMachine(ctx context.Context, id message.NodeID) error {
-	return c.order(ctx, message.PAUSE, id, true)
-}
-
-// Revive starts a node again, on an empty disk if wipe, and returns when it has caught up.
-func (c *Client) Revive(ctx context.Context, id message.NodeID, wipe bool, _ func(string)) error {
-	return c.order(ctx, message.REVIVE, id, wipe)
-}
-
-// Pause stops a node's process with SIGSTOP.
-func (c *Client) Pause(ctx context.Context, id message.NodeID) error {
-	return c.order(ctx, message.PAUSE, id, false)
-}
-
-// Resume continues a paused process with SIGCONT.
-func (c *Client) Resume(ctx context.Context, id message.NodeID) error {
-	return c.order(ctx, message.RESUME, id, false)
-}
-
 // Upgrade has the cluster keep the newest format that its programs know, and returns that. Older programs cannot open the
 // cluster afterwards.
 func (c *Client) Upgrade(ctx context.Context) (format int, err error) {
-	err = c.ask(ctx, message.New(message.RAISE), &format)
+	err = c.query(ctx, message.New(message.RAISE), &format)
 	return format, err
 }
 

@@ -14,19 +14,19 @@ import (
 func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n Node, err error) {
 	m := message.New(message.NODEADD)
 	m.Data = message.JSON(message.AddRequest{Host: host})
-	err = joinable(c.ask(ctx, m, &n))
+	err = withJoinHint(c.query(ctx, m, &n))
 	return n, err
 }
 
-// joinable says how nodes come where there is no launcher.
-func joinable(err error) error {
+// withJoinHint says how nodes come where there is no launcher.
+func withJoinHint(err error) error {
 	if message.CodeOf(err) == message.Unsupported {
 		return message.Errorf(message.Unsupported, "%v; `dmalloc node --join HOST:PORT` adds a node without one", err)
 	}
 	return err
 }
 
-const removeEvery = 100 * time.Millisecond
+const drainPollInterval = 100 * time.Millisecond
 
 // RemoveNode moves what a node owns to other nodes, and returns when the node has left the cluster. progress may be nil; it is
 // called with a line for people. If ctx ends first, the node goes on leaving, and the error says so.
@@ -39,7 +39,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 			m.Size = 1 // go on waiting: it may have left by now, which is no mistake
 		}
 		var now message.Removal
-		err := c.ask(ctx, m, &now)
+		err := c.query(ctx, m, &now)
 		if ctx.Err() != nil && r.Node == id && r.Text != "" {
 			return r, StillLeaving(ctx, r)
 		}
@@ -50,7 +50,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 			progress(r.Text)
 		}
 		select {
-		case <-time.After(removeEvery):
+		case <-time.After(drainPollInterval):
 		case <-ctx.Done():
 			return r, StillLeaving(ctx, r)
 		}

@@ -25,24 +25,24 @@ type Nodes interface {
 	Timeout(n message.NodeID) time.Duration
 }
 
-// relays are nodes that pass orders on to the launcher. Only nodes that the launcher started can, and any of them may be
+// relay are nodes that pass orders on to the launcher. Only nodes that the launcher started can, and any of them may be
 // dead, frozen or cut off. So one node is asked after the other, until the launcher has answered.
-type relays struct {
-	nodes Nodes
-	best  atomic.Uint32 // the node that passed on the last order, and one more; 0: the home node is asked first
-	none  atomic.Int64  // when all nodes said that they know no launcher, in nanoseconds
+type relay struct {
+	nodes        Nodes
+	preferred    atomic.Uint32 // the node that passed on the last order, and one more; 0: the home node is asked first
+	noLauncherAt atomic.Int64  // when all nodes said that they know no launcher, in nanoseconds
 }
 
 const (
-	relayRounds = 3                      // through all nodes, before an order is given up
-	relayPause  = 100 * time.Millisecond // between them
-	relayLives  = 500 * time.Millisecond // between two looks whether a node that works on an order still lives
-	noneLasts   = 5 * time.Second        // for how long the processes are not asked about where nobody knows a launcher
+	relayRounds   = 3                      // through all nodes, before an order is given up
+	relayBackoff  = 100 * time.Millisecond // between them
+	probeInterval = 500 * time.Millisecond // between two looks whether a node that works on an order still lives
+	noLauncherTTL = 5 * time.Second        // for how long the processes are not asked about where nobody knows a launcher
 )
 
 // call asks nodes until the launcher has answered.
-func (r *relays) call(ctx context.Context, m *message.Message) (*message.Message, error) {
-	if (m.Op == message.STATUS || m.Op == message.FAULTS || m.Op == message.CHRONICLE) && time.Since(time.Unix(0, r.none.Load())) < noneLasts {
+func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message, error) {
+	if (m.Op == message.STATUS || m.Op == message.FAULTS || m.Op == message.CHRONICLE) && time.Since(time.Unix(0, r.noLauncherAt.Load())) < noLauncherTTL {
 		return nil, NoLauncher(m)
 	}
 	if m.Op == message.STATUS { // which a node answers for itself
@@ -53,14 +53,14 @@ func (r *relays) call(ctx context.Context, m *message.Message) (*message.Message
 	var last error
 	for round := range relayRounds {
 		silent := false
-		for _, n := range r.order(m) {
-			a, err := r.ask(ctx, n, m, round)
+		for _, n := range r.candidates(m) {
+			a, err := r.callThrough(ctx, n, m, round)
 			if err == nil && a.Value == message.FromLauncher {
-				r.best.Store(uint32(n) + 1)
+				r.preferred.Store(uint32(n) + 1)
 				return a, nil
 			}
 			if ctx.Err() != nil {
-				return nil, r.late(ctx, m, last)
+				return nil, r.expiredError(ctx, m, last)
 			}
 			if err == nil {
 				err = a.Err()
@@ -70,25 +70,25 @@ func (r *relays) call(ctx context.Context, m *message.Message) (*message.Message
 			}
 		}
 		if !silent {
-			r.none.Store(time.Now().UnixNano())
+			r.noLauncherAt.Store(time.Now().UnixNano())
 			return nil, NoLauncher(m)
 		}
 		select {
-		case <-time.After(relayPause << round):
+		case <-time.After(relayBackoff << round):
 		case <-ctx.Done():
-			return nil, r.late(ctx, m, last)
+			return nil, r.expiredError(ctx, m, last)
 		}
 	}
-	return nil, message.Errorf(message.Unavailable, "no node could ask the launcher to %s (%v); see which nodes live with `nodes`, and try again", deed(m), last)
+	return nil, message.Errorf(message.Unavailable, "no node could ask the launcher to %s (%v); see which nodes live with `nodes`, and try again", describe(m), last)
 }
 
 // NoLauncher returns the error for a request m in a cluster that has no launcher.
 func NoLauncher(m *message.Message) error {
-	return message.Errorf(message.Unsupported, "this cluster was not started by a launcher, and only a launcher can %s", deed(m))
+	return message.Errorf(message.Unsupported, "this cluster was not started by a launcher, and only a launcher can %s", describe(m))
 }
 
-// deed is what an order asks, for a person.
-func deed(m *message.Message) string {
+// describe is what an order asks, for a person.
+func describe(m *message.Message) string {
 	n := message.NodeID(m.Value).String()
 	switch m.Op {
 	case message.DIE:
@@ -121,24 +121,24 @@ func deed(m *message.Message) string {
 	return "say how the processes are"
 }
 
-// late is the error of an order whose time is over. It may have been done.
-func (r *relays) late(ctx context.Context, m *message.Message, last error) error {
+// expiredError is the error of an order whose time is over. It may have been done.
+func (r *relay) expiredError(ctx context.Context, m *message.Message, last error) error {
 	code := message.Canceled
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		code = message.Timeout
 	}
-	text := "the launcher has not answered in time. Whether it could " + deed(m) + " is not known; `nodes` and `faults` show it"
+	text := "the launcher has not answered in time. Whether it could " + describe(m) + " is not known; `nodes` and `faults` show it"
 	if last != nil {
 		text += fmt.Sprintf(" (%v)", last)
 	}
 	return &message.Error{Code: code, Text: text}
 }
 
-// order lists the nodes to ask: first the one that passed on the last order. A node that is about to end, or to be
+// candidates lists the nodes to ask: first the one that passed on the last order. A node that is about to end, or to be
 // frozen, comes last, for it could not bring the answer back.
-func (r *relays) order(m *message.Message) []message.NodeID {
+func (r *relay) candidates(m *message.Message) []message.NodeID {
 	first := r.nodes.ConnectedNode()
-	if best := r.best.Load(); best != 0 {
+	if best := r.preferred.Load(); best != 0 {
 		first = message.NodeID(best - 1)
 	}
 	var all []message.NodeID
@@ -153,8 +153,8 @@ func (r *relays) order(m *message.Message) []message.NodeID {
 	return all
 }
 
-// ask has one node pass an order on, and waits for as long as the node lives.
-func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
+// callThrough has one node pass an order on, and waits for as long as the node lives.
+func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
@@ -174,25 +174,25 @@ func (r *relays) ask(ctx context.Context, to message.NodeID, m *message.Message,
 	begin, resendAfter := time.Now(), rpc.MaxResendInterval
 	timer := time.NewTimer(r.nodes.Timeout(to) << round)
 	defer timer.Stop()
-	for works := false; ; {
+	for accepted := false; ; {
 		select {
 		case o := <-done:
 			return o.m, o.err
 		case <-alive:
-			works = true
-			timer.Reset(relayLives)
+			accepted = true
+			timer.Reset(probeInterval)
 		case <-timer.C:
-			if !works {
+			if !accepted {
 				return nil, rpc.ErrSilent
 			}
-			if _, err := r.nodes.Call(ctx, to, message.New(message.TEST), relayLives); err != nil {
+			if _, err := r.nodes.Call(ctx, to, message.New(message.TEST), probeInterval); err != nil {
 				return nil, rpc.ErrSilent
 			}
 			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher does each order only once
 				resendAfter *= 2
 				defer r.nodes.Send(to, &own, sink)()
 			}
-			timer.Reset(relayLives)
+			timer.Reset(probeInterval)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

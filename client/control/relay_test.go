@@ -16,18 +16,18 @@ import (
 )
 
 // post is a Carrier to nodes that pass orders on, or do not.
-type post struct {
-	how map[message.NodeID]string // "" passes on; silent, gone, alone, stuck, loses
+type fakeCarrier struct {
+	behavior map[message.NodeID]string // "" passes on; silent, gone, alone, stuck, loses
 
 	mu    sync.Mutex
 	asked []message.NodeID
 	seen  []*message.Message
 }
 
-func (p *post) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (p *fakeCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	own := *m
 	if m.Op == message.TEST {
-		if p.how[to] == "" {
+		if p.behavior[to] == "" {
 			s.Done(tag, m.Answer(message.Done, ""), nil)
 		}
 		return 0
@@ -35,12 +35,12 @@ func (p *post) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag 
 	p.mu.Lock()
 	p.asked, p.seen = append(p.asked, to), append(p.seen, &own)
 	p.mu.Unlock()
-	switch p.how[to] {
+	switch p.behavior[to] {
 	case "silent":
 	case "stuck": // frozen with the order in its hands
 		s.Alive(tag)
 	case "gone", "loses":
-		s.Done(tag, nil, &transport.LinkError{To: to, Code: message.Unavailable, Sent: p.how[to] == "loses", Text: "the connection was lost"})
+		s.Done(tag, nil, &transport.LinkError{To: to, Code: message.Unavailable, Sent: p.behavior[to] == "loses", Text: "the connection was lost"})
 	case "alone":
 		s.Done(tag, m.Answer(message.Unsupported, "no launcher"), nil)
 	default:
@@ -54,19 +54,19 @@ func (p *post) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag 
 	}
 	return 0
 }
-func (p *post) Forget(uint64)                   {}
-func (p *post) Heard(message.NodeID) time.Time  { return time.Time{} }
-func (p *post) SetDirectory(*message.Directory) {}
-func (p *post) took() string {
+func (p *fakeCarrier) Forget(uint64)                   {}
+func (p *fakeCarrier) Heard(message.NodeID) time.Time  { return time.Time{} }
+func (p *fakeCarrier) SetDirectory(*message.Directory) {}
+func (p *fakeCarrier) takeAsked() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer func() { p.asked = nil }()
 	return strings.Trim(fmt.Sprint(p.asked), "[]")
 }
 
-func posted(t *testing.T, how map[message.NodeID]string) (*client.Control, *post) {
+func newRelayed(t *testing.T, behavior map[message.NodeID]string) (*client.Control, *fakeCarrier) {
 	t.Helper()
-	p := &post{how: how}
+	p := &fakeCarrier{behavior: behavior}
 	h, err := client.New(client.Config{Carrier: p, Home: 1, Attempt: time.Millisecond, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 4, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
 	if err != nil {
 		t.Fatal(err)
@@ -77,11 +77,11 @@ func posted(t *testing.T, how map[message.NodeID]string) (*client.Control, *post
 }
 
 // One node after the other is asked, the user's first, and the one that is to die last.
-func TestOrdersFindAWay(t *testing.T) {
+func TestRelayOrder(t *testing.T) {
 	for _, c := range []struct {
-		how    map[message.NodeID]string
-		victim message.NodeID
-		want   string
+		behavior map[message.NodeID]string
+		victim   message.NodeID
+		want     string
 	}{
 		{nil, 0, "1"},
 		{nil, 1, "2"},
@@ -91,51 +91,51 @@ func TestOrdersFindAWay(t *testing.T) {
 		{map[message.NodeID]string{1: "stuck"}, 0, "1 2"},
 		{map[message.NodeID]string{0: "gone", 1: "gone", 3: "silent"}, 2, "1 3 0 2"},
 	} {
-		control, p := posted(t, c.how)
-		if err := control.Kill(ending(t, 20*time.Second), c.victim); err != nil {
-			t.Errorf("%v: %v", c.how, err)
+		control, p := newRelayed(t, c.behavior)
+		if err := control.Kill(withTimeout(t, 20*time.Second), c.victim); err != nil {
+			t.Errorf("%v: %v", c.behavior, err)
 		}
-		if got := p.took(); got != c.want {
-			t.Errorf("%v: it asked %s; want %s", c.how, got, c.want)
+		if got := p.takeAsked(); got != c.want {
+			t.Errorf("%v: it asked %s; want %s", c.behavior, got, c.want)
 		}
 		first := p.seen[0]
 		if slices.ContainsFunc(p.seen, func(m *message.Message) bool { return m.Client != first.Client || m.Seq != first.Seq }) || first.Client == (message.ClientID{}) {
-			t.Errorf("%v: copies of an order have different names: %v", c.how, p.seen)
+			t.Errorf("%v: copies of an order have different names: %v", c.behavior, p.seen)
 		}
 	}
 }
 
 // What the launcher itself refuses is the answer, whoever else could be asked.
-func TestTheLaunchersWordCounts(t *testing.T) {
-	control, p := posted(t, nil)
-	if err := control.Kill(ending(t, 10*time.Second), 0); err != nil {
+func TestLauncherRefusalIsFinal(t *testing.T) {
+	control, p := newRelayed(t, nil)
+	if err := control.Kill(withTimeout(t, 10*time.Second), 0); err != nil {
 		t.Fatal(err)
 	}
-	err := control.Kill(ending(t, 10*time.Second), 0)
-	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "itself refuses") || p.took() != "1 1" {
+	err := control.Kill(withTimeout(t, 10*time.Second), 0)
+	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "itself refuses") || p.takeAsked() != "1 1" {
 		t.Error(err)
 	}
-	nodes, err := control.States(ending(t, 10*time.Second))
+	nodes, err := control.States(withTimeout(t, 10*time.Second))
 	if err != nil || len(nodes) != 1 || nodes[0].State != "paused" {
 		t.Errorf("%v, %v", nodes, err)
 	}
 }
 
-func TestNoWayToALauncher(t *testing.T) {
+func TestLauncherUnreachable(t *testing.T) {
 	alone := map[message.NodeID]string{0: "alone", 1: "alone", 2: "alone", 3: "alone"}
-	control, p := posted(t, alone)
-	err := control.Kill(ending(t, 10*time.Second), 0)
-	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "only a launcher can kill node 0") || p.took() != "1 2 3 0" {
+	control, p := newRelayed(t, alone)
+	err := control.Kill(withTimeout(t, 10*time.Second), 0)
+	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "only a launcher can kill node 0") || p.takeAsked() != "1 2 3 0" {
 		t.Error(err)
 	}
-	if _, err := control.States(ending(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported || p.took() != "" {
+	if _, err := control.States(withTimeout(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported || p.takeAsked() != "" {
 		t.Errorf("nodes that have just said no are not asked again: %v", err)
 	}
-	control, _ = posted(t, map[message.NodeID]string{0: "gone", 1: "gone", 2: "gone", 3: "alone"})
-	if err := control.Kill(ending(t, 10*time.Second), 0); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nodes") {
+	control, _ = newRelayed(t, map[message.NodeID]string{0: "gone", 1: "gone", 2: "gone", 3: "alone"})
+	if err := control.Kill(withTimeout(t, 10*time.Second), 0); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nodes") {
 		t.Error(err)
 	}
-	control, _ = posted(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
+	control, _ = newRelayed(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
 	if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "not known") {
@@ -143,7 +143,7 @@ func TestNoWayToALauncher(t *testing.T) {
 	}
 }
 
-func ending(t *testing.T, d time.Duration) context.Context {
+func withTimeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx

@@ -8,7 +8,7 @@ import (
 )
 
 // owner is a node that says how far its replica of company 1 is and who leads that, as it believes.
-func owner(d *message.Directory, r message.ReplicaStatus) func(m *message.Message) *message.Message {
+func replicaNode(d *message.Directory, r message.ReplicaStatus) func(m *message.Message) *message.Message {
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
 		switch m.Op {
@@ -25,13 +25,13 @@ func owner(d *message.Directory, r message.ReplicaStatus) func(m *message.Messag
 // A company is lost where no majority answers and nobody who would know of it has a leader. While its owners change,
 // Raft may count who joins and not who leaves, so that neither tells of a majority, or of a leader.
 func TestSurvey(t *testing.T) {
-	steady := three()
+	steady := threeNodes()
 	steady.Epoch = 2
-	moving := three()
+	moving := threeNodes()
 	moving.Epoch = 2
 	moving.Nodes = append(moving.Nodes, message.Node{ID: 3})
 	moving.Companies[1].Owners = append(moving.Companies[1].Owners, message.Owner{Node: 3, Replica: 4, Joining: true, Instead: 3})
-	anew := three()
+	anew := threeNodes()
 	anew.Epoch = 2
 	anew.Companies[1].Generation = 1
 	anew.Companies[1].Owners = []message.Owner{{Node: 0, Replica: 4}}
@@ -56,9 +56,9 @@ func TestSurvey(t *testing.T) {
 		"it has not begun yet":            {anew, map[message.NodeID]message.ReplicaStatus{0: {Replica: 1, Applied: 5}}, message.Unavailable, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nodes := map[message.NodeID]func(m *message.Message) *message.Message{}
+			nodes := fakeNodes{}
 			for id, r := range c.replicas {
-				nodes[id] = owner(c.d, r)
+				nodes[id] = replicaNode(c.d, r)
 			}
 			h, _ := open(t, nodes)
 			r, err := h.Survey(t.Context(), 1)
@@ -70,12 +70,12 @@ func TestSurvey(t *testing.T) {
 }
 
 // Who asks for a recovery and loses the answer hears that it was done, not that a majority answers or nothing survives.
-func TestRecoverOnce(t *testing.T) {
-	d := three()
+func TestRecoverAfterLostReply(t *testing.T) {
+	d := threeNodes()
 	d.Epoch = 2
 	asked := 0
 	var mu sync.Mutex
-	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+	h, _ := open(t, fakeNodes{0: func(m *message.Message) *message.Message {
 		mu.Lock()
 		defer mu.Unlock()
 		if m.Op != message.RECOVER {
@@ -84,7 +84,7 @@ func TestRecoverOnce(t *testing.T) {
 			if r.Replica == 4 {
 				r.Leader = &zero
 			}
-			return owner(d, r)(m)
+			return replicaNode(d, r)(m)
 		}
 		if asked++; asked == 1 {
 			next := d.Clone()

@@ -13,18 +13,18 @@ import (
 )
 
 // A leader that nodes name and no election has told of yet has the elections asked for again.
-func TestWatchersAskWhoWasElected(t *testing.T) {
+func TestWatchRefetchesElections(t *testing.T) {
 	tenures := []message.Tenure{{Company: 1, Term: 1, Leader: 2, FromMS: 10, ToMS: 900}, {Company: 1, Term: 2, Leader: 0, FromMS: 1310, ToMS: 2000}, {Company: 1, Term: 3, Leader: 0, FromMS: 2100}}
 	synctest.Test(t, func(t *testing.T) {
 		var elected atomic.Bool
-		nodes := map[message.NodeID]func(*message.Message) *message.Message{}
+		nodes := fakeNodes{}
 		for id := range message.NodeID(3) {
-			old := tells(id, three())
+			old := healthyNode(id, threeNodes())
 			nodes[id] = func(m *message.Message) *message.Message {
 				a := old(m)
 				switch m.Op {
 				case message.PULSE:
-					return unknown(m)
+					return unknownOperation(m)
 				case message.ELECTIONS:
 					a.Data = message.JSON(tenures[:2])
 					if elected.Load() {
@@ -56,18 +56,18 @@ func TestWatchersAskWhoWasElected(t *testing.T) {
 }
 
 // unknown is how an older program answers a question that it does not know.
-func unknown(m *message.Message) *message.Message {
+func unknownOperation(m *message.Message) *message.Message {
 	return m.Answer(message.InvalidArgument, "there is no such operation")
 }
 
 // A node whose program knows no open questions is asked once a second, not as fast as it answers.
-func TestOldNodesAreNotHurried(t *testing.T) {
+func TestWatchThrottlesNodesWithoutPulse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old, asked := tells(0, three()), atomic.Int32{}
-		h, _ := open(t, map[message.NodeID]func(*message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+		old, asked := healthyNode(0, threeNodes()), atomic.Int32{}
+		h, _ := open(t, fakeNodes{0: func(m *message.Message) *message.Message {
 			if m.Op == message.PULSE {
 				asked.Add(1)
-				return unknown(m)
+				return unknownOperation(m)
 			}
 			return old(m)
 		}})

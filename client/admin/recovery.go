@@ -44,11 +44,11 @@ func (r Recovery) Loses() string {
 }
 
 const (
-	recoverTries = 5 // while the directory changes between the look and the leap
-	recoverLook  = 100 * time.Millisecond
-	// leaderGoes is for how long who answers is asked again that has a leader whom the others do not know of: one that
+	maxRecoverAttempts  = 5 // while the directory changes between the look and the leap
+	recoverPollInterval = 100 * time.Millisecond
+	// stepDownTimeout is for how long who answers is asked again that has a leader whom the others do not know of: one that
 	// has lost its majority resigns by itself, and its followers notice, within a few times the time of an election.
-	leaderGoes = 2 * time.Second
+	stepDownTimeout = 2 * time.Second
 )
 
 // Survey says what survives of a company that has lost its majority, and changes nothing. It fails with InvalidArgument
@@ -59,28 +59,28 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 		return Recovery{}, err
 	}
 	for begin := time.Now(); ; {
-		r, led, err := New(b).surviving(ctx, company)
+		r, led, err := New(b).surveyOnce(ctx, company)
 		if err != nil || led == nil {
 			return r, err
 		}
-		if time.Since(begin) > leaderGoes {
+		if time.Since(begin) > stepDownTimeout {
 			return r, message.Errorf(message.InvalidArgument, "company %s has a majority: node %s hears from its leader, node %s; nodes %s do not answer here, but may be alive; nothing was done",
-				company, led.by, led.leader, rpc.NodeList(r.Missing))
+				company, led.reporter, led.leader, rpc.NodeList(r.Missing))
 		}
 		select {
-		case <-time.After(recoverLook):
+		case <-time.After(recoverPollInterval):
 		case <-ctx.Done():
 			return r, ctx.Err()
 		}
 	}
 }
 
-// led is that an owner hears from its company's leader.
-type led struct{ by, leader message.NodeID }
+// leaderReport is that an owner hears from its company's leader.
+type leaderReport struct{ reporter, leader message.NodeID }
 
-// surviving is one look at what survives; led is set where an owner that certainly votes has a leader.
-func (h AdminClient) surviving(ctx context.Context, company message.CompanyID) (Recovery, *led, error) {
-	d, err := h.Directory(ctx)
+// surveyOnce is one look at what survives; led is set where an owner that certainly votes has a leader.
+func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID) (Recovery, *leaderReport, error) {
+	d, err := ac.Directory(ctx)
 	if err != nil {
 		return Recovery{}, nil, err
 	}
@@ -94,14 +94,14 @@ func (h AdminClient) surviving(ctx context.Context, company message.CompanyID) (
 	}
 	r := Recovery{Company: company, Generation: c.Generation + 1, Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0
-	var leads *led
-	said := h.owners(ctx, c)
+	var leads *leaderReport
+	statuses := ac.replicaStatuses(ctx, c)
 	for _, o := range c.Owners {
-		x, ok := said[o.Replica]
-		if sure := votes(c, o); sure && ok {
+		x, ok := statuses[o.Replica]
+		if sure := isStableVoter(c, o); sure && ok {
 			voters, answering = voters+1, answering+1
 			if x.Leader != nil {
-				leads = &led{o.Node, *x.Leader}
+				leads = &leaderReport{o.Node, *x.Leader}
 			}
 		} else if !ok {
 			voters++ // at worst
@@ -127,7 +127,7 @@ func (h AdminClient) surviving(ctx context.Context, company message.CompanyID) (
 		return r, nil, ctx.Err()
 	case 2*answering > voters:
 		return r, nil, message.Errorf(message.InvalidArgument, "company %s has a majority, so nothing is lost: %d of its %d owners answer; nothing was done", company, answering, voters)
-	case len(r.Survivors) == 0 && beginning(c):
+	case len(r.Survivors) == 0 && isRecovering(c):
 		return r, nil, message.Errorf(message.Unavailable, "company %s is already beginning anew on node %s, which has all that is left of it but does not serve yet; revive the node if it is dead", company, c.Owners[0].Node)
 	case len(r.Survivors) == 0 || r.Survivors[0].Index == 0:
 		return r, nil, message.Errorf(message.Unavailable, "no owner that answers has any data of company %s, so it has nothing to begin anew from; revive one of nodes %s", company, rpc.NodeList(c.OwnerNodes()))
@@ -136,46 +136,46 @@ func (h AdminClient) surviving(ctx context.Context, company message.CompanyID) (
 	return r, leads, nil
 }
 
-// votes says whether Raft certainly counts the vote of an owner. While a change of owners is under way who joins may
+// isStableVoter says whether Raft certainly counts the vote of an owner. While a change of owners is under way who joins may
 // have got its vote, and who leaves may have lost it, and then it does not hear that its leader is gone.
-func votes(c *message.Company, o message.Owner) bool {
+func isStableVoter(c *message.Company, o message.Owner) bool {
 	return !o.Joining && !o.Leaving && !slices.ContainsFunc(c.Owners, func(j message.Owner) bool {
 		return j.Joining && (j.Instead == o.Replica || j.Node == o.Node)
 	})
 }
 
-// beginning says whether a company has one owner, with whom it began anew.
-func beginning(c *message.Company) bool {
+// isRecovering says whether a company has one owner, with whom it began anew.
+func isRecovering(c *message.Company) bool {
 	return len(c.Owners) == 1 && len(c.Founders) == 1 && c.Founders[0].From != 0 && c.Founders[0].Replica == c.Owners[0].Replica
 }
 
-// owners asks the owners of a company how far they are, by replica. Who does not run the replica that the directory
+// replicaStatuses asks the owners of a company how far they are, by replica. Who does not run the replica that the directory
 // lists is not there.
-func (h AdminClient) owners(ctx context.Context, c *message.Company) map[uint64]message.ReplicaStatus {
+func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) map[uint64]message.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
 	)
-	said := map[uint64]message.ReplicaStatus{}
+	statuses := map[uint64]message.ReplicaStatus{}
 	for _, o := range c.Owners {
 		wg.Go(func() {
-			s, _, ok := h.howAreYou(ctx, o.Node)
+			s, _, ok := ac.probeNode(ctx, o.Node)
 			if !ok {
 				return
 			}
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica {
 					mu.Lock()
-					said[o.Replica] = r
+					statuses[o.Replica] = r
 					mu.Unlock()
 				}
 			}
 		})
 	}
 	wg.Wait()
-	return said
+	return statuses
 }
 
 // Recover lets a company that has lost its majority begin anew from the owner that has most of it, and returns when the
@@ -183,29 +183,29 @@ func (h AdminClient) owners(ctx context.Context, c *message.Company) map[uint64]
 //
 // Without yes it changes nothing, and its error says what may be lost. InvalidArgument also means that the company still has
 // a majority, and Unavailable that no owner answers that has any of it.
-func (h AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
+func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
 	for try := 1; ; try++ {
-		r, err := Survey(ctx, h.backend, company)
+		r, err := Survey(ctx, ac.backend, company)
 		if err != nil {
 			return r, err
 		}
 		if !yes {
 			return r, message.Errorf(message.InvalidArgument, "%s Nothing was done; say yes to go on: --yes in a shell, {\"yes\": true} over HTTP", r.Loses())
 		}
-		err = rpc.Change(ctx, h.backend, message.RECOVER, message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch})
-		if err == nil || message.CodeOf(err) == message.Stale && h.isBegun(ctx, r) {
-			return r, h.begun(ctx, r)
+		err = rpc.Change(ctx, ac.backend, message.RECOVER, message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch})
+		if err == nil || message.CodeOf(err) == message.Stale && ac.recoveryApplied(ctx, r) {
+			return r, ac.awaitRecovery(ctx, r)
 		}
-		if message.CodeOf(err) != message.Stale || try == recoverTries {
+		if message.CodeOf(err) != message.Stale || try == maxRecoverAttempts {
 			return r, fmt.Errorf("recover company %s: %w", company, err)
 		}
 	}
 }
 
-// isBegun says whether a company begins anew just so as was asked: it was, and the answer was lost, or somebody else
+// recoveryApplied says whether a company begins anew just so as was asked: it was, and the answer was lost, or somebody else
 // was as fast.
-func (h AdminClient) isBegun(ctx context.Context, r Recovery) bool {
-	d, err := h.Directory(ctx)
+func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
+	d, err := ac.Directory(ctx)
 	if err != nil {
 		return false
 	}
@@ -213,21 +213,21 @@ func (h AdminClient) isBegun(ctx context.Context, r Recovery) bool {
 	return c != nil && c.Generation == r.Generation && len(c.Founders) == 1 && c.Founders[0].Node == r.Node && c.Founders[0].From == r.replica
 }
 
-// begun waits until a company that begins anew has a leader.
-func (h AdminClient) begun(ctx context.Context, r Recovery) error {
-	h.backend.Notify(fmt.Sprintf("company %s begins anew on node %s", r.Company, r.Node))
+// awaitRecovery waits until a company that begins anew has a leader.
+func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
+	ac.backend.Notify(fmt.Sprintf("company %s begins anew on node %s", r.Company, r.Node))
 	for {
-		d, _ := h.Directory(ctx)
+		d, _ := ac.Directory(ctx)
 		c := d.Company(r.Company)
 		if c != nil && c.Generation >= r.Generation {
-			for _, s := range rpc.NodeStatus(ctx, h.backend, r.Node).Replicas {
+			for _, s := range rpc.NodeStatus(ctx, ac.backend, r.Node).Replicas {
 				if s.Company == r.Company && s.Leader != nil && c.Owner(s.Replica) != nil {
 					return nil
 				}
 			}
 		}
 		select {
-		case <-time.After(recoverLook):
+		case <-time.After(recoverPollInterval):
 		case <-ctx.Done():
 			return message.Errorf(message.Timeout, "company %s is beginning anew on node %s, but does not serve yet; `companies` shows when it does", r.Company, r.Node)
 		}

@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/message"
+)
+
+// callHome is the node that answers for the user's node: that one, or the next that lives.
+func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, timeout time.Duration) (*message.Message, error) {
+	d := ac.backend.Directory()
+	var last error
+	around := d.From(ac.backend.StartNode())
+	for i := range around {
+		n := around[i].ID
+		wait := timeout
+		if i+1 < len(around) && time.Since(ac.backend.LastHeard(n)) > time.Second {
+			wait = rpc.StatusWait
+			if a, err := ac.backend.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
+				last = err
+				continue
+			}
+			wait = timeout
+		}
+		a, err := ac.backend.Call(ctx, n, m(), wait)
+		if err == nil {
+			if i > 0 {
+				ac.backend.Notify(fmt.Sprintf("node %s does not answer; this is from node %s", ac.backend.ConnectedNode(), n))
+			}
+			return a, a.Err()
+		}
+		last = err
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	if errors.Is(last, context.DeadlineExceeded) {
+		return nil, message.Errorf(message.Timeout, "node %s has not answered within the command's time; ask for less, or give it more with set timeout", ac.backend.ConnectedNode())
+	}
+	return nil, message.Errorf(message.Unavailable, "no node answers: %v", last)
+}
+
+// SQL runs a read-only query on the page table of the user's node, which has what is or was on that node. Numbers in the rows are
+// of type json.Number.
+func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.Rows{}, err
+	}
+	var rows message.Rows
+	a, err := ac.callHome(ctx, func() *message.Message {
+		m := message.New(message.SQL)
+		m.Data = []byte(query)
+		return m
+	}, 10*time.Second)
+	if err != nil {
+		return rows, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(a.Data))
+	decoder.UseNumber() // SQLite's integers have 64 bits, a float64 keeps 53
+	err = decoder.Decode(&rows)
+	return rows, err
+}
+
+// Log returns the last count operations of one company, or of all if all is set. They come from the page table of the user's
+// node, or from an owner's if the node has nothing of the company.
+func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	d := ac.backend.Directory()
+	if !all && d.Company(company) == nil {
+		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
+	}
+	ask := func() *message.Message {
+		m := message.New(message.LOG)
+		m.Company, m.Value = company, uint64(count)
+		if all {
+			m.Size = 1
+		}
+		return m
+	}
+	var a *message.Message
+	var err error
+	if all || slices.ContainsFunc(d.Company(company).Owners, func(o message.Owner) bool { return o.Node == ac.backend.ConnectedNode() }) {
+		a, err = ac.callHome(ctx, ask, 5*time.Second)
+	} else {
+		// The home node holds nothing of that company: ask one that does.
+		err = message.Errorf(message.Unavailable, "none of the owners of company %s, %s, answers; revive one", company, rpc.NodeList(d.Company(company).OwnerNodes()))
+		for _, o := range d.Company(company).Owners {
+			if got, e := ac.backend.Call(ctx, o.Node, ask(), rpc.StatusWait); e == nil && got.Status == message.Done {
+				a, err = got, nil
+				break
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	var lines []message.LogLine
+	err = json.Unmarshal(a.Data, &lines)
+	return lines, err
+}
+
+// Stats returns the counters and latencies of all nodes that answer, in the order of their ids.
+func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	var all []message.NodeStats
+	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // reads that no node has heard of
+		m := message.New(message.STATS)
+		m.Seq, m.Low = one, two
+		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.StartNode())[0].ID, m, rpc.StatusWait)
+	}
+	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, a *message.Message) {
+		var s message.NodeStats
+		if json.Unmarshal(a.Data, &s) == nil {
+			all = append(all, s)
+		}
+	})
+	sort.Slice(all, func(i, j int) bool { return all[i].Node < all[j].Node })
+	if len(all) == 0 {
+		return nil, message.Errorf(message.Unavailable, "no node answers")
+	}
+	return all, ctx.Err()
+}

@@ -1,0 +1,234 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"dmalloc/client/control"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// Company is a row of Heap.Companies: what the directory knows of a company, and what its owners say.
+type Company struct {
+	ID          message.CompanyID `json:"id"`
+	Base        message.Addr      `json:"base"`
+	Limit       message.Addr      `json:"limit"`
+	Owners      []message.NodeID  `json:"owners"`
+	Leader      *message.NodeID   `json:"leader"` // nil while it has none
+	Term        uint64            `json:"term"`
+	Used        uint64            `json:"used"`
+	Capacity    uint64            `json:"capacity"`
+	Room        uint64            `json:"room"` // the largest allocation that fits into it
+	Allocations uint64            `json:"allocations"`
+	Alive       int               `json:"alive"` // owners that answer
+	// Missing is how many more owners ought to answer. Moves are the changes of its owners that are under way.
+	Missing int      `json:"missing,omitempty"`
+	Moves   []Moving `json:"moves,omitempty"`
+}
+
+// Moving is a replica that joins a company or leaves it.
+type Moving struct {
+	Node    message.NodeID `json:"node"`
+	Replica uint64         `json:"replica"`
+	Instead uint64         `json:"instead,omitempty"` // the replica that it replaces
+	Leaving bool           `json:"leaving,omitempty"` // it leaves, or has failed to join
+	Applied uint64         `json:"applied"`           // while it joins: the index of the last log entry that it has,
+	Of      uint64         `json:"of"`                // and of the last one that the company has
+}
+
+// homeTimeout is after how long without a sign of life another node takes the place of the user's.
+const homeTimeout = time.Second
+
+// Directory returns the directory as a node has it now: the nodes, the companies and the settings. If no node answers, it
+// is the one that was seen last. Callers must not change it.
+func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return ac.backend.Directory(), err
+	}
+	ac.backend.Refresh(ctx)
+	return ac.backend.Directory(), ctx.Err()
+}
+
+// nodeStatuses asks every node how it is.
+func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]message.NodeStatus {
+	all := map[message.NodeID]message.NodeStatus{}
+	rpc.Broadcast(ctx, ac.backend, message.STATUS, func(n message.NodeID, a *message.Message) {
+		var s message.NodeStatus
+		if json.Unmarshal(a.Data, &s) == nil {
+			all[n] = s
+		}
+	})
+	ac.backend.ChooseHome(func(n message.NodeID) bool {
+		_, answers := all[n]
+		return answers || n == ac.backend.Home() && time.Since(ac.backend.LastHeard(n)) < homeTimeout
+	})
+	return all
+}
+
+// Nodes lists the nodes, dead ones too.
+func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	var processes []control.Node
+	if ac.backend.Launcher().States != nil {
+		processes, _ = ac.backend.Launcher().States(ctx) // without a launcher there are still the nodes' own words
+	}
+	ac.backend.Refresh(ctx) // nodes come and go
+	statuses := ac.nodeStatuses(ctx)
+	d := ac.backend.Directory()
+	present := d.Present()
+	nodes := make([]control.Node, len(present))
+	defer func() {
+		for i := range nodes {
+			nodes[i].Detector, nodes[i].DetectorMS = detectorVerdict(nodes[i].ID, statuses)
+		}
+	}()
+	for i, n := range present {
+		out := control.Node{ID: n.ID, State: "dead", Address: n.Address, HTTP: n.HTTP, Host: n.Host, Boot: n.Boot, Leaving: n.Leaving, Leads: []message.CompanyID{}, Owns: []message.CompanyID{}}
+		// Of a node that joined by itself the launcher knows nothing.
+		if !slices.ContainsFunc(processes, func(p control.Node) bool { return p.ID == n.ID }) {
+			out.State = "unknown"
+		}
+		for _, p := range processes {
+			if p.ID == n.ID {
+				out.State, out.Pid = p.State, p.Pid
+				if p.Address != "" {
+					out.Address, out.HTTP = p.Address, p.HTTP
+				}
+			}
+		}
+		// What the launcher says of a process is newer than an answer that was under way when it stopped.
+		if s, ok := statuses[n.ID]; ok && out.State != "paused" && out.State != "dead" {
+			if out.State == "unknown" {
+				out.State = "alive"
+			}
+			out.Pid, out.Address, out.HTTP, out.Memory, out.Boot, out.Cache = s.Pid, s.Address, s.HTTP, s.Memory, s.Boot, s.Cache.Bytes
+			out.MemoryUse = s.MemoryUse
+			for _, r := range s.Replicas {
+				if r.Company != 0 && r.Leader != nil && *r.Leader == n.ID {
+					out.Leads = append(out.Leads, r.Company)
+				}
+			}
+		}
+		for _, c := range d.Companies[1:] { // of the heap
+			for _, o := range c.Owners {
+				if o.Node == n.ID && !o.Joining {
+					out.Owns = append(out.Owns, c.ID)
+				}
+			}
+		}
+		nodes[i] = out
+	}
+	return nodes, ctx.Err()
+}
+
+// detectorVerdict is what most of the answering nodes' failure detectors say of a node, and the longest time for
+// which one of them has said so.
+func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.NodeStatus) (state string, forMS int64) {
+	votes, longest := map[string]int{}, map[string]int64{}
+	for from, s := range statuses {
+		for _, b := range s.Detector {
+			if b.Node == id && (from != id || len(statuses) == 1) {
+				votes[b.State]++
+				longest[b.State] = max(longest[b.State], b.ForMS)
+			}
+		}
+	}
+	for s, n := range votes {
+		if n > votes[state] || n == votes[state] && s > state {
+			state = s
+		}
+	}
+	return state, longest[state]
+}
+
+// Companies lists the companies: who owns and leads each one, and how full it is. Company 0, the directory, comes first.
+func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	ac.backend.Refresh(ctx) // replicas that were replaced have other ids than those of an older directory
+	statuses := ac.nodeStatuses(ctx)
+	d := ac.backend.Directory()
+	out := make([]Company, len(d.Companies))
+	for i, c := range d.Companies {
+		x := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
+		var applied uint64
+		for _, o := range c.Owners {
+			if !o.Joining {
+				x.Owners = append(x.Owners, o.Node)
+			}
+			if o.Joining || o.Leaving {
+				x.Moves = append(x.Moves, Moving{Node: o.Node, Replica: o.Replica, Instead: o.Instead, Leaving: o.Leaving})
+			}
+			s, ok := statuses[o.Node]
+			if !ok {
+				continue
+			}
+			for _, r := range s.Replicas {
+				if r.Company != c.ID || r.Replica != o.Replica {
+					continue
+				}
+				if o.Joining { // it has no vote yet, and its state is behind
+					x.Moves[len(x.Moves)-1].Applied = r.Applied
+					continue
+				}
+				x.Alive++
+				if r.Applied >= applied {
+					applied, x.Used, x.Room, x.Allocations = r.Applied, r.Used, r.Room, r.Count
+				}
+				// Only who says it of itself leads: a follower may not have heard of a death yet.
+				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {
+					node := o.Node
+					x.Leader, x.Term = &node, r.Term
+				}
+			}
+		}
+		if x.Alive*2 <= len(x.Owners) {
+			x.Leader = nil // it may believe to lead, but can do nothing
+		}
+		for j := range x.Moves {
+			x.Moves[j].Of = applied
+		}
+		x.Missing = max(0, Wanted(d, c.ID)-x.Alive)
+		out[i] = x
+	}
+	return out, ctx.Err()
+}
+
+// Wanted is how many owners a company should have with the nodes that there are.
+func Wanted(d *message.Directory, id message.CompanyID) int {
+	nodes := 0
+	for _, n := range d.Nodes {
+		if !n.Gone && !n.Leaving {
+			nodes++
+		}
+	}
+	if id == 0 {
+		return min(ring.DirectoryOwners, nodes)
+	}
+	return min(max(d.Settings.Replicas, 1), nodes)
+}
+
+// Lacking is how many living owners a company needs to have as many as it should. An owner does not count if another replica
+// joins on the same node: then it has lost its disk.
+func Lacking(d *message.Directory, id message.CompanyID, alive func(message.NodeID) bool) int {
+	c := d.Company(id)
+	if c == nil {
+		return 0
+	}
+	lacks := Wanted(d, id)
+	for _, o := range c.Owners {
+		lost := slices.ContainsFunc(c.Owners, func(j message.Owner) bool { return j.Joining && j.Node == o.Node })
+		if !o.Joining && !lost && alive(o.Node) {
+			lacks--
+		}
+	}
+	return max(0, lacks)
+}

@@ -1,0 +1,143 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/message"
+)
+
+// Lead makes a node the leader of a company, and returns when it leads. The node must own the company, or the error is an
+// InvalidArgument.
+func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	d := ac.backend.Directory()
+	c := d.Company(company)
+	if c == nil {
+		return message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
+	}
+	if d.Node(node) == nil {
+		return message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+	}
+	owner := false
+	for _, o := range c.Owners {
+		owner = owner || (o.Node == node && !o.Joining)
+	}
+	if !owner {
+		return message.Errorf(message.InvalidArgument, "node %s does not own company %s; its owners are %s", node, company, rpc.NodeList(c.OwnerNodes()))
+	}
+	for {
+		m := message.New(message.LEADER)
+		m.Value = uint64(node)
+		a, err := ac.backend.Do(ctx, company, m)
+		if err == nil {
+			err = a.Err()
+		}
+		if err != nil {
+			return err
+		}
+		minTerm := uint64(0) // the node may have led before, and not have heard yet that it does no longer
+		if l, known := ac.backend.Leaders().Get(company); known {
+			if minTerm = l.Term; l.Node != node {
+				minTerm++
+			}
+		}
+		for range 10 {
+			ask := message.New(message.WHOISLEADER)
+			ask.Company = company
+			if a, err := ac.backend.Call(ctx, node, ask, rpc.StatusWait); err == nil && a.Op == message.LEADEROK && a.Final == node && a.Term >= minTerm {
+				ac.backend.Leaders().Learn(company, node, a.Term)
+				return nil
+			}
+			select {
+			case <-time.After(20 * time.Millisecond):
+			case <-ctx.Done():
+				return message.Errorf(message.Timeout, "node %s does not lead company %s yet, but may do so later; `leaders` shows it", node, company)
+			}
+		}
+	}
+}
+
+// Mastery says what has come of the choice of a master.
+type Mastery struct {
+	Node  message.NodeID      `json:"node"`
+	Leads []message.CompanyID `json:"leads"` // that it owns, and leads now
+	Later []message.CompanyID `json:"later"` // that it owns, and will lead as soon as it can
+	Other []message.CompanyID `json:"other"` // that it does not own: others lead them
+}
+
+// transferTimeout is how long LeadAll waits for a master to lead. After that the nodes go on without the caller.
+const transferTimeout = 3 * time.Second
+
+// LeadAll makes a node the master: it leads all companies that it owns, the directory too, and does so again whenever it is back.
+// It returns when the node leads them, or after a few seconds. The choice lasts until another one, or LeadFreely.
+func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
+	return idempotency.Decide(ctx, ac.backend, message.MASTER, func(b Backend) (Mastery, error) {
+		choice := message.New(message.MASTER)
+		choice.Value = uint64(node)
+		if err := b.Commit(ctx, choice); err != nil {
+			return Mastery{Node: node}, err
+		}
+		return New(b).transferAll(ctx, node)
+	}, func(b Backend, _ []byte) (Mastery, error) { return New(b).transferAll(ctx, node) })
+}
+
+// transferAll transfers to a node the leadership of its companies, if it is still the master.
+func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mastery, error) {
+	m := Mastery{Node: node, Leads: []message.CompanyID{}, Later: []message.CompanyID{}, Other: []message.CompanyID{}}
+	d, err := ac.backend.Decided(ctx)
+	if err != nil {
+		return m, err
+	}
+	short, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	a, err := ac.backend.Call(short, node, message.New(message.TEST), rpc.StatusWait)
+	ready := err == nil && a.Status == message.Done && d.Master != nil && *d.Master == node
+	var (
+		mu sync.Mutex // guards m
+		wg sync.WaitGroup
+	)
+	slots := make(chan struct{}, 4)
+	for i := range d.Companies {
+		c := &d.Companies[i]
+		at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == node })
+		if at < 0 {
+			m.Other = append(m.Other, c.ID)
+			continue
+		}
+		wg.Go(func() { // ends with short
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			leads := ready && !c.Owners[at].Joining && ac.Lead(short, c.ID, node) == nil
+			mu.Lock()
+			defer mu.Unlock()
+			if leads {
+				m.Leads = append(m.Leads, c.ID)
+			} else {
+				m.Later = append(m.Later, c.ID)
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(m.Leads)
+	slices.Sort(m.Later)
+	return m, ctx.Err()
+}
+
+// LeadFreely ends the choice of a master. Its companies keep their leaders until somebody or an election changes them.
+func (ac AdminClient) LeadFreely(ctx context.Context) error {
+	reset := message.New(message.MASTER)
+	reset.Size = 1
+	if err := idempotency.Once(ctx, ac.backend, message.MASTER, func(b Backend) error { return b.Commit(ctx, reset) }); err != nil {
+		return err
+	}
+	_, err := ac.backend.Decided(ctx)
+	return err
+}

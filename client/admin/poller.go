@@ -1,0 +1,239 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/picture"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	pulseInterval   = time.Second           // between two numbers from a node
+	minPollDelay    = 50 * time.Millisecond // between two questions to a node, and between two pictures
+	pulseGrace      = time.Second           // that an answer may take longer than it was asked to
+	pulseRetryDelay = 300 * time.Millisecond
+)
+
+// poller hears what nodes and launcher say, for one viewer.
+//
+//	follow ── a goroutine for each node: PULSE, one after the other ──┐
+//	followLauncher ── processes and faults, once a second ────────────┴─▶ told ──▶ state
+//
+// All goroutines end with ctx, and tasks waits for them.
+type poller struct {
+	admin        AdminClient
+	ctx          context.Context
+	interval     time.Duration
+	tasks        sync.WaitGroup
+	changed      chan struct{} // one token: something has happened, and not only numbers have changed
+	responded    chan struct{} // one token: somebody has answered, or cannot be reached
+	needLauncher chan struct{} // one token: the launcher is to be asked now
+
+	mu            sync.Mutex // guards what follows
+	reports       picture.Told
+	tried         map[message.NodeID]bool
+	polling       map[message.NodeID]bool
+	launcherTried bool // the launcher was asked, if there is one
+}
+
+func newPoller(ctx context.Context, ac AdminClient) *poller {
+	p := &poller{admin: ac, ctx: ctx, changed: make(chan struct{}, 1), responded: make(chan struct{}, 1), needLauncher: make(chan struct{}, 1),
+		tried: map[message.NodeID]bool{}, polling: map[message.NodeID]bool{}, launcherTried: ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil}
+	p.interval = max(pulseInterval, time.Duration(len(ac.backend.Directory().Present()))*pulseInterval/100)
+	p.reports.Fresh = (p.interval + 2*time.Second).Milliseconds()
+	return p
+}
+
+// startPolling has each node of the directory followed.
+func (p *poller) startPolling() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.admin.backend.Directory().Present() {
+		if !p.polling[n.ID] {
+			p.polling[n.ID] = true
+			p.tasks.Go(func() { p.pollNode(n.ID) })
+		}
+	}
+}
+
+// pollNode follows a node until it leaves the cluster. One answer that fails to come may have been lost: only after a second one the
+// node is silent.
+func (p *poller) pollNode(n message.NodeID) {
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.reports.Silent(n)
+		delete(p.polling, n) // it may come back
+	}()
+	var seen uint64
+	failed := 0
+	for {
+		if d := p.admin.backend.Directory().Node(n); d == nil || d.Gone {
+			return
+		}
+		_, version, err := p.pulse(n, seen, p.interval)
+		if p.ctx.Err() != nil {
+			return
+		}
+		delay := minPollDelay
+		if err == nil {
+			failed = 0
+			if version != seen {
+				wait.Signal(p.changed)
+			}
+			if version == 0 { // an older program
+				delay = p.interval
+			}
+		} else if failed++; failed > 1 {
+			delay = pulseRetryDelay
+		}
+		if seen = version; failed != 1 {
+			p.mu.Lock()
+			if failed > 1 {
+				p.reports.Silent(n)
+			}
+			p.tried[n] = true
+			p.mu.Unlock()
+			wait.Signal(p.responded)
+		}
+		if failed == 1 || failed == 2 {
+			wait.Signal(p.needLauncher)
+			wait.Signal(p.changed)
+		}
+		if !wait.Sleep(p.ctx, delay) {
+			return
+		}
+	}
+}
+
+// pulse has a node say how it is: at once if something has happened since the news that was seen last, otherwise after a while.
+// The next question names the news of this answer; 0 stands for none, as older programs have none.
+func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse message.Pulse, version uint64, err error) {
+	m := message.New(message.PULSE)
+	m.Value, m.Size = seen, uint64(wait.Milliseconds())
+	if seen == 0 {
+		wait = 0
+	}
+	begin := time.Now()
+	a, err := p.admin.backend.Call(p.ctx, n, m, wait+pulseGrace)
+	if err == nil {
+		err = a.Err()
+	}
+	var clock health.Clock
+	switch message.CodeOf(err) {
+	case message.Done:
+		if err = json.Unmarshal(a.Data, &pulse); err == nil {
+			version = a.Value
+			half := (time.Since(begin) - time.Duration(pulse.HeldMS)*time.Millisecond) / 2
+			clock = health.Clock{AheadMS: pulse.TimeMS - time.Now().Add(-half).UnixMilli(), WithinMS: half.Milliseconds() + 1}
+		}
+	case message.InvalidArgument, message.Unsupported, message.Busy:
+		var ok bool
+		if pulse.NodeStatus, clock, ok = p.admin.probeNode(p.ctx, n); ok {
+			err = nil
+		}
+	}
+	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch {
+		p.admin.backend.SetDirectory(rpc.FetchDirectory(p.ctx, p.admin.backend, n))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil {
+		p.reports.Hear(time.Now().UnixMilli(), pulse, clock)
+	}
+	return pulse, version, err
+}
+
+// pollLauncher asks what became of processes and which faults last: once a second, and at once when a node falls silent.
+func (p *poller) pollLauncher() {
+	if p.launcherTried {
+		return
+	}
+	for {
+		if p.queryLauncher() {
+			wait.Signal(p.changed)
+		}
+		if !wait.Sleep(p.ctx, minPollDelay) {
+			return
+		}
+		timer := time.NewTimer(p.interval)
+		select {
+		case <-timer.C:
+		case <-p.needLauncher:
+		case <-p.ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// queryLauncher says whether something has changed.
+func (p *poller) queryLauncher() bool {
+	ctx, cancel := context.WithTimeout(p.ctx, rpc.StatusTimeout)
+	defer cancel()
+	var (
+		processes map[message.NodeID]string
+		faults    []health.Fault
+		both      sync.WaitGroup
+	)
+	if p.admin.backend.Launcher().States != nil {
+		both.Go(func() {
+			nodes, err := p.admin.backend.Launcher().States(ctx)
+			if err != nil {
+				return // there are still the nodes' own words
+			}
+			processes = map[message.NodeID]string{}
+			for _, n := range nodes {
+				processes[n.ID] = n.State
+			}
+		})
+	}
+	if p.admin.backend.Launcher().Faults != nil {
+		both.Go(func() { faults, _ = p.admin.backend.Launcher().Faults(ctx) })
+	}
+	both.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.launcherTried = true
+	wait.Signal(p.responded)
+	return p.reports.Launched(p.admin.backend.Launcher().States != nil, processes, faults)
+}
+
+// awaitFirstRound waits until all nodes have told how they are, but no longer than Status would.
+func (p *poller) awaitFirstRound() {
+	timer := time.NewTimer(rpc.StatusTimeout)
+	defer timer.Stop()
+	for !p.firstRoundDone() {
+		select {
+		case <-p.responded:
+		case <-timer.C:
+			return
+		case <-p.ctx.Done():
+			return
+		}
+	}
+}
+
+// picture is the picture of this moment.
+func (p *poller) picture() picture.State {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reports.State(time.Now().UnixMilli(), p.admin.backend.Directory())
+}
+
+// firstRoundDone says whether there is nobody left to wait for: each node has answered, or cannot be reached.
+func (p *poller) firstRoundDone() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.admin.backend.Directory().Present() {
+		if !p.tried[n.ID] {
+			return false
+		}
+	}
+	return p.launcherTried
+}
