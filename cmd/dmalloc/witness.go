@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -67,7 +67,7 @@ The exit status is 1 if there are two histories, or with --once if a company cou
 			for _, file := range compare {
 				good = w.compare(cmd.Context(), file) && good
 			}
-			for !once && w.forks == 0 && wait(cmd.Context(), every) {
+			for !once && w.forks == 0 && wait.Sleep(cmd.Context(), every) {
 				w.round(cmd.Context())
 			}
 			if w.forks > 0 || once && !good {
@@ -88,16 +88,6 @@ The exit status is 1 if there are two histories, or with --once if a company cou
 	fl.StringVarP(&w.output, "output", "o", "table", "how results are printed: table or json")
 	pathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
-}
-
-// wait says whether the time has passed; false: the user has ended it.
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // witnessed is what a witness says of a company's tree, as JSON.

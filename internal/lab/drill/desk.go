@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -273,7 +274,7 @@ func (d *desk) judge(ctx context.Context) []Finding {
 		hash := client.DocumentHash(is)
 		for _, w := range d.watchers {
 			for !w.knows(name, hash) {
-				if !wait(ctx, lookAgain) {
+				if !wait.Sleep(ctx, lookAgain) {
 					d.find(Lost, "node %s has not told the last state of the document %s within %v", w.node, name, d.cfg.Stuck)
 					break
 				}

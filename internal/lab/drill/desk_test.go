@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -105,7 +106,7 @@ func (d deskAt) EditDocument(ctx context.Context, name string, e *client.Documen
 // WatchDocuments tells the whole document whenever it looks and finds another one, with the edits that are new.
 func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
 	told, named := map[string]uint64{}, map[string]bool{}
-	for wait(ctx, 5*time.Millisecond) {
+	for wait.Sleep(ctx, 5*time.Millisecond) {
 		var events []client.DocumentEvent
 		d.h.w.mu.Lock()
 		for _, s := range seen {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -127,9 +128,9 @@ func (w *world) ask(_ context.Context, n message.NodeID) (Holding, error) {
 
 // Do is the shell of the world: kills and pauses make calls fail now and then, the rest is only noted.
 func (w *world) Do(ctx context.Context, line string) error {
-	wait(ctx, w.slow)
+	wait.Sleep(ctx, w.slow)
 	if strings.HasPrefix(line, "node ") {
-		wait(ctx, w.long)
+		wait.Sleep(ctx, w.long)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -208,7 +209,7 @@ func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 	happens := w.dice.IntN(2) == 0
 	w.ops++
 	w.mu.Unlock()
-	if !wait(ctx, before) {
+	if !wait.Sleep(ctx, before) {
 		return ctx.Err()
 	}
 	if gone && !happens {
@@ -222,7 +223,7 @@ func (h *fakeHeap) act(ctx context.Context, do func() error) error {
 		<-ctx.Done()
 		return message.Errorf(message.Unavailable, "nobody answers")
 	}
-	wait(ctx, after)
+	wait.Sleep(ctx, after)
 	return err
 }
 
@@ -459,13 +460,13 @@ func (h *fakeHeap) WriteRegister(ctx context.Context, address uint64, value []by
 	old, had := w.regs[address]
 	w.regs[address] = slices.Clone(value)
 	w.mu.Unlock()
-	wait(ctx, 30*time.Millisecond)
+	wait.Sleep(ctx, 30*time.Millisecond)
 	w.mu.Lock()
 	if had {
 		w.regs[address] = old
 	}
 	w.mu.Unlock()
-	wait(ctx, 30*time.Millisecond)
+	wait.Sleep(ctx, 30*time.Millisecond)
 	return message.Tag{}, h.act(ctx, func() error { w.regs[address] = slices.Clone(value); return nil })
 }
 

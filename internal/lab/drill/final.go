@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -99,7 +100,7 @@ func (e *ending) insist(ctx context.Context, call func() (Outcome, error)) error
 		if out == Answered {
 			return nil
 		}
-		if full(err) != nil || !wait(ctx, lookAgain) {
+		if full(err) != nil || !wait.Sleep(ctx, lookAgain) {
 			return err
 		}
 	}
@@ -168,7 +169,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 		if still.since(time.Now(), err == nil, companies, table) {
 			return
 		}
-		if !wait(ctx, lookAgain) {
+		if !wait.Sleep(ctx, lookAgain) {
 			if !e.evidence.Tables {
 				e.find(Stuck, "what is left at the end could not be seen: %v", err)
 			}
@@ -249,7 +250,7 @@ func becomeWhole(ctx context.Context, view View, looks int) error {
 		default:
 			whole = 0
 		}
-		if !wait(ctx, lookAgain) {
+		if !wait.Sleep(ctx, lookAgain) {
 			return message.Errorf(message.Unavailable, "%s", why)
 		}
 	}

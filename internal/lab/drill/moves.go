@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -43,7 +44,7 @@ func (p *player) calm(ctx context.Context, c Command, later []Step) error {
 		if err == nil && why == "" {
 			return nil
 		}
-		if !wait(ctx, lookAgain) {
+		if !wait.Sleep(ctx, lookAgain) {
 			break
 		}
 	}

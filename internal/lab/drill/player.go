@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -62,7 +63,7 @@ func (p *player) play(ctx context.Context, steps []Step, most time.Duration) {
 			c = p.concrete(ctx, c) // before the pause: asking who leads takes time, most of all on a busy machine
 			pause = due - p.now()
 		}
-		if !wait(ctx, pause) || most > 0 && p.now()-begin > most {
+		if !wait.Sleep(ctx, pause) || most > 0 && p.now()-begin > most {
 			return
 		}
 		if c.Verb == "" {
@@ -82,18 +83,6 @@ func (p *player) play(ctx context.Context, steps []Step, most time.Duration) {
 		if p.times != nil {
 			p.times.done(s.Command, p.now())
 		}
-	}
-}
-
-// wait pauses, and is false when ctx ended.
-func wait(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"dmalloc/internal/sys/wait"
 )
 
 // back is how long after a moment each group that was tried then took until a call succeeded: since the moment, or since
@@ -51,7 +53,7 @@ func (r *Recorder) used(ctx context.Context, limit time.Duration) (missing strin
 				missing = g
 			}
 		}
-		if missing == "" || !wait(ctx, lookAgain) {
+		if missing == "" || !wait.Sleep(ctx, lookAgain) {
 			return missing
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -118,7 +119,7 @@ func (s *snapper) read(ctx context.Context, id string) (past Past, words []uint6
 		if past, err = s.album.Past(ctx, id); err == nil {
 			words, err = s.wordsOf(past.ReadAt)
 		}
-		if err == nil || time.Since(begin) > s.cfg.Stuck || !wait(ctx, lookAgain) {
+		if err == nil || time.Since(begin) > s.cfg.Stuck || !wait.Sleep(ctx, lookAgain) {
 			return past, words, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -232,7 +233,7 @@ func (r *run) firstKeys(ctx context.Context) error {
 				r.work.keys.put(i, t)
 				break
 			}
-			if !wait(ctx, time.Millisecond) {
+			if !wait.Sleep(ctx, time.Millisecond) {
 				return message.Errorf(message.Unavailable, "the drill cannot begin: no allocation succeeded within %v; look at companies", r.cfg.Heal)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -239,7 +240,7 @@ func (s *snapper) take(ctx context.Context, stop <-chan struct{}) {
 		if err == nil {
 			return
 		}
-		if !wait(ctx, lookAgain) {
+		if !wait.Sleep(ctx, lookAgain) {
 			s.find(Stuck, "no snapshot could be taken though all is healed: %v", err)
 			return
 		}

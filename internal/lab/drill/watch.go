@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -57,7 +58,7 @@ func (w *watcher) watch(ctx context.Context) {
 					w.wg.Go(func() { w.follow(ctx, n) })
 				}
 			}
-			if !wait(ctx, watchEvery) {
+			if !wait.Sleep(ctx, watchEvery) {
 				return
 			}
 		}
@@ -66,7 +67,7 @@ func (w *watcher) watch(ctx context.Context) {
 
 // follow asks one node until ctx ends.
 func (w *watcher) follow(ctx context.Context, n message.NodeID) {
-	for wait(ctx, watchEvery) {
+	for wait.Sleep(ctx, watchEvery) {
 		w.look(ctx, n)
 	}
 }
@@ -99,7 +100,7 @@ func (w *watcher) stop(ctx context.Context) []window {
 	var wg sync.WaitGroup
 	for _, n := range w.nodes() {
 		wg.Go(func() {
-			for tries := 0; tries < lastTries && !w.look(ctx, n) && wait(ctx, watchEvery); tries++ {
+			for tries := 0; tries < lastTries && !w.look(ctx, n) && wait.Sleep(ctx, watchEvery); tries++ {
 			}
 		})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -65,7 +66,7 @@ func (w *worker) fault(to message.NodeID) fault.Link {
 // client waits until a node has told the directory.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
-		if nodes := c.nodes(); (len(nodes) == 0 || !c.meet(ctx, nodes[i%len(nodes)].ID)) && !rest(ctx, 10*time.Millisecond) {
+		if nodes := c.nodes(); (len(nodes) == 0 || !c.meet(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
 			return nil, message.Errorf(message.Unavailable, "the mapd of node %s reaches no node of its cluster; status in the shell says why", c.w.self.Node)
 		}
 	}

@@ -295,7 +295,7 @@ func (l *link) run() {
 	defer l.snap()
 	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
 	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // nothing is lost yet
-		if !rest(l.ctx, tickTime) {
+		if !wait.Sleep(l.ctx, tickTime) {
 			return
 		}
 	}
@@ -327,7 +327,7 @@ func (l *link) drain(c net.Conn) bool {
 	for _, p := range queue {
 		time.Sleep(time.Until(p.due))
 		for l.w.cut(l.to.Node) {
-			if !rest(l.ctx, resend) {
+			if !wait.Sleep(l.ctx, resend) {
 				return false
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -62,7 +63,7 @@ func (m *memory) attend() {
 			sent := boottime.Exact()
 			a, err := m.w.cluster.ask(ctx, q)
 			if m.do(func() { m.answered(q, a, err, sent) }); err != nil {
-				rest(ctx, tickTime)
+				wait.Sleep(ctx, tickTime)
 			}
 		}
 		cancel()
@@ -234,7 +235,7 @@ func (m *memory) log(q *message.Message, then func(data []byte)) {
 		defer cancel()
 		a, err := m.w.cluster.ask(ctx, q)
 		if err != nil {
-			rest(ctx, tickTime) // most likely there is a new epoch already
+			wait.Sleep(ctx, tickTime) // most likely there is a new epoch already
 		}
 		m.do(func() {
 			switch {

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -62,7 +63,7 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a c
 				}
 			})
 		}
-		if err == nil && len(a.FDs) == 0 && !rest(ctx, 2*time.Millisecond) {
+		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, 2*time.Millisecond) {
 			err = message.Errorf(message.Timeout, "the company of the memory at %s does not answer; status in the shell says why", note.Address)
 		}
 	}

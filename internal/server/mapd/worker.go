@@ -1,7 +1,6 @@
 package mapd
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -247,15 +246,5 @@ func accept(l net.Listener, serve func(net.Conn)) {
 			defer func() { _ = c.Close(); <-room }()
 			serve(c)
 		}()
-	}
-}
-
-// rest waits, and says whether ctx goes on.
-func rest(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
