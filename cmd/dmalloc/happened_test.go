@@ -12,9 +12,6 @@ import (
 // Those who look later see what happened before: deaths, new leaders, faults, and what a drill said.
 func TestWhatHappened(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it runs a drill")
-	}
 	dir := t.TempDir()
 	cmd := exec.Command(binary, "up", "-q", "-n", "3", "-o", "json", "-c", "m 50000000; kill 0; revive 0; slow 0 1 1ms; heal; drill --seed 3 --for 1s --faults slow; top")
 	cmd.Dir, cmd.Env = dir, append(cmd.Environ(), "HOME="+dir, "TMPDIR="+dir)

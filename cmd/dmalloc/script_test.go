@@ -32,6 +32,11 @@ func testMain(m *testing.M) int {
 		}
 		return 0
 	}
+	// A test waits for much of its time. The command line has the last word.
+	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
+	if selectQuickTests() {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "dmalloc-bin-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -43,8 +48,6 @@ func testMain(m *testing.M) int {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		return 1
 	}
-	// A test waits for much of its time. The command line has the last word.
-	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
 	return m.Run()
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -152,6 +153,7 @@ func TestAllAreListed(t *testing.T) {
 // A request at a limit succeeds. One just beyond it, and one ten times as large, is refused with a message that names the
 // limit. All the while the system caps the memory and the processor time of each process, and ends one that takes more.
 func TestLimits(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	for _, a := range areas() {
 		t.Run(a.name, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -22,6 +23,9 @@ var program string
 func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
 func buildAndRun(m *testing.M) int {
+	if flag.Parse(); testing.Short() { // skips TestLimits, the only test that needs the program
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "dmalloc-limits-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
