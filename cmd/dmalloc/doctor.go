@@ -18,8 +18,8 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/lab/doctor"
+	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
-	"dmalloc/node"
 )
 
 const (
@@ -129,7 +129,7 @@ func lookAtAlbums(ctx context.Context, dir string) (all []doctor.Album) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, albumTime)
 	defer cancel()
-	for _, a := range node.LookAtAlbums(ctx, dir) {
+	for _, a := range snapshots.Inspect(ctx, dir) {
 		all = append(all, doctor.Album(a))
 	}
 	return all

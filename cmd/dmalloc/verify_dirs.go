@@ -11,8 +11,8 @@ import (
 
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
+	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
-	"dmalloc/node"
 	"dmalloc/repl"
 )
 
@@ -40,7 +40,7 @@ Of a cluster that is up, the shell's command snap does this and more:
 }
 
 // albums opens the directories of the flag --data.
-func albums(dirs []string) (*node.Albums, error) {
+func albums(dirs []string) (*snapshots.Offline, error) {
 	if len(dirs) == 0 {
 		return nil, usage("give --data DIR, the directory of a cluster that is down; for one that is up: dmalloc shell --connect HOST:PORT -c 'snap ls'")
 	}
@@ -49,7 +49,7 @@ func albums(dirs []string) (*node.Albums, error) {
 			return nil, exit{exitUsage, err}
 		}
 	}
-	a, err := node.OpenAlbums(dirs, func(err error) { tell("dmalloc: warning: %v", err) })
+	a, err := snapshots.OpenOffline(dirs, func(err error) { tell("dmalloc: warning: %v", err) })
 	if err != nil {
 		return nil, exit{exitFailed, err}
 	}
@@ -119,7 +119,7 @@ func snapSaveCommand() *cobra.Command {
 }
 
 // saveDead writes a snapshot into a file, or to standard output for -.
-func saveDead(a *node.Albums, id, since, file string) error {
+func saveDead(a *snapshots.Offline, id, since, file string) error {
 	n, err := a.Find(id)
 	if err != nil {
 		return err
