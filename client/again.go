@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/names"
+	"dmalloc/client/proofs"
 	"dmalloc/message"
 )
 
@@ -57,7 +59,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	case m.Op == message.MALLOC || m.Op == message.COMMIT:
 		r = Repeated{Op: message.MALLOC, Allocation: message.Allocation{Address: a.Address, Size: m.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}}
 		var err error
-		r.Allocation, err = h.finishNaming(ctx, r.Allocation, string(m.Data), a)
+		r.Allocation, err = names.Finish(ctx, h.NameClient, r.Allocation, string(m.Data), a)
 		return r, err
 	}
 	return r, nil
@@ -65,12 +67,12 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 
 // goOn sends a message that has its number, and that may have been sent before.
 func (h *Heap) goOn(ctx context.Context, company message.CompanyID, m *message.Message, sent bool) result {
-	x := receiptsOf(ctx, m)
+	x := proofs.Request(ctx, m)
 	r := h.request(company, m)
 	defer r.close()
 	r.sent = sent
 	end := r.run(ctx)
-	x.note(company, end.m)
+	proofs.Collect(x, company, end.m)
 	return end
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/names"
+	"dmalloc/client/proofs"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -51,7 +53,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	if size == 0 {
 		return message.Allocation{}, message.Errorf(message.InvalidArgument, "0 bytes cannot be allocated; ask for at least 1")
 	}
-	if o == (MallocOptions{}) && !asksReceipts(ctx) {
+	if o == (MallocOptions{}) && !proofs.Requested(ctx) {
 		if a, ok := h.takeAside(ctx, size); ok {
 			return a, nil
 		}
@@ -71,7 +73,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			}
 			tried[c] = true
 			a, err := h.mallocAt(ctx, c, size, o)
-			if _, final := err.(nameRefusal); final {
+			if _, final := err.(names.Refusal); final {
 				return a, err
 			}
 			switch message.CodeOf(err) {
@@ -187,7 +189,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		return message.Allocation{}, err
 	}
 	if answer.Status != message.Done && answer.Token != 0 {
-		return message.Allocation{}, nameRefusal{answer.Err()}
+		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
 	if answer.Status == message.OutOfMemory {
 		h.setRoom(c, answer.Value)
@@ -198,7 +200,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	}
 	h.took(c, size)
 	x := message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: o.Acks}
-	return h.finishNaming(ctx, x, o.Name, answer)
+	return names.Finish(ctx, h.NameClient, x, o.Name, answer)
 }
 
 func (h *Heap) setRoom(c message.CompanyID, bytes uint64) {
@@ -295,7 +297,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		h.took(b.Company, b.Size)
 	}
 	a.Blocks = h.withNodes(a.Blocks)
-	a, err = h.finishNaming(ctx, a, o.Name, answer)
+	a, err = names.Finish(ctx, h.NameClient, a, o.Name, answer)
 	return a, false, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rtt"
+	"dmalloc/client/leases"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -21,9 +22,9 @@ import (
 type attempt struct {
 	to       message.NodeID
 	at       time.Time
-	callback bool  // asked to say at once that it lives
-	alive    bool  // and did
-	lease    *held // it asks the holder of this lease, who need not lead
+	callback bool         // asked to say at once that it lives
+	alive    bool         // and did
+	lease    *leases.Held // it asks the holder of this lease, who need not lead
 	tag, id  uint64
 }
 
@@ -303,7 +304,7 @@ func (r *request) judge(ctx context.Context, of *attempt, a *message.Message) (*
 		if r.forwards {
 			return a, message.NoNode
 		}
-		r.refused, r.last, r.standing = a.Status, a.Err(), decodeLeases(a.Data)
+		r.refused, r.last, r.standing = a.Status, a.Err(), leases.DecodeList(a.Data)
 		if r.only == message.NoNode {
 			r.h.leaders.Learn(r.company, of.to, a.Term)
 		}

@@ -46,3 +46,18 @@ func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
 	h.commits = p
 	return caller{h}
 }
+
+// Several features use the methods below.
+
+func (c caller) Holder() message.NodeID                         { return c.h.holder() }
+func (c caller) Repeatable() bool                               { return c.h.seqs.pinned }
+func (c caller) LastHeard(n message.NodeID) time.Time           { return c.h.cfg.Carrier.Heard(n) }
+func (c caller) Free(ctx context.Context, a message.Addr) error { return c.h.Free(ctx, a) }
+
+func (c caller) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
+	return c.h.Lookup(ctx, a)
+}
+
+func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
+	return c.h.ReadAt(ctx, p, a)
+}

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/ring"
@@ -103,18 +101,7 @@ func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 // Ask sends one node a message about the node itself, such as STATUS, and waits for the answer until ctx ends.
 // Unavailable means that the node does not answer.
 func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
-	most := 24 * time.Hour
-	if end, ok := ctx.Deadline(); ok {
-		most = time.Until(end)
-	}
-	a, err := f.h.call(ctx, n, m, most)
-	if errors.Is(err, errSilent) || errors.Is(err, context.DeadlineExceeded) {
-		return nil, message.Errorf(message.Unavailable, "node %s does not answer", n)
-	}
-	if err == nil {
-		err = a.Err()
-	}
-	return a, err
+	return rpc.AskNode(ctx, caller{f.h}, n, m)
 }
 
 // Replica is what a node says of one of its replicas; the zero value if it does not answer.

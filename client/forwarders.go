@@ -10,6 +10,10 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -95,4 +99,44 @@ func decideOnce[T any](ctx context.Context, h *Heap, op message.Op, run func(*He
 
 func changeOnce(ctx context.Context, h *Heap, op message.Op, run func(*Heap) error) error {
 	return idempotency.Once(ctx, caller{h}, op, func(c caller) error { return run(c.h) })
+}
+
+type receiptsKey = proofs.ContextKey
+
+func (h *Heap) saveMapped(ctx context.Context, of []message.Company) bool {
+	return mapped.Save(ctx, h.MapClient, of)
+}
+
+func (h *Heap) namesInSnapshot(ctx context.Context, d *message.Directory, of []message.Company) ([]message.Name, error) {
+	return names.InSnapshot(ctx, h.NameClient, d, of)
+}
+
+func (h *Heap) heldNames(ctx context.Context, s stillness) ([]message.Name, error) {
+	return h.namesInSnapshot(ctx, s.d, s.of)
+}
+
+// Raise has the directory log that the cluster keeps the newest format that this program knows, and returns the format. The
+// launcher calls it when it has seen to the files; where there is a launcher, use Control.Upgrade.
+func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
+	if err := f.CheckUpgrade(ctx); err != nil { // a leader with an older program would log UPGRADE without this check
+		return 0, err
+	}
+	m := message.New(message.UPGRADE)
+	m.Value = directory.Latest
+	a, err := f.h.do(ctx, 0, m)
+	if err == nil {
+		err = a.Err()
+	}
+	if err != nil {
+		return 0, err
+	}
+	f.h.refresh(ctx)
+	return int(a.Value), nil
+}
+
+// Upgrade has the cluster keep the newest format that its programs know, and returns that. Older programs cannot open the
+// cluster afterwards.
+func (c *Control) Upgrade(ctx context.Context) (format int, err error) {
+	err = c.ask(ctx, message.New(message.RAISE), &format)
+	return format, err
 }

@@ -9,6 +9,11 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/jobs"
+	"dmalloc/client/leases"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
+	"dmalloc/client/proofs"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -100,6 +105,11 @@ type Heap struct {
 	snapshotClient
 	registerClient
 	adminClient
+	names.NameClient
+	leases.LeaseClient
+	mapped.MapClient
+	jobs.JobClient
+	proofs.ProofClient
 
 	cfg Config
 	id  message.ClientID
@@ -127,7 +137,7 @@ type Heap struct {
 	regs    *quorums
 	pace    *pace
 	leaders *leaders
-	leases  *leases
+	leases  *leases.Cache
 	guest   *guest
 	ongoing ongoing
 	after   *afterwards
@@ -147,7 +157,7 @@ func New(cfg Config) (*Heap, error) {
 		return nil, fmt.Errorf("draw a client id: %w", err)
 	}
 	h.bind(nil)
-	h.leases, h.guest, h.after = &leases{}, &guest{}, newAfterwards()
+	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()
 	h.watched = newWatching(h)
 	h.regs = &quorums{nodes: map[message.NodeID]seen{}, signs: newSigning()}
 	if _, err := rand.Read(h.regs.writer[:]); err != nil {
@@ -162,6 +172,9 @@ func New(cfg Config) (*Heap, error) {
 // not keep a client that points to from: its requests would carry the wrong client ID.
 func (h *Heap) bind(from *Heap) {
 	h.ForNodes = ForNodes{h}
+	c := caller{h}
+	h.NameClient, h.LeaseClient, h.MapClient = names.New(c), leases.New(c), mapped.New(c)
+	h.JobClient, h.ProofClient = jobs.New(c), proofs.New(c)
 	h.bindTables(from)
 	h.bindDocuments(from)
 	h.bindSnapshots(from)

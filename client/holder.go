@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/leases"
 	"dmalloc/message"
 )
 
@@ -46,7 +47,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 //
 // A WRITE with the flag WriteBack may be absorbed by the holder, whose answer then has the flag, too. A READ has the flag
 // under such a lease: the holder shows what it has absorbed to nobody else.
-func (r *request) byHolder(ctx context.Context, l held) (*message.Message, error) {
+func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -66,21 +67,21 @@ func (r *request) byHolder(ctx context.Context, l held) (*message.Message, error
 	r.lease, r.turned = &l, false
 	defer r.leave(l)
 	for round := 0; ; round++ {
-		if a, _ := r.ask(ctx, l.node); a != nil {
+		if a, _ := r.ask(ctx, l.Node); a != nil {
 			return a, nil
 		}
 		mayHave := absorb && (r.sent || r.open()) // and only its holder can tell
 		if r.turned || ctx.Err() != nil || message.CodeOf(r.last) == message.Busy && !mayHave {
 			return nil, nil
 		}
-		if r.silent[l.node] {
-			r.h.leases.hush(l, time.Now().Add(4*r.h.cfg.Attempt))
+		if r.silent[l.Node] {
+			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
 		switch {
 		case !mayHave:
 			return nil, nil
-		case r.astray || !time.Now().Before(l.until):
-			return nil, message.Errorf(message.Timeout, "whether the write at %s happened is not known: node %s had a lease there, may have kept the write to itself, and no longer answers; read the bytes, and write them again if they are not there", r.m.Address, l.node)
+		case r.astray || !time.Now().Before(l.Until):
+			return nil, message.Errorf(message.Timeout, "whether the write at %s happened is not known: node %s had a lease there, may have kept the write to itself, and no longer answers; read the bytes, and write them again if they are not there", r.m.Address, l.Node)
 		}
 		if a, over := r.rest(ctx, round); a != nil || over || r.turned {
 			return a, nil
@@ -90,21 +91,21 @@ func (r *request) byHolder(ctx context.Context, l held) (*message.Message, error
 
 // leave turns from the holder to the leader. What the holder says from now on does not count: it would not be
 // known any more what of it the leader has done, too.
-func (r *request) leave(l held) {
+func (r *request) leave(l leases.Held) {
 	r.lease = nil
 	r.under = slices.DeleteFunc(r.under, func(t *attempt) bool {
-		if t.to == l.node {
+		if t.to == l.Node {
 			r.h.cfg.Carrier.Forget(t.id)
 		}
-		return t.to == l.node
+		return t.to == l.Node
 	})
-	delete(r.silent, l.node)
+	delete(r.silent, l.Node)
 }
 
 // judgeHolder says what a holder's answer means: it ends the request, or sends it to the leader, or neither. A refusal
 // to absorb that names the session is the last word of the holder that may have: it knows the write by its number.
 // Any other speaks for one copy only, and one that was sent before may have been absorbed by an older session.
-func (r *request) judgeHolder(l held, a *message.Message) *message.Message {
+func (r *request) judgeHolder(l leases.Held, a *message.Message) *message.Message {
 	turn := func() {
 		if r.m.Flags&message.WriteBack == 0 || !r.sent && !r.open() || a.Value == l.Session {
 			r.turned = true
@@ -114,7 +115,7 @@ func (r *request) judgeHolder(l held, a *message.Message) *message.Message {
 	}
 	switch a.Status {
 	case message.NotLeader, message.Stale, message.Fenced: // it has no such lease, or not any more
-		r.h.leases.forget(l)
+		r.h.leases.Remove(l)
 		if a.Status == message.NotLeader && a.Final != message.NoNode {
 			r.h.leaders.Learn(r.company, a.Final, a.Term)
 		}
@@ -171,4 +172,20 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d) for another %v at most", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
 	}
 	return fmt.Sprintf("%s is leased: %s, and has not given it back in time; %s; try again then, or `release` it there", what, strings.Join(words, ", "), known)
+}
+
+// touched is how many bytes at its address an operation needs, and whether it changes them. False are those
+// that no holder does.
+func touched(m *message.Message) (n uint64, write, ok bool) {
+	switch m.Op {
+	case message.READ:
+		return m.Size, false, true
+	case message.WRITE:
+		return uint64(len(m.Data)), true, true
+	case message.CAS, message.ADD:
+		return 8, true, true
+	case message.FREE:
+		return 1, true, true // its size is not known here
+	}
+	return 0, false, false
 }

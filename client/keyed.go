@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
@@ -46,14 +47,6 @@ func (h *Heap) unkeyed() *Heap {
 	return h
 }
 
-// homeIn returns the company of an address, or nil if d has none.
-func homeIn(d *message.Directory, a message.Addr) *message.Company {
-	if id, ok := a.Company(); ok {
-		return d.Company(id)
-	}
-	return nil
-}
-
 // PinAllocation is Lookup. On a Heap from Idempotent it returns the first result that any repetition of the request had. TooOld
 // means that the allocation's company has been restored or recovered since.
 func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
@@ -69,7 +62,7 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 			return x, nil, err
 		}
 		x, err = f.h.unkeyed().Lookup(ctx, a)
-		return x, homeIn(d, a), err
+		return x, rpc.CompanyIn(d, a), err
 	})
 }
 

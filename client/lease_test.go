@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/client/leases"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -179,12 +181,12 @@ func TestFallsBackToTheLeader(t *testing.T) {
 			if s := r.seqs[message.WRITE]; s[0] != s[1] || s[0] == 0 {
 				t.Errorf("the request changed its number: %v", s)
 			}
-			h.leases.change(func(all []held) []held {
+			h.leases.Update(func(all []leases.Held) []leases.Held {
 				for i := range all {
-					if row.name == "it is silent" && all[i].quiet.IsZero() {
+					if row.name == "it is silent" && all[i].SkipUntil.IsZero() {
 						t.Error("it is not passed over")
 					}
-					all[i].quiet = time.Time{}
+					all[i].SkipUntil = time.Time{}
 				}
 				return all
 			})
@@ -242,8 +244,8 @@ func TestWriteBack(t *testing.T) {
 	if got := r.took(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
 		t.Errorf("asked %s", got)
 	}
-	h.leases.change(func(all []held) []held { // it is over, by this client's clock, while nobody answers
-		all[0].until, all[0].quiet = time.Now().Add(30*time.Millisecond), time.Time{}
+	h.leases.Update(func(all []leases.Held) []leases.Held { // it is over, by this client's clock, while nobody answers
+		all[0].Until, all[0].SkipUntil = time.Now().Add(30*time.Millisecond), time.Time{}
 		return all
 	})
 	lost = 1 << 30
@@ -284,7 +286,8 @@ func TestHolderOfAnotherSession(t *testing.T) {
 				switch {
 				case m.Op == message.LEASE:
 					a := granting(m, true)
-					l, _ := decodeLease(a.Data)
+					var l message.Lease
+					_ = json.Unmarshal(a.Data, &l)
 					l.Session = 7
 					a.Data = message.JSON(l)
 					return a
@@ -565,7 +568,7 @@ func TestForward(t *testing.T) {
 	var got *message.Message
 	r := &room3{home: leadBy(0), leader: func(m *message.Message) *message.Message { got = m; return m.Answer(message.Leased, "") }}
 	h := r.open(t)
-	h.leases.took(held{Lease: message.Lease{Address: leasedPage, Size: message.PageSize, Mode: "w"}, node: 2, until: time.Now().Add(time.Hour)}, time.Now())
+	h.leases.Add(leases.Held{Lease: message.Lease{Address: leasedPage, Size: message.PageSize, Mode: "w"}, Node: 2, Until: time.Now().Add(time.Hour)}, time.Now())
 	m := message.New(message.WRITE)
 	m.Address, m.Size, m.Data, m.Client, m.Seq, m.Low, m.Token = leasedPage, 1, []byte("x"), message.ClientID{9}, 5, 4, 17
 	if a, err := h.Forward(ctx, 1, m); err != nil || a.Status != message.Leased || got.Client != (message.ClientID{9}) || got.Seq != 5 || got.Low != 4 || got.Token != 17 {
@@ -612,7 +615,7 @@ func TestLeaseOfAPart(t *testing.T) {
 	if err != nil || l.Company != b.Company || l.Address != b.Behind || len(got) != 1 || got[0].Flags&message.PartOf == 0 || got[0].Txn.IsZero() {
 		t.Fatalf("%+v %v %+v", l, err, got)
 	}
-	if _, ok := h.leases.over(b.Behind+7, 8, false, time.Now()); !ok {
+	if _, ok := h.leases.Covering(b.Behind+7, 8, false, time.Now()); !ok {
 		t.Error("the lease is not remembered by what lies behind")
 	}
 	all, err := h.Table(ctx, 0, 10)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/leases"
+	"dmalloc/client/proofs"
 	"dmalloc/message"
 )
 
@@ -44,7 +46,7 @@ type request struct {
 	behind   []message.NodeID // the change is made, and the owners there had not applied it when the leader said so last
 	over     []message.Txn    // transactions that were in the way of a read, and had ended at their homes
 	took     time.Duration    // of the last attempt
-	lease    *held            // whose holder is being asked; nil: the company
+	lease    *leases.Held     // whose holder is being asked; nil: the company
 	turned   bool             // the holder sent it away
 	astray   bool             // the holder has begun a new session, and an older one may have absorbed it
 
@@ -102,8 +104,8 @@ func (r result) answer() (*message.Message, error) { return r.m, r.err }
 
 // run makes attempts until one ends the request or ctx ends.
 func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Message) (end result) {
-	if x := receiptsOf(ctx, m); x != nil {
-		defer func() { x.note(company, end.m) }()
+	if x := proofs.Request(ctx, m); x != nil {
+		defer func() { proofs.Collect(x, company, end.m) }()
 	}
 	r := h.request(company, m)
 	defer r.close()
@@ -112,7 +114,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 		r.near = d.Company(company) != nil && h.owns(d, company)
 	}
 	if n, write, ok := touched(m); ok && m.Token == 0 {
-		if l, ok := h.leases.over(m.Address, n, write, r.begin); ok {
+		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok {
 			if a, err := r.byHolder(ctx, l); a != nil || err != nil {
 				return result{a, err, true}
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/client/leases"
 	"dmalloc/message"
 )
 
@@ -97,7 +98,7 @@ func TestViewsOfCompanyThatIsNew(t *testing.T) {
 			t.Errorf("majority %v: leases are %v: %v", majority, all, err)
 		}
 		h, _ = open(t, nodes)
-		h.leases.took(held{Lease: message.Lease{Company: 2, Address: a, Size: message.PageSize, Mode: "w"}, node: 1, until: time.Now().Add(time.Hour)}, time.Now())
+		h.leases.Add(leases.Held{Lease: message.Lease{Company: 2, Address: a, Size: message.PageSize, Mode: "w"}, Node: 1, Until: time.Now().Add(time.Hour)}, time.Now())
 		h.cfg.Home = 1
 		if n, err := h.Sync(ending(t, 30*time.Second), a); err != nil || n != 8 {
 			t.Errorf("majority %v: sync of %d: %v", majority, n, err)

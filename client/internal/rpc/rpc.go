@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -55,6 +56,22 @@ type Event struct {
 // Ask is [Caller.Do], but also returns a refusal as an error. The reply is nil only if there was none.
 func Ask(ctx context.Context, c Caller, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	a, err := c.Do(ctx, company, m)
+	if err == nil {
+		err = a.Err()
+	}
+	return a, err
+}
+
+// AskNode sends m to one node and waits until ctx ends. It returns a refusal as an error, and Unavailable if there is no reply.
+func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
+	most := 24 * time.Hour
+	if end, ok := ctx.Deadline(); ok {
+		most = time.Until(end)
+	}
+	a, err := c.Call(ctx, n, m, most)
+	if errors.Is(err, ErrSilent) || errors.Is(err, context.DeadlineExceeded) {
+		return nil, message.Errorf(message.Unavailable, "node %s does not answer", n)
+	}
 	if err == nil {
 		err = a.Err()
 	}
@@ -163,4 +180,12 @@ func Supports(ctx context.Context, c Caller, check func(*message.Directory) erro
 		return nil
 	}
 	return check(CurrentDirectory(ctx, c))
+}
+
+// CompanyIn returns the company of an address, or nil if d has none.
+func CompanyIn(d *message.Directory, a message.Addr) *message.Company {
+	if id, ok := a.Company(); ok {
+		return d.Company(id)
+	}
+	return nil
 }

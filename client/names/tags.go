@@ -1,4 +1,4 @@
-package client
+package names
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 // undecidedPause is the longest interval at which an undecided tag is polled.
 const undecidedPause = 50 * time.Millisecond
 
-// EndedNames returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
+// Ended returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
 // error, the result covers only the companies that answered. Stale means that a company was restored or recovered after d was read.
-func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, names []message.Name) (ended []message.Name, err error) {
+func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []message.Name) (ended []message.Name, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	for delay := time.Millisecond; ; delay = min(2*delay, undecidedPause) {
-		more, undecided, err := f.h.tagStates(ctx, d, names)
+		more, undecided, err := nc.tagStates(ctx, d, names)
 		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {
 			return ended, err
 		}
@@ -35,7 +35,7 @@ func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, names []
 }
 
 // tagStates asks each company once about the tags of names. Entries from format 5 have no tag, and count as they are.
-func (h *Heap) tagStates(ctx context.Context, d *message.Directory, names []message.Name) (ended, undecided []message.Name, err error) {
+func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names []message.Name) (ended, undecided []message.Name, err error) {
 	byCompany := map[message.CompanyID][]message.Name{}
 	for _, n := range names {
 		if c, ok := n.Address.Company(); n.Tag != 0 && ok && d.Company(c) != nil {
@@ -46,7 +46,7 @@ func (h *Heap) tagStates(ctx context.Context, d *message.Directory, names []mess
 	err = wait.Each(slices.Collect(maps.Keys(byCompany)), func(c message.CompanyID) error {
 		m := message.New(message.TAGS)
 		m.Data = message.JSON(byCompany[c])
-		a, err := h.do(ctx, c, m)
+		a, err := nc.b.Do(ctx, c, m)
 		switch {
 		case err != nil:
 			return err
@@ -77,17 +77,13 @@ func namesExcept(names, omitted []message.Name) []message.Name {
 	return slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return slices.Contains(omitted, n) })
 }
 
-// heldNames returns the names of the allocations in the companies of a snapshot, while these are held. Nothing that is undecided
+// InSnapshot returns the names of the allocations in the companies of a snapshot, while these are held. Nothing that is undecided
 // can be decided during the hold, and the snapshot omits such allocations.
-func (h *Heap) heldNames(ctx context.Context, s stillness) ([]message.Name, error) {
-	return h.namesInSnapshot(ctx, s.d, s.of)
-}
-
-func (h *Heap) namesInSnapshot(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error) {
+func InSnapshot(ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company) ([]message.Name, error) {
 	held := slices.DeleteFunc(slices.Clone(d.Names), func(n message.Name) bool {
 		id, _ := n.Address.Company()
 		return !slices.ContainsFunc(companies, func(c message.Company) bool { return c.ID == id })
 	})
-	ended, undecided, err := h.tagStates(ctx, d, held)
+	ended, undecided, err := nc.tagStates(ctx, d, held)
 	return namesExcept(d.Names, append(ended, undecided...)), err
 }

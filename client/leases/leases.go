@@ -1,4 +1,4 @@
-package client
+package leases
 
 import (
 	"context"
@@ -9,10 +9,38 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
 )
+
+// Backend is what leases need from the client.
+type Backend interface {
+	rpc.Caller
+	// LeaseCache returns the cache that the client's request path consults.
+	LeaseCache() *Cache
+	// Holder returns the node that holds leases for this client.
+	Holder() message.NodeID
+	// AskHolder is Do for a message that only the holder may answer.
+	AskHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error)
+	// Access addresses m to the block that holds a and calls send, again if the reply says that the block is elsewhere.
+	Access(ctx context.Context, a message.Addr, m *message.Message, send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)) (*message.Message, error)
+	// Locate returns where a is stored, according to the cached block lists.
+	Locate(ctx context.Context, a message.Addr) (span.Place, error)
+	// ForgetBlocks drops the cached block list that contains a.
+	ForgetBlocks(a message.Addr)
+	// Lookup is the method of client.Heap.
+	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
+	// TransferWindow returns how many requests of one call may be in flight.
+	TransferWindow() int
+}
+
+// LeaseClient holds the lease methods of client.Heap.
+type LeaseClient struct{ b Backend }
+
+// New returns a LeaseClient that sends through b.
+func New(b Backend) LeaseClient { return LeaseClient{b} }
 
 // Lease makes the user's node lease the pages of the block that holds a. The node then answers reads of these pages from its
 // own memory, and this client sends what it does there to that node first.
@@ -23,7 +51,7 @@ import (
 //
 // Leased means that another node has a lease in the way and did not give it back before ctx ended. InvalidArgument means
 // that the mode or the length is not allowed.
-func (h *Heap) Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error) {
+func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Lease{}, err
 	}
@@ -33,16 +61,16 @@ func (h *Heap) Lease(ctx context.Context, a message.Addr, mode string, length ti
 	if length == 0 {
 		length = message.DefaultLease * time.Millisecond
 	}
-	holder := h.holder()
+	holder := lc.b.Holder()
 	var begin time.Time
 	m := message.New(message.LEASE)
 	m.Length = uint64(length.Milliseconds())
 	if mode == "w" {
 		m.Flags |= message.Exclusive
 	}
-	answer, err := h.accessBy(ctx, a, 0, m, func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
+	answer, err := lc.b.Access(ctx, a, m, func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 		begin = time.Now()
-		return h.askHolder(ctx, holder, c, m)
+		return lc.b.AskHolder(ctx, holder, c, m)
 	})
 	if err != nil {
 		return message.Lease{}, err
@@ -51,7 +79,7 @@ func (h *Heap) Lease(ctx context.Context, a message.Addr, mode string, length ti
 	if err != nil {
 		return l, err
 	}
-	h.leases.took(held{Lease: l, node: holder, until: begin.Add(time.Duration(l.LengthMS) * time.Millisecond)}, time.Now())
+	lc.b.LeaseCache().Add(Held{Lease: l, Node: holder, Until: begin.Add(time.Duration(l.LengthMS) * time.Millisecond)}, time.Now())
 	return l, nil
 }
 
@@ -71,21 +99,21 @@ func checkLease(mode string, length time.Duration) error {
 //
 // Fenced means that the node has no lease there, or that the lease was over. If a lease is returned beside that error, it was
 // given back, but some of the bytes written under it are lost; the text says which.
-func (h *Heap) Release(ctx context.Context, a message.Addr) (message.Lease, error) {
+func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Lease{}, err
 	}
-	holder := h.holder()
-	h.forget(a) // a holder does not notice that a block list is old
-	p, err := h.find(ctx, a)
+	holder := lc.b.Holder()
+	lc.b.ForgetBlocks(a) // a holder does not notice that a block list is old
+	p, err := lc.b.Locate(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
 	}
-	answer, err := h.release(ctx, holder, p)
+	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
 		// Where the address is of a part in another company, the lease is there.
-		if q, ok := h.resolve(ctx, a); ok && q.Behind != p.Behind {
-			answer, err = h.release(ctx, holder, q)
+		if q, ok := lc.resolve(ctx, a); ok && q.Behind != p.Behind {
+			answer, err = lc.release(ctx, holder, q)
 		}
 	}
 	switch {
@@ -100,23 +128,23 @@ func (h *Heap) Release(ctx context.Context, a message.Addr) (message.Lease, erro
 	if err != nil {
 		return l, err
 	}
-	h.leases.forget(held{Lease: l})
+	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
 		return l, message.Errorf(message.Fenced, "the lease is given back, but these bytes are lost, because it had ended before they were written back: %s", lost(answer))
 	}
 	return l, nil
 }
 
-func (h *Heap) release(ctx context.Context, holder message.NodeID, p span.Place) (*message.Message, error) {
+func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span.Place) (*message.Message, error) {
 	m := message.New(message.RELEASE)
 	m.Address = p.Behind
-	return h.askHolder(ctx, holder, p.Company, m)
+	return lc.b.AskHolder(ctx, holder, p.Company, m)
 }
 
 // noLease says which leases the node has instead.
 func noLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
 	text := fmt.Sprintf("node %s has no lease on the page at %s", holder, a)
-	if has := decodeLeases(answer.Data); len(has) > 0 {
+	if has := DecodeList(answer.Data); len(has) > 0 {
 		text += "; it has " + leaseList(has)
 	}
 	if len(answer.Blocks) > 0 {
@@ -128,30 +156,30 @@ func noLease(holder message.NodeID, a message.Addr, answer *message.Message) err
 // Sync makes the user's node write back the bytes that it has kept to itself under leases: those of the block that holds a,
 // or all if a is 0. It returns how many bytes were written back. Fenced means that some are lost, because their lease had
 // ended; the text says which.
-func (h *Heap) Sync(ctx context.Context, a message.Addr) (uint64, error) {
+func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return 0, err
 	}
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
-		h.forget(a) // a holder does not notice that a block list is old
-		p, err := h.find(ctx, a)
+		lc.b.ForgetBlocks(a) // a holder does not notice that a block list is old
+		p, err := lc.b.Locate(ctx, a)
 		if err != nil {
 			return 0, err
 		}
-		if l, ok := h.leases.over(p.Behind, 1, true, time.Now()); ok {
+		if l, ok := lc.b.LeaseCache().Covering(p.Behind, 1, true, time.Now()); ok {
 			company, m.Address, m.Size = l.Company, l.Address, l.Size
 		} else {
-			x, err := h.Lookup(ctx, a)
+			x, err := lc.b.Lookup(ctx, a)
 			if err != nil {
 				return 0, err
 			}
 			company, m.Address, m.Size = blockOf(x, a)
 		}
 	}
-	holder := h.holder()
-	answer, err := h.askHolder(ctx, holder, company, m)
+	holder := lc.b.Holder()
+	answer, err := lc.b.AskHolder(ctx, holder, company, m)
 	if err != nil {
 		return 0, err
 	}
@@ -174,8 +202,8 @@ func lost(answer *message.Message) string {
 }
 
 // resolve asks where the bytes at a lie, where that is not known.
-func (h *Heap) resolve(ctx context.Context, a message.Addr) (span.Place, bool) {
-	x, err := h.Lookup(ctx, a)
+func (lc LeaseClient) resolve(ctx context.Context, a message.Addr) (span.Place, bool) {
+	x, err := lc.b.Lookup(ctx, a)
 	if err != nil {
 		return span.Place{}, false
 	}
@@ -203,23 +231,23 @@ const leasePage = 1000
 
 // Leases lists the leases of all nodes in the order of their addresses. If a company does not answer, its error comes with the
 // leases of the others.
-func (h *Heap) Leases(ctx context.Context) ([]message.Lease, error) {
+func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := h.current(ctx)
+	d := rpc.CurrentDirectory(ctx, lc.b)
 	var (
 		wg    sync.WaitGroup
 		mu    sync.Mutex // guards what follows
 		all   []message.Lease
 		first error
-		slots = make(chan struct{}, h.cfg.Window)
+		slots = make(chan struct{}, lc.b.TransferWindow())
 	)
 	for _, c := range d.Companies[1:] {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			some, err := h.leasesOf(ctx, c.ID)
+			some, err := lc.leasesOf(ctx, c.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, some...)
@@ -245,15 +273,12 @@ func byAddress(a, b message.Lease) int {
 
 // leasesOf lists one company's leases, page by page. A page ends at an address, at which further shared leases
 // may begin: those come twice.
-func (h *Heap) leasesOf(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
+func (lc LeaseClient) leasesOf(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
 	seen := map[uint64]bool{}
 	for from := c.Base(); ; {
 		m := message.New(message.LEASES)
 		m.Address, m.Value = from, leasePage
-		answer, err := h.do(ctx, c, m)
-		if err == nil {
-			err = answer.Err()
-		}
+		answer, err := rpc.Ask(ctx, lc.b, c, m)
 		if err != nil {
 			return all, err
 		}
@@ -284,8 +309,8 @@ func decodeLease(data []byte) (l message.Lease, err error) {
 	return l, nil
 }
 
-// decodeLeases reads the leases that a refusal names, if it does.
-func decodeLeases(data []byte) (all []message.Lease) {
+// DecodeList reads the leases that a refusal names, if it does.
+func DecodeList(data []byte) (all []message.Lease) {
 	if len(data) > 0 && json.Unmarshal(data, &all) != nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package client
+package leases
 
 import (
 	"testing"
@@ -13,30 +13,30 @@ import (
 func TestHeldLeases(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
-		var l leases
-		var model []held
+		var l Cache
+		var model []Held
 		now := start
 		page := func(name string) message.Addr {
 			return message.Addr(rapid.IntRange(0, 12).Draw(t, name)) * message.PageSize
 		}
 		for token := range uint64(rapid.IntRange(1, 30).Draw(t, "steps")) {
 			now = now.Add(time.Duration(rapid.IntRange(0, 3).Draw(t, "wait")) * time.Second)
-			switch x := (held{Lease: message.Lease{Address: page("at"), Size: uint64(page("size")) + message.PageSize, Mode: rapid.SampledFrom([]string{"r", "w"}).Draw(t, "mode"), Token: token}}); rapid.IntRange(0, 3).Draw(t, "do") {
+			switch x := (Held{Lease: message.Lease{Address: page("at"), Size: uint64(page("size")) + message.PageSize, Mode: rapid.SampledFrom([]string{"r", "w"}).Draw(t, "mode"), Token: token}}); rapid.IntRange(0, 3).Draw(t, "do") {
 			case 0:
 				if len(model) > 0 {
 					i := rapid.IntRange(0, len(model)-1).Draw(t, "which")
-					l.forget(model[i])
+					l.Remove(model[i])
 					model = append(model[:i:i], model[i+1:]...)
 				}
 			case 1:
 				if len(model) > 0 {
 					i := rapid.IntRange(0, len(model)-1).Draw(t, "which")
-					model[i].quiet = now.Add(time.Second)
-					l.hush(model[i], model[i].quiet)
+					model[i].SkipUntil = now.Add(time.Second)
+					l.Skip(model[i], model[i].SkipUntil)
 				}
 			default:
-				x.until = now.Add(5 * time.Second)
-				l.took(x, now)
+				x.Until = now.Add(5 * time.Second)
+				l.Add(x, now)
 				keep := model[:0:0]
 				for _, y := range model {
 					if y.end() <= x.Address || x.end() <= y.Address {
@@ -46,10 +46,10 @@ func TestHeldLeases(t *testing.T) {
 				model = append(keep, x)
 			}
 			a, n, write := page("ask")+message.Addr(rapid.IntRange(0, 5).Draw(t, "into")), uint64(rapid.IntRange(1, 3*message.PageSize).Draw(t, "n")), rapid.Bool().Draw(t, "write")
-			got, ok := l.over(a, n, write, now)
+			got, ok := l.Covering(a, n, write, now)
 			want := -1
 			for i, y := range model {
-				if a >= y.Address && a+message.Addr(n) <= y.end() && (y.Mode == "w" || !write) && now.Before(y.until) && !now.Before(y.quiet) {
+				if a >= y.Address && a+message.Addr(n) <= y.end() && (y.Mode == "w" || !write) && now.Before(y.Until) && !now.Before(y.SkipUntil) {
 					want = i
 				}
 			}
@@ -61,15 +61,15 @@ func TestHeldLeases(t *testing.T) {
 }
 
 func TestHeldIsBounded(t *testing.T) {
-	var l leases
+	var l Cache
 	now := time.Now()
 	for i := range maxHeld + 5 {
-		l.took(held{Lease: message.Lease{Address: message.Addr(i * message.PageSize), Size: message.PageSize}, until: now.Add(time.Duration(maxHeld*2-i) * time.Second)}, now)
+		l.Add(Held{Lease: message.Lease{Address: message.Addr(i * message.PageSize), Size: message.PageSize}, Until: now.Add(time.Duration(maxHeld*2-i) * time.Second)}, now)
 	}
 	if n := len(l.list()); n != maxHeld {
 		t.Errorf("%d are remembered", n)
 	}
-	if _, ok := l.over(0, 1, false, now); !ok {
+	if _, ok := l.Covering(0, 1, false, now); !ok {
 		t.Error("the one that ends last was forgotten")
 	}
 }

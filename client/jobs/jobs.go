@@ -1,4 +1,4 @@
-package client
+package jobs
 
 import (
 	"context"
@@ -11,10 +11,30 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
+
+// Backend is what jobs need from the client.
+type Backend interface {
+	idempotency.Caller
+	// ReadModulePiece and WriteModulePiece access a register of message.JobSpace.
+	ReadModulePiece(ctx context.Context, id message.RegisterID) ([]byte, error)
+	WriteModulePiece(ctx context.Context, id message.RegisterID, piece []byte) error
+	// FirstNode returns the node to try first if any node may answer.
+	FirstNode() message.NodeID
+	// LastHeard returns when a node last sent anything.
+	LastHeard(n message.NodeID) time.Time
+}
+
+// JobClient holds the job methods of client.Heap.
+type JobClient struct{ b Backend }
+
+// New returns a JobClient that sends through b.
+func New(b Backend) JobClient { return JobClient{b} }
 
 // A module lies in registers of JobSpace, a piece in each, at addresses that follow from its digest and its
 // generation: what was read is known to be what was added, and no other module has a share in it.
@@ -32,100 +52,100 @@ func jobRegister(sum [sha256.Size]byte, generation uint64, piece int) message.Re
 
 // AddJob stores a module of WebAssembly under a name, in place of the module that had the name. Package job describes
 // modules. InvalidArgument means that the name or the length is not allowed.
-func (h *Heap) AddJob(ctx context.Context, name string, module []byte) (message.Job, error) {
+func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	if err := message.CheckJobName(name); err != nil {
 		return message.Job{}, err
 	}
 	if len(module) == 0 || len(module) > message.MaxJobModule {
 		return message.Job{}, message.Errorf(message.InvalidArgument, "a module of %s cannot be added; it may have 1 byte to %s", message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
 	}
-	return decideOnce(ctx, h, message.JOBADD,
-		func(h *Heap) (message.Job, error) { return h.addJob(ctx, name, module) },
-		func(_ *Heap, data []byte) (job message.Job, err error) {
+	return idempotency.Decide(ctx, jc.b, message.JOBADD,
+		func(b Backend) (message.Job, error) { return New(b).addJob(ctx, name, module) },
+		func(_ Backend, data []byte) (job message.Job, err error) {
 			err = json.Unmarshal(data, &job)
 			return job, err
 		})
 }
 
-func (h *Heap) addJob(ctx context.Context, name string, module []byte) (message.Job, error) {
+func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	sum := sha256.Sum256(module)
 	job := message.Job{Name: name, Size: uint64(len(module)), SHA256: hex.EncodeToString(sum[:]), Generation: rand.Uint64()}
 	for i := range jobPieces(job.Size) {
 		piece := module[i*jobPiece : min((i+1)*jobPiece, len(module))]
-		if _, err := h.writeRegister(ctx, jobRegister(sum, job.Generation, i), piece); err != nil {
+		if err := jc.b.WriteModulePiece(ctx, jobRegister(sum, job.Generation, i), piece); err != nil {
 			return message.Job{}, fmt.Errorf("the job %s was not added: %w", name, err)
 		}
 	}
-	h.refresh(ctx)
-	old := h.findJob(name)
-	if err := h.Change(ctx, message.JOBADD, job); err != nil {
+	jc.b.Refresh(ctx)
+	old := jc.findJob(name)
+	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
 		if message.CodeOf(err) == message.Aborted { // another attempt with the same key has stored its own copy
-			h.dropPieces(ctx, job)
+			jc.dropPieces(ctx, job)
 		}
 		return message.Job{}, err
 	}
-	h.refresh(ctx)
+	jc.b.Refresh(ctx)
 	if old != nil {
-		h.dropPieces(ctx, *old)
+		jc.dropPieces(ctx, *old)
 	}
 	return job, nil
 }
 
 // DropJob removes the module of a name. NoSuchJob means that there is none.
-func (h *Heap) DropJob(ctx context.Context, name string) error {
-	return changeOnce(ctx, h, message.JOBDROP, func(h *Heap) error { return h.dropJob(ctx, name) })
+func (jc JobClient) DropJob(ctx context.Context, name string) error {
+	return idempotency.Once(ctx, jc.b, message.JOBDROP, func(b Backend) error { return New(b).dropJob(ctx, name) })
 }
 
-func (h *Heap) dropJob(ctx context.Context, name string) error {
-	h.refresh(ctx)
-	old := h.findJob(name)
+func (jc JobClient) dropJob(ctx context.Context, name string) error {
+	jc.b.Refresh(ctx)
+	old := jc.findJob(name)
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)
-	if err := h.directly(ctx, m); err != nil {
+	if err := jc.b.Commit(ctx, m); err != nil {
 		return err
 	}
-	h.refresh(ctx)
+	jc.b.Refresh(ctx)
 	if old != nil {
-		h.dropPieces(ctx, *old)
+		jc.dropPieces(ctx, *old)
 	}
 	return nil
 }
 
 // dropPieces empties the registers of a module that no name has any more. What cannot be emptied now only
 // takes room.
-func (h *Heap) dropPieces(ctx context.Context, job message.Job) {
+func (jc JobClient) dropPieces(ctx context.Context, job message.Job) {
 	sum, err := jobSum(job)
 	if err != nil {
 		return
 	}
 	for i := range jobPieces(job.Size) {
-		_, _ = h.writeRegister(ctx, jobRegister(sum, job.Generation, i), nil)
+		_ = jc.b.WriteModulePiece(ctx, jobRegister(sum, job.Generation, i), nil)
 	}
 }
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum are always there and not listed.
-func (h *Heap) Jobs(ctx context.Context) ([]message.Job, error) {
-	d, err := h.decided(ctx) // a node that was cut off may still list a job that has been removed
+func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
+	d, err := jc.b.Decided(ctx) // a node that was cut off may still list a job that has been removed
 	if err != nil {
 		return nil, err
 	}
 	return append([]message.Job{}, d.Jobs...), nil
 }
 
-// FindJob is the module of a name; NoSuchJob if there is none.
-func (f ForNodes) FindJob(ctx context.Context, name string) (message.Job, error) {
+// Find is the module of a name; NoSuchJob if there is none.
+func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Job{}, err
 	}
-	f.h.current(ctx) // a cached directory may still have a module that was replaced or removed
-	if j := f.h.findJob(name); j != nil {
+	rpc.CurrentDirectory(ctx, jc.b) // a cached directory may still have a module that was replaced or removed
+	if j := jc.findJob(name); j != nil {
 		return *j, nil
 	}
 	return message.Job{}, message.Errorf(message.NoSuchJob, "no job is called %s; job ls lists the jobs, and job add adds one", message.Quote(name))
 }
 
-func (h *Heap) findJob(name string) *message.Job {
-	jobs := h.directory().Jobs
+func (jc JobClient) findJob(name string) *message.Job {
+	jobs := jc.b.Directory().Jobs
 	for i := range jobs {
 		if jobs[i].Name == name {
 			return &jobs[i]
@@ -142,8 +162,8 @@ func jobSum(job message.Job) (sum [sha256.Size]byte, err error) {
 	return [sha256.Size]byte(b), nil
 }
 
-// JobModule reads the bytes of a module and checks their SHA-256. NoSuchJob means that they are not what was added.
-func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error) {
+// Module reads the bytes of a module and checks their SHA-256. NoSuchJob means that they are not what was added.
+func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -153,11 +173,11 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 	}
 	module := make([]byte, 0, job.Size)
 	for i := range jobPieces(job.Size) {
-		r, err := f.h.readRegister(ctx, jobRegister(sum, job.Generation, i))
+		piece, err := jc.b.ReadModulePiece(ctx, jobRegister(sum, job.Generation, i))
 		if err != nil {
 			return nil, fmt.Errorf("cannot load the module of the job %s: %w", job.Name, err)
 		}
-		module = append(module, r.Value...)
+		module = append(module, piece...)
 	}
 	if sha256.Sum256(module) != sum {
 		return nil, message.Errorf(message.NoSuchJob, "the stored module of the job %s is damaged; add it again", job.Name)
@@ -170,7 +190,7 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 // NoSuchJob means that no job has the name, and JobFailed that the job itself has failed. If a node dies before the job has
 // written anything, the job is run again on another one. If one dies afterwards, the call ends with Unavailable, and some of
 // what the job wrote may be there; so it may after Timeout.
-func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
+func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.JobResult{}, err
 	}
@@ -181,14 +201,14 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 	if len(q.Args) > message.MaxJobArgs {
 		return out, message.Errorf(message.InvalidArgument, "a job's arguments have at most %d bytes, not %d", message.MaxJobArgs, len(q.Args))
 	}
-	d := h.directory()
+	d := jc.b.Directory()
 	var last error
-	lost, order := 0, d.From(h.startNode())
+	lost, order := 0, d.From(jc.b.FirstNode())
 	nodes := len(order)
 	for i := 0; i < len(order); i++ {
 		n := order[i].ID
-		if time.Since(h.cfg.Carrier.Heard(n)) > time.Second { // a dead one would cost the job's whole time
-			if _, err := h.call(ctx, n, message.New(message.TEST), statusWait); err != nil {
+		if time.Since(jc.b.LastHeard(n)) > time.Second { // a dead one would cost the job's whole time
+			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
 				last = err
 				continue
 			}
@@ -198,12 +218,12 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 		if deadline, ok := ctx.Deadline(); ok {
 			m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
 		}
-		a, err := h.callJob(ctx, n, m)
+		a, err := jc.callJob(ctx, n, m)
 		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
 		if writes { // it has stopped before its first write, and waits for this
 			n, m = a.Final, message.New(message.JOB)
 			m.Token = a.Token
-			a, err = h.callJob(ctx, n, m)
+			a, err = jc.callJob(ctx, n, m)
 		}
 		var link interface{ MaybeSent() bool }
 		sent := !errors.As(err, &link) || link.MaybeSent()
@@ -219,9 +239,9 @@ func (h *Heap) RunJob(ctx context.Context, q message.JobRequest) (message.JobRes
 			err = json.Unmarshal(a.Data, &out)
 			return out, err
 		case ctx.Err() != nil && writes:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, allowMoreTime)
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, rpc.AllowMoreTime)
 		case ctx.Err() != nil:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, allowMoreTime)
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, rpc.AllowMoreTime)
 		case writes && sent:
 			return out, message.Errorf(message.Unavailable, "node %s stopped answering while the job %s was writing (%v); some of what it wrote may be there", n, q.Job, err)
 		}
@@ -241,7 +261,7 @@ const jobGrace = 500 * time.Millisecond
 
 // callJob sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether the job was
 // waiting for unavailable data. callJob therefore waits a little longer for that answer, and ignores any other that is late.
-func (h *Heap) callJob(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+func (jc JobClient) callJob(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -253,7 +273,7 @@ func (h *Heap) callJob(ctx context.Context, to message.NodeID, m *message.Messag
 		}
 		cancel()
 	})()
-	a, err := h.call(longer, to, m, jobWait)
+	a, err := jc.b.Call(longer, to, m, jobWait)
 	if ctx.Err() != nil && (err != nil || a.Status != message.Unavailable) {
 		return nil, ctx.Err()
 	}

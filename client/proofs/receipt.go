@@ -1,4 +1,4 @@
-package client
+package proofs
 
 import (
 	"context"
@@ -19,13 +19,13 @@ type Receipts struct {
 	all []LeafID
 }
 
-type receiptsKey struct{}
+type ContextKey struct{}
 
 // WithReceipts has the changes of all calls with the returned context be provable for ever: [Heap.Receipt] gives the proofs. This
 // costs them a little time, and 64 bytes and a text on the disks of their company's owners.
 func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
 	r := new(Receipts)
-	return context.WithValue(ctx, receiptsKey{}, r), r
+	return context.WithValue(ctx, ContextKey{}, r), r
 }
 
 // Leaves lists the changes so far. A write of more than 1 MiB has several. A transaction has one: where it was decided.
@@ -62,23 +62,23 @@ func ParseLeafID(s string) (l LeafID, err error) {
 	return l, nil
 }
 
-// receiptsOf is where the leaf of a message is to be noted; nil if nobody has asked for one.
-func receiptsOf(ctx context.Context, m *message.Message) *Receipts {
+// Request is where the leaf of a message is to be noted; nil if nobody has asked for one.
+func Request(ctx context.Context, m *message.Message) *Receipts {
 	if !m.Op.Spec().Receipt {
 		return nil
 	}
-	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
+	r, _ := ctx.Value(ContextKey{}).(*Receipts)
 	if r != nil {
 		m.Flags |= message.Receipt
 	}
 	return r
 }
 
-// asksReceipts says whether the changes of a call are to be provable.
-func asksReceipts(ctx context.Context) bool { return ctx.Value(receiptsKey{}) != nil }
+// Requested says whether the changes of a call are to be provable.
+func Requested(ctx context.Context) bool { return ctx.Value(ContextKey{}) != nil }
 
-// note takes in the leaf of an answer.
-func (r *Receipts) note(company message.CompanyID, a *message.Message) {
+// Collect takes in the leaf of an answer.
+func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	if r == nil || a == nil || a.Status != message.Done || a.Low == 0 {
 		return
 	}
@@ -99,12 +99,12 @@ type Receipt struct {
 //
 // Missing means that there is no such change. Unavailable means that too few of the company's owners answer: the change stands, and
 // the receipt can be had later.
-func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
+func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Receipt{}, err
 	}
-	h.refresh(ctx)
-	d := h.directory()
+	pc.b.Refresh(ctx)
+	d := pc.b.Directory()
 	c := d.Company(of.Company)
 	if c == nil || of.Company == 0 {
 		return Receipt{}, message.Errorf(message.Missing, "there is no receipt %s: the heap has companies 1 to %d", of, len(d.Companies)-1)
@@ -119,7 +119,7 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	// Right after a change, followers are about to hear that it is committed: they are asked again soon.
 	for delay := time.Millisecond; ; delay = min(2*delay, signPause) {
 		var all []signature
-		if all, err = h.sign(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
+		if all, err = pc.sign(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
 			texts := make([][]byte, len(all))
 			for i, s := range all {
 				texts[i] = s.text
@@ -134,7 +134,7 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
-	text, path, err := h.Leaf(ctx, of.Company, of.Generation, int64(of.Number+1), int64(of.Number))
+	text, path, err := pc.Leaf(ctx, of.Company, of.Generation, int64(of.Number+1), int64(of.Number))
 	if err != nil {
 		return Receipt{}, err
 	}
@@ -144,4 +144,9 @@ func (h *Heap) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 	return Receipt{of, shown.String(), shown.Nodes, p.Text()}, nil
+}
+
+// WithoutReceipts returns a context whose changes get no receipts, even if those of ctx do.
+func WithoutReceipts(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ContextKey{}, nil)
 }

@@ -1,4 +1,4 @@
-package client
+package proofs
 
 import (
 	"cmp"
@@ -8,11 +8,18 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
+
+// ProofClient holds the receipt methods of client.Heap.
+type ProofClient struct{ b rpc.Caller }
+
+// New returns a ProofClient that sends through c.
+func New(c rpc.Caller) ProofClient { return ProofClient{c} }
 
 const (
 	signWait  = 2 * time.Second        // for an owner to apply what it is to sign, and to sign it
@@ -23,12 +30,12 @@ const (
 
 // Keys returns the public keys with which the nodes sign receipts, as a file for `dmalloc verify --keys`. Nodes that have left are in it,
 // for what they have signed.
-func (h *Heap) Keys(ctx context.Context) ([]byte, error) {
+func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	h.refresh(ctx)
-	k, err := keysOf(h.directory())
+	pc.b.Refresh(ctx)
+	k, err := keysOf(pc.b.Directory())
 	if err != nil {
 		return nil, err
 	}
@@ -67,19 +74,19 @@ func voters(c *message.Company) (nodes []message.NodeID) {
 // c2sp.org/tlog-checkpoint.
 //
 // Missing: the company has no receipts. Unsupported: the nodes have no keys.
-func (h *Heap) Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error) {
+func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	signed, _, err := h.checkpoint(ctx, c, 0)
+	signed, _, err := pc.checkpoint(ctx, c, 0)
 	return signed, err
 }
 
 // checkpoint is Checkpoint of a tree that has what entry index of the company's log has added.
-func (h *Heap) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *chain.Signed, error) {
+func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *chain.Signed, error) {
 	for {
-		h.refresh(ctx)
-		d := h.directory()
+		pc.b.Refresh(ctx)
+		d := pc.b.Directory()
 		c := d.Company(id)
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", id)
@@ -91,7 +98,7 @@ func (h *Heap) checkpoint(ctx context.Context, id message.CompanyID, index uint6
 		if err != nil {
 			return nil, nil, err
 		}
-		signed, s, err := h.gather(ctx, c, keys, index)
+		signed, s, err := pc.gather(ctx, c, keys, index)
 		if err == nil || message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, signPause) {
 			return signed, s, err
 		}
@@ -99,11 +106,11 @@ func (h *Heap) checkpoint(ctx context.Context, id message.CompanyID, index uint6
 }
 
 // gather has the owners sign: first the tree as each of them has it, then the newest one those that were behind.
-func (h *Heap) gather(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
+func (pc ProofClient) gather(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
 	need := keys.Needs(c.ID)
 	m := message.New(message.SIGN)
 	m.Company, m.Index = c.ID, index
-	all, err := h.sign(ctx, voters(c), m, keys, need)
+	all, err := pc.sign(ctx, voters(c), m, keys, need)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,7 +124,7 @@ func (h *Heap) gather(ctx context.Context, c *message.Company, keys *chain.Keys,
 	if len(behind) > 0 {
 		m = message.New(message.SIGN)
 		m.Company, m.Token, m.Size, m.Index = c.ID, newest.Origin.Generation, uint64(newest.Size), newest.index
-		more, err := h.sign(ctx, behind, m, keys, need-len(all))
+		more, err := pc.sign(ctx, behind, m, keys, need-len(all))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -144,7 +151,7 @@ type signature struct {
 }
 
 // sign asks owners at once, and waits until so many have signed, and a little for the others. Signatures that are wrong do not count.
-func (h *Heap) sign(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
+func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -157,7 +164,7 @@ func (h *Heap) sign(ctx context.Context, owners []message.NodeID, m *message.Mes
 	for _, n := range owners {
 		go func() {
 			ask := *m
-			a, err := h.call(ctx, n, &ask, signWait)
+			a, err := pc.b.Call(ctx, n, &ask, signWait)
 			if err == nil {
 				err = a.Err()
 			}
@@ -202,32 +209,32 @@ func (h *Heap) sign(ctx context.Context, owners []message.NodeID, m *message.Mes
 }
 
 // Leaf returns the text of a leaf among the first size ones of a company's tree of receipts, and the proof that it is there.
-func (h *Heap) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
+func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, nil, err
 	}
 	m := message.New(message.PROVE)
 	m.Company, m.Token, m.Size, m.Value = c, generation, uint64(size), uint64(index)
-	path, text, err := h.prove(ctx, m)
+	path, text, err := pc.prove(ctx, m)
 	return text, path, err
 }
 
 // Continues returns the proof that the first size leaves of a company's tree of receipts begin with the first old ones.
-func (h *Heap) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
+func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	m := message.New(message.PROVE)
 	m.Company, m.Token, m.Size, m.Length = c, generation, uint64(size), uint64(old)
-	path, _, err := h.prove(ctx, m)
+	path, _, err := pc.prove(ctx, m)
 	return path, err
 }
 
 // prove asks one owner after the other: one that came later may lack what is old.
-func (h *Heap) prove(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
+func (pc ProofClient) prove(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
 	for {
-		h.refresh(ctx)
-		c := h.directory().Company(m.Company)
+		pc.b.Refresh(ctx)
+		c := pc.b.Directory().Company(m.Company)
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", m.Company)
 		}
@@ -235,7 +242,7 @@ func (h *Heap) prove(ctx context.Context, m *message.Message) (path []tlog.Hash,
 		for _, n := range voters(c) {
 			ask := *m
 			var a *message.Message
-			if a, err = h.call(ctx, n, &ask, proveWait); err == nil {
+			if a, err = pc.b.Call(ctx, n, &ask, proveWait); err == nil {
 				err = a.Err()
 			}
 			if err == nil {

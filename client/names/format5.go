@@ -1,10 +1,12 @@
-package client
+package names
 
 import (
 	"context"
 	"fmt"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -15,12 +17,14 @@ import (
 const undoTime = 2 * time.Second
 
 // nameAfterwards gives a new allocation its name, or frees it if the directory refuses.
-func (h *Heap) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
-	setName := func() error { return h.unkeyed().SetName(ctx, message.Name{Name: name, Address: x.Address}, false) }
+func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
+	setName := func() error {
+		return Set(ctx, New(idempotency.Unkeyed(nc.b)), message.Name{Name: name, Address: x.Address}, false)
+	}
 	var refusal error
-	if !h.seqs.pinned {
+	if !nc.b.Repeatable() {
 		refusal = setName()
-	} else if code, err := h.firstOutcome(ctx, x.Blocks[0].Company, setName); err != nil {
+	} else if code, err := nc.firstOutcome(ctx, x.Blocks[0].Company, setName); err != nil {
 		return message.Allocation{}, err // the allocation stays for the next attempt with this key
 	} else if code != message.Done {
 		refusal = message.Errorf(code, "the allocation could not be named %s (%s), and was freed; `name ls` lists the names in use", name, code)
@@ -30,7 +34,7 @@ func (h *Heap) nameAfterwards(ctx context.Context, x message.Allocation, name st
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
 	defer cancel()
-	if err := h.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
+	if err := nc.b.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
 		return x, fmt.Errorf("%w; %s may still be allocated", refusal, x.Address)
 	}
 	return message.Allocation{}, refusal
@@ -42,23 +46,20 @@ func (h *Heap) nameAfterwards(ctx context.Context, x message.Allocation, name st
 // transaction changes nothing and echoes the transaction's ID, which makes each sequence number a write-once slot. An attempt takes
 // the first free slot to announce itself and the next one for the outcome. All attempts stop at the first slot with an outcome, so
 // their later messages have equal numbers.
-func (h *Heap) firstOutcome(ctx context.Context, c message.CompanyID, f func() error) (message.Code, error) {
+func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f func() error) (message.Code, error) {
 	const announcement = 1 // in the ID's number; an outcome has 2 plus its code
-	mine := message.Txn{Client: newID(), Seq: announcement}
+	mine := message.Txn{Client: idempotency.NewID(), Seq: announcement}
 	for {
 		m := message.New(message.FINISH)
 		m.Txn = mine
-		a, err := h.do(ctx, c, m)
-		if err == nil {
-			err = a.Err()
-		}
+		a, err := rpc.Ask(ctx, nc.b, c, m)
 		switch {
 		case err != nil:
 			return 0, err
 		case a.Txn.Seq > announcement:
 			return message.Code(a.Txn.Seq - announcement - 1), nil
 		case a.Txn == mine:
-			if err = f(); !isOutcome(err) {
+			if err = f(); !idempotency.IsFinal(err) {
 				return 0, err
 			}
 			mine.Seq = announcement + 1 + uint64(message.CodeOf(err))
@@ -66,10 +67,10 @@ func (h *Heap) firstOutcome(ctx context.Context, c message.CompanyID, f func() e
 	}
 }
 
-// endsNamesLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
+// EndLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
 // only when it learns of the commit, so the client must wait for all participants before it returns.
-func (h *Heap) endsNamesLate(parts map[message.CompanyID][]byte) bool {
-	if directory.HasTags(h.directory()) {
+func EndLate(d *message.Directory, parts map[message.CompanyID][]byte) bool {
+	if directory.HasTags(d) {
 		return false
 	}
 	for _, items := range parts {

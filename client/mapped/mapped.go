@@ -1,4 +1,4 @@
-package client
+package mapped
 
 import (
 	"cmp"
@@ -8,37 +8,54 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/grant"
 	"dmalloc/message"
 )
 
+// Backend is what shared memory needs from the client.
+type Backend interface {
+	rpc.Caller
+	// MallocInOneCompany allocates without spreading the allocation for headroom. Unless anonymous, it has the name.
+	MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error)
+	// CompanyOf returns the company whose address window contains a.
+	CompanyOf(ctx context.Context, a message.Addr) (message.CompanyID, error)
+	// Holder returns the node that holds leases and mappings for this client.
+	Holder() message.NodeID
+
+	// These are the methods of client.Heap.
+	Named(ctx context.Context, name string) (message.Addr, error)
+	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
+	ReadAt(ctx context.Context, p []byte, a message.Addr) error
+	Free(ctx context.Context, a message.Addr) error
+}
+
+// MapClient holds the shared-memory methods of client.Heap.
+type MapClient struct{ b Backend }
+
+// New returns a MapClient that sends through b.
+func New(b Backend) MapClient { return MapClient{b} }
+
 // Map makes the shared memory with a name, which programs then open: see package mem. It has at least a page. If the name stands
 // for an allocation that is large enough, that is mapped.
-func (h *Heap) Map(ctx context.Context, name string, size uint64) (message.Mapped, error) {
-	return h.MapWith(ctx, name, size, false)
+func (mc MapClient) Map(ctx context.Context, name string, size uint64) (message.Mapped, error) {
+	return MapWith(ctx, mc, name, size, false)
 }
 
 // MapWith is Map that, with only, refuses a name that is taken. With only, the name may be empty.
-func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bool) (m message.Mapped, err error) {
+func MapWith(ctx context.Context, mc MapClient, name string, size uint64, only bool) (m message.Mapped, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Mapped{}, err
 	}
-	h := f.h
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
 	}
-	ctx = context.WithValue(ctx, unspreadKey{}, true) // an allocation that spans companies cannot be mapped
-	var x message.Allocation
-	if name == "" && only {
-		x, err = h.allocate(ctx, max(size, message.PageSize), message.AcksAsSet)
-	} else {
-		x, err = h.MallocNamed(ctx, max(size, message.PageSize), name)
-	}
+	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, name == "" && only) // an allocation that spans companies cannot be mapped
 	made := err == nil
 	if message.CodeOf(err) == message.Taken && !only {
-		if x.Address, err = h.Named(ctx, name); err == nil {
-			x, err = h.Lookup(ctx, x.Address)
+		if x.Address, err = mc.b.Named(ctx, name); err == nil {
+			x, err = mc.b.Lookup(ctx, x.Address)
 		}
 		if err == nil && x.Size < size {
 			err = message.Errorf(message.Taken, "%s is there already with %s, and %s were asked for; choose another name, or free it first", name, message.SizeText(x.Size), message.SizeText(size))
@@ -47,54 +64,54 @@ func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bo
 	if err != nil {
 		return m, err
 	}
-	m, err = h.MapAt(ctx, x.Address)
+	m, err = mc.MapAt(ctx, x.Address)
 	if c := message.CodeOf(err); made && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
-		_ = h.Free(ctx, x.Address) // the refusal is what the caller has to hear of
+		_ = mc.b.Free(ctx, x.Address) // the refusal is what the caller has to hear of
 	}
 	return m, err
 }
 
 // MapAt maps the allocation that holds an address.
-func (h *Heap) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
-	x, err := h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: message.Mapper{Node: h.holder()}})
+func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
+	x, err := MapStep(ctx, mc, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: message.Mapper{Node: mc.b.Holder()}})
 	if err != nil {
 		return message.Mapped{}, err
 	}
-	return h.shownMapping(x), nil
+	return mc.shownMapping(x), nil
 }
 
-func (h *Heap) shownMapping(x *message.Mapping) message.Mapped {
-	return message.Mapped{Name: h.directory().NameOf(x.Address), Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
+func (mc MapClient) shownMapping(x *message.Mapping) message.Mapped {
+	return message.Mapped{Name: mc.b.Directory().NameOf(x.Address), Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
 		Unlinked: x.Unlinked, Programs: []message.Program{}}
 }
 
 // Unmap brings what programs have written to the log, and ends the mapping. The allocation stays. InUse means that programs still
 // have it mapped, and Lost that pages are lost: see AcceptLoss.
-func (h *Heap) Unmap(ctx context.Context, a message.Addr) error {
-	return h.mapStepIfMapped(ctx, a, message.MapClose)
+func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
+	return mc.mapStepIfMapped(ctx, a, message.MapClose)
 }
 
 // AcceptLoss lets the lost pages of a shared memory go on with the newest bytes that are left of them.
-func (h *Heap) AcceptLoss(ctx context.Context, a message.Addr) error {
-	return h.mapStepIfMapped(ctx, a, message.MapAccept)
+func (mc MapClient) AcceptLoss(ctx context.Context, a message.Addr) error {
+	return mc.mapStepIfMapped(ctx, a, message.MapAccept)
 }
 
 // mapStepIfMapped does a step that an allocation without a mapping does not need. Mappings end by themselves at any time.
-func (h *Heap) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
-	if _, err := h.Lookup(ctx, a); err != nil {
+func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
+	if _, err := mc.b.Lookup(ctx, a); err != nil {
 		return err
 	}
-	if _, err := h.MapStep(ctx, &message.Mapping{Address: a}, step, message.MapStep{}); message.CodeOf(err) != message.Missing {
+	if _, err := MapStep(ctx, mc, &message.Mapping{Address: a}, step, message.MapStep{}); message.CodeOf(err) != message.Missing {
 		return err
 	}
 	return nil
 }
 
 // MapStep has the log do a step of MAP. What it returns has neither members nor units.
-func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
+func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	m := message.New(message.MAP)
 	m.Address, m.Token, m.Length, m.Value, m.Data = x.Address, x.Token, x.Epoch, step, message.JSON(s)
-	a, err := f.AtAddress(ctx, m)
+	a, err := AtAddress(ctx, mc, m)
 	if err != nil {
 		return nil, err
 	}
@@ -102,15 +119,15 @@ func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, 
 }
 
 // AtAddress has the leader of the company answer in whose window the message's address lies.
-func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.Message, error) {
+func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	c, err := f.h.window(ctx, m.Address)
+	c, err := mc.b.CompanyOf(ctx, m.Address)
 	if err != nil {
 		return nil, err
 	}
-	a, err := f.h.do(ctx, c, m)
+	a, err := mc.b.Do(ctx, c, m)
 	if err != nil {
 		return nil, err
 	}
@@ -118,12 +135,12 @@ func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.M
 }
 
 // mappings lists those of a company.
-func (h *Heap) mappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
+func (mc MapClient) mappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
 	for from := c.Base(); from != 0; {
 		m := message.New(message.MAPS)
 		m.Address = from
 		var some []*message.Mapping
-		a, err := h.AtAddress(ctx, m)
+		a, err := AtAddress(ctx, mc, m)
 		if err == nil {
 			err = json.Unmarshal(a.Data, &some)
 		}
@@ -135,19 +152,19 @@ func (h *Heap) mappings(ctx context.Context, c message.CompanyID) (all []*messag
 	return all, nil
 }
 
-// saveMapped brings to the log what programs have written, where that takes longer than a snapshot waits. It says whether the
+// Save brings to the log what programs have written, where that takes longer than a snapshot waits. It says whether the
 // companies have mappings, and all of them were saved.
-func (h *Heap) saveMapped(ctx context.Context, of []message.Company) (saved bool) {
+func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
 		list, cancel := context.WithTimeout(ctx, time.Second)
-		all, err := h.mappings(list, c.ID)
+		all, err := mc.mappings(list, c.ID)
 		if cancel(); err != nil {
 			return false
 		}
 		for _, x := range all {
 			for _, unit := range grant.Unsaved(x) { // a read recalls it
 				read, cancel := context.WithTimeout(ctx, 5*time.Second)
-				err := h.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
+				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
 				if cancel(); err != nil {
 					return false
 				}
@@ -159,12 +176,12 @@ func (h *Heap) saveMapped(ctx context.Context, of []message.Company) (saved bool
 }
 
 // Mapd is what the mapd of a node has, with the page at an address or, for 0, the busiest. With start it is started if it does not run.
-func (f ForNodes) Mapd(ctx context.Context, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
+func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
 	m := message.New(message.MAPD)
 	if m.Address = page; start {
 		m.Value = 1
 	}
-	a, err := f.Ask(ctx, n, m)
+	a, err := rpc.AskNode(ctx, mc.b, n, m)
 	if err == nil {
 		err = json.Unmarshal(a.Data, &r)
 	}
@@ -172,15 +189,15 @@ func (f ForNodes) Mapd(ctx context.Context, n message.NodeID, start bool, page m
 }
 
 // mapds asks all nodes. One that does not answer has an empty report.
-func (h *Heap) mapds(ctx context.Context, page message.Addr) []message.MapdReport {
+func (mc MapClient) mapds(ctx context.Context, page message.Addr) []message.MapdReport {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	nodes := h.directory().Nodes
+	nodes := mc.b.Directory().Nodes
 	all := make([]message.MapdReport, len(nodes))
 	var asking sync.WaitGroup
 	for i, n := range nodes {
 		if !n.Gone {
-			asking.Go(func() { all[i], _ = h.Mapd(ctx, n.ID, false, page) })
+			asking.Go(func() { all[i], _ = Mapd(ctx, mc, n.ID, false, page) })
 		}
 	}
 	asking.Wait()
@@ -188,33 +205,33 @@ func (h *Heap) mapds(ctx context.Context, page message.Addr) []message.MapdRepor
 }
 
 // Mapds is what the mapd of each node has. It lacks the nodes that have none running, or do not answer.
-func (f ForNodes) Mapds(ctx context.Context) map[message.NodeID]message.MapdReport {
+func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdReport {
 	all := map[message.NodeID]message.MapdReport{}
-	for i, r := range f.h.mapds(ctx, 0) {
+	for i, r := range mc.mapds(ctx, 0) {
 		if r.Pid != 0 {
-			all[f.h.directory().Nodes[i].ID] = r
+			all[mc.b.Directory().Nodes[i].ID] = r
 		}
 	}
 	return all
 }
 
 // Maps lists the shared memories by address, and then the private heaps. It lacks the programs of nodes that do not answer.
-func (h *Heap) Maps(ctx context.Context) ([]message.Mapped, error) {
+func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all, at := []message.Mapped{}, map[message.Addr]int{}
-	for _, c := range h.current(ctx).Companies[1:] {
-		some, err := h.mappings(ctx, c.ID)
+	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {
+		some, err := mc.mappings(ctx, c.ID)
 		if err != nil {
 			return nil, err
 		}
 		for _, x := range some {
-			m := h.shownMapping(x)
+			m := mc.shownMapping(x)
 			if !x.Attended() {
 				m.Lost = uint64(min(len(grant.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
 			}
 			at[x.Address], all = len(all), append(all, m)
 		}
 	}
-	for _, r := range h.mapds(ctx, 0) {
+	for _, r := range mc.mapds(ctx, 0) {
 		for _, x := range r.Memories {
 			if i, known := at[x.Address]; x.Kind == message.PrivateMemory {
 				all = append(all, x)
@@ -241,8 +258,8 @@ type SharedPage struct {
 	Uses    []message.PageUse `json:"nodes"`
 }
 
-func (h *Heap) sharedPage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
-	p := SharedPage{Address: a, Memory: h.directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
+func (mc MapClient) sharedPage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
+	p := SharedPage{Address: a, Memory: mc.b.Directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
 	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
 		p.State = "lost"
 	}
@@ -265,27 +282,27 @@ func (h *Heap) sharedPage(x *message.Mapping, uses []message.PageUse, a message.
 }
 
 // sharedPages describes pages, of which uses has what the nodes say. It leaves out those that are not mapped.
-func (h *Heap) sharedPages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
+func (mc MapClient) sharedPages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
 	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
-	h.current(ctx) // for the names
+	rpc.CurrentDirectory(ctx, mc.b) // for the names
 	for a, u := range uses {
-		c, err := h.window(ctx, a)
+		c, err := mc.b.CompanyOf(ctx, a)
 		if err == nil && known[c] == nil {
-			known[c], err = h.mappings(ctx, c)
+			known[c], err = mc.mappings(ctx, c)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
-			all = append(all, h.sharedPage(known[c][i], u, a))
+			all = append(all, mc.sharedPage(known[c][i], u, a))
 		}
 	}
 	return all, nil
 }
 
-func (h *Heap) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
+func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
 	uses := map[message.Addr][]message.PageUse{}
-	for _, r := range h.mapds(ctx, page) {
+	for _, r := range mc.mapds(ctx, page) {
 		for _, u := range r.Pages {
 			uses[u.Address] = append(uses[u.Address], u)
 		}
@@ -294,12 +311,12 @@ func (h *Heap) pageUses(ctx context.Context, page message.Addr) map[message.Addr
 }
 
 // Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
-func (h *Heap) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
+func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return SharedPage{}, err
 	}
 	page := a &^ (message.PageSize - 1)
-	all, err := h.sharedPages(ctx, map[message.Addr][]message.PageUse{page: h.pageUses(ctx, page)[page]})
+	all, err := mc.sharedPages(ctx, map[message.Addr][]message.PageUse{page: mc.pageUses(ctx, page)[page]})
 	if err != nil || len(all) == 0 {
 		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is in no shared memory; maps lists them", a)))
 	}
@@ -307,11 +324,11 @@ func (h *Heap) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
 }
 
 // Hot lists the shared pages that have changed hands most often in the last second, ten at most.
-func (h *Heap) Hot(ctx context.Context) ([]SharedPage, error) {
+func (mc MapClient) Hot(ctx context.Context) ([]SharedPage, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	all, err := h.sharedPages(ctx, h.pageUses(ctx, 0))
+	all, err := mc.sharedPages(ctx, mc.pageUses(ctx, 0))
 	slices.SortFunc(all, func(a, b SharedPage) int {
 		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Address, b.Address))
 	})

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+
+	"dmalloc/client/names"
+	"dmalloc/message"
+)
+
+// MallocNamed is Malloc for an allocation with a name. The allocation and its name come into existence together, or not at all.
+// Taken means that another allocation has the name.
+func (h *Heap) MallocNamed(ctx context.Context, size uint64, name string) (message.Allocation, error) {
+	if err := message.CheckName(name); err != nil { // to MallocWith, the empty name means none
+		return message.Allocation{}, err
+	}
+	return h.MallocWith(ctx, size, MallocOptions{Name: name})
+}
+
+func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
+	if err := message.CheckName(o.Name); err != nil {
+		return message.Allocation{}, err
+	}
+	// The lookup reports a taken name even in a full heap. A keyed request must skip it: the name may be that of its first attempt.
+	if !h.seqs.pinned {
+		switch a, err := h.Named(ctx, o.Name); message.CodeOf(err) {
+		case message.Done:
+			return message.Allocation{}, message.Errorf(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", o.Name, a, o.Name)
+		case message.NotAllocated:
+		default:
+			return message.Allocation{}, err
+		}
+	}
+	x, err := h.allocateWith(ctx, size, o)
+	if refusal, ok := err.(names.Refusal); ok {
+		err = refusal.Err
+	}
+	return x, err
+}
+
+// setName adds the name, if there is one, to a MALLOC or COMMIT.
+func (o MallocOptions) setName(m *message.Message, d *message.Directory) {
+	if o.Name != "" {
+		m.Data, m.Epoch = []byte(o.Name), d.Epoch
+	}
+}
+
+// SetName adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With away, SetName
+// removes the name, provided that it has the given address or that address is 0.
+func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error {
+	return names.Set(ctx, f.h.NameClient, n, away)
+}
+
+// EndedNames returns those of the names in d whose allocations no longer exist. See [names.Ended].
+func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, all []message.Name) (ended []message.Name, err error) {
+	return names.Ended(ctx, f.h.NameClient, d, all)
+}
+
+func (c caller) Catalog(ctx context.Context) (*message.Directory, error) { return c.h.catalog(ctx) }
