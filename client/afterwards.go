@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -36,7 +37,7 @@ func newAfterwards() *afterwards {
 
 func (a *afterwards) run(f func(ctx context.Context)) {
 	do := func() {
-		ctx, cancel := context.WithTimeout(a.ctx, concludeTime)
+		ctx, cancel := context.WithTimeout(a.ctx, rpc.CleanupTimeout)
 		defer cancel()
 		f(ctx)
 	}

@@ -81,7 +81,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 				continue
 			case message.Unavailable, message.Timeout:
 				// A keyed request stays: repeated when the company leads again, it would be done twice.
-				if isDefinite(err) && ctx.Err() == nil && !h.seqs.pinned {
+				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.pinned {
 					continue
 				}
 			}
@@ -127,7 +127,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 	}
 	most := all[0]
 	return message.Errorf(message.OutOfMemory, "no company has %s free, and a request with a key stays within one company; the largest free piece is about %s, in company %s (nodes %s); ask for less, or send the request without the key",
-		message.SizeText(size), message.SizeText(most.bytes), most.id, list(most.nodes))
+		message.SizeText(size), message.SizeText(most.bytes), most.id, rpc.NodeList(most.nodes))
 }
 
 // roomiest picks the company believed to have most room, at least what size takes; ties go to the lowest id.
@@ -250,10 +250,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
 		m.Txn, m.Size, m.Value, m.Length = txn, blocks[i].Size, uint64(home), uint64(o.Acks)
-		answer, err := h.do(ctx, blocks[i].Company, m)
-		if err == nil {
-			err = answer.Err()
-		}
+		answer, err := rpc.Ask(ctx, caller{h}, blocks[i].Company, m)
 		if err != nil {
 			if message.CodeOf(err) == message.OutOfMemory {
 				h.setRoom(blocks[i].Company, answer.Value)
@@ -343,10 +340,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if h.runs() {
 		h.ofRun(ctx, m)
 	}
-	answer, err := h.do(ctx, c, m)
-	if err == nil {
-		err = answer.Err()
-	}
+	answer, err := rpc.Ask(ctx, caller{h}, c, m)
 	if err != nil {
 		return err
 	}

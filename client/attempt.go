@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
 	"dmalloc/client/leases"
 	"dmalloc/internal/sys/stall"
@@ -177,7 +178,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				timer = r.alarm(wait)
 			default:
 				r.sent, r.leased = r.sent || r.m.Op.Logged(), false
-				r.silence(to, errSilent)
+				r.silence(to, rpc.ErrSilent)
 				return nil, message.NoNode
 			}
 		case <-ctx.Done(): // it was the caller's time that ended, not the node's life

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -24,7 +25,7 @@ func haveText(nodes []message.NodeID) string {
 	if len(nodes) == 1 {
 		return "node " + nodes[0].String() + " has"
 	}
-	return "nodes " + list(nodes) + " have"
+	return "nodes " + rpc.NodeList(nodes) + " have"
 }
 
 // fate says what has happened to a change that not every owner has.
@@ -46,7 +47,7 @@ func (r *request) fate() string {
 func (r *request) giveUpBehind(ctx context.Context) error {
 	them, otherwise := "node "+r.behind[0].String()+" does not have", fmt.Sprintf("`revive %s` if it is dead", r.behind[0])
 	if len(r.behind) > 1 {
-		them, otherwise = "nodes "+list(r.behind)+" do not have", "`revive` those that are dead"
+		them, otherwise = "nodes "+rpc.NodeList(r.behind)+" do not have", "`revive` those that are dead"
 	}
 	return behind{message.Errorf(message.Timeout, "%s, but %s it yet, and all owners of company %s must have it before it is acknowledged; %s",
 		r.fate(), them, r.company, r.h.remedy(ctx, r.behind, otherwise))}

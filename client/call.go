@@ -6,16 +6,14 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
-// A request without a reply is sent again after resendFirst, and then at doubling intervals up to resendLongest.
-const (
-	resendFirst   = 500 * time.Millisecond
-	resendLongest = 2 * time.Second
-)
+// A request without a reply is sent again after resendFirst, and then at doubling intervals up to rpc.MaxResendInterval.
+const resendFirst = 500 * time.Millisecond
 
 type outcome struct {
 	m   *message.Message
@@ -42,7 +40,7 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 	return func() { h.cfg.Carrier.Forget(id) }
 }
 
-// call sends a request to one node, whoever leads, and returns errSilent if there is no reply within most. A link can
+// call sends a request to one node, whoever leads, and returns rpc.ErrSilent if there is no reply within most. A link can
 // lose the request or the reply without any error, so call resends requests that are repeatable.
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, most time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
@@ -90,10 +88,10 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 					deliver(a, err)
 				}
 			})
-			interval = max(interval, min(2*interval, resendLongest))
+			interval = max(interval, min(2*interval, rpc.MaxResendInterval))
 			resend = time.After(interval)
 		case <-timer.C:
-			return nil, errSilent
+			return nil, rpc.ErrSilent
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

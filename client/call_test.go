@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
 )
@@ -54,7 +55,7 @@ func TestCallNeverResendsPermissionToWrite(t *testing.T) {
 		h, sent := cutFor(t, time.Second, serve)
 		m := message.New(message.JOB)
 		m.Token = 5
-		if _, err := h.call(t.Context(), 1, m, 40*time.Second); !errors.Is(err, errSilent) || len(*sent) != 1 {
+		if _, err := h.call(t.Context(), 1, m, 40*time.Second); !errors.Is(err, rpc.ErrSilent) || len(*sent) != 1 {
 			t.Errorf("sent %d times: %v", len(*sent), err)
 		}
 	})

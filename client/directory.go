@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -10,14 +11,11 @@ import (
 func (h *Heap) decided(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
 	m.Value = 1
-	a, err := h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
+	a, err := rpc.Ask(ctx, caller{h}, 0, m)
 	if err != nil {
 		return nil, err
 	}
-	d, err := decodeDirectory(a.Data)
+	d, err := rpc.DecodeDirectory(a.Data)
 	if err == nil {
 		h.setDirectory(d)
 	}

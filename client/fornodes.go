@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -25,10 +26,7 @@ func (h *Heap) directly(ctx context.Context, m *message.Message) error {
 	if h.commits.Matches(m) {
 		return h.commits.Send(ctx, caller{h}, m)
 	}
-	a, err := h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
+	_, err := rpc.Ask(ctx, caller{h}, 0, m)
 	return err
 }
 
@@ -54,10 +52,7 @@ func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
 func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, error) {
 	m := message.New(message.ADMIT)
 	m.Data = message.JSON(n)
-	a, err := f.h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
+	a, err := rpc.Ask(ctx, caller{f.h}, 0, m)
 	if err != nil {
 		return message.NoNode, err
 	}
@@ -91,10 +86,7 @@ func (f ForNodes) Knows(ctx context.Context, n message.NodeID, d *message.Direct
 func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 	m := message.New(message.REGDONE)
 	m.Value = epoch
-	a, err := f.h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
+	_, err := rpc.Ask(ctx, caller{f.h}, 0, m)
 	return err
 }
 
@@ -106,7 +98,7 @@ func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message)
 
 // Replica is what a node says of one of its replicas; the zero value if it does not answer.
 func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (said message.ReplicaStatus) {
-	for _, r := range f.h.status(ctx, node).Replicas {
+	for _, r := range rpc.NodeStatus(ctx, caller{f.h}, node).Replicas {
 		if r.Company == company && r.Replica == replica {
 			return r
 		}
@@ -123,10 +115,7 @@ func (f ForNodes) Applied(ctx context.Context, node message.NodeID, company mess
 func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica uint64) (is bool, err error) {
 	m := message.New(message.MEMBER)
 	m.Value = replica
-	a, err := f.h.do(ctx, company, m)
-	if err == nil {
-		err = a.Err()
-	}
+	a, err := rpc.Ask(ctx, caller{f.h}, company, m)
 	if err == nil {
 		err = json.Unmarshal(a.Data, &is)
 	}
@@ -152,10 +141,7 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	m := message.New(message.OUTCOME)
 	m.Txn, m.Length = txn, uint64(message.AcksMajority) // it is the client's answer that waits for all owners
-	answer, err := f.h.do(ctx, home, m)
-	if err == nil {
-		err = answer.Err()
-	}
+	answer, err := rpc.Ask(ctx, caller{f.h}, home, m)
 	if err != nil {
 		return err
 	}
@@ -167,11 +153,8 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 		}
 	}
 	end.Txn = txn
-	done, err := f.h.do(ctx, company, end)
-	if err != nil {
-		return err
-	}
-	return done.Err()
+	_, err = rpc.Ask(ctx, caller{f.h}, company, end)
+	return err
 }
 
 // Conclude has the other companies do what they have pledged for a transaction that its home has decided, and then the home forget it.
@@ -193,10 +176,7 @@ func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn mess
 func (h *Heap) end(ctx context.Context, c message.CompanyID, op message.Op, txn message.Txn) error {
 	m := message.New(op)
 	m.Txn = txn
-	a, err := h.do(ctx, c, m)
-	if err == nil {
-		err = a.Err()
-	}
+	_, err := rpc.Ask(ctx, caller{h}, c, m)
 	return err
 }
 
@@ -206,22 +186,16 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	err := wait.Each(parts, func(b message.Block) error {
 		m := message.New(message.DROP)
 		m.Txn = txn
-		answer, err := f.h.do(ctx, b.Company, m)
-		if err != nil {
-			return err
-		}
-		return answer.Err()
+		_, err := rpc.Ask(ctx, caller{f.h}, b.Company, m)
+		return err
 	})
 	if err != nil {
 		return err
 	}
 	m := message.New(message.FINISH)
 	m.Txn, m.Address = txn, a
-	answer, err := f.h.do(ctx, home, m)
-	if err != nil {
-		return err
-	}
-	return answer.Err()
+	_, err = rpc.Ask(ctx, caller{f.h}, home, m)
+	return err
 }
 
 // Roomiest is the company that is believed to have the most room, at least size bytes; false if none has as much.
@@ -229,3 +203,19 @@ func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) { return f.h.r
 
 // Roomy corrects what is believed of a company's room.
 func (f ForNodes) Roomy(c message.CompanyID, bytes uint64) { f.h.setRoom(c, bytes) }
+
+// Raise has the directory log that the cluster keeps the newest format that this program knows, and returns the format. The
+// launcher calls it when it has seen to the files; where there is a launcher, use Control.Upgrade.
+func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
+	if err := f.CheckUpgrade(ctx); err != nil { // a leader with an older program would log UPGRADE without this check
+		return 0, err
+	}
+	m := message.New(message.UPGRADE)
+	m.Value = directory.Latest
+	a, err := rpc.Ask(ctx, caller{f.h}, 0, m)
+	if err != nil {
+		return 0, err
+	}
+	f.h.refresh(ctx)
+	return int(a.Value), nil
+}

@@ -13,7 +13,6 @@ import (
 	"dmalloc/client/mapped"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -109,34 +108,4 @@ func (h *Heap) saveMapped(ctx context.Context, of []message.Company) bool {
 
 func (h *Heap) namesInSnapshot(ctx context.Context, d *message.Directory, of []message.Company) ([]message.Name, error) {
 	return names.InSnapshot(ctx, h.NameClient, d, of)
-}
-
-func (h *Heap) heldNames(ctx context.Context, s stillness) ([]message.Name, error) {
-	return h.namesInSnapshot(ctx, s.d, s.of)
-}
-
-// Raise has the directory log that the cluster keeps the newest format that this program knows, and returns the format. The
-// launcher calls it when it has seen to the files; where there is a launcher, use Control.Upgrade.
-func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
-	if err := f.CheckUpgrade(ctx); err != nil { // a leader with an older program would log UPGRADE without this check
-		return 0, err
-	}
-	m := message.New(message.UPGRADE)
-	m.Value = directory.Latest
-	a, err := f.h.do(ctx, 0, m)
-	if err == nil {
-		err = a.Err()
-	}
-	if err != nil {
-		return 0, err
-	}
-	f.h.refresh(ctx)
-	return int(a.Value), nil
-}
-
-// Upgrade has the cluster keep the newest format that its programs know, and returns that. Older programs cannot open the
-// cluster afterwards.
-func (c *Control) Upgrade(ctx context.Context) (format int, err error) {
-	err = c.ask(ctx, message.New(message.RAISE), &format)
-	return format, err
 }

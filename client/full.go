@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -56,9 +57,9 @@ func full(size uint64, all []space) error {
 		sum += s.bytes
 		switch n := len(places); {
 		case n == 0:
-			places = append(places, fmt.Sprintf("the largest free piece is %s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, list(s.nodes)))
+			places = append(places, fmt.Sprintf("the largest free piece is %s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
 		case n < placesTold:
-			places = append(places, fmt.Sprintf("%s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, list(s.nodes)))
+			places = append(places, fmt.Sprintf("%s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
 		}
 	}
 	text := "there is no room for " + message.SizeText(size)

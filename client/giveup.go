@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -75,7 +76,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
 		return message.Errorf(message.Unavailable, "company %s has no majority: of its owners %s, %s do not answer; %s; %s",
-			r.company, list(owners), list(silent), known, r.h.remedy(ctx, owners, "revive a dead node or resume a frozen one"))
+			r.company, rpc.NodeList(owners), rpc.NodeList(silent), known, r.h.remedy(ctx, owners, "revive a dead node or resume a frozen one"))
 	}
 	var why string
 	switch r.blocked.code {
@@ -84,7 +85,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		if reason := cmp.Or(r.blocked.text, silenceText(silent)); reason != "" {
 			while += " (" + reason + ")"
 		}
-		return expired(ctx, while, known+after("; ", r.h.remedy(ctx, owners, "")))
+		return rpc.Expired(ctx, while, known+after("; ", r.h.remedy(ctx, owners, "")))
 	case message.NotLeader:
 		if why = "had no leader"; len(silent) > 0 {
 			why += " that could be reached (" + silenceText(silent) + ")"
@@ -102,7 +103,7 @@ func silenceText(nodes []message.NodeID) string {
 	case 1:
 		return "node " + nodes[0].String() + " did not respond"
 	}
-	return "nodes " + list(nodes) + " did not respond"
+	return "nodes " + rpc.NodeList(nodes) + " did not respond"
 }
 
 // after is text behind what separates it, if there is any text.

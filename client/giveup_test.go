@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -62,30 +61,6 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
-	k := newKeepers(t, 3, 3)
-	h, err := New(Config{Carrier: asked{k}, Directory: k.dir, Attempt: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	try := func(code message.Code, says string, f func(context.Context) error) {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		defer cancel()
-		if err := f(ctx); message.CodeOf(err) != code || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "space") {
-			t.Errorf("%s: %v", message.CodeOf(err), err)
-		}
-	}
-	k.set(k.ice, true, 1)
-	k.set(k.ice, true, 2)
-	try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
-	h.cfg.Attempt = time.Millisecond
-	try(message.Unavailable, "the job words was not added: the storage of job modules has no quorum", func(ctx context.Context) error {
-		_, err := h.AddJob(ctx, "words", []byte("module"))
-		return err
-	})
 }
 
 // The node's answer to a job that ran out of time arrives just after the caller's deadline.

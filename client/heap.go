@@ -190,9 +190,6 @@ func (h *Heap) Home() message.NodeID {
 	return h.cfg.Home
 }
 
-// homeless is after how long without a sign of life another node takes the place of the user's.
-const homeless = time.Second
-
 // house finds the node that answers for the user's, which is that one if it lives. A node's own client stays at home.
 func (h *Heap) house(lives func(message.NodeID) bool) {
 	if h.cfg.Home == message.NoNode || h.cfg.Runs != nil {

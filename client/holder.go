@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/message"
@@ -137,7 +138,7 @@ func (r *request) giveUpHolder(ctx context.Context, known string) error {
 		return message.Errorf(message.Unavailable, "node %s, which would hold the lease, does not answer; %s; %s", r.only, known,
 			r.h.remedy(ctx, []message.NodeID{r.only}, "revive it, or connect to another node"))
 	case r.refused == message.Done:
-		return expired(ctx, "waiting for node "+r.only.String(), known)
+		return rpc.Expired(ctx, "waiting for node "+r.only.String(), known)
 	}
 	why := "it was busy"
 	if r.last != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
@@ -360,10 +361,7 @@ func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, 
 	}
 	m := message.New(message.DUMP)
 	m.Address = a
-	answer, err := h.do(ctx, c, m)
-	if err == nil {
-		err = answer.Err()
-	}
+	answer, err := rpc.Ask(ctx, caller{h}, c, m)
 	if err != nil {
 		return message.Allocation{}, err
 	}
@@ -409,7 +407,7 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 		return nil, err
 	}
 	h.told(ctx)
-	d := h.current(ctx)
+	d := rpc.CurrentDirectory(ctx, caller{h})
 	first := message.CompanyID(1)
 	if c, ok := from.Company(); ok {
 		first = c
@@ -441,10 +439,7 @@ const tablePage = 1000
 func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message.Addr, most int) ([]message.Allocation, message.Addr, error) {
 	m := message.New(message.TABLE)
 	m.Address, m.Value = from, uint64(most)
-	answer, err := h.do(ctx, id, m)
-	if err == nil {
-		err = answer.Err()
-	}
+	answer, err := rpc.Ask(ctx, caller{h}, id, m)
 	if err != nil {
 		return nil, 0, err
 	}

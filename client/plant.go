@@ -2,11 +2,7 @@
 
 package client
 
-import "dmalloc/message"
-
-// restoreCut is how Restore cuts the companies. With the planted bug the holds end with the cut, so what is written from then
-// on until the directory decides is in no snapshot (Q4).
-var restoreCut uint64 = message.SnapCutHeld
+import "dmalloc/client/snapshots"
 
 // plantedSuccessor has what is collected take the entry of the object with it that has come in its place (A1).
 var plantedSuccessor bool
@@ -15,12 +11,10 @@ var plantedSuccessor bool
 // anything runs.
 func Plant(name string) bool {
 	switch name {
-	case "loose-restore":
-		restoreCut = message.SnapCut
 	case "drop-successor": // found by this package's own tests
 		plantedSuccessor = true
 	default:
-		return false
+		return snapshots.Plant(name)
 	}
 	return true
 }

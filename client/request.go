@@ -4,13 +4,16 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
@@ -72,7 +75,9 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	if !m.Op.Logged() {
 		return h.again(ctx, company, m)
 	}
-	announceFormat(m)
+	if m.Op == message.BOOT || m.Op == message.ADMIT { // a node that starts or joins announces the newest format that it knows
+		m.Value = directory.Latest
+	}
 	if h.steps != nil {
 		return h.steps.do(ctx, h, company, m)
 	}
@@ -110,8 +115,8 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 	r := h.request(company, m)
 	defer r.close()
 	if h.cfg.Near && m.Op == message.READ {
-		d := h.directory()
-		r.near = d.Company(company) != nil && h.owns(d, company)
+		c := h.directory().Company(company)
+		r.near = c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == h.cfg.Home })
 	}
 	if n, write, ok := touched(m); ok && m.Token == 0 {
 		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok {
@@ -384,7 +389,7 @@ func (h *Heap) refresh(ctx context.Context) {
 		if len(a.Data) == 0 {
 			return // it has not changed
 		}
-		if got, err := decodeDirectory(a.Data); err == nil {
+		if got, err := rpc.DecodeDirectory(a.Data); err == nil {
 			h.setDirectory(got)
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -214,7 +215,7 @@ func (h *Heap) tell(ctx context.Context, a message.Addr) {
 	}
 	m := message.New(message.TELL)
 	m.Address = a
-	if _, err := h.call(ctx, h.cfg.Home, m, statusWait); err != nil && ctx.Err() == nil {
+	if _, err := h.call(ctx, h.cfg.Home, m, rpc.StatusWait); err != nil && ctx.Err() == nil {
 		h.guest.hush()
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -70,7 +72,7 @@ func (s *steps) hear(c message.CompanyID, op message.Op, a *message.Message) {
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():
 		s.blockers[c] = a.Txn
-	case a.Status == message.Aborted || a.Status == message.Conflict && a.Value == 0 || !isOutcome(a.Err()):
+	case a.Status == message.Aborted || a.Status == message.Conflict && a.Value == 0 || !idempotency.IsFinal(a.Err()):
 	case s.refusal == nil || c < s.refusedBy:
 		s.refusal, s.refusedBy = a, c
 	}
@@ -157,7 +159,7 @@ func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn me
 // unsure says that nobody knows whether a transaction has committed.
 func unsure(err error) bool {
 	code := message.CodeOf(err)
-	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !isDefinite(err)
+	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !rpc.IsDefinite(err)
 }
 
 // culprit is the item whose check did not hold; -1: it is not known.

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/internal/sys/wait"
@@ -483,7 +484,7 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 
 // giveBack gives back what was reserved by a transaction that does not commit. What it cannot reach comes back by itself.
 func (tx *Tx) giveBack() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), concludeTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), rpc.CleanupTimeout)
 	defer cancel()
 	for _, x := range tx.items {
 		if c, ok := x.at.Company(); ok && x.Kind == message.TakeBlock {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/span"
 	"dmalloc/message"
 )
@@ -13,7 +14,7 @@ import (
 func (h *Heap) window(ctx context.Context, a message.Addr) (message.CompanyID, error) {
 	c, ok := a.Company()
 	if ok && h.directory().Company(c) == nil {
-		h.newest(ctx)
+		rpc.LearnNewestDirectory(ctx, caller{h})
 		if err := ctx.Err(); err != nil {
 			return 0, message.Errorf(message.Unavailable, "%s is in no company that this client knows, and no node has answered that may know more: %v", a, err)
 		}
