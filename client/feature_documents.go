@@ -1,7 +1,95 @@
 package client
 
-// documentClient holds the methods that Heap gets from package documents.
-type documentClient struct{}
+import (
+	"context"
+	"net/url"
+	"time"
 
-// bindDocuments connects documentClient to h. from is the Heap that h is derived from, or nil.
-func (h *Heap) bindDocuments(from *Heap) { h.documentClient = documentClient{} }
+	"dmalloc/client/documents"
+	"dmalloc/message"
+)
+
+// documentClient holds the methods that Heap gets from package documents.
+type documentClient = documents.DocumentClient
+
+// bindDocuments connects documentClient to h. A derived Heap shares the change feed of from.
+func (h *Heap) bindDocuments(from *Heap) {
+	if from != nil {
+		h.documentClient = documents.Derive(&from.documentClient, &h.keys)
+		return
+	}
+	h.documentClient = documents.New(&h.keys, documents.Config{Transport: caller{h}, Leaders: &h.leaders.LeaderCache,
+		Pager: h.cfg.Pager, Home: h.cfg.Home, HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil})
+}
+
+// These methods make caller a documents.Transport.
+
+func (c caller) NodeTimeout(n message.NodeID) time.Duration { return c.h.patience(n) }
+
+func (c caller) SendAsync(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
+	return c.h.start(to, m, done)
+}
+
+// The types of package [documents].
+type (
+	Edited           = documents.Edited
+	DocumentRow      = documents.DocumentRow
+	Seen             = documents.Seen
+	DocumentEvent    = documents.DocumentEvent
+	DocumentWatch    = documents.DocumentWatch
+	DocumentWatchers = documents.DocumentWatchers
+	DocumentPager    = documents.DocumentPager
+	Remote           = documents.Remote
+	Simulated        = documents.Simulated
+)
+
+// MaxWatched is the largest number of documents in one watch.
+const MaxWatched = documents.MaxWatched
+
+// The kinds of a [documents.DocumentEvent].
+const (
+	DocumentWhole   = documents.DocumentWhole
+	DocumentChanged = documents.DocumentChanged
+	DocumentCurrent = documents.DocumentCurrent
+	DocumentGone    = documents.DocumentGone
+	DocumentFell    = documents.DocumentFell
+	DocumentState   = documents.DocumentState
+)
+
+// NewDocumentID returns a random ID for a document, an entry or an edit. See [documents.NewDocumentID].
+func NewDocumentID() string { return documents.NewDocumentID() }
+
+// ParseRemote parses the options of the pager remote. See [documents.ParseRemote].
+func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
+	return documents.ParseRemote(options)
+}
+
+// ParseSimulated parses the options of the pager sim. See [documents.ParseSimulated].
+func ParseSimulated(ns string, options []byte) (far string, delay time.Duration, loss float64, err error) {
+	return documents.ParseSimulated(ns, options)
+}
+
+// Mirror changes a mirrored document and its sync note atomically. See [documents.Mirror].
+func (f ForNodes) Mirror(ctx context.Context, name string, do func(d *Document, note []byte) (next *Document, noted []byte, pending bool, err error)) error {
+	return documents.Mirror(ctx, &f.h.keys, name, do)
+}
+
+// Mirrored reads the sync notes that a company has for a namespace. See [documents.Mirrored].
+func (f ForNodes) Mirrored(ctx context.Context, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
+	return documents.Mirrored(ctx, &f.h.keys, ns, c)
+}
+
+// MirrorPlace returns the company that stores a document and its sync note.
+func (f ForNodes) MirrorPlace(ctx context.Context, name string) (message.CompanyID, error) {
+	return documents.MirrorPlace(ctx, &f.h.keys, name)
+}
+
+// MirrorName returns the name of the document of ns that has a stored key, or "" if the key is not a document's.
+func (f ForNodes) MirrorName(ns string, key []byte) string {
+	return documents.MirrorName(&f.h.keys, ns, key)
+}
+
+// NoteMirror sets the sync note that a company has for a namespace as a whole.
+func (f ForNodes) NoteMirror(ctx context.Context, ns string, c message.CompanyID, note []byte) error {
+	return documents.NoteMirror(ctx, &f.h.keys, ns, c, note)
+}

@@ -1,7 +1,122 @@
 package client
 
-// tableClient holds the methods that Heap gets from package tables.
-type tableClient struct{}
+import (
+	"context"
+	"encoding/binary"
+	"slices"
 
-// bindTables connects tableClient to h. from is the Heap that h is derived from, or nil.
-func (h *Heap) bindTables(from *Heap) { h.tableClient = tableClient{} }
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/tables"
+	"dmalloc/message"
+)
+
+// tableClient holds the methods that Heap gets from package tables.
+type tableClient struct {
+	tables.TableClient
+	keys kv.Store
+}
+
+// bindTables connects tableClient to h. A derived Heap shares no state with its origin.
+func (h *Heap) bindTables(*Heap) {
+	h.keys.Host = caller{h}
+	h.tableClient.TableClient = tables.New(&h.keys)
+}
+
+// The types of package [tables].
+type (
+	TableRow        = tables.TableRow
+	Table[K, V any] = tables.Table[K, V]
+	Content[V any]  = tables.Content[V]
+	Ref[V any]      = tables.Ref[V]
+)
+
+// Conditions of a change of a key or a document. Any other number is the version that it must have.
+const (
+	AnyVersion      = kv.AnyVersion      // no condition
+	ExistingVersion = kv.ExistingVersion // the key must exist, at any version
+	NoVersion       = kv.NoVersion       // the key must not exist
+)
+
+// The limits and defaults of package [tables].
+const (
+	MaxTableList   = tables.MaxTableList
+	MaxContentSize = tables.MaxContentSize
+	DefaultRefs    = tables.DefaultRefs
+)
+
+// TableOf returns a typed handle for an existing table. See [tables.TableOf].
+func TableOf[K, V any](h *Heap, name string) *Table[K, V] {
+	return tables.TableOf[K, V](&h.tableClient.TableClient, name)
+}
+
+// ContentOf returns a typed handle for an existing content-addressed table. It caches up to cacheBytes of objects that are
+// not in use; 0 means DefaultRefs. See [tables.ContentOf].
+func ContentOf[V any](h *Heap, name string, cacheBytes int64) *Content[V] {
+	return tables.ContentOf[V](&h.tableClient.TableClient, name, cacheBytes)
+}
+
+// These methods make caller a kv.Host.
+
+func (c caller) Store() *kv.Store       { return &c.h.keys }
+func (c caller) RequestsIssued() uint64 { return c.h.seqs.issued() }
+
+func (c caller) UniqueSeed() []byte {
+	issued, nth := c.h.seqs.position()
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(slices.Clone(c.h.id[:]), issued), nth)
+}
+
+func (c caller) Atomically(ctx context.Context, f func(context.Context) error) error {
+	return c.h.Atomically(ctx, func(tx *Tx) error { return f(tx) })
+}
+
+func (caller) TxLog(ctx context.Context) kv.TxLog {
+	if tx := txOf(ctx); tx != nil {
+		return txLog{tx}
+	}
+	return nil
+}
+
+func (c caller) JoinTx(ctx context.Context) error {
+	_, err := c.h.join(ctx)
+	return err
+}
+
+func (c caller) AwaitTx(ctx context.Context, company message.CompanyID, txn message.Txn) bool {
+	return c.h.awaitTransaction(ctx, company, txn)
+}
+
+func (c caller) NewTxn() message.Txn {
+	seq, _ := c.h.seqs.begin()
+	c.h.seqs.end(seq)
+	return message.Txn{Client: c.h.id, Seq: seq}
+}
+
+func (c caller) SendTxPart(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	return c.h.part(ctx, company, m)
+}
+
+func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn message.Txn) error {
+	return c.h.end(ctx, company, message.ABORT, txn)
+}
+
+func (c caller) ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error) {
+	return c.h.still(ctx, companies, checks)
+}
+
+func (caller) WithoutReceipts(ctx context.Context) context.Context {
+	return context.WithValue(ctx, receiptsKey{}, nil)
+}
+
+// txLog is a transaction as a kv.TxLog.
+type txLog struct{ tx *Tx }
+
+func (l txLog) Context() context.Context { return l.tx.ctx }
+func (l txLog) Len() int                 { return len(l.tx.items) }
+
+func (l txLog) At(i int) (message.CompanyID, *message.Item) {
+	return l.tx.items[i].company, &l.tx.items[i].Item
+}
+
+func (l txLog) Append(c message.CompanyID, x message.Item) {
+	l.tx.items = append(l.tx.items, txItem{Item: x, company: c})
+}

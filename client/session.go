@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -274,7 +273,7 @@ const giveBackTime = 2 * time.Second
 // explain says what others have changed of what was read, where it still shows.
 func (tx *Tx) explain(x txItem, err error) error {
 	if x.Kind == message.CheckKey || x.Kind == message.CheckKeys {
-		return tx.explainKey(x, err)
+		return tx.h.keys.ExplainConflict(tx.ctx, x.company, x.Item, err)
 	}
 	now := make([]byte, len(x.Data))
 	if tx.h.ReadAt(tx.ctx, now, x.at) != nil || string(now) == string(x.Data) {
@@ -286,29 +285,6 @@ func (tx *Tx) explain(x txItem, err error) error {
 		return message.Errorf(message.Conflict, "%s have changed since the transaction read them; nothing was done", what)
 	}
 	return message.Errorf(message.Conflict, "%s were %s when the transaction read them, and are %s now; nothing was done", what, was, is)
-}
-
-// explainKey says which key it was.
-func (tx *Tx) explainKey(x txItem, err error) error {
-	d := tx.h.directory()
-	for _, t := range d.Tables {
-		s, lost := tx.h.shelved(d, t.Name)
-		if lost != nil || !strings.HasPrefix(string(x.Key), s.id) {
-			continue
-		}
-		if string(x.Key) == string(s.gone()) {
-			if k, lost := tx.h.getKey(tx.ctx, x.company, x.Key); lost == nil && k.kind == markReadonly {
-				return s.readonly()
-			}
-			return message.Errorf(message.Conflict, "the table %s is being removed; nothing was done", t.Name)
-		}
-		key, lost := s.key.Text(x.Key[len(s.id)+1:])
-		if x.Kind == message.CheckKeys || lost != nil {
-			return message.Errorf(message.Conflict, "the table %s has changed since the transaction read it; nothing was done", t.Name)
-		}
-		return message.Errorf(message.Conflict, "%s/%s has changed since the transaction read it; nothing was done", t.Name, key)
-	}
-	return err
 }
 
 // readable is a short text in quotes, and "" for all else.

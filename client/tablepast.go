@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
@@ -13,21 +15,35 @@ func WithPast(ctx context.Context, p *Past) context.Context {
 	return context.WithValue(ctx, scope.Key{}, p)
 }
 
-func pastOf(ctx context.Context) *Past {
-	p, _ := ctx.Value(scope.Key{}).(*Past)
-	return p
+func pastOf(ctx context.Context) *Past { return kv.SnapshotOf(ctx) }
+
+var errPast = kv.ErrSnapshot
+
+// A Tx is a context: that of its Atomically, with the transaction as its scope.
+
+func (tx *Tx) Deadline() (time.Time, bool) { return tx.ctx.Deadline() }
+func (tx *Tx) Done() <-chan struct{}       { return tx.ctx.Done() }
+func (tx *Tx) Err() error                  { return tx.ctx.Err() }
+func (tx *Tx) Value(key any) any {
+	if key == (scope.Key{}) {
+		return tx
+	}
+	return tx.ctx.Value(key)
 }
 
-// inPast has f work with a table as a snapshot has it.
-func inPast(p *Past, name string, find func(*message.Directory, string) (*shelf, error), f func(s *shelf) error) error {
-	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
-	if message.CodeOf(err) == message.Missing {
-		return message.Errorf(message.Missing, "the snapshot has no table %s", message.Quote(name))
-	}
-	if err != nil {
-		return err
-	}
-	return f(s)
+func txOf(ctx context.Context) *Tx {
+	tx, _ := ctx.Value(scope.Key{}).(*Tx)
+	return tx
 }
 
-var errPast = message.Errorf(message.InvalidArgument, "a snapshot does not change; restore it first")
+// Forwarders for defineOnce and New, until these no longer use them.
+
+type shelf struct{ message.Table }
+
+func (*shelf) writable() error                                   { panic("unused") }
+func (*Heap) shelved(*message.Directory, string) (*shelf, error) { panic("unused") }
+func (*Heap) seal(context.Context, *shelf) error                 { panic("unused") }
+
+type watching struct{}
+
+func newWatching(*Heap) *watching { return nil }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
@@ -181,8 +182,8 @@ func (tx *Tx) versions(results []TxResult) {
 		if r.Version = said[r.item-1]; r.Version != 0 {
 			continue
 		}
-		if k, err := tx.h.getKey(tx.ctx, x.company, x.Key); err == nil && k.kind == x.Value && string(k.value) == string(x.Data) {
-			r.Version = k.version
+		if k, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key); err == nil && k.Kind == x.Value && string(k.Data) == string(x.Data) {
+			r.Version = k.Version
 		}
 	}
 }
@@ -215,14 +216,14 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 // check adds a check, and reads nothing: what it finds must not depend on when a repetition comes.
 func (tx *Tx) check(c TxCheck) error {
 	if c.Table != "" {
-		return tx.h.inTable(tx, c.Table, func(s *shelf) error {
-			b, err := s.key.Parse(c.Key)
+		return tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
+			b, err := s.KeyCodec.Parse(c.Key)
 			if err != nil {
 				return err
 			}
-			full, err := s.full(spaceKeys, b)
+			full, err := s.StoredKey(kv.SpaceKeys, b)
 			if err == nil {
-				tx.checkKey(s.place(full), full, c.Version)
+				tx.h.keys.Tx(tx).CheckKey(s.CompanyOf(full), full, c.Version)
 			}
 			return err
 		})
@@ -272,14 +273,14 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 
 // removeKey removes a key of a table, whether it is there or not.
 func (tx *Tx) removeKey(name, key string) error {
-	return tx.h.inTable(tx, name, func(s *shelf) error {
-		b, err := s.key.Parse(key)
-		if err = cmp.Or(s.plain(), err); err != nil {
+	return tx.h.keys.WithTable(tx, name, func(s *kv.Schema) error {
+		b, err := s.KeyCodec.Parse(key)
+		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
 			return err
 		}
-		full, err := s.full(spaceKeys, b)
+		full, err := s.StoredKey(kv.SpaceKeys, b)
 		if err == nil {
-			_, err = tx.h.put(tx, s, full, nil, 0, AnyVersion)
+			_, err = tx.h.keys.Put(tx, s, full, nil, 0, AnyVersion)
 		}
 		return err
 	})

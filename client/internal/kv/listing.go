@@ -1,4 +1,4 @@
-package client
+package kv
 
 import (
 	"bytes"
@@ -6,7 +6,10 @@ import (
 	"crypto/sha256"
 	"math/rand/v2"
 	"slices"
+	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -16,6 +19,9 @@ import (
 // client first scans without locks and validates the result like a read-only transaction. If writers changed the page
 // meanwhile, it locks the range in every company and scans again. So a listing writes nothing while the page is quiet, and
 // finishes however busy the page is. docs/design/transactions.md has the argument.
+
+// lockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
+const lockBackoff = 2 * time.Millisecond
 
 // keyRange is the keys from one key up to, and not including, another.
 type keyRange struct{ from, before []byte }
@@ -29,13 +35,13 @@ func (r keyRange) check(rows []message.Row, limit int) []byte {
 	return message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: r.from, Last: r.before, Size: uint64(limit), Data: sum.Sum(nil)})
 }
 
-// listPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
-func (h *Heap) listPage(ctx context.Context, s *shelf, from []byte, most int) (rows []message.Row, next []byte, err error) {
-	r := keyRange{from, append([]byte(s.id), from[len(s.id)]+1)} // to the end of the key space of from
-	if scope.Active(ctx) {                                       // a snapshot does not change, and a transaction validates what it has read when it commits
-		rows, err = h.scan(ctx, s, r.from, r.before, most+1)
+// ListPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
+func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, most int) (rows []message.Row, next []byte, err error) {
+	r := keyRange{from, append([]byte(s.Prefix), from[len(s.Prefix)]+1)} // to the end of the key space of from
+	if scope.Active(ctx) {                                               // a snapshot does not change, and a transaction validates what it has read when it commits
+		rows, err = st.scan(ctx, s, r.from, r.before, most+1)
 	} else {
-		rows, most, err = h.scanAtomic(ctx, s, r, most)
+		rows, most, err = st.scanAtomic(ctx, s, r, most)
 	}
 	if err != nil || len(rows) <= most {
 		return rows, nil, err
@@ -43,60 +49,31 @@ func (h *Heap) listPage(ctx context.Context, s *shelf, from []byte, most int) (r
 	return rows[:most], rows[most].Key, nil
 }
 
-// listSized is listPage with the full size and the plain type of each value that is stored in pieces.
-func (h *Heap) listSized(ctx context.Context, s *shelf, from []byte, most int) (rows []message.Row, next []byte, err error) {
-page:
-	for {
-		if rows, next, err = h.listPage(ctx, s, from, most); err != nil {
-			return nil, nil, err
-		}
-		for i := range rows {
-			r := &rows[i]
-			if r.Kind&inPieces == 0 {
-				continue
-			}
-			k, err := h.fetch(ctx, s, r.Key) // the key is the value's hash, so every version has the same size
-			if err != nil {
-				return nil, nil, err
-			}
-			if k.version == 0 { // removed after the page was read
-				continue page
-			}
-			m, err := parseManifest(k.value)
-			if err != nil {
-				return nil, nil, err
-			}
-			r.Kind, r.Size = r.Kind&^inPieces, m.size
-		}
-		return rows, next, nil
-	}
-}
-
 // scanAtomic returns the first most+1 rows of a range as of one instant. size is how many of them make up the page. It is less
 // than most only for a busy page that exceeds one message, in a cluster with a single company.
-func (h *Heap) scanAtomic(ctx context.Context, s *shelf, r keyRange, most int) (rows []message.Row, size int, err error) {
+func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, most int) (rows []message.Row, size int, err error) {
 	companies := s.all()
 	if len(companies) == 1 { // one reply is atomic
 		var more bool
-		if rows, more, err = h.scanKeys(ctx, companies[0], r.from, r.before, uint64(most+1)); err != nil || !more || len(rows) > most {
+		if rows, more, err = st.scanKeys(ctx, companies[0], r.from, r.before, uint64(most+1)); err != nil || !more || len(rows) > most {
 			return rows, most, err
 		}
 	}
-	page, ok, err := h.scanOptimistic(ctx, s, r, most+1)
+	page, ok, err := st.scanOptimistic(ctx, s, r, most+1)
 	if !ok && err == nil && len(companies) == 1 { // a lock needs a second company as its home
 		return rows, len(rows) - 1, nil
 	}
 	for !ok && err == nil {
-		page, ok, err = h.scanLocked(ctx, s, r, most+1)
+		page, ok, err = st.scanLocked(ctx, s, r, most+1)
 	}
 	return page, most, err
 }
 
 // scanOptimistic scans without locks. ok is false if the rows may never have existed together.
-func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
+func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
 	parts := make([][]message.Row, len(s.all()))
 	err = wait.Each(s.all(), func(c message.CompanyID) (err error) {
-		parts[c-1], err = h.scanOne(ctx, nil, s, c, r.from, r.before, limit)
+		parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
 		return err
 	})
 	if err != nil {
@@ -112,7 +89,7 @@ func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit i
 		}
 		checks[message.CompanyID(i+1)] = covered.check(part, limit)
 	}
-	ok, err = h.still(ctx, s.all(), checks)
+	ok, err = st.ValidateReads(ctx, s.all(), checks)
 	if message.CodeOf(err) == message.Conflict {
 		err = nil
 	}
@@ -121,40 +98,38 @@ func (h *Heap) scanOptimistic(ctx context.Context, s *shelf, r keyRange, limit i
 
 // scanLocked locks the range in every company, scans it, and releases the locks. ok is false if a lock was lost meanwhile:
 // it expires like any prepared transaction, and a snapshot or a restore ends it.
-func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
-	h = h.unkeyed()
-	ctx = context.WithValue(ctx, receiptsKey{}, nil) // the caller did not ask for receipts of locks
+func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
+	st = idempotency.Unkeyed(st)
+	ctx = st.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
 	companies := s.all()
 	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
 	for i := range locks {
-		seq, _ := h.seqs.begin()
-		h.seqs.end(seq)
-		locks[i] = message.Txn{Client: h.id, Seq: seq}
+		locks[i] = st.NewTxn()
 	}
 	err = wait.Each(companies, func(c message.CompanyID) (err error) {
 		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
 		lock := message.New(message.PLEDGE)
 		lock.Txn, lock.Value, lock.Data = locks[c-1], uint64(companies[int(c)%len(companies)]), r.check(nil, 0)
-		if err := h.awaitPrepared(ctx, c, func() (*message.Message, error) { again := *lock; return &again, nil }); err != nil {
+		if err := st.awaitPrepared(ctx, c, func() (*message.Message, error) { again := *lock; return &again, nil }); err != nil {
 			return err
 		}
 		// Transactions that were prepared before the lock can still commit. The check passes once none is left.
-		return h.awaitPrepared(ctx, c, func() (*message.Message, error) {
+		return st.awaitPrepared(ctx, c, func() (*message.Message, error) {
 			look := message.New(message.LOOK)
-			parts[c-1], err = h.scanOne(ctx, nil, s, c, r.from, r.before, limit)
+			parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
 			look.Data = r.check(parts[c-1], limit)
 			return look, err
 		})
 	})
 	if err == nil {
-		err = wait.Each(companies, func(c message.CompanyID) error { return h.releaseLock(ctx, c, locks[c-1]) })
+		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c-1]) })
 	}
 	if err == nil {
 		return firstRows(parts, limit), true, nil
 	}
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
-	_ = wait.Each(companies, func(c message.CompanyID) error { return h.end(cleanup, c, message.ABORT, locks[c-1]) }) // the rest expires
+	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c-1]) }) // the rest expires
 	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
 		err = nil
 	}
@@ -162,26 +137,26 @@ func (h *Heap) scanLocked(ctx context.Context, s *shelf, r keyRange, limit int) 
 }
 
 // awaitPrepared sends the messages that next makes until one does not conflict with a prepared transaction.
-func (h *Heap) awaitPrepared(ctx context.Context, c message.CompanyID, next func() (*message.Message, error)) error {
+func (st *Store) awaitPrepared(ctx context.Context, c message.CompanyID, next func() (*message.Message, error)) error {
 	for {
 		m, err := next()
 		if err == nil {
-			_, err = h.part(ctx, c, m)
+			_, err = st.SendTxPart(ctx, c, m)
 		}
 		if message.CodeOf(err) != message.Conflict {
 			return err
 		}
-		if !wait.Sleep(ctx, rand.N(2*txFirstPause)) {
-			return expired(ctx, "the listing waited for transactions in company "+c.String()+" to finish", "nothing was changed")
+		if !wait.Sleep(ctx, rand.N(lockBackoff)) {
+			return rpc.Expired(ctx, "the listing waited for transactions in company "+c.String()+" to finish", "nothing was changed")
 		}
 	}
 }
 
 // releaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.
-func (h *Heap) releaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
+func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
 	m := message.New(message.FULFIL)
 	m.Txn = lock
-	a, err := h.do(ctx, c, m)
+	a, err := st.Do(ctx, c, m)
 	switch {
 	case err != nil:
 		return err

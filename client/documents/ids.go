@@ -1,10 +1,11 @@
-package client
+package documents
 
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"slices"
+	dice "math/rand/v2"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/document"
 )
 
@@ -34,15 +35,16 @@ func derivedIDs(seed func() []byte) func() string {
 
 // idsOfEdit generates the ids and sigs that an edit lacks. An edit that is repeated after the document has forgotten it then
 // finds its entries there, and does not insert them again.
-func idsOfEdit(e *DocumentEdit) func() string {
+func idsOfEdit(e *document.Edit) func() string {
 	return derivedIDs(func() []byte { return document.AppendEdit(nil, e) })
 }
 
 // idsOfKey generates the ids for the next change of a keyed request. They differ from those of its other changes, and a repetition
 // of the same calls gets the same ones.
-func (h *Heap) idsOfKey() func() string {
-	issued, nth := h.seqs.position()
-	return derivedIDs(func() []byte {
-		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(slices.Clone(h.id[:]), issued), nth)
-	})
+func idsOfKey(st *kv.Store) func() string {
+	seed := st.UniqueSeed()
+	return derivedIDs(func() []byte { return seed })
 }
+
+// NewDocumentID draws an id for a document, an entry or an edit, and also what an entry has as its sig: 60 random bits. It is no secret.
+func NewDocumentID() string { return documentID(dice.Uint64()) }

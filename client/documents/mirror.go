@@ -1,4 +1,4 @@
-package client
+package documents
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/sys/wait"
@@ -31,46 +32,47 @@ const (
 // Mirror has f decide what becomes of a document of a namespace with the pager remote, and of the note about it: both change at one instant,
 // or nothing does. f gets nil for what is not there, and returns nil for what shall go. pending says that the other service does not have everything.
 // f may run several times.
-func (f ForNodes) Mirror(ctx context.Context, name string, do func(d *Document, note []byte) (next *Document, noted []byte, pending bool, err error)) error {
-	return f.h.Atomically(ctx, func(tx *Tx) error {
-		return f.h.onDocument(tx, name, func(x *aDocument) error {
-			k, s, err := f.h.stored(tx, x)
+func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.Document, note []byte) (next *document.Document, noted []byte, pending bool, err error)) error {
+	return st.Atomically(ctx, func(ctx context.Context) error {
+		tx := st.Tx(ctx)
+		return onDocument(ctx, st, name, func(x *aDocument) error {
+			k, s, err := load(ctx, st, x)
 			if err != nil {
 				return err
 			}
-			var d *Document
+			var d *document.Document
 			if s != nil {
 				d = &s.Document
 			} else {
-				k.value = nil
+				k.Data = nil
 			}
 			key := noteKey(x)
-			note, err := tx.getKey(x.in, key)
+			note, err := tx.ReadKey(x.in, key)
 			if err != nil {
 				return err
 			}
-			next, noted, pending, err := do(d, note.value)
+			next, noted, pending, err := do(d, note.Data)
 			if err != nil {
 				return err
 			}
 			switch {
 			case next == nil && d != nil:
-				tx.dropKey(x.in, x.key)
+				tx.DropKey(x.in, x.key)
 			case next != nil && next != d:
-				value, err := document.Put(k.value, next)
+				value, err := document.Put(k.Data, next)
 				if err != nil {
 					return err
 				}
-				tx.setKey(x.in, x.key, value, 1)
+				tx.SetKey(x.in, x.key, value, 1)
 			}
 			kind := uint64(noteSynced)
 			if pending {
 				kind = notePending
 			}
-			if noted == nil && note.version != 0 {
-				tx.dropKey(x.in, key)
-			} else if noted != nil && (kind != note.kind || !bytes.Equal(noted, note.value)) {
-				tx.setKey(x.in, key, noted, kind)
+			if noted == nil && note.Version != 0 {
+				tx.DropKey(x.in, key)
+			} else if noted != nil && (kind != note.Kind || !bytes.Equal(noted, note.Data)) {
+				tx.SetKey(x.in, key, noted, kind)
 			}
 			return nil
 		})
@@ -79,41 +81,41 @@ func (f ForNodes) Mirror(ctx context.Context, name string, do func(d *Document, 
 
 func noteKey(x *aDocument) []byte {
 	key := bytes.Clone(x.key)
-	key[len(x.shelf.id)] = spaceNotes
+	key[len(x.Schema.Prefix)] = kv.SpaceNotes
 	return key
 }
 
 // Mirrored reads the notes about the documents of a namespace that a company has. Documents without one have nil. The note about no document, "", is
 // what NoteMirror has set.
-func (f ForNodes) Mirrored(ctx context.Context, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
+func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	err = f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
+	err = st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		notes = map[string][]byte{}
 		var keys [][]byte
-		for _, space := range []byte{spaceKeys, spaceNotes} {
-			rows, err := f.h.scanOne(ctx, nil, s, c, append([]byte(s.id), space), append([]byte(s.id), space+1), math.MaxInt32)
+		for _, space := range []byte{kv.SpaceKeys, kv.SpaceNotes} {
+			rows, err := st.ScanCompany(ctx, s, c, append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1), math.MaxInt32)
 			if err != nil {
 				return err
 			}
 			for _, r := range rows {
-				id, err := s.idOf(r.Key)
+				id, err := idOf(s, r.Key)
 				if err != nil {
 					return err
 				}
-				if notes[id] = nil; space == spaceNotes {
+				if notes[id] = nil; space == kv.SpaceNotes {
 					keys = append(keys, r.Key)
 				}
 			}
 		}
-		return f.h.readNotes(ctx, s, c, keys, notes)
+		return readNotes(ctx, st, s, c, keys, notes)
 	})
 	return notes, err
 }
 
 // readNotes reads notes, several at once.
-func (h *Heap) readNotes(ctx context.Context, s *shelf, c message.CompanyID, keys [][]byte, notes map[string][]byte) error {
+func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.CompanyID, keys [][]byte, notes map[string][]byte) error {
 	var mu sync.Mutex // guards notes
 	parts := make([][][]byte, 32)
 	for i, key := range keys {
@@ -121,16 +123,16 @@ func (h *Heap) readNotes(ctx context.Context, s *shelf, c message.CompanyID, key
 	}
 	return wait.Each(parts, func(keys [][]byte) error {
 		for _, key := range keys {
-			k, err := h.getKey(ctx, c, key)
+			k, err := st.ReadKey(ctx, c, key)
 			if err != nil {
 				return err
 			}
-			id, err := s.idOf(key)
+			id, err := idOf(s, key)
 			if err != nil {
 				return err
 			}
 			mu.Lock()
-			notes[id] = k.value
+			notes[id] = k.Data
 			mu.Unlock()
 		}
 		return nil
@@ -138,16 +140,16 @@ func (h *Heap) readNotes(ctx context.Context, s *shelf, c message.CompanyID, key
 }
 
 // idOf is the id of the document that a key or a note belongs to.
-func (s *shelf) idOf(key []byte) (string, error) {
-	if len(key) == len(s.id)+1 {
+func idOf(s *kv.Schema, key []byte) (string, error) {
+	if len(key) == len(s.Prefix)+1 {
 		return "", nil
 	}
-	return s.key.Text(key[len(s.id)+1:])
+	return s.KeyCodec.Text(key[len(s.Prefix)+1:])
 }
 
 // MirrorPlace is the company that has a document and the note about it.
-func (f ForNodes) MirrorPlace(ctx context.Context, name string) (c message.CompanyID, err error) {
-	err = f.h.onDocument(ctx, name, func(x *aDocument) error {
+func MirrorPlace(ctx context.Context, st *kv.Store, name string) (c message.CompanyID, err error) {
+	err = onDocument(ctx, st, name, func(x *aDocument) error {
 		c = x.in
 		return nil
 	})
@@ -155,12 +157,12 @@ func (f ForNodes) MirrorPlace(ctx context.Context, name string) (c message.Compa
 }
 
 // MirrorName is the name of the document that has a key of a company, empty if none has it.
-func (f ForNodes) MirrorName(ns string, key []byte) string {
-	s, err := f.h.namespaced(f.h.directory(), ns)
-	if err != nil || len(key) < len(s.id)+2 || string(key[:len(s.id)]) != s.id || key[len(s.id)] != spaceKeys {
+func MirrorName(st *kv.Store, ns string, key []byte) string {
+	s, err := st.FindNamespace(st.Directory(), ns)
+	if err != nil || len(key) < len(s.Prefix)+2 || string(key[:len(s.Prefix)]) != s.Prefix || key[len(s.Prefix)] != kv.SpaceKeys {
 		return ""
 	}
-	id, err := s.idOf(key)
+	id, err := idOf(s, key)
 	if err != nil {
 		return ""
 	}
@@ -168,13 +170,13 @@ func (f ForNodes) MirrorName(ns string, key []byte) string {
 }
 
 // NoteMirror sets the note about no document that a company has for a namespace.
-func (f ForNodes) NoteMirror(ctx context.Context, ns string, c message.CompanyID, note []byte) error {
+func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyID, note []byte) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	return f.h.onShelf(ctx, ns, f.h.namespaced, func(s *shelf) error {
-		_, err := f.h.changeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.gone()},
-			message.Item{Kind: message.SetKey, Key: append([]byte(s.id), spaceNotes), Value: noteSynced, Data: note})
+	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
+		_, err := st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.MarkKey()},
+			message.Item{Kind: message.SetKey, Key: append([]byte(s.Prefix), kv.SpaceNotes), Value: noteSynced, Data: note})
 		return err
 	})
 }
@@ -250,31 +252,31 @@ func ParseSimulated(ns string, options []byte) (far string, delay time.Duration,
 }
 
 // makeFar makes the other side of a namespace with the pager sim, if it is not there.
-func (h *Heap) makeFar(ctx context.Context, ns string, p *message.Pager) error {
+func makeFar(ctx context.Context, st *kv.Store, ns string, p *message.Pager) error {
 	far, _, _, err := ParseSimulated(ns, p.Options)
 	if err != nil {
 		return err
 	}
-	d, err := h.decided(ctx)
+	d, err := st.Decided(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err = h.namespaced(d, far); message.CodeOf(err) == message.Missing {
-		_, err = h.MakeNamespace(ctx, far, message.Pager{})
+	if _, err = st.FindNamespace(d, far); message.CodeOf(err) == message.Missing {
+		_, err = defineNamespace(ctx, st, far, message.Pager{})
 	}
 	return err
 }
 
 // Unsent counts the documents of a namespace with edits that the service which it mirrors does not have yet. It is 0 for other pagers.
-func (h *Heap) Unsent(ctx context.Context, ns string) (documents int, err error) {
-	err = h.onShelf(ctx, ns, h.namespaced, func(s *shelf) error {
+func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int, err error) {
+	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		documents = 0
 		if !s.Pager.Mirrors() {
 			return nil
 		}
-		for from := append([]byte(s.id), spaceNotes); from != nil; {
+		for from := append([]byte(s.Prefix), kv.SpaceNotes); from != nil; {
 			var rows []message.Row
-			if rows, from, err = h.listPage(ctx, s, from, MaxTableList); err != nil {
+			if rows, from, err = dc.store.ListPage(ctx, s, from, kv.MaxPage); err != nil {
 				return err
 			}
 			for _, r := range rows {

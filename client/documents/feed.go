@@ -1,4 +1,4 @@
-package client
+package documents
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -32,7 +34,8 @@ const (
 //
 // While nobody watches there are no goroutines and no questions.
 type watching struct {
-	h *Heap
+	store *kv.Store
+	cfg   Config
 
 	mu       sync.Mutex // guards what follows
 	board    watch.Board
@@ -59,11 +62,11 @@ type followed struct {
 	heard    time.Time // the last answer
 }
 
-func newWatching(h *Heap) *watching {
-	a := &watching{h: h, watchers: map[*watch.Watcher]bool{}, spaces: map[string]string{}, followed: map[message.CompanyID]*followed{}}
+func newWatching(st *kv.Store, cfg Config) *watching {
+	a := &watching{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, spaces: map[string]string{}, followed: map[message.CompanyID]*followed{}}
 	a.pagers = hearing{[]DocumentPager{seeker{a}}, map[string]int{}}
-	if h.cfg.Pager != nil {
-		a.pagers.all = append(a.pagers.all, h.cfg.Pager)
+	if cfg.Pager != nil {
+		a.pagers.all = append(a.pagers.all, cfg.Pager)
 	}
 	return a
 }
@@ -169,7 +172,7 @@ func (a *watching) move() {
 		}
 	}
 	for _, w := range a.board.Woken() {
-		token(w.Wake.(chan struct{}))
+		wait.Signal(w.Wake.(chan struct{}))
 	}
 }
 
@@ -191,11 +194,11 @@ func (f *followed) silent() {
 
 // run asks one owner after another for changes, until nobody watches.
 func (f *followed) run() {
-	h, cursor := f.all.h, uint64(0)
+	st, cursor := f.all.store, uint64(0)
 	for failed := 0; f.ctx.Err() == nil; {
-		to, ok := h.ownerFor(f.id, failed)
+		to, ok := f.all.ownerFor(f.id, failed)
 		if !ok {
-			h.refresh(f.ctx)
+			st.Refresh(f.ctx)
 			wait.Sleep(f.ctx, feedWait)
 			continue
 		}
@@ -212,17 +215,17 @@ func (f *followed) run() {
 			rows, err = message.ParseFeedRows(a.Data)
 		}
 		if message.CodeOf(err) == message.NotLeader && a.Final != message.NoNode {
-			h.leaders.learn(companyOf(f.id), a.Final, a.Term)
+			f.all.cfg.Leaders.Learn(companyOf(f.id), a.Final, a.Term)
 			failed = 0
 			wait.Sleep(f.ctx, feedRepeat/5) // two may name each other for a moment
 			continue
 		}
 		if err != nil {
 			if message.CodeOf(err) == message.Stale || failed%4 == 3 {
-				h.refresh(f.ctx)
+				st.Refresh(f.ctx)
 			}
 			failed++
-			if n := len(h.ownersOf(f.id)); failed >= n { // all were asked
+			if n := len(f.all.ownersOf(f.id)); failed >= n { // all were asked
 				wait.Sleep(f.ctx, min(feedRepeat<<min(failed/max(n, 1), 4), feedWait))
 			}
 			continue
@@ -240,8 +243,8 @@ func (f *followed) run() {
 			f.term.Store(a.Term)
 		})
 		cursor = a.Value
-		if a.Epoch > h.directory().Epoch {
-			h.setDirectory(h.theirDirectory(f.ctx, to))
+		if a.Epoch > st.Directory().Epoch {
+			st.SetDirectory(rpc.FetchDirectory(f.ctx, st, to))
 		}
 		f.all.redirect()
 	}
@@ -249,15 +252,19 @@ func (f *followed) run() {
 
 // ask has an owner tell changes. One that gives no sign of life is given up long before the answer is due.
 func (f *followed) ask(to message.NodeID, cursor uint64, wait time.Duration) (*message.Message, error) {
-	h := f.all.h
+	transport := f.all.cfg.Transport
 	m := message.New(message.FEED)
 	if m.Company = companyOf(f.id); f.live() {
 		m.Length = 1
 	}
 	m.Value, m.Size, m.Target, m.Final = cursor, uint64(wait.Milliseconds()), to, to
+	type outcome struct {
+		m   *message.Message
+		err error
+	}
 	done := make(chan outcome, 1)
 	begin := time.Now()
-	defer h.start(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
+	defer transport.SendAsync(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
 	look := time.NewTicker(feedLook)
 	defer look.Stop()
 	for {
@@ -265,17 +272,17 @@ func (f *followed) ask(to message.NodeID, cursor uint64, wait time.Duration) (*m
 		case o := <-done:
 			return o.m, o.err
 		case <-look.C:
-			heard := h.cfg.Carrier.Heard(to)
+			heard := transport.LastHeard(to)
 			if heard.Before(begin) {
 				heard = begin
 			}
 			switch quiet := time.Since(heard); {
-			case quiet > feedSilent+h.patience(to), time.Since(begin) > feedWait+feedGrace+h.patience(to):
-				return nil, errSilent
+			case quiet > feedSilent+transport.NodeTimeout(to), time.Since(begin) > feedWait+feedGrace+transport.NodeTimeout(to):
+				return nil, rpc.ErrSilent
 			case quiet > feedLook:
 				alive := message.New(message.TEST)
 				alive.Target, alive.Final = to, to
-				defer h.start(to, alive, func(*message.Message, error) {})()
+				defer transport.SendAsync(to, alive, func(*message.Message, error) {})()
 			}
 		case <-f.ctx.Done():
 			return nil, f.ctx.Err()
@@ -306,25 +313,25 @@ var errMoved = message.Errorf(message.Stale, "the namespace has another pager, o
 
 // feed is where changes of the document are told.
 func (x *aDocument) feed() message.CompanyID {
-	if x.live() {
+	if isLiveNamespace(x.Schema) {
 		return x.in | feedOfLive
 	}
 	return x.in
 }
 
-func (s *shelf) live() bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
+func isLiveNamespace(s *kv.Schema) bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
 
 // watched changes when the namespace is another one, or its changes are told elsewhere.
-func (s *shelf) watched() string {
-	if s.live() {
+func incarnation(s *kv.Schema) string {
+	if isLiveNamespace(s) {
 		return s.ID + message.PagerLive
 	}
 	return s.ID
 }
 
 // ownersOf are the nodes that have a company.
-func (h *Heap) ownersOf(id message.CompanyID) (all []message.NodeID) {
-	if c := h.directory().Company(companyOf(id)); c != nil {
+func (a *watching) ownersOf(id message.CompanyID) (all []message.NodeID) {
+	if c := a.store.Directory().Company(companyOf(id)); c != nil {
 		for _, o := range c.Owners {
 			if !o.Joining {
 				all = append(all, o.Node)
@@ -335,8 +342,8 @@ func (h *Heap) ownersOf(id message.CompanyID) (all []message.NodeID) {
 }
 
 // ownerFor is the owner to ask after so many have failed: this very process first, if it is one, then the leader.
-func (h *Heap) ownerFor(id message.CompanyID, failed int) (message.NodeID, bool) {
-	all := h.ownersOf(id)
+func (a *watching) ownerFor(id message.CompanyID, failed int) (message.NodeID, bool) {
+	all := a.ownersOf(id)
 	if len(all) == 0 {
 		return 0, false
 	}
@@ -346,11 +353,11 @@ func (h *Heap) ownerFor(id message.CompanyID, failed int) (message.NodeID, bool)
 			all[0] = n
 		}
 	}
-	if l, ok := h.leaders.get(companyOf(id)); ok {
-		first(l.node)
+	if l, ok := a.cfg.Leaders.Get(companyOf(id)); ok {
+		first(l.Node)
 	}
-	if h.cfg.HomeFirst && companyOf(id) == id {
-		first(h.cfg.Home)
+	if a.cfg.HomeFirst && companyOf(id) == id {
+		first(a.cfg.Home)
 	}
 	return all[failed%len(all)], true
 }
@@ -386,12 +393,12 @@ func (f *followed) read(all []*watch.Copy) {
 }
 
 func (f *followed) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
-	h := f.all.h
+	st := f.all.store
 	ctx, cancel := context.WithTimeout(f.ctx, feedWait+feedLost)
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
-	a, err := h.do(ctx, companyOf(f.id), m)
+	a, err := st.Do(ctx, companyOf(f.id), m)
 	if err == nil {
 		err = a.Err()
 	}
@@ -446,7 +453,7 @@ func (f *followed) refresh(items []message.Item, size uint64) (a *message.Messag
 			break
 		}
 	}
-	a, err = f.all.h.do(ctx, companyOf(f.id), m)
+	a, err = f.all.store.Do(ctx, companyOf(f.id), m)
 	if err == nil {
 		err = a.Err()
 	}
@@ -492,7 +499,7 @@ func (f *followed) check(all []watch.Check) {
 
 // redirect has documents watched where they are now, if a namespace was removed and made anew.
 func (a *watching) redirect() {
-	d := a.h.directory()
+	d := a.store.Directory()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d == a.looked {
@@ -501,8 +508,8 @@ func (a *watching) redirect() {
 	a.looked = d
 	anew := false
 	for name, id := range a.spaces {
-		if now, err := a.h.namespaced(d, name); err == nil && now.watched() != id {
-			anew, a.spaces[name] = true, now.watched()
+		if now, err := a.store.FindNamespace(d, name); err == nil && incarnation(now) != id {
+			anew, a.spaces[name] = true, incarnation(now)
 		}
 	}
 	if !anew {
@@ -511,11 +518,11 @@ func (a *watching) redirect() {
 	for w := range a.watchers {
 		a.board.Rename(w, func(name string) (message.CompanyID, string) {
 			ns, id, _ := strings.Cut(name, "/")
-			s, err := a.h.namespaced(d, ns)
+			s, err := a.store.FindNamespace(d, ns)
 			if err != nil {
 				return 0, ""
 			}
-			x, err := s.document(name, id)
+			x, err := locate(s, name, id)
 			if err != nil {
 				return 0, ""
 			}

@@ -1,4 +1,4 @@
-package client
+package tables
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"weak"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
@@ -17,7 +18,7 @@ import (
 // Content is a table with keys by content, whose values are of type V. Objects that a program has are shared: see Ref. Many goroutines
 // may use it at once.
 type Content[V any] struct {
-	h      *Heap
+	tc     *TableClient
 	name   string
 	shards [refShards]refShard[V]
 	most   int64 // strong bytes of a shard
@@ -41,28 +42,28 @@ type Ref[V any] struct {
 // ContentOf is a table that was made with MakeTable, or with kv in the shell. It keeps up to so many bytes of stored objects that nobody
 // uses; 0 means DefaultRefs. Make one for a table, and one for a type: a Ref inside a value belongs to the one that was made last for its
 // type.
-func ContentOf[V any](h *Heap, name string, keeps int64) *Content[V] {
+func ContentOf[V any](tc *TableClient, name string, keeps int64) *Content[V] {
 	if keeps == 0 {
 		keeps = DefaultRefs
 	}
-	c := &Content[V]{h: h, name: name, most: keeps / refShards}
-	h.contents.Store(reflect.TypeFor[V](), c)
+	c := &Content[V]{tc: tc, name: name, most: keeps / refShards}
+	tc.contents.Store(reflect.TypeFor[V](), c)
 	return c
 }
 
 // Put stores an object, unless it is there, and returns where it is. The object stays the caller's.
 func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
-	err = c.h.inTable(ctx, c.name, func(s *shelf) error {
-		t, kind := s.newest()
+	err = c.tc.store.WithTable(ctx, c.name, func(s *kv.Schema) error {
+		t, kind := s.NewestType()
 		b, err := t.Encode(*v)
 		if err != nil {
 			return err
 		}
 		if t.IsBytes() && len(b) > message.MaxValue {
-			if _, err = c.h.upload(ctx, s, "", bytes.NewReader(b), kind, AnyVersion); err != nil {
+			if _, err = upload(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion); err != nil {
 				return err
 			}
-		} else if _, err = c.h.putValue(ctx, s, "", b, kind, AnyVersion); err != nil {
+		} else if _, err = putValue(ctx, c.tc.store, s, "", b, kind, kv.AnyVersion); err != nil {
 			return err
 		}
 		r = Ref[V]{sha256.Sum256(b), c}
@@ -115,17 +116,17 @@ func (r Ref[V]) Raw(ctx context.Context) ([]byte, error) {
 
 // read loads what is stored, and checks it by its digest.
 func (c *Content[V]) read(ctx context.Context, key table.Digest) (b []byte, t *table.Type, err error) {
-	err = c.h.inTable(ctx, c.name, func(s *shelf) error {
-		k, row, err := c.h.lookUp(ctx, s, key.String())
+	err = c.tc.store.WithTable(ctx, c.name, func(s *kv.Schema) error {
+		k, row, err := lookUp(ctx, c.tc.store, s, key.String())
 		if err != nil {
 			return err
 		}
-		if t, err = s.typeOf(k.kind); err != nil {
+		if t, err = s.TypeOf(k.Kind); err != nil {
 			return err
 		}
-		if b = k.value; row.parts != nil {
+		if b = k.Data; row.parts != nil {
 			var whole bytes.Buffer
-			if err := c.h.savePieces(ctx, s, row.parts, &whole); err != nil {
+			if err := savePieces(ctx, c.tc.store, s, row.parts, &whole); err != nil {
 				return err
 			}
 			b = whole.Bytes()
@@ -149,7 +150,7 @@ func (r Ref[V]) load(ctx context.Context, shard *refShard[V], e *refEntry[V]) (*
 	if err := t.Decode(stored, &got.value); err != nil {
 		return nil, err
 	}
-	r.in.h.bindRefs(reflect.ValueOf(&got.value).Elem())
+	r.in.tc.bindRefs(reflect.ValueOf(&got.value).Elem())
 	b = got
 	return &b.value, nil
 }

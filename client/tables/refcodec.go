@@ -1,4 +1,4 @@
-package client
+package tables
 
 import (
 	"bytes"
@@ -61,10 +61,10 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 }
 
 // bound is a *Ref of any type.
-type bound interface{ bindTo(h *Heap) }
+type bound interface{ bindTo(tc *TableClient) }
 
-func (r *Ref[V]) bindTo(h *Heap) {
-	if c, ok := h.contents.Load(reflect.TypeFor[V]()); ok {
+func (r *Ref[V]) bindTo(tc *TableClient) {
+	if c, ok := tc.contents.Load(reflect.TypeFor[V]()); ok {
 		r.in = c.(*Content[V])
 	}
 }
@@ -105,34 +105,34 @@ func looksForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 }
 
 // bindRefs has the references in a value that was read lead to the tables of their types.
-func (h *Heap) bindRefs(v reflect.Value) {
+func (tc *TableClient) bindRefs(v reflect.Value) {
 	if !hasRefs(v.Type()) {
 		return
 	}
 	if r, ok := v.Addr().Interface().(bound); ok {
-		r.bindTo(h)
+		r.bindTo(tc)
 		return
 	}
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			h.bindRefs(v.Elem())
+			tc.bindRefs(v.Elem())
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			h.bindRefs(v.Index(i))
+			tc.bindRefs(v.Index(i))
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
 			x := reflect.New(v.Type().Elem()).Elem()
 			x.Set(v.MapIndex(key))
-			h.bindRefs(x)
+			tc.bindRefs(x)
 			v.SetMapIndex(key, x)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				h.bindRefs(v.Field(i))
+				tc.bindRefs(v.Field(i))
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package client
+package tables
 
 import (
 	"bytes"
@@ -12,6 +12,9 @@ import (
 	"io/fs"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/table"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -57,8 +60,8 @@ func parseManifest(b []byte) (m manifest, err error) {
 	return m, nil
 }
 
-func (s *shelf) piece(m *manifest, i int) []byte {
-	return binary.BigEndian.AppendUint32(append(append([]byte(s.id), spacePieces), m.upload[:]...), uint32(i))
+func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
+	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.upload[:]...), uint32(i))
 }
 
 // mostPieces is how many fit into a manifest.
@@ -81,7 +84,7 @@ func checkFileSize(from io.Reader) error {
 
 // TableLoad is TablePut for a value as a file has it: bytes as they are if that is the type of the values, otherwise JSON. With keys
 // by content and values of type bytes it may have up to 31 GB.
-func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (row TableRow, err error) {
+func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (row TableRow, err error) {
 	if err := checkFileSize(from); err != nil {
 		return row, err
 	}
@@ -89,20 +92,21 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 	if err != nil {
 		return row, err
 	}
-	if h.key != nil && txOf(ctx) == nil { // the caller has not seen the value, so its id cannot tell two values apart
+	st := tc.store
+	if st.Key() != nil && !st.InTx(ctx) { // the caller has not seen the value, so its id cannot tell two values apart
 		sum := sha256.Sum256(first)
-		h = h.subkey(string(sum[:]))
+		st = idempotency.Subkey(st, string(sum[:]))
 	}
 	begun := false // then the rest of the value is read, and nothing is done twice
-	err = h.inTable(ctx, name, func(s *shelf) error {
-		if err := s.plain(); err != nil {
+	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
+		if err := s.RefuseNamespace(); err != nil {
 			return err
 		}
-		t, kind := s.newest()
+		t, kind := s.NewestType()
 		switch {
 		case len(first) > message.MaxValue && !t.IsBytes():
 			return message.Errorf(message.InvalidArgument, "the value's JSON text has more than %d bytes, which is the limit; send it without indentation and \\u escapes, or split it", message.MaxValue)
-		case len(first) > message.MaxValue && !s.key.Content:
+		case len(first) > message.MaxValue && !s.KeyCodec.Content:
 			return message.Errorf(message.InvalidArgument, "the value has more than %d bytes, the most that is possible; only a table with keys by content and values of type bytes takes larger ones", message.MaxValue)
 		case !t.IsBytes():
 			plain, err := text.Decode(first)
@@ -113,25 +117,25 @@ func (h *Heap) TableLoad(ctx context.Context, name, key string, from io.Reader, 
 			if err != nil {
 				return err
 			}
-			row, err = h.putValue(ctx, s, key, v, kind, when)
+			row, err = putValue(ctx, st, s, key, v, kind, when)
 			return err
 		case len(first) > message.MaxValue:
 			if begun {
 				return message.Errorf(message.Conflict, "the table %s has changed while the value was read; send it again", name)
 			}
 			begun = true
-			row, err = h.upload(ctx, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
+			row, err = upload(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
 			return err
 		}
-		row, err = h.putValue(ctx, s, key, first, kind, when)
+		row, err = putValue(ctx, st, s, key, first, kind, when)
 		return err
 	})
 	return row, err
 }
 
 // upload stores a value in pieces.
-func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
-	if txOf(ctx) != nil {
+func upload(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
+	if st.InTx(ctx) {
 		return row, message.Errorf(message.InvalidArgument, "a value of more than %d bytes cannot be stored in a transaction; store it before, and its key in the transaction", message.MaxValue)
 	}
 	var m manifest
@@ -142,15 +146,15 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 	var full []byte // the key, once the whole value is read
 	var refused error
 	defer func() {
-		again, cancel := context.WithTimeout(context.WithoutCancel(ctx), concludeTime)
+		again, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
 		switch { // TableTidy removes what stays
 		case full == nil:
-			_ = h.dropUpload(again, s, &m)
+			_ = dropUpload(again, st, s, &m)
 		case err == nil:
-			_ = h.dropUnusedUpload(ctx, s, full, &m)
-		case isOutcome(err): // otherwise the manifest may still be committed
-			_ = h.dropUnusedUpload(again, s, full, &m)
+			_ = dropUnusedUpload(ctx, st, s, full, &m)
+		case idempotency.IsFinal(err): // otherwise the manifest may still be committed
+			_ = dropUnusedUpload(again, st, s, full, &m)
 		}
 	}()
 	whole, piece := sha256.New(), make([]byte, message.MaxValue)
@@ -171,12 +175,12 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 			continue
 		}
 		m.sums = append(m.sums, sha256.Sum256(piece[:n]))
-		_, refused = h.unkeyed().put(ctx, s, s.piece(&m, len(m.sums)-1), piece[:n], kind, AnyVersion)
+		_, refused = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.sums)-1), piece[:n], kind, kv.AnyVersion)
 		if message.CodeOf(refused) == message.OutOfMemory { // the refusal names a piece, whose key the user has never seen
 			refused = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
 				"free space, or store a smaller value; `companies` shows their usage", message.RoughSize(m.size-uint64(n)))
 		}
-		if refused != nil && (!h.pins() || !isOutcome(refused)) {
+		if refused != nil && (!idempotency.CanPin(st) || !idempotency.IsFinal(refused)) {
 			return row, refused
 		}
 	}
@@ -184,47 +188,47 @@ func (h *Heap) upload(ctx context.Context, s *shelf, key string, from io.Reader,
 	if key != "" && key != sum.String() {
 		return row, wrongDigest(sum.String(), key)
 	}
-	if full, err = s.full(spaceKeys, sum[:]); err != nil {
+	if full, err = s.StoredKey(kv.SpaceKeys, sum[:]); err != nil {
 		return row, err
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
-	k, found := h.subkey(row.Key), false
-	if k.pins() {
-		if row.Version, found, err = recall[uint64](ctx, k, resultLabel); found || err != nil {
+	k, found := idempotency.Subkey(st, row.Key), false
+	if idempotency.CanPin(k) {
+		if row.Version, found, err = idempotency.Recall[uint64](ctx, k, idempotency.ResultLabel); found || err != nil {
 			return row, err
 		}
 	}
-	row.Version, err = pinned(ctx, k, resultLabel, func() (uint64, error) {
+	row.Version, err = idempotency.Pin(ctx, k, idempotency.ResultLabel, func() (uint64, error) {
 		if refused != nil {
 			return 0, refused
 		}
-		if when != AnyVersion {
-			return k.putPiecesIf(ctx, s, full, &m, kind, when)
+		if when != kv.AnyVersion {
+			return putPiecesIf(ctx, k, s, full, &m, kind, when)
 		}
-		return k.putContent(ctx, s, full, m.encode(), kind|inPieces)
+		return putContent(ctx, k, s, full, m.encode(), kind|inPieces)
 	})
 	return row, err
 }
 
 // putPiecesIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its pieces.
-func (h *Heap) putPiecesIf(ctx context.Context, s *shelf, full []byte, m *manifest, kind, when uint64) (uint64, error) {
-	if when == NoVersion {
-		return h.put(ctx, s, full, m.encode(), kind|inPieces, NoVersion)
+func putPiecesIf(ctx context.Context, st *kv.Store, s *kv.Schema, full []byte, m *manifest, kind, when uint64) (uint64, error) {
+	if when == kv.NoVersion {
+		return st.Put(ctx, s, full, m.encode(), kind|inPieces, kv.NoVersion)
 	}
-	k, err := h.fetch(ctx, s, full)
-	if err == nil && !k.meets(when) {
-		err = conflict(k.version, when)
+	k, err := st.Get(ctx, s, full)
+	if err == nil && !k.Meets(when) {
+		err = kv.VersionConflict(k.Version, when)
 	}
-	return k.version, err
+	return k.Version, err
 }
 
 func wrongDigest(is, key string) error {
 	return message.Errorf(message.InvalidArgument, "the value has the key %s, not %s; in a table with keys by content leave the key out", is, message.Quote(key))
 }
 
-func (h *Heap) dropUpload(ctx context.Context, s *shelf, m *manifest) error {
+func dropUpload(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
 	for i := range m.sums {
-		if _, err := h.unkeyed().put(ctx, s, s.piece(m, i), nil, 0, AnyVersion); err != nil {
+		if _, err := idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, m, i), nil, 0, kv.AnyVersion); err != nil {
 			return err
 		}
 	}
@@ -232,26 +236,26 @@ func (h *Heap) dropUpload(ctx context.Context, s *shelf, m *manifest) error {
 }
 
 // TableSave writes a value to w as a file has it: see TableLoad.
-func (h *Heap) TableSave(ctx context.Context, name, key string, w io.Writer) (row TableRow, err error) {
-	return h.TableSend(ctx, name, key, func(TableRow) {}, w)
+func (tc *TableClient) TableSave(ctx context.Context, name, key string, w io.Writer) (row TableRow, err error) {
+	return tc.TableSend(ctx, name, key, func(TableRow) {}, w)
 }
 
 // TableSend is TableSave for callers that need the value's type and size first: it calls begin with a row that lacks only the value.
 // The row's Bytes are not nil if the value is bytes.
-func (h *Heap) TableSend(ctx context.Context, name, key string, begin func(TableRow), w io.Writer) (row TableRow, err error) {
+func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin func(TableRow), w io.Writer) (row TableRow, err error) {
 	var value []byte
 	var t *table.Type
-	var in *shelf
-	err = h.inTable(ctx, name, func(s *shelf) error {
+	var in *kv.Schema
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		in = s
-		k, found, err := h.lookUp(ctx, s, key)
+		k, found, err := lookUp(ctx, tc.store, s, key)
 		if err != nil {
 			return err
 		}
-		if t, err = s.typeOf(k.kind); err != nil {
+		if t, err = s.TypeOf(k.Kind); err != nil {
 			return err
 		}
-		row, value = found, k.value
+		row, value = found, k.Data
 		return nil
 	})
 	if err != nil {
@@ -262,7 +266,7 @@ func (h *Heap) TableSend(ctx context.Context, name, key string, begin func(Table
 	}
 	begin(row)
 	if row.parts != nil {
-		return row, h.savePieces(ctx, in, row.parts, w)
+		return row, savePieces(ctx, tc.store, in, row.parts, w)
 	}
 	if !t.IsBytes() {
 		if value, err = t.ToJSON(value); err != nil {
@@ -274,18 +278,18 @@ func (h *Heap) TableSend(ctx context.Context, name, key string, begin func(Table
 	return row, err
 }
 
-func (h *Heap) savePieces(ctx context.Context, s *shelf, m *manifest, w io.Writer) error {
+func savePieces(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w io.Writer) error {
 	for i, sum := range m.sums {
-		k, err := h.fetch(ctx, s, s.piece(m, i))
+		k, err := st.Get(ctx, s, chunkKey(s, m, i))
 		switch {
 		case err != nil:
 			return err
-		case k.version == 0:
+		case k.Version == 0:
 			return message.Errorf(message.Missing, "the value was removed while it was read")
-		case sha256.Sum256(k.value) != sum:
+		case sha256.Sum256(k.Data) != sum:
 			return message.Errorf(message.Corrupt, "piece %d of the value is damaged", i+1)
 		}
-		if _, err := w.Write(k.value); err != nil {
+		if _, err := w.Write(k.Data); err != nil {
 			return err
 		}
 	}
@@ -293,15 +297,15 @@ func (h *Heap) savePieces(ctx context.Context, s *shelf, m *manifest, w io.Write
 }
 
 // TableTidy removes what uploads have left in a table that broke off more than an hour ago, and says how many pieces that were.
-func (h *Heap) TableTidy(ctx context.Context, name string) (gone int, err error) {
-	err = h.inTable(ctx, name, func(s *shelf) error {
+func (tc *TableClient) TableTidy(ctx context.Context, name string) (gone int, err error) {
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		used := map[[uploadSize]byte]bool{}
 		old := uint64(time.Now().Add(-abandoned).UnixMilli())
-		rows, err := h.scanAll(ctx, s, spacePieces)
+		rows, err := tc.store.ScanSpace(ctx, s, kv.SpaceChunks)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
-		keys, err := h.scanAll(ctx, s, spaceKeys) // behind the pieces: one that has got its value since is old enough to be in it
+		keys, err := tc.store.ScanSpace(ctx, s, kv.SpaceKeys) // behind the pieces: one that has got its value since is old enough to be in it
 		if err != nil {
 			return err
 		}
@@ -309,20 +313,20 @@ func (h *Heap) TableTidy(ctx context.Context, name string) (gone int, err error)
 			if r.Kind&inPieces == 0 {
 				continue
 			}
-			k, err := h.fetch(ctx, s, r.Key)
+			k, err := tc.store.Get(ctx, s, r.Key)
 			if err != nil {
 				return err
 			}
-			if m, err := parseManifest(k.value); err == nil {
+			if m, err := parseManifest(k.Data); err == nil {
 				used[m.upload] = true
 			}
 		}
 		for _, r := range rows {
-			upload := [uploadSize]byte(r.Key[len(s.id)+1:])
+			upload := [uploadSize]byte(r.Key[len(s.Prefix)+1:])
 			if used[upload] || binary.BigEndian.Uint64(upload[:]) > old {
 				continue
 			}
-			if _, err := h.put(ctx, s, r.Key, nil, 0, AnyVersion); err != nil {
+			if _, err := tc.store.Put(ctx, s, r.Key, nil, 0, kv.AnyVersion); err != nil {
 				return err
 			}
 			gone++
@@ -332,14 +336,15 @@ func (h *Heap) TableTidy(ctx context.Context, name string) (gone int, err error)
 	return gone, err
 }
 
-// scanAll lists all keys of a space.
-func (h *Heap) scanAll(ctx context.Context, s *shelf, space byte) (all []message.Row, err error) {
-	from, before := append([]byte(s.id), space), append([]byte(s.id), space+1)
-	for {
-		rows, err := h.scan(ctx, s, from, before, MaxTableList)
-		if all = append(all, rows...); err != nil || len(rows) < MaxTableList {
-			return all, err
-		}
-		from = append(bytes.Clone(rows[len(rows)-1].Key), 0)
+// dropUnusedUpload removes the pieces of an upload, unless the key refers to them. A remembered answer does not tell: it may be
+// about the upload of another attempt.
+func dropUnusedUpload(ctx context.Context, st *kv.Store, s *kv.Schema, full []byte, m *manifest) error {
+	k, err := st.ReadKey(ctx, s.CompanyOf(full), full)
+	if err != nil || k.Version != 0 && string(k.Data) == string(m.encode()) {
+		return err
 	}
+	if err := dropUpload(ctx, st, s, m); message.CodeOf(err) != message.Missing { // otherwise they go with the table
+		return err
+	}
+	return nil
 }

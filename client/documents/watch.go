@@ -1,4 +1,4 @@
-package client
+package documents
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/watch"
@@ -46,8 +47,8 @@ type DocumentEvent struct {
 	From     uint64
 	Hash     string
 	Edits    []string // ids of the edits that it has: the last 64, or of those the ones that are new since From
-	Changes  []DocumentChange
-	Document *Document
+	Changes  []document.Change
+	Document *document.Document
 	Fresh    bool  // it is the newest. Otherwise it may be old, and an event follows when that is known
 	SinceMS  int64 // for how long the owners could not be reached
 
@@ -60,8 +61,8 @@ type DocumentEvent struct {
 //
 // A slow f holds nobody up. Owners may die, hang, or be cut off: if none of a company answers for three seconds, an event of the kind state
 // says so, and another one when that is over. Nothing is missed.
-func (h *Heap) WatchDocuments(ctx context.Context, seen []Seen, f func(DocumentEvent) error) error {
-	w, err := h.OpenDocuments(ctx, seen)
+func (dc *DocumentClient) WatchDocuments(ctx context.Context, seen []Seen, f func(DocumentEvent) error) error {
+	w, err := dc.OpenDocuments(ctx, seen)
 	if err != nil {
 		return err
 	}
@@ -89,14 +90,14 @@ type DocumentWatch struct {
 }
 
 // OpenDocuments begins to watch documents. Close has to be called.
-func (h *Heap) OpenDocuments(ctx context.Context, seen []Seen) (*DocumentWatch, error) {
-	if txOf(ctx) != nil || pastOf(ctx) != nil {
+func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*DocumentWatch, error) {
+	if dc.store.InTx(ctx) || kv.SnapshotOf(ctx) != nil {
 		return nil, message.Errorf(message.InvalidArgument, "documents cannot be watched in a transaction or a snapshot")
 	}
 	if len(seen) == 0 || len(seen) > MaxWatched {
 		return nil, message.Errorf(message.InvalidArgument, "one watch has 1 to %d documents, not %d", MaxWatched, len(seen))
 	}
-	w := &DocumentWatch{all: h.watched, seen: make([]Seen, 0, len(seen)), news: make(chan struct{}, 1)}
+	w := &DocumentWatch{all: dc.watched, seen: make([]Seen, 0, len(seen)), news: make(chan struct{}, 1)}
 	places := make([]watch.Seen, 0, len(seen))
 	names, spaces := make(map[string]bool, len(seen)), map[string]string{}
 	for _, s := range seen {
@@ -105,8 +106,8 @@ func (h *Heap) OpenDocuments(ctx context.Context, seen []Seen) (*DocumentWatch, 
 		}
 		names[s.Name] = true
 		w.seen = append(w.seen, s)
-		err := h.onDocument(ctx, s.Name, func(x *aDocument) error {
-			spaces[x.Name] = x.watched()
+		err := onDocument(ctx, dc.store, s.Name, func(x *aDocument) error {
+			spaces[x.Name] = incarnation(x.Schema)
 			places = append(places, watch.Seen{Company: x.feed(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: s.Sync})
 			return nil
 		})
@@ -281,8 +282,8 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 }
 
 // Watched lists the documents that are watched through this client, by name.
-func (h *Heap) Watched() []message.Watched {
-	a := h.watched
+func (dc *DocumentClient) Watched() []message.Watched {
+	a := dc.watched
 	a.mu.Lock()
 	rows := a.board.Rows()
 	a.mu.Unlock()
@@ -304,21 +305,21 @@ type DocumentWatchers struct {
 
 // WhoWatches asks all nodes how many watch a document through them. Nodes that do not answer are left out, and so are other programs, which
 // ask the owners themselves.
-func (h *Heap) WhoWatches(ctx context.Context, name string) (all []DocumentWatchers, err error) {
+func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []DocumentWatchers, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if err := h.onDocument(ctx, name, func(*aDocument) error { return nil }); err != nil {
+	if err := onDocument(ctx, dc.store, name, func(*aDocument) error { return nil }); err != nil {
 		return nil, err
 	}
 	query := fmt.Sprintf("SELECT watchers, ifnull(rev, 0), fresh FROM watches WHERE name = CAST(x'%x' AS TEXT)", name)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	for _, n := range h.directory().Present() {
+	for _, n := range dc.store.Directory().Present() {
 		wg.Go(func() {
 			m := message.New(message.SQL)
 			m.Data = []byte(query)
-			a, err := h.call(ctx, n.ID, m, time.Second)
+			a, err := dc.store.Call(ctx, n.ID, m, time.Second)
 			var rows struct{ Rows [][]uint64 }
 			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &rows) != nil || len(rows.Rows) != 1 || len(rows.Rows[0]) != 3 {
 				return
@@ -331,8 +332,8 @@ func (h *Heap) WhoWatches(ctx context.Context, name string) (all []DocumentWatch
 	}
 	wg.Wait()
 	slices.SortFunc(all, func(a, b DocumentWatchers) int { return int(*a.Node) - int(*b.Node) })
-	if h.cfg.Runs == nil { // a node's own client is among them
-		for _, w := range h.Watched() {
+	if !dc.watched.cfg.InNode { // a node's own client is among them
+		for _, w := range dc.Watched() {
 			if w.Name == name {
 				all = append(all, DocumentWatchers{nil, w.Watchers, w.Rev, w.Fresh})
 			}

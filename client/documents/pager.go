@@ -1,4 +1,4 @@
-package client
+package documents
 
 import (
 	"context"
@@ -45,13 +45,13 @@ func (p *hearing) leave(name string) {
 type seeker struct{ a *watching }
 
 func (s seeker) Watch(name string, _ Seen) {
-	h := s.a.h
+	st := s.a.store
 	ns, id, _ := strings.Cut(name, "/")
-	in, err := h.namespaced(h.directory(), ns)
+	in, err := st.FindNamespace(st.Directory(), ns)
 	if err != nil || !in.Pager.Mirrors() {
 		return
 	}
-	if x, err := in.document(name, id); err == nil {
+	if x, err := locate(in, name, id); err == nil {
 		if f := s.a.followed[x.feed()]; f != nil {
 			f.sought = append(f.sought, x.key)
 		}
@@ -69,7 +69,7 @@ func (f *followed) seek(keys [][]byte) {
 		for _, key := range some {
 			m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: key})
 		}
-		if _, err := f.all.h.do(ctx, companyOf(f.id), m); err != nil {
+		if _, err := f.all.store.Do(ctx, companyOf(f.id), m); err != nil {
 			return
 		}
 	}

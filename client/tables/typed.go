@@ -1,4 +1,4 @@
-package client
+package tables
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"iter"
 	"reflect"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
 
@@ -15,12 +16,12 @@ import (
 //
 // In a transaction the methods take its Tx in place of a context: see Heap.Atomically.
 type Table[K, V any] struct {
-	h    *Heap
+	tc   *TableClient
 	name string
 }
 
 // TableOf is a table that was made with MakeTable, or with kv in the shell.
-func TableOf[K, V any](h *Heap, name string) *Table[K, V] { return &Table[K, V]{h, name} }
+func TableOf[K, V any](tc *TableClient, name string) *Table[K, V] { return &Table[K, V]{tc, name} }
 
 // Get reads a value. Missing means that the key is not there.
 func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
@@ -30,28 +31,28 @@ func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
 
 // GetVersion is Get, with the version for PutIf.
 func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint64, err error) {
-	err = t.h.inTable(ctx, t.name, func(s *shelf) error {
+	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		full, err := fullKey(s, key)
 		if err != nil {
 			return err
 		}
-		k, err := t.h.fetch(ctx, s, full)
+		k, err := t.tc.store.Get(ctx, s, full)
 		if err != nil {
 			return err
 		}
-		if k.version == 0 && !k.pending {
-			text, _ := s.key.Text(full[len(s.id)+1:])
+		if k.Version == 0 && !k.Pending {
+			text, _ := s.KeyCodec.Text(full[len(s.Prefix)+1:])
 			return errNoKey(s.Name, text)
 		}
-		x, err := s.typeOf(k.kind)
+		x, err := s.TypeOf(k.Kind)
 		if err != nil {
 			return err
 		}
-		version = k.version
-		if err := x.Decode(k.value, &v); err != nil {
+		version = k.Version
+		if err := x.Decode(k.Data, &v); err != nil {
 			return err
 		}
-		t.h.bindRefs(reflect.ValueOf(&v).Elem())
+		t.tc.bindRefs(reflect.ValueOf(&v).Elem())
 		return nil
 	})
 	return v, version, err
@@ -59,19 +60,19 @@ func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint6
 
 // Put sets a key to a value, whatever it has.
 func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
-	_, err := t.PutIf(ctx, key, v, AnyVersion)
+	_, err := t.PutIf(ctx, key, v, kv.AnyVersion)
 	return err
 }
 
 // PutIf does that if the key has the version when, or is not there with NoVersion, and returns the new one; Conflict means that it has
 // another. In a transaction there is no new one until the commit.
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
-	err = t.h.inTable(ctx, t.name, func(s *shelf) error {
+	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		full, err := fullKey(s, key)
-		if err = cmp.Or(err, s.plain()); err != nil {
+		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
 			return err
 		}
-		x, kind := s.newest()
+		x, kind := s.NewestType()
 		b, err := x.Encode(v)
 		if err != nil {
 			return err
@@ -79,7 +80,7 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 		if len(b) > message.MaxValue {
 			return tooMuch(len(b))
 		}
-		version, err = t.h.put(ctx, s, full, value(b), kind, when)
+		version, err = t.tc.store.Put(ctx, s, full, value(b), kind, when)
 		return err
 	})
 	return version, err
@@ -87,10 +88,10 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 
 // Remove removes a key, if it is there.
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
-	return t.h.inTable(ctx, t.name, func(s *shelf) error {
+	return t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		full, err := fullKey(s, key)
-		if err = cmp.Or(err, s.plain()); err == nil {
-			_, err = t.h.put(ctx, s, full, nil, 0, AnyVersion)
+		if err = cmp.Or(err, s.RefuseNamespace()); err == nil {
+			_, err = t.tc.store.Put(ctx, s, full, nil, 0, kv.AnyVersion)
 		}
 		return err
 	})
@@ -101,13 +102,13 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		listed := false
 		var broken error // after the first key nothing is begun anew
-		err := t.h.inTable(ctx, t.name, func(s *shelf) error {
+		err := t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 			begin, err := fullKey(s, from)
 			if err != nil {
 				return err
 			}
 			for {
-				rows, next, err := t.h.listPage(ctx, s, begin, MaxTableList)
+				rows, next, err := t.tc.store.ListPage(ctx, s, begin, MaxTableList)
 				if err != nil && listed {
 					broken = err
 					return nil
@@ -116,13 +117,13 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 					return err
 				}
 				for _, r := range rows {
-					columns, err := s.key.Decode(r.Key[len(s.id)+1:])
+					columns, err := s.KeyCodec.Decode(r.Key[len(s.Prefix)+1:])
 					if err != nil {
 						return err
 					}
 					key, fits := keyOf[K](columns)
 					if !fits {
-						broken = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.called(r.Key), key)
+						broken = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.DescribeKey(r.Key), key)
 						return nil
 					}
 					if listed = true; !yield(key, nil) {
@@ -150,16 +151,16 @@ func value(b []byte) []byte {
 	return b
 }
 
-func fullKey[K any](s *shelf, key K) ([]byte, error) {
+func fullKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	columns, err := columnsOf(key)
 	if err != nil {
 		return nil, err
 	}
-	b, err := s.key.Encode(columns...)
+	b, err := s.KeyCodec.Encode(columns...)
 	if err != nil {
 		return nil, err
 	}
-	return s.full(spaceKeys, b)
+	return s.StoredKey(kv.SpaceKeys, b)
 }
 
 // columnsOf are the columns of a key, as package table takes them.

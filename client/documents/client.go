@@ -1,0 +1,45 @@
+package documents
+
+import (
+	"time"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/message"
+)
+
+// DocumentClient has the methods for documents and their namespaces. client.Heap embeds it.
+type DocumentClient struct {
+	store   *kv.Store
+	watched *watching
+}
+
+// Transport is what the change feed needs for long polls, which go to one replica and bypass the client's retries.
+type Transport interface {
+	// SendAsync sends m to a node and calls done with the reply. It returns at once; cancel gives up the request.
+	SendAsync(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+	// LastHeard returns when anything last arrived from a node.
+	LastHeard(n message.NodeID) time.Time
+	// NodeTimeout returns how long a node may be silent, given its measured round-trip time.
+	NodeTimeout(n message.NodeID) time.Duration
+}
+
+// Config configures the change feed of a DocumentClient.
+type Config struct {
+	Transport Transport
+	Leaders   *rpc.LeaderCache // shared with the client's requests
+	Pager     DocumentPager    // may be nil
+	Home      message.NodeID   // the user's node
+	HomeFirst bool             // poll Home first if it has a replica
+	InNode    bool             // the client runs in a node, which reports the client's watchers itself
+}
+
+// New returns a DocumentClient that works through store. It is for package client, and sends nothing.
+func New(store *kv.Store, cfg Config) DocumentClient {
+	return DocumentClient{store, newWatching(store, cfg)}
+}
+
+// Derive returns a DocumentClient that works through store and shares the change feed of from. It is for package client.
+func Derive(from *DocumentClient, store *kv.Store) DocumentClient {
+	return DocumentClient{store, from.watched}
+}

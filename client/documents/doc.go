@@ -1,0 +1,2 @@
+// Package documents implements collaborative JSON documents with a change feed.
+package documents

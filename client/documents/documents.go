@@ -1,0 +1,371 @@
+package documents
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+// A namespace is a table whose values are documents, and a document's name is NAMESPACE/ID. What follows stands on table.go.
+
+// Edited is what has become of a change of a document.
+type Edited struct {
+	Rev      uint64            `json:"rev,string"`         // the document's version, which grows with each change; 0 in a transaction
+	Hash     string            `json:"hash"`               // the document's
+	Met      []document.Met    `json:"met,omitempty"`      // what it has replaced or removed without its writer having seen it
+	Dropped  []document.Change `json:"dropped,omitempty"`  // could not be done: the entry was not there, or was there already
+	Repeated bool              `json:"repeated,omitempty"` // it was done before, and nothing was changed now
+}
+
+// DocumentRow is a document in a list.
+type DocumentRow struct {
+	ID   string `json:"id"`
+	Rev  uint64 `json:"rev,string"`
+	Size uint64 `json:"size"` // in bytes, as it is stored
+}
+
+// aDocument is a document's place.
+type aDocument struct {
+	*kv.Schema
+	id   string
+	key  []byte // as companies have it
+	in   message.CompanyID
+	name string
+}
+
+// onDocument has f work with a document, which need not be there.
+func onDocument(ctx context.Context, st *kv.Store, name string, f func(x *aDocument) error) error {
+	ns, id, err := document.SplitName(name)
+	if err != nil {
+		return err
+	}
+	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
+		x, err := locate(s, name, id)
+		if err != nil {
+			return err
+		}
+		return f(x)
+	})
+}
+
+// document is the place of a document in its namespace.
+func locate(s *kv.Schema, name, id string) (*aDocument, error) {
+	key, err := s.KeyCodec.Encode(id)
+	if err != nil {
+		return nil, err
+	}
+	if key, err = s.StoredKey(kv.SpaceKeys, key); err != nil {
+		return nil, err
+	}
+	return &aDocument{s, id, key, s.CompanyOf(key), name}, nil
+}
+
+// Document reads a document, and its version. Missing means that it is not there. NAMESPACE/ID is its name.
+//
+// This and the other methods for documents are a part of a transaction if ctx is its Tx, and read a snapshot after WithPast.
+func (dc *DocumentClient) Document(ctx context.Context, name string) (d *document.Document, rev uint64, err error) {
+	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+		k, s, err := load(ctx, dc.store, x)
+		if err != nil {
+			return err
+		}
+		if s == nil {
+			return x.missing()
+		}
+		d, rev = &s.Document, k.Version
+		return nil
+	})
+	return d, rev, err
+}
+
+// load reads a document with what it remembers, nil if it is not there.
+func load(ctx context.Context, st *kv.Store, x *aDocument) (k kv.Value, s *document.Stored, err error) {
+	k, err = st.Get(ctx, x.Schema, x.key)
+	if err == nil && (k.Version != 0 || k.Pending) {
+		s, err = document.ParseStored(k.Data)
+	}
+	return k, s, err
+}
+
+func (x *aDocument) missing() error {
+	return message.Errorf(message.Missing, "there is no document %s; doc ls %s lists those of the namespace", message.Quote(x.name), x.Name)
+}
+
+// conflict says what a condition has found.
+func (x *aDocument) conflict(is, when uint64) error {
+	switch {
+	case when == kv.ExistingVersion:
+		return message.Errorf(message.Conflict, "the document %s does not exist, and the change requires that it does; nothing was done", message.Quote(x.name))
+	case is == kv.NoVersion:
+		return message.Errorf(message.Conflict, "the document %s is not there, and version %d was expected; nothing was done", message.Quote(x.name), when)
+	case when == kv.NoVersion:
+		return message.Errorf(message.Conflict, "the document %s is there already, at version %d; nothing was done, edit it or choose another id", message.Quote(x.name), is)
+	}
+	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), is, when)
+}
+
+// PutDocument replaces a document, or makes it, if it has the version when: AnyVersion, NoVersion, ExistingVersion, or one that was read.
+// Entries without an id or a sig get one, and so do those whose body has changed under the old sig. A document that is as it should
+// be keeps its version.
+func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (e Edited, err error) {
+	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+		if d.ID != "" && d.ID != x.id {
+			return message.Errorf(message.InvalidArgument, "the document has the _id %s, and is to be put as %s; leave _id out, or change one of them", message.Quote(d.ID), message.Quote(name))
+		}
+		if kv.SnapshotOf(ctx) != nil {
+			return kv.ErrSnapshot
+		}
+		if err := x.CheckWritable(); err != nil {
+			return err
+		}
+		for {
+			e, err = replace(ctx, dc.store, x, d, when)
+			retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrOvertaken)
+			if !retry || dc.store.InTx(ctx) {
+				return err
+			}
+			if ctx.Err() != nil { // not a conflict: the caller's condition holds
+				return rpc.Expired(ctx, "other writers kept changing the document "+message.Quote(name), "nothing was changed")
+			}
+		}
+	})
+	return e, err
+}
+
+func replace(ctx context.Context, st *kv.Store, x *aDocument, d *document.Document, when uint64) (Edited, error) {
+	k, was, err := load(ctx, st, x)
+	if err != nil {
+		return Edited{}, err
+	}
+	again := st.MayRepeat(ctx)
+	if !k.Meets(when) && !again {
+		return Edited{Rev: k.Version}, x.conflict(k.Version, when)
+	}
+	var old *document.Document
+	if was != nil {
+		old = &was.Document
+	} else {
+		k.Data = nil
+	}
+	next := d.Copy()
+	next.ID = x.id
+	draw := NewDocumentID
+	if again {
+		draw = idsOfKey(st)
+	}
+	next = document.Sign(next, old, draw)
+	if err := next.Check(); err != nil {
+		return Edited{}, err
+	}
+	value, err := document.Put(k.Data, next)
+	if err != nil {
+		return Edited{}, err
+	}
+	e := Edited{Rev: k.Version, Hash: document.Hash(next)}
+	if was != nil && bytes.Equal(value, k.Data) && !again {
+		return e, nil
+	}
+	switch {
+	case st.InTx(ctx): // which has the version that was read
+		when = kv.AnyVersion
+	case when == kv.AnyVersion:
+		when = k.Version
+	}
+	if when == kv.ExistingVersion { // value keeps the edit history of the version that was read
+		e.Rev, _, err = st.SwapExisting(ctx, x.in, x.Schema, k.Version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
+	} else {
+		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, 1, when)
+	}
+	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrOvertaken) {
+		err = x.conflict(e.Rev, when)
+	}
+	if err == nil && was != nil && again && e.Rev <= k.Version { // it was done before it was read
+		if e.Repeated = true; e.Rev == k.Version {
+			e.Hash = document.Hash(old)
+		}
+	}
+	return e, err
+}
+
+// EditDocument merges changes into a document, if it has the version when. It makes the document if it is not there and the edit has no
+// Rev. An edit with an ID is recognized while it is among the last 64 of its document. On a Heap from Idempotent it is
+// recognized however many edits came between.
+func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *document.Edit, when uint64) (done Edited, err error) {
+	if e.ID == "" {
+		named := *e
+		named.ID, named.Fresh = NewDocumentID(), true
+		if dc.store.MayRepeat(ctx) { // a repetition finds the first report under this id
+			named.ID = idsOfKey(dc.store)()
+		}
+		e = &named
+	}
+	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+		if kv.SnapshotOf(ctx) != nil {
+			return kv.ErrSnapshot
+		}
+		if err := x.CheckWritable(); err != nil {
+			return err
+		}
+		done, err = dc.applyEdit(ctx, x, e, when)
+		return err
+	})
+	return done, err
+}
+
+func (dc *DocumentClient) applyEdit(ctx context.Context, x *aDocument, asked *document.Edit, when uint64) (Edited, error) {
+	st, e := dc.store, *asked
+	e.Of = x.id
+	var old *document.Document
+	if unsigned(e.Changes) {
+		_, was, err := load(ctx, st, x)
+		if err != nil {
+			return Edited{}, err
+		}
+		if was != nil {
+			old = &was.Document
+		}
+	}
+	e.Changes = document.SignChanges(e.Changes, old, idsOfEdit(&e))
+	if err := e.Check(); err != nil {
+		return Edited{}, err
+	}
+	edit := document.AppendEdit(nil, &e)
+	if tx := st.Tx(ctx); tx != nil {
+		return editInTx(ctx, st, tx, x, &e, edit, when)
+	}
+	version, said, err := st.ChangeKey(ctx, x.in, x.Schema, when, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
+	if message.CodeOf(err) == message.Conflict && when != kv.AnyVersion && version != when {
+		err = x.conflict(version, when)
+	}
+	if err != nil {
+		return Edited{Rev: version}, err
+	}
+	if len(said) == 0 { // it was asked for before, and the document has forgotten what became of it
+		d, rev, err := dc.Document(ctx, x.name)
+		if message.CodeOf(err) == message.Missing { // it was removed since, which does not undo the edit's success
+			return Edited{Rev: version, Repeated: true}, nil
+		}
+		if err != nil {
+			return Edited{}, err
+		}
+		return Edited{Rev: rev, Hash: document.Hash(d), Repeated: true}, nil
+	}
+	if isLiveNamespace(x.Schema) {
+		dc.watched.acked(x, version)
+	}
+	return edited(version, said, &e)
+}
+
+func edited(version uint64, report []byte, e *document.Edit) (Edited, error) {
+	r, err := document.ParseReport(report, e)
+	if err != nil {
+		return Edited{}, err
+	}
+	return Edited{Rev: version, Hash: r.Hash, Met: r.Met, Dropped: r.Dropped, Repeated: r.Repeated}, nil
+}
+
+// unsigned says whether changes may have the sig of the entry that they replace, as when people edit JSON by hand.
+func unsigned(changes []document.Change) bool {
+	return slices.ContainsFunc(changes, func(c document.Change) bool {
+		return c.Kind == document.Modify && c.Entry.Sig != "" && (c.Was == "" || c.Was == c.Entry.Sig)
+	})
+}
+
+// edit merges an edit in this transaction.
+func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *aDocument, e *document.Edit, edit []byte, when uint64) (Edited, error) {
+	k, err := st.Get(ctx, x.Schema, x.key)
+	if err != nil {
+		return Edited{}, err
+	}
+	if !k.Meets(when) {
+		return Edited{Rev: k.Version}, x.conflict(k.Version, when)
+	}
+	if k.Version == 0 && !k.Pending {
+		k.Data = nil
+	}
+	next, report, err := document.Merge(k.Data, tx.ReadVersion(x.in, x.key), edit)
+	if err != nil {
+		return Edited{}, err
+	}
+	if next != nil {
+		tx.SetKey(x.in, x.key, next, 1)
+	}
+	return edited(0, report, e)
+}
+
+// DropDocument removes a document, if it has the version when. Missing means that it is not there.
+func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when uint64) error {
+	if when == kv.ExistingVersion { // a removal always requires that
+		when = kv.AnyVersion
+	}
+	return onDocument(ctx, dc.store, name, func(x *aDocument) error {
+		if err := x.CheckWritable(); err != nil {
+			return err
+		}
+		if dc.store.MayRepeat(ctx) && kv.SnapshotOf(ctx) == nil {
+			_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missing())
+			return err
+		}
+		for {
+			k, err := dc.store.Get(ctx, x.Schema, x.key)
+			gone, is := k.Version == 0 && !k.Pending, k.Version
+			switch {
+			case err != nil:
+				return err
+			case gone:
+				return x.missing()
+			case when != kv.AnyVersion && (k.Version != when || k.Pending):
+				return x.conflict(k.Version, when)
+			case k.Pending:
+				is = kv.AnyVersion
+			}
+			_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, is)
+			switch {
+			case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
+				return err
+			case when != kv.AnyVersion:
+				return x.conflict(k.Version, when)
+			}
+		}
+	})
+}
+
+// Documents lists documents of a namespace in the order of their ids, from one on or from where it would be. next is the id after the last
+// one, empty at the end. The page shows the namespace as it was at one instant.
+func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, most int) (rows []DocumentRow, next string, err error) {
+	if most < 1 || most > kv.MaxPage {
+		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", kv.MaxPage, most)
+	}
+	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
+		begin, err := s.KeyCodec.From(from)
+		if err != nil {
+			return err
+		}
+		if begin, err = s.StoredKey(kv.SpaceKeys, begin); err != nil {
+			return err
+		}
+		all, after, err := dc.store.ListPage(ctx, s, begin, most)
+		if err != nil {
+			return err
+		}
+		rows, next = make([]DocumentRow, len(all)), ""
+		for i, r := range all {
+			id, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
+			if err != nil {
+				return err
+			}
+			rows[i] = DocumentRow{ID: id, Rev: r.Version, Size: r.Size}
+		}
+		if after != nil {
+			next, err = s.KeyCodec.Text(after[len(s.Prefix)+1:])
+		}
+		return err
+	})
+	return rows, next, err
+}

@@ -1,0 +1,129 @@
+package kv
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"math"
+	dice "math/rand/v2"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/table"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// MakeTable makes a table, if there is none of its name, and else gives the values of that one a newer type. Name, Key and one of
+// Types are needed. Taken means that there is a table of that name whose keys or values are others.
+func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table, error) {
+	if st.InTx(ctx) {
+		return t, message.Errorf(message.InvalidArgument, "a table cannot be made in a transaction; make it before")
+	}
+	for _, text := range t.Types {
+		if err := table.CheckType(text); err != nil {
+			return t, err
+		}
+	}
+	if st.Key() != nil {
+		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t) })
+	}
+	var id [8]byte
+	if _, err := rand.Read(id[:]); err != nil {
+		return t, err
+	}
+	t.ID = hex.EncodeToString(id[:])
+	if err := rpc.Change(ctx, st, message.TABLEADD, t); err != nil {
+		return t, err
+	}
+	d, err := st.Decided(ctx)
+	if err != nil {
+		return t, err
+	}
+	s, err := st.shelved(d, t.Name)
+	if err != nil {
+		return t, err
+	}
+	return s.Table, nil
+}
+
+// dropBatch is how many keys of a table go in one entry.
+const dropBatch = 512
+
+func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
+	if st.InTx(ctx) {
+		return message.Errorf(message.InvalidArgument, "a table cannot be removed in a transaction")
+	}
+	d, err := st.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	// d was read before changeOnce found the request undecided, so it cannot have a table that was created after the removal.
+	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
+		s, err := find(d, name)
+		if err != nil {
+			return err
+		}
+		if err := s.CheckWritable(); err != nil {
+			return err
+		}
+		if err := wait.Each(s.all(), func(c message.CompanyID) error { return st.emptyTable(ctx, c, s) }); err != nil {
+			return err
+		}
+		return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
+	})
+}
+
+// emptyTable removes the keys of a table from a company, once nobody can set any more.
+func (st *Store) emptyTable(ctx context.Context, c message.CompanyID, s *Schema) error {
+	gone := message.Item{Kind: message.SetKey, Key: s.MarkKey(), Value: markGone}
+	if err := st.insist(ctx, c, gone); err != nil {
+		return err
+	}
+	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
+	for {
+		rows, _, err := st.scanKeys(ctx, c, from, before, dropBatch)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		items := make([]message.Item, len(rows))
+		for i, r := range rows {
+			items[i] = message.Item{Kind: message.DropKey, Key: r.Key}
+		}
+		if err := st.insist(ctx, c, items...); err != nil {
+			return err
+		}
+	}
+}
+
+// insist changes keys, and waits for transactions that have them.
+func (st *Store) insist(ctx context.Context, c message.CompanyID, items ...message.Item) error {
+	for {
+		_, err := st.ChangeKeys(ctx, c, items...)
+		if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, dice.N(conflictBackoff)) {
+			return err
+		}
+	}
+}
+
+// DefineOnce is idempotency.Decide for a change that creates or redefines a table or a namespace.
+func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table, error)) (message.Table, error) {
+	return idempotency.Decide(ctx, st, message.TABLEADD, run, func(st *Store, data []byte) (t message.Table, err error) {
+		if err := json.Unmarshal(data, &t); err != nil {
+			return t, err
+		}
+		d, err := st.Decided(ctx)
+		if err != nil || d.Table(t.Name) == nil { // it may have been removed since
+			return t, err
+		}
+		s, err := st.shelved(d, t.Name)
+		if err != nil {
+			return t, err
+		}
+		if s.CheckWritable() != nil {
+			err = st.SetReadOnly(ctx, s)
+		}
+		return s.Table, err
+	})
+}

@@ -1,0 +1,2 @@
+// Package kv is the sharded key-value layer below tables and documents.
+package kv

@@ -1,0 +1,197 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"sync"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+// Host is the client that a Store works for.
+type Host interface {
+	idempotency.Caller
+	Transactor
+
+	// Store returns the Store of this client. Each derived client has its own.
+	Store() *Store
+	// Catalog returns a directory with the tables of the snapshot in ctx, or the current one if there is none. It refuses a
+	// transaction, which could not validate the list when it commits.
+	Catalog(ctx context.Context) (*message.Directory, error)
+	// Repeatable reports whether another process may send the same request numbers, so that companies keep all replies.
+	Repeatable() bool
+	// RequestsIssued counts the request numbers that this client has used.
+	RequestsIssued() uint64
+	// UniqueSeed returns bytes that differ in each call, and that a retry of the same calls under the same key gets again.
+	UniqueSeed() []byte
+}
+
+// Transactor is what a Store needs of the client's transactions.
+type Transactor interface {
+	// Atomically runs f in a transaction, which f's context carries, and runs it again after a conflict.
+	Atomically(ctx context.Context, f func(context.Context) error) error
+	// TxLog returns the log of the transaction that ctx carries, or nil.
+	TxLog(ctx context.Context) TxLog
+	// JoinTx fails if the transaction in ctx has ended or belongs to another client.
+	JoinTx(ctx context.Context) error
+	// AwaitTx waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
+	AwaitTx(ctx context.Context, c message.CompanyID, txn message.Txn) bool
+	// NewTxn returns an unused transaction ID.
+	NewTxn() message.Txn
+	// SendTxPart sends a company its part of a transaction. It first completes decided transactions that are in the way.
+	SendTxPart(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error)
+	// AbortTx aborts the prepared part of a transaction in one company.
+	AbortTx(ctx context.Context, c message.CompanyID, txn message.Txn) error
+	// ValidateReads reports whether the encoded checks of all companies held at one instant. It logs nothing.
+	ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error)
+	// WithoutReceipts returns a context whose requests collect no receipts.
+	WithoutReceipts(ctx context.Context) context.Context
+}
+
+// Store reads and changes the keys of tables with the identity of one client. It is safe for concurrent use once Host is set.
+type Store struct {
+	Host
+	schemas sync.Map // *Schema by table name, so that definitions are parsed once
+}
+
+// WithoutKey returns the Store of the long-lived client. It and the next two methods make package idempotency hand out Stores.
+func (st *Store) WithoutKey() idempotency.Caller { return st.Host.WithoutKey().(Host).Store() }
+
+// WithKey returns the Store of a client that works under an idempotency key.
+func (st *Store) WithKey(id message.ClientID) idempotency.Caller {
+	return st.Host.WithKey(id).(Host).Store()
+}
+
+// WithCommitPoint returns the Store of a client that runs one attempt of a keyed change of the directory.
+func (st *Store) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
+	return st.Host.WithCommitPoint(p).(Host).Store()
+}
+
+// shelved is a table of a directory, nil if it has none of that name.
+func (st *Store) shelved(d *message.Directory, name string) (*Schema, error) {
+	t := d.Table(name)
+	if t == nil {
+		return nil, message.Errorf(message.Missing, "there is no table %s; kv tables lists them", message.Quote(name))
+	}
+	if old, ok := st.schemas.Load(name); ok {
+		if s := old.(*Schema); s.ID == t.ID && s.Companies == t.Companies && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
+			return s, nil
+		}
+	}
+	s := &Schema{Table: *t}
+	id, err := hex.DecodeString(t.ID)
+	if err != nil {
+		return nil, message.Errorf(message.Corrupt, "the table %s has the id %s, which is none", name, message.Quote(t.ID))
+	}
+	s.Prefix = string(id)
+	if s.KeyCodec, err = table.ParseKey(t.Key); err != nil {
+		return nil, err
+	}
+	for _, text := range t.Types {
+		x, err := table.ParseType(text)
+		if err != nil {
+			return nil, err
+		}
+		s.types = append(s.types, x)
+	}
+	st.schemas.Store(name, s)
+	return s, nil
+}
+
+// WithTable has f work with a table as this client knows it. If that does not work out, and the table has changed since, f does it again.
+func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
+	if !idempotency.CanPin(st) || SnapshotOf(ctx) != nil {
+		return st.onShelf(ctx, name, st.shelved, f)
+	}
+	if st.InTx(ctx) {
+		if err := st.JoinTx(ctx); err != nil {
+			return err
+		}
+	}
+	s, err := st.pinnedTable(ctx, name)
+	if err != nil {
+		return err
+	}
+	return f(s)
+}
+
+// onShelf is inTable for tables that find finds in a directory.
+func (st *Store) onShelf(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+	if st.InTx(ctx) {
+		if err := st.JoinTx(ctx); err != nil {
+			return err
+		}
+	}
+	if p := SnapshotOf(ctx); p != nil {
+		return inPast(p, name, find, f)
+	}
+	if st.MayRepeat(ctx) {
+		return st.onKeyedShelf(ctx, name, find, f)
+	}
+	s, err := find(st.Directory(), name)
+	if err == nil {
+		err = f(s)
+	}
+	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing && c != message.Forbidden {
+		return err
+	}
+	d, lost := st.Decided(scope.Without(ctx))
+	if lost != nil {
+		return cmp.Or(lost, err)
+	}
+	now, gone := find(d, name)
+	if gone != nil || now == s {
+		return cmp.Or(gone, err)
+	}
+	return f(now)
+}
+
+// FindTable is a table that is no namespace.
+func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
+	s, err := st.shelved(d, name)
+	if err == nil && s.Pager != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%s is a namespace of documents; ns rm %s removes it", name, name)
+	}
+	return s, err
+}
+
+// inPast has f work with a table as a snapshot has it.
+func inPast(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
+	if message.CodeOf(err) == message.Missing {
+		return message.Errorf(message.Missing, "the snapshot has no table %s", message.Quote(name))
+	}
+	if err != nil {
+		return err
+	}
+	return f(s)
+}
+
+// FindNamespace is a namespace of a directory.
+func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, error) {
+	switch t := d.Table(name); {
+	case t == nil:
+		return nil, message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(name))
+	case t.Pager == nil:
+		return nil, message.Errorf(message.InvalidArgument, "%s is a table with other values than documents; use kv for it", name)
+	}
+	return st.shelved(d, name)
+}
+
+// samePager compares what two copies of the directory say.
+func samePager(a, b *message.Pager) bool {
+	return a == b || a != nil && b != nil && a.Kind == b.Kind && bytes.Equal(a.Options, b.Options)
+}
+
+// WithNamespace is WithTable for a namespace of documents.
+func (st *Store) WithNamespace(ctx context.Context, name string, f func(s *Schema) error) error {
+	return st.onShelf(ctx, name, st.FindNamespace, f)
+}

@@ -1,0 +1,211 @@
+package kv
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// TxLog is the list of checks and changes that a transaction has collected for its commit.
+type TxLog interface {
+	// Context returns the context for the transaction's own reads. It carries no transaction.
+	Context() context.Context
+	// Len returns the number of items.
+	Len() int
+	// At returns an item and, if it concerns keys, their company. The company is 0 for an item that concerns memory.
+	At(i int) (message.CompanyID, *message.Item)
+	// Append adds an item that concerns keys of a company.
+	Append(c message.CompanyID, x message.Item)
+}
+
+// Tx is the view of keys in an optimistic transaction. It buffers changes, sees its own changes, and records a check for each
+// read, which the commit validates. Only one goroutine may use it at a time.
+type Tx struct {
+	store *Store
+	log   TxLog
+}
+
+// Tx returns the transaction that ctx carries, or nil.
+func (st *Store) Tx(ctx context.Context) *Tx {
+	if log := st.TxLog(ctx); log != nil {
+		return &Tx{st, log}
+	}
+	return nil
+}
+
+// InTx reports whether ctx carries a transaction.
+func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
+
+func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
+	c := s.CompanyOf(key)
+	tx.inUse(c, s)
+	return tx.ReadKey(c, key)
+}
+
+func (tx *Tx) put(_ context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
+	c := s.CompanyOf(key)
+	tx.inUse(c, s)
+	if when != AnyVersion {
+		k, err := tx.ReadKey(c, key)
+		if err != nil {
+			return 0, err
+		}
+		if !k.Meets(when) {
+			return k.Version, VersionConflict(k.Version, when)
+		}
+	}
+	if value == nil {
+		tx.DropKey(c, key)
+	} else {
+		tx.SetKey(c, key, value, kind)
+	}
+	return 0, nil
+}
+
+func (tx *Tx) scan(_ context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
+	tx.inUse(c, s)
+	return tx.scanKeys(c, from, before, limit)
+}
+
+// own finds the last change of this transaction to a key.
+func (tx *Tx) own(c message.CompanyID, key []byte) (message.Item, bool) {
+	for i := tx.log.Len() - 1; i >= 0; i-- {
+		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && company == c && string(x.Key) == string(key) {
+			return *x, true
+		}
+	}
+	return message.Item{}, false
+}
+
+// ReadKey reads the value of a key, with what this transaction has changed.
+func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
+	if x, ok := tx.own(c, key); ok {
+		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey}, nil
+	}
+	k, err := tx.store.ReadKey(tx.log.Context(), c, key)
+	if err == nil {
+		tx.CheckKey(c, key, k.Version)
+	}
+	return k, err
+}
+
+// CheckKey has the transaction fail with Conflict unless a key has this version when it commits; 0: there is none.
+func (tx *Tx) CheckKey(c message.CompanyID, key []byte, version uint64) {
+	tx.key(c, message.Item{Kind: message.CheckKey, Key: key, Value: version})
+}
+
+func (tx *Tx) SetKey(c message.CompanyID, key, value []byte, kind uint64) {
+	tx.key(c, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value})
+}
+
+func (tx *Tx) DropKey(c message.CompanyID, key []byte) {
+	tx.key(c, message.Item{Kind: message.DropKey, Key: key})
+}
+
+func (tx *Tx) key(c message.CompanyID, x message.Item) {
+	x.Key, x.Data = slices.Clone(x.Key), slices.Clone(x.Data)
+	tx.log.Append(c, x)
+}
+
+// scanKeys lists keys as Heap.scanKeys does, with what this transaction has changed. Of a key that it has set, the row has the
+// version 0. Nobody can add a key among them, or remove one, before the transaction commits.
+func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, most uint64) ([]message.Row, bool, error) {
+	rows, more, err := tx.store.scanKeys(tx.log.Context(), c, from, before, most)
+	if err != nil {
+		return nil, false, err
+	}
+	h, end := sha256.New(), before
+	for _, r := range rows {
+		h.Write(message.AppendRow(nil, r.Key, r.Version))
+	}
+	x := message.Item{Kind: message.CheckKeys, Key: from, Last: slices.Clone(before), Size: uint64(len(rows)) + 1, Data: h.Sum(nil)}
+	if more { // it is known up to the last row
+		x.Size = uint64(len(rows))
+		end = append(slices.Clone(rows[len(rows)-1].Key), 0)
+	}
+	earlier := tx.log.Len()
+	if x.Size > 0 {
+		tx.key(c, x)
+	}
+	for i := range earlier {
+		company, y := tx.log.At(i)
+		if (y.Kind != message.SetKey && y.Kind != message.DropKey) || company != c || string(y.Key) < string(from) || string(y.Key) >= string(end) {
+			continue
+		}
+		at, is := slices.BinarySearchFunc(rows, string(y.Key), func(r message.Row, key string) int { return strings.Compare(string(r.Key), key) })
+		switch r := (message.Row{Key: y.Key, Kind: y.Value, Size: uint64(len(y.Data))}); {
+		case y.Kind == message.DropKey && is:
+			rows = slices.Delete(rows, at, at+1)
+		case y.Kind == message.DropKey:
+		case is:
+			rows[at] = r
+		default:
+			rows = slices.Insert(rows, at, r)
+		}
+	}
+	if len(rows) == 0 && more { // the transaction has removed all of them, and an empty result would end the listing
+		return tx.scanKeys(c, end, before, most)
+	}
+	return rows, more, nil
+}
+
+// inUse has the transaction fail if a table that it uses is removed.
+func (tx *Tx) inUse(c message.CompanyID, s *Schema) {
+	mark := s.MarkKey()
+	switch {
+	case tx.touches(c, mark):
+	case s.CheckWritable() == nil:
+		tx.CheckKey(c, mark, 0)
+	default: // it has one, and the namespace cannot be removed while it has
+		if _, err := tx.ReadKey(c, mark); err != nil {
+			tx.CheckKey(c, mark, 0)
+		}
+	}
+}
+
+// ReadVersion is the version of a key when this transaction read it.
+func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
+	for i := range tx.log.Len() {
+		if company, y := tx.log.At(i); y.Kind == message.CheckKey && company == c && bytes.Equal(y.Key, key) {
+			return y.Value
+		}
+	}
+	return 0
+}
+
+// touches reports whether the transaction has checked or changed a key.
+func (tx *Tx) touches(c message.CompanyID, key []byte) bool {
+	for i := range tx.log.Len() {
+		if company, x := tx.log.At(i); company == c && bytes.Equal(x.Key, key) {
+			return true
+		}
+	}
+	return false
+}
+
+// ExplainConflict names the key or table of a check that failed at commit. It returns err if no table has the key.
+func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x message.Item, err error) error {
+	d := st.Directory()
+	for _, t := range d.Tables {
+		s, lost := st.shelved(d, t.Name)
+		if lost != nil || !strings.HasPrefix(string(x.Key), s.Prefix) {
+			continue
+		}
+		if string(x.Key) == string(s.MarkKey()) {
+			if k, lost := st.ReadKey(ctx, c, x.Key); lost == nil && k.Kind == markReadonly {
+				return s.readonly()
+			}
+			return message.Errorf(message.Conflict, "the table %s is being removed; nothing was done", t.Name)
+		}
+		key, lost := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
+		if x.Kind == message.CheckKeys || lost != nil {
+			return message.Errorf(message.Conflict, "the table %s has changed since the transaction read it; nothing was done", t.Name)
+		}
+		return message.Errorf(message.Conflict, "%s/%s has changed since the transaction read it; nothing was done", t.Name, key)
+	}
+	return err
+}

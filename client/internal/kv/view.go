@@ -1,0 +1,93 @@
+package kv
+
+import (
+	"context"
+
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/past"
+	"dmalloc/message"
+)
+
+// view is the state that a call sees: the current heap, a transaction or a snapshot.
+type view interface {
+	get(ctx context.Context, s *Schema, key []byte) (Value, error)
+	put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (version uint64, err error)
+	// scan lists up to limit keys of one company in [from, before). more reports that it stopped before the end.
+	scan(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error)
+}
+
+// viewOf returns the view that ctx selects (SCOPE1).
+func (st *Store) viewOf(ctx context.Context) view {
+	if tx := st.Tx(ctx); tx != nil {
+		return tx
+	}
+	if p := SnapshotOf(ctx); p != nil {
+		return snapshotView{p}
+	}
+	return heapView{st}
+}
+
+// Get reads a stored key in the view of ctx. A missing key is not an error: see [Value].
+func (st *Store) Get(ctx context.Context, s *Schema, key []byte) (Value, error) {
+	return st.viewOf(ctx).get(ctx, s, key)
+}
+
+// Put sets a stored key in the view of ctx, or deletes it if value is nil, provided that the key meets the condition when. It
+// returns the new version, which is 0 in a transaction. With Conflict it returns the version that it found.
+func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
+	return st.viewOf(ctx).put(ctx, s, key, value, kind, when)
+}
+
+// heapView is the current state. Each operation on it is linearizable.
+type heapView struct{ st *Store }
+
+func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error) {
+	c := s.CompanyOf(key)
+	k, err := v.st.ReadKey(ctx, c, key)
+	if err != nil || k.Version != 0 {
+		return k, err
+	}
+	mark, err := v.st.ReadKey(ctx, c, s.MarkKey())
+	if err == nil && mark.Version != 0 && mark.Kind != markReadonly {
+		err = s.removed()
+	}
+	return k, err
+}
+
+func (v heapView) put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
+	x := message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value}
+	if value == nil {
+		x = message.Item{Kind: message.DropKey, Key: key}
+	}
+	version, _, err := v.st.ChangeKey(ctx, s.CompanyOf(key), s, when, x)
+	return version, err
+}
+
+func (v heapView) scan(ctx context.Context, _ *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
+	return v.st.scanKeys(ctx, c, from, before, limit)
+}
+
+// ErrSnapshot is the error of a change whose context carries a snapshot.
+var ErrSnapshot = message.Errorf(message.InvalidArgument, "a snapshot does not change; restore it first")
+
+// SnapshotOf returns the snapshot that ctx carries, or nil.
+func SnapshotOf(ctx context.Context) *past.Heap {
+	p, _ := ctx.Value(scope.Key{}).(*past.Heap)
+	return p
+}
+
+// snapshotView is the state in a snapshot.
+type snapshotView struct{ snapshot *past.Heap }
+
+func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, error) {
+	data, kind, version, err := v.snapshot.Get(s.CompanyOf(key), key)
+	return Value{Data: data, Kind: kind, Version: version}, err
+}
+
+func (snapshotView) put(context.Context, *Schema, []byte, []byte, uint64, uint64) (uint64, error) {
+	return 0, ErrSnapshot
+}
+
+func (v snapshotView) scan(_ context.Context, _ *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
+	return v.snapshot.Keys(c, from, before, limit)
+}

@@ -1,0 +1,2 @@
+// Package tables implements typed key-value tables.
+package tables

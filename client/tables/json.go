@@ -1,0 +1,290 @@
+package tables
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+// TableRow is a key of a table, as people write it, and its value as JSON.
+type TableRow struct {
+	Key     string          `json:"key"`
+	Value   json.RawMessage `json:"value,omitempty"` // not in lists
+	Version uint64          `json:"version"`         // grows with each change; 0: a transaction will set it
+	Type    uint64          `json:"type"`            // of the value, by its number in the table
+	Size    uint64          `json:"size"`            // bytes of the value, as it is stored
+
+	Bytes []byte    `json:"-"` // of the value, if it has the type bytes; in JSON it is base64
+	parts *manifest // of a value in pieces
+}
+
+// TableGet reads a key. Missing means that it is not there, or that there is no such table.
+//
+// This and the other methods for tables are a part of a transaction if ctx is its Tx.
+func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row TableRow, err error) {
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
+		k, found, err := lookUp(ctx, tc.store, s, key)
+		if err != nil {
+			return err
+		}
+		if row = found; row.parts != nil {
+			return message.Errorf(message.InvalidArgument, "the value has %s, too much to show; read it into a file", message.SizeText(row.Size))
+		}
+		t, err := s.TypeOf(k.Kind)
+		if err != nil {
+			return err
+		}
+		if t.IsBytes() {
+			row.Bytes = value(k.Data)
+		}
+		row.Value, err = t.ToJSON(k.Data)
+		return err
+	})
+	return row, err
+}
+
+// lookUp finds a key, and says of it what a row has, but for the value.
+func lookUp(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
+	b, err := s.KeyCodec.Parse(key)
+	if err != nil {
+		return k, row, err
+	}
+	full, err := s.StoredKey(kv.SpaceKeys, b)
+	if err != nil {
+		return k, row, err
+	}
+	if k, err = st.Get(ctx, s, full); err != nil {
+		return k, row, err
+	}
+	if k.Version == 0 && !k.Pending {
+		return k, row, errNoKey(s.Name, key)
+	}
+	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data))}
+	if k.Kind&inPieces != 0 {
+		m, err := parseManifest(k.Data)
+		if err != nil {
+			return k, row, err
+		}
+		k.Kind &^= inPieces
+		row.Type, row.Size, row.parts = k.Kind, m.size, &m
+	}
+	return k, row, nil
+}
+
+// TablePut sets a key to a value, which is JSON, if the key has the version when: AnyVersion, ExistingVersion, NoVersion, or one that was read.
+// Conflict means that it has another one, which the row then has. In a table with keys by content the key is empty or that of the value.
+func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (row TableRow, err error) {
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
+		if err := s.RefuseNamespace(); err != nil {
+			return err
+		}
+		t, kind := s.NewestType()
+		v, err := t.FromJSON(value)
+		if err != nil {
+			return err
+		}
+		row, err = putValue(ctx, tc.store, s, key, v, kind, when)
+		return err
+	})
+	return row, err
+}
+
+func tooMuch(size int) error {
+	return message.Errorf(message.InvalidArgument, "the value has %d bytes, and at most %d are possible", size, message.MaxValue)
+}
+
+// putValue puts a value that is encoded.
+func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64) (row TableRow, err error) {
+	if len(v) > message.MaxValue {
+		return row, tooMuch(len(v))
+	}
+	if key == "" && !s.KeyCodec.Content {
+		return row, message.Errorf(message.InvalidArgument, "a key is missing: those of the table %s are %s", s.Name, s.Key)
+	}
+	if s.KeyCodec.Content {
+		sum := table.Digest(sha256.Sum256(v)).String()
+		if key != "" && key != sum {
+			return row, wrongDigest(sum, key)
+		}
+		key = sum
+	}
+	b, err := s.KeyCodec.Parse(key)
+	if err != nil {
+		return row, err
+	}
+	full, err := s.StoredKey(kv.SpaceKeys, b)
+	if err != nil {
+		return row, err
+	}
+	row = TableRow{Key: key, Type: kind, Size: uint64(len(v))}
+	v = value(v)
+	if s.KeyCodec.Content && when == kv.AnyVersion { // equal values are stored once
+		row.Version, err = putContent(ctx, st, s, full, v, kind)
+		return row, err
+	}
+	row.Version, err = st.Put(ctx, s, full, v, kind, when)
+	return row, err
+}
+
+// putContent sets a key that is derived from its value, unless it exists, and returns its version.
+func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, full, value []byte, kind uint64) (uint64, error) {
+	version, err := st.Put(ctx, s, full, value, kind, kv.NoVersion)
+	switch {
+	case message.CodeOf(err) != message.Conflict:
+		return version, err
+	case st.InTx(ctx):
+		return version, nil
+	}
+	return idempotency.Pin(ctx, st, "existing version", func() (uint64, error) {
+		if version == 0 { // removed since
+			return 0, err
+		}
+		return version, nil
+	})
+}
+
+// TableRemove removes a key, if it has the version when. Missing means that it is not there.
+func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when uint64) error {
+	if when == kv.ExistingVersion { // a removal always requires that
+		when = kv.AnyVersion
+	}
+	return tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
+		if err := s.RefuseNamespace(); err != nil {
+			return err
+		}
+		if tc.store.MayRepeat(ctx) {
+			return removeRowOnce(ctx, tc.store, s, key, when)
+		}
+		for {
+			k, row, err := lookUp(ctx, tc.store, s, key)
+			if err != nil {
+				return err
+			}
+			b, _ := s.KeyCodec.Parse(key) // lookUp has found it
+			full, _ := s.StoredKey(kv.SpaceKeys, b)
+			if when != kv.AnyVersion && k.Version != when {
+				return kv.VersionConflict(k.Version, when)
+			}
+			if k.Pending {
+				_, err = tc.store.Put(ctx, s, full, nil, 0, kv.AnyVersion)
+				return err
+			}
+			if row.parts != nil && tc.store.InTx(ctx) {
+				return message.Errorf(message.InvalidArgument, "a value of %s cannot be removed in a transaction; remove it after that", message.SizeText(row.Size))
+			}
+			if _, err = tc.store.Put(ctx, s, full, nil, 0, k.Version); err == nil && row.parts != nil {
+				return dropUpload(ctx, tc.store, s, row.parts)
+			}
+			if message.CodeOf(err) != message.Conflict || when != kv.AnyVersion {
+				return err
+			}
+		}
+	})
+}
+
+// MaxTableList is how many keys TableList lists at once.
+const MaxTableList = kv.MaxPage
+
+// TableList lists keys in their order, from one on or from where it would be; "" is the first. The keys have no values. next is the
+// key after the last one, empty at the end. The page shows the table as it was at one instant.
+func (tc *TableClient) TableList(ctx context.Context, name, from string, most int) (rows []TableRow, next string, err error) {
+	if most < 1 || most > MaxTableList {
+		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, most)
+	}
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
+		b, err := s.KeyCodec.From(from)
+		if err != nil {
+			return err
+		}
+		begin, err := s.StoredKey(kv.SpaceKeys, b)
+		if err != nil {
+			return err
+		}
+		all, after, err := listSized(ctx, tc.store, s, begin, most)
+		if err != nil {
+			return err
+		}
+		rows, next = make([]TableRow, len(all)), ""
+		for i, r := range all {
+			key, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
+			if err != nil {
+				return err
+			}
+			rows[i] = TableRow{Key: key, Version: r.Version, Type: r.Kind, Size: r.Size}
+		}
+		if after != nil {
+			next, err = s.KeyCodec.Text(after[len(s.Prefix)+1:])
+		}
+		return err
+	})
+	return rows, next, err
+}
+
+// TablePlace is the company that has a key, whether it is there or not.
+func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c message.CompanyID, err error) {
+	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
+		b, err := s.KeyCodec.Parse(key)
+		if err != nil {
+			return err
+		}
+		full, err := s.StoredKey(kv.SpaceKeys, b)
+		c = s.CompanyOf(full)
+		return err
+	})
+	return c, err
+}
+
+// removeRowOnce is TableRemove for a keyed request.
+func removeRowOnce(ctx context.Context, st *kv.Store, s *kv.Schema, key string, when uint64) error {
+	b, err := s.KeyCodec.Parse(key)
+	if err != nil {
+		return err
+	}
+	full, err := s.StoredKey(kv.SpaceKeys, b)
+	if err != nil {
+		return err
+	}
+	k, err := st.RemoveIdempotent(ctx, s, full, when, errNoKey(s.Name, key))
+	if err != nil || k.Version == 0 || k.Kind&inPieces == 0 {
+		return err
+	}
+	m, err := parseManifest(k.Data)
+	if err != nil {
+		return err
+	}
+	return dropUnusedUpload(ctx, st, s, full, &m)
+}
+
+// listSized is listPage with the full size and the plain type of each value that is stored in pieces.
+func listSized(ctx context.Context, st *kv.Store, s *kv.Schema, from []byte, most int) (rows []message.Row, next []byte, err error) {
+page:
+	for {
+		if rows, next, err = st.ListPage(ctx, s, from, most); err != nil {
+			return nil, nil, err
+		}
+		for i := range rows {
+			r := &rows[i]
+			if r.Kind&inPieces == 0 {
+				continue
+			}
+			k, err := st.Get(ctx, s, r.Key) // the key is the value's hash, so every version has the same size
+			if err != nil {
+				return nil, nil, err
+			}
+			if k.Version == 0 { // removed after the page was read
+				continue page
+			}
+			m, err := parseManifest(k.Data)
+			if err != nil {
+				return nil, nil, err
+			}
+			r.Kind, r.Size = r.Kind&^inPieces, m.size
+		}
+		return rows, next, nil
+	}
+}
