@@ -1,4 +1,4 @@
-package node
+package client_test
 
 import (
 	"context"
@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
@@ -17,22 +18,22 @@ import (
 // restored meanwhile.
 func TestSnapshotsBetweenTransactions(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	const had = 1 << 20
-	heap, accounts := h.any().heap, newCounters(ctx, t, h)
+	heap, accounts := c.Heap(), fixture.NewCounters(ctx, t, c.Heap())
 	for _, a := range accounts {
-		must[uint64](t)(heap.FetchAdd(ctx, a, had))
+		testcluster.Must[uint64](t)(heap.FetchAdd(ctx, a, had))
 	}
 	busy, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	moves := make([]int, len(h.nodes))
-	for id, n := range h.nodes {
+	moves := make([]int, len(c.Nodes))
+	for id, n := range c.Nodes {
 		wg.Go(func() {
 			for dice := rand.New(rand.NewPCG(uint64(id), 2)); busy.Err() == nil; moves[id]++ {
 				from := dice.IntN(len(accounts))
-				err := n.heap.Atomically(ctx, func(tx *client.Tx) error {
+				err := n.Heap().Atomically(ctx, func(tx *client.Tx) error {
 					if err := tx.Add(accounts[from], ^uint64(6)); err != nil {
 						return err
 					}
@@ -59,13 +60,13 @@ func TestSnapshotsBetweenTransactions(t *testing.T) {
 	all := uint64(had * len(accounts))
 	var last client.Snapped
 	for range 8 {
-		last = must[client.Snapped](t)(heap.Snap(ctx, ""))
-		if got := sum(must[*client.Past](t)(heap.Past(ctx, last.ID)).ReadAt); got != all {
+		last = testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		if got := sum(testcluster.Must[*client.Past](t)(heap.Past(ctx, last.ID)).ReadAt); got != all {
 			t.Errorf("snapshot %.8s has %d, and there are %d", last.ID, got, all)
 		}
 	}
-	r := must[client.Restored](t)(heap.Restore(ctx, last.ID))
-	if got := sum(must[*client.Past](t)(heap.Past(ctx, r.Undo.ID)).ReadAt); got != all {
+	r := testcluster.Must[client.Restored](t)(heap.Restore(ctx, last.ID))
+	if got := sum(testcluster.Must[*client.Past](t)(heap.Past(ctx, r.Undo.ID)).ReadAt); got != all {
 		t.Errorf("what a restore undoes has %d, and there were %d", got, all)
 	}
 	stop()

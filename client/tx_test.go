@@ -1,4 +1,4 @@
-package node
+package client_test
 
 import (
 	"context"
@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 // Accounts lie in several companies. Whatever clients move between them, whoever reads all at once finds the same sum.
 func TestTransactions(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const each = 100
-	accounts := newCounters(ctx, t, h)
+	accounts := fixture.NewCounters(ctx, t, c.Heap())
 	for _, a := range accounts {
-		must[uint64](t)(h.any().heap.FetchAdd(ctx, a, each))
+		testcluster.Must[uint64](t)(c.Heap().FetchAdd(ctx, a, each))
 	}
 	total := func(heap *client.Heap) (sum uint64, err error) {
 		err = heap.Atomically(ctx, func(tx *client.Tx) error {
@@ -41,7 +42,7 @@ func TestTransactions(t *testing.T) {
 	errPoor := errors.New("too little")
 	var kept message.Addr
 	for _, fail := range []error{errPoor, nil} {
-		err := h.any().heap.Atomically(ctx, func(tx *client.Tx) error {
+		err := c.Heap().Atomically(ctx, func(tx *client.Tx) error {
 			a, err := tx.Malloc(100)
 			if err == nil {
 				err = tx.WriteAt([]byte("hello"), a)
@@ -55,26 +56,26 @@ func TestTransactions(t *testing.T) {
 		if !errors.Is(err, fail) {
 			t.Fatal(err)
 		}
-		if _, err := h.any().heap.Lookup(ctx, kept); (err == nil) != (fail == nil) {
+		if _, err := c.Heap().Lookup(ctx, kept); (err == nil) != (fail == nil) {
 			t.Errorf("after %v: %v", fail, err)
 		}
 	}
-	if got := textAt(ctx, t, h.nodes[1].heap, kept, 5); got != "hello" {
+	if got := fixture.TextAt(ctx, t, c.Nodes[1].Heap(), kept, 5); got != "hello" {
 		t.Errorf("it has %q", got)
 	}
 	// A transaction whose context has ended before it did anything has nothing to commit, and has not succeeded for that.
 	over, end := context.WithCancel(ctx)
-	if err := h.any().heap.Atomically(over, func(*client.Tx) error { end(); return errPoor }); !errors.Is(err, errPoor) {
+	if err := c.Heap().Atomically(over, func(*client.Tx) error { end(); return errPoor }); !errors.Is(err, errPoor) {
 		t.Errorf("a transaction that failed as its context ended gives %v", err)
 	}
 	end()
 	var wg sync.WaitGroup
-	for id, n := range h.nodes {
+	for id, n := range c.Nodes {
 		wg.Go(func() {
 			dice := rand.New(rand.NewPCG(uint64(id), 1))
 			for range 40 {
 				from, to := dice.IntN(len(accounts)), dice.IntN(len(accounts))
-				err := n.heap.Atomically(ctx, func(tx *client.Tx) error {
+				err := n.Heap().Atomically(ctx, func(tx *client.Tx) error {
 					had, err := tx.Load(accounts[from])
 					if err != nil {
 						return err
@@ -95,12 +96,12 @@ func TestTransactions(t *testing.T) {
 		})
 	}
 	for range 20 {
-		if sum, err := total(h.any().heap); err != nil || sum != uint64(each*len(accounts)) {
+		if sum, err := total(c.Heap()); err != nil || sum != uint64(each*len(accounts)) {
 			t.Errorf("%d in all, %v", sum, err)
 		}
 	}
 	wg.Wait()
-	if sum, err := total(h.any().heap); err != nil || sum != uint64(each*len(accounts)) {
+	if sum, err := total(c.Heap()); err != nil || sum != uint64(each*len(accounts)) {
 		t.Errorf("%d in all at the end, %v", sum, err)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package client_test
 
 import (
 	"context"
@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 func wordsAt(ctx context.Context, t *testing.T, h *client.Heap, all []message.Addr) (sums []uint64) {
 	t.Helper()
 	for _, a := range all {
-		sums = append(sums, must[uint64](t)(h.FetchAdd(ctx, a, 0)))
+		sums = append(sums, testcluster.Must[uint64](t)(h.FetchAdd(ctx, a, 0)))
 	}
 	return sums
 }
@@ -23,10 +24,10 @@ func wordsAt(ctx context.Context, t *testing.T, h *client.Heap, all []message.Ad
 // A transaction over several companies that is asked for again with its id, by another client, is done once and answers the same.
 func TestTransactOnce(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	words := newCounters(ctx, t, h)
+	words := fixture.NewCounters(ctx, t, c.Heap())
 	list := client.Transaction{
 		If: []client.TxCheck{{Address: words[0], Data: make([]byte, 8)}},
 		Do: []client.TxChange{{Kind: client.TxMalloc, Size: 100}, {Of: 1, Address: 3, Data: []byte("hello")}, {Kind: client.TxAdd, Address: words[0], Delta: 5}},
@@ -37,8 +38,8 @@ func TestTransactOnce(t *testing.T) {
 	id := message.ClientID{1, 2, 3}
 	var at message.Addr
 	for range 3 {
-		for _, n := range h.nodes {
-			done, results, err := n.heap.Idempotent(id).Transact(ctx, list)
+		for _, n := range c.Nodes {
+			done, results, err := n.Heap().Idempotent(id).Transact(ctx, list)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -50,26 +51,26 @@ func TestTransactOnce(t *testing.T) {
 			}
 		}
 	}
-	if got := textAt(ctx, t, h.any().heap, at+3, 5); got != "hello" {
+	if got := fixture.TextAt(ctx, t, c.Heap(), at+3, 5); got != "hello" {
 		t.Errorf("it has %q", got)
 	}
-	for i, got := range wordsAt(ctx, t, h.any().heap, words) {
+	for i, got := range wordsAt(ctx, t, c.Heap(), words) {
 		if want := map[bool]uint64{true: 5, false: 7}[i == 0]; got != want {
 			t.Errorf("word %d is %d", i, got)
 		}
 	}
-	_, _, err := h.any().heap.Transact(ctx, list)
+	_, _, err := c.Heap().Transact(ctx, list)
 	failed, ok := err.(*client.FailedCheck)
 	if !ok || failed.Check != 0 || message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "are 5, not 0") {
 		t.Errorf("a check that does not hold: %v", err)
 	}
 	free := client.Transaction{Do: []client.TxChange{{Kind: client.TxFree, Address: at}}}
 	for range 2 {
-		if _, _, err := h.any().heap.Idempotent(message.ClientID{4}).Transact(ctx, free); err != nil {
+		if _, _, err := c.Heap().Idempotent(message.ClientID{4}).Transact(ctx, free); err != nil {
 			t.Error(err)
 		}
 	}
-	if _, _, err := h.any().heap.Transact(ctx, free); err == nil {
+	if _, _, err := c.Heap().Transact(ctx, free); err == nil {
 		t.Errorf("freed twice: %v", err)
 	}
 }
@@ -77,10 +78,10 @@ func TestTransactOnce(t *testing.T) {
 // A session reads what it has changed, and others do not before it commits; if they change what it has read, nothing is done.
 func TestSession(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	words, heap := newCounters(ctx, t, h), h.any().heap
+	words, heap := fixture.NewCounters(ctx, t, c.Heap()), c.Heap()
 	begin := func() *client.Session {
 		t.Helper()
 		s, err := heap.Begin(ctx)
@@ -113,7 +114,7 @@ func TestSession(t *testing.T) {
 			t.Errorf("others read %d before it commits", got)
 		}
 		if want == message.Conflict {
-			must[uint64](t)(heap.FetchAdd(ctx, words[0], 1))
+			testcluster.Must[uint64](t)(heap.FetchAdd(ctx, words[0], 1))
 		}
 		done, err := s.Commit(ctx)
 		if message.CodeOf(err) != want || want == message.Done && (done.Changes != 4 || len(done.Companies) != 2) {
@@ -148,10 +149,10 @@ func TestSession(t *testing.T) {
 // Tables are a part of a transaction: in a session, and in a list, whose answer has their versions.
 func TestTransactTables(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap := h.any().heap
+	heap := c.Heap()
 	if _, err := heap.MakeTable(ctx, message.Table{Name: "accounts", Key: "text", Types: []json.RawMessage{json.RawMessage(`{"balance":"int"}`)}}); err != nil {
 		t.Fatal(err)
 	}
@@ -173,15 +174,15 @@ func TestTransactTables(t *testing.T) {
 	if _, _, err := heap.Transact(ctx, list); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "if[0]: accounts/bob is at ") {
 		t.Error(err)
 	}
-	s := must[*client.Session](t)(heap.Begin(ctx))
+	s := testcluster.Must[*client.Session](t)(heap.Begin(ctx))
 	for _, want := range []string{`{"balance":5}`, `{"balance":7}`} {
-		tx := must[*client.Tx](t)(s.Tx(ctx))
+		tx := testcluster.Must[*client.Tx](t)(s.Tx(ctx))
 		if row, err := heap.TableGet(tx, "accounts", "alice"); err != nil || string(row.Value) != want {
 			t.Errorf("it reads %s, %v; want %s", row.Value, err, want)
 		}
-		must[client.TableRow](t)(heap.TablePut(tx, "accounts", "alice", []byte(`{"balance":7}`), client.AnyVersion))
+		testcluster.Must[client.TableRow](t)(heap.TablePut(tx, "accounts", "alice", []byte(`{"balance":7}`), client.AnyVersion))
 	}
-	must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte(`{"balance":1}`), client.AnyVersion))
+	testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte(`{"balance":1}`), client.AnyVersion))
 	if _, err := s.Commit(ctx); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "accounts/alice has changed") {
 		t.Error(err)
 	}
