@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
@@ -218,7 +219,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		return nil
 	})
 	if s.asked && errors.As(err, new(blocked)) { // the earlier Commit may have got further
-		err = stillBlocked(err)
+		err = kv.StillBlocked(err)
 	}
 	if s.asked = unsure(err); s.asked {
 		return Committed{}, err

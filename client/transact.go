@@ -142,7 +142,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 	case errors.Is(err, errRecalled) || spanned && recalled():
 		return out, nil
 	case h.key != nil && errors.As(err, new(blocked)):
-		return transacted{}, stillBlocked(err)
+		return transacted{}, kv.StillBlocked(err)
 	case i >= 0 && i < len(t.If):
 		return transacted{}, &FailedCheck{i, tx.unlike(ctx, t.If[i])}
 	default:
