@@ -1,18 +1,44 @@
-package client_test
+package kv_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	formats "dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
+
+// startCluster starts one node that owns several companies, and returns it with the test's context.
+func startCluster(t *testing.T, format, companies int) (context.Context, *testcluster.Cluster) {
+	t.Helper()
+	c := testcluster.New(t, 1, testcluster.Format(format), testcluster.Companies(companies))
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	return ctx, c
+}
+
+// makeTable creates a table with text keys and integer values.
+func makeTable(ctx context.Context, t *testing.T, h *client.Conn, name string) {
+	t.Helper()
+	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}})
+	check(t, err)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // keyStore is a table or a namespace, as far as listings are concerned.
 type keyStore struct {
@@ -67,13 +93,13 @@ func TestListingUnderSteadyTransactions(t *testing.T) {
 			if kind == "format 5" {
 				format = 5
 			}
-			c := startCluster(t, format, 4, 64<<20)
-			ctx, h := c.ctx, c.dial()
+			ctx, c := startCluster(t, format, 4)
+			h := c.Dial(0)
 			store := tableStore(h.Heap, "s")
 			if kind == "table" || kind == "format 5" {
-				c.makeTable(h, "s", "text", "int")
+				makeTable(ctx, t, h, "s")
 			} else {
-				ok(h.MakeNamespace(ctx, "s", message.Pager{Kind: kind}))(t)
+				testcluster.Must[message.Table](t)(h.MakeNamespace(ctx, "s", message.Pager{Kind: kind}))
 				store = namespaceStore(h.Heap, "s")
 			}
 			var stop atomic.Bool
@@ -103,7 +129,7 @@ func TestListingUnderSteadyTransactions(t *testing.T) {
 				case <-ctx.Done():
 					t.Fatal("the writers are stuck")
 				}
-				keys := ok(store.list(ctx))(t)
+				keys := testcluster.Must[[]string](t)(store.list(ctx))
 				if len(keys) != writers || len(slices.CompactFunc(slices.Clone(keys), func(a, b string) bool { return a[0] == b[0] })) != writers {
 					t.Fatalf("the listing shows half of a transaction: %v", keys)
 				}
@@ -126,9 +152,9 @@ func onRequests(h *client.Conn, f func(m *message.Message)) {
 
 // Writes outside the page do not make a listing take locks.
 func TestListingOfAQuietPageWritesNothing(t *testing.T) {
-	c := startCluster(t, formats.Latest, 3, 64<<20)
-	ctx, h, writer := c.ctx, c.dial(), c.dial()
-	c.makeTable(writer, "s", "text", "int")
+	ctx, c := startCluster(t, formats.Latest, 3)
+	h, writer := c.Dial(0), c.Dial(0)
+	makeTable(ctx, t, writer, "s")
 	store := tableStore(writer.Heap, "s")
 	for _, key := range []string{"a", "b", "c"} {
 		check(t, store.put(ctx, key))
@@ -148,9 +174,9 @@ func TestListingOfAQuietPageWritesNothing(t *testing.T) {
 
 // A listing that has lost a lock starts again, and leaves no lock behind.
 func TestListingNoticesAnExpiredLock(t *testing.T) {
-	c := startCluster(t, formats.Latest, 2, 64<<20)
-	ctx, h, writer := c.ctx, c.dial(), c.dial()
-	c.makeTable(writer, "s", "text", "int")
+	ctx, c := startCluster(t, formats.Latest, 2)
+	h, writer := c.Dial(0), c.Dial(0)
+	makeTable(ctx, t, writer, "s")
 	store := tableStore(writer.Heap, "s")
 	check(t, store.put(ctx, "0"))
 	var locks []*message.Message
@@ -176,11 +202,11 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 		}
 		moves++
 	})
-	if keys := ok(tableStore(h.Heap, "s").list(ctx))(t); !expired || !slices.Equal(keys, []string{fmt.Sprint(moves)}) {
+	if keys := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx)); !expired || !slices.Equal(keys, []string{fmt.Sprint(moves)}) {
 		t.Errorf("after %d moves the listing has %v; it took locks: %t", moves, keys, expired)
 	}
 	for company := message.CompanyID(1); company <= 2; company++ {
-		if prepared := ok(writer.Forward(ctx, company, message.New(message.LOOK)))(t).Data; len(prepared) > 0 {
+		if prepared := testcluster.Must[*message.Message](t)(writer.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
 			t.Errorf("company %s still has a lock", company)
 		}
 	}
@@ -189,9 +215,9 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 // Pages that exceed one message are complete and in order, although a key on them changes before every validation.
 func TestListingOfLargeBusyPages(t *testing.T) {
 	for _, companies := range []int{1, 2} {
-		c := startCluster(t, formats.Latest, companies, 64<<20)
-		ctx, h, writer := c.ctx, c.dial(), c.dial()
-		c.makeTable(writer, "s", "text", "int")
+		ctx, c := startCluster(t, formats.Latest, companies)
+		h, writer := c.Dial(0), c.Dial(0)
+		makeTable(ctx, t, writer, "s")
 		store := tableStore(writer.Heap, "s")
 		var want []string
 		for range 6 {
@@ -224,9 +250,9 @@ func TestListingOfLargeBusyPages(t *testing.T) {
 
 // A transaction that has removed a whole page still lists the keys after it.
 func TestListingInATransactionSkipsItsRemovals(t *testing.T) {
-	c := startCluster(t, formats.Latest, 1, 64<<20)
-	ctx, h := c.ctx, c.dial()
-	c.makeTable(h, "s", "text", "int")
+	ctx, c := startCluster(t, formats.Latest, 1)
+	h := c.Dial(0)
+	makeTable(ctx, t, h, "s")
 	store := tableStore(h.Heap, "s")
 	for _, key := range []string{"a", "b", "c"} {
 		check(t, store.put(ctx, key))

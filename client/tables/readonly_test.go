@@ -1,4 +1,4 @@
-package node
+package tables_test
 
 import (
 	"context"
@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
@@ -15,19 +16,19 @@ import (
 // ends that, and nothing is lost.
 func TestReadonlyNamespace(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	a, b := h.nodes[0].heap, h.nodes[1].heap
-	must[message.Table](t)(a.MakeNamespace(ctx, "news", message.Pager{}))
+	a, b := c.Nodes[0].Heap(), c.Nodes[1].Heap()
+	testcluster.Must[message.Table](t)(a.MakeNamespace(ctx, "news", message.Pager{}))
 	add := func(in string) client.DocumentEdit {
-		return client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: anEntry("", in)}}}
+		return client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: fixture.Entry("", in)}}}
 	}
 	first := add("rain")
-	was := must[client.Edited](t)(b.EditDocument(ctx, "news/monday", &first, client.AnyVersion))
+	was := testcluster.Must[client.Edited](t)(b.EditDocument(ctx, "news/monday", &first, client.AnyVersion))
 	d, _, _ := b.Document(ctx, "news/monday")
 	for round := range 2 {
-		must[message.Table](t)(a.MakeNamespace(ctx, "news", message.Pager{Kind: "readonly"}))
+		testcluster.Must[message.Table](t)(a.MakeNamespace(ctx, "news", message.Pager{Kind: "readonly"}))
 		for what, do := range map[string]func(h *client.Heap) error{
 			"edit": func(h *client.Heap) error {
 				e := add("sun")
@@ -60,8 +61,8 @@ func TestReadonlyNamespace(t *testing.T) {
 		}
 		err := b.Atomically(ctx, func(tx *client.Tx) error { // which may read
 			now, _, err := b.Document(tx, "news/monday")
-			if err == nil && texts(now) != texts(d) {
-				t.Errorf("%s", texts(now))
+			if err == nil && fixture.Texts(now) != fixture.Texts(d) {
+				t.Errorf("%s", fixture.Texts(now))
 			}
 			return err
 		})
@@ -71,9 +72,9 @@ func TestReadonlyNamespace(t *testing.T) {
 		if _, _, err := b.Document(ctx, "news/tuesday"); message.CodeOf(err) != message.Missing {
 			t.Error(err)
 		}
-		must[message.Table](t)(b.MakeNamespace(ctx, "news", message.Pager{}))
+		testcluster.Must[message.Table](t)(b.MakeNamespace(ctx, "news", message.Pager{}))
 		e := add("wind")
-		was = must[client.Edited](t)(a.EditDocument(ctx, "news/monday", &e, client.AnyVersion))
+		was = testcluster.Must[client.Edited](t)(a.EditDocument(ctx, "news/monday", &e, client.AnyVersion))
 		d, _, _ = a.Document(ctx, "news/monday")
 	}
 	if err := a.DropNamespace(ctx, "news"); err != nil {

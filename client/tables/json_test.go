@@ -1,4 +1,4 @@
-package node
+package tables_test
 
 import (
 	"context"
@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // Keys of a table lie in all companies, and are listed in order. Conditions, types and transactions hold over all nodes.
 func TestTables(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.Smoke(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	a, b := h.nodes[0].heap, h.nodes[1].heap
+	a, b := c.Nodes[0].Heap(), c.Nodes[1].Heap()
 	table := func(name, key, typ string) error {
 		_, err := a.MakeTable(ctx, message.Table{Name: name, Key: key, Types: []json.RawMessage{json.RawMessage(typ)}})
 		return err

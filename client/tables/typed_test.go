@@ -1,4 +1,4 @@
-package node
+package tables_test
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -28,10 +28,10 @@ type link struct {
 // Go's types go into tables and come back, in transactions, too. References lead from one object to the next.
 func TestTablesOfGo(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	a, b := h.nodes[0].heap, h.nodes[1].heap
+	a, b := c.Nodes[0].Heap(), c.Nodes[1].Heap()
 	for _, x := range []message.Table{
 		{Name: "accounts", Key: "text", Types: []json.RawMessage{[]byte(`{"owner":"text","balance":"int"}`)}},
 		{Name: "steps", Key: "job:text,step:int", Types: []json.RawMessage{[]byte(`"text"`)}},

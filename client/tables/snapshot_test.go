@@ -1,4 +1,4 @@
-package node
+package tables_test
 
 import (
 	"bytes"
@@ -9,29 +9,29 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A snapshot has the tables as they were, also those that are gone since, and values in pieces.
 func TestTablesOfASnapshot(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap := h.any().heap
+	heap := c.Heap()
 	for name, x := range map[string][2]string{"accounts": {"text", `"int"`}, "files": {"content", `"bytes"`}} {
-		must[message.Table](t)(heap.MakeTable(ctx, message.Table{Name: name, Key: x[0], Types: []json.RawMessage{json.RawMessage(x[1])}}))
+		testcluster.Must[message.Table](t)(heap.MakeTable(ctx, message.Table{Name: name, Key: x[0], Types: []json.RawMessage{json.RawMessage(x[1])}}))
 	}
 	for _, key := range []string{"alice", "bob", "carol"} {
-		must[client.TableRow](t)(heap.TablePut(ctx, "accounts", key, []byte("7"), client.AnyVersion))
+		testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "accounts", key, []byte("7"), client.AnyVersion))
 	}
 	large := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(large)
-	file := must[client.TableRow](t)(heap.TableLoad(ctx, "files", "", bytes.NewReader(large), client.AnyVersion))
+	file := testcluster.Must[client.TableRow](t)(heap.TableLoad(ctx, "files", "", bytes.NewReader(large), client.AnyVersion))
 
-	s := must[client.Snapped](t)(heap.Snap(ctx, ""))
-	must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte("8"), client.AnyVersion))
+	s := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+	testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte("8"), client.AnyVersion))
 	if err := heap.TableRemove(ctx, "accounts", "bob", client.AnyVersion); err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +39,8 @@ func TestTablesOfASnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	then := client.WithPast(ctx, must[*client.Past](t)(heap.Past(ctx, s.ID)))
-	if row := must[client.TableRow](t)(heap.TableGet(then, "accounts", "alice")); string(row.Value) != "7" || row.Version == 0 {
+	then := client.WithPast(ctx, testcluster.Must[*client.Past](t)(heap.Past(ctx, s.ID)))
+	if row := testcluster.Must[client.TableRow](t)(heap.TableGet(then, "accounts", "alice")); string(row.Value) != "7" || row.Version == 0 {
 		t.Errorf("alice had %s at version %d", row.Value, row.Version)
 	}
 	if rows, next, err := heap.TableList(then, "accounts", "b", 1); err != nil || len(rows) != 1 || rows[0].Key != "bob" || next != "carol" {
