@@ -11,7 +11,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
@@ -51,10 +53,10 @@ func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if err := h.supports(ctx, directory.CanTransact); err != nil {
+	if err := rpc.Supports(ctx, caller{h}, directory.CanTransact); err != nil {
 		return nil, err
 	}
-	s := &Session{h: h, id: newID(), sent: map[message.CompanyID]uint64{}}
+	s := &Session{h: h, id: idempotency.NewID(), sent: map[message.CompanyID]uint64{}}
 	s.tx = &Tx{h: h, session: s}
 	return s, nil
 }
@@ -224,8 +226,8 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	if s.asked = unsure(err); s.asked {
 		return Committed{}, err
 	}
-	if isDefinite(err) { // nothing was done; the next Commit must not repeat this attempt's numbers
-		s.id = newID()
+	if rpc.IsDefinite(err) { // nothing was done; the next Commit must not repeat this attempt's numbers
+		s.id = idempotency.NewID()
 		return Committed{}, err
 	}
 	s.over = true

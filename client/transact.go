@@ -12,7 +12,9 @@ import (
 	"strconv"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
@@ -83,7 +85,7 @@ func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResu
 	if err := scope.Refuse(ctx); err != nil {
 		return Committed{}, nil, err
 	}
-	if err := h.supports(ctx, directory.CanTransact); err != nil {
+	if err := rpc.Supports(ctx, caller{h}, directory.CanTransact); err != nil {
 		return Committed{}, nil, err
 	}
 	if len(t.If)+len(t.Do) == 0 {
@@ -112,17 +114,17 @@ var errRecalled = errors.New("the transaction has committed before")
 // transact runs a transaction. Usually the companies' remembered answers reproduce the result for a repetition. The directory
 // stores it where they do not: after many attempts, and where it depends on reads of key versions or of a spanning allocation.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err error) {
-	id := newID()
+	id := idempotency.NewID()
 	if h.key != nil {
-		id = h.key.id
+		id = h.key.ID
 	}
 	recalled := func() bool {
-		if !h.pins() {
+		if !idempotency.CanPin(caller{h}) {
 			return false
 		}
 		soon, cancel := context.WithTimeout(ctx, resultWait)
 		defer cancel()
-		first, found, err := recall[transacted](soon, h, resultLabel)
+		first, found, err := idempotency.Recall[transacted](soon, caller{h}, idempotency.ResultLabel)
 		out = first
 		return found && err == nil
 	}
@@ -150,10 +152,10 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transacted, err
 	}
 	tx.versions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changed()}
-	if h.pins() && (attempts > mostReplayed || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
+	if idempotency.CanPin(caller{h}) && (attempts > mostReplayed || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
 		soon, cancel := context.WithTimeout(ctx, resultWait)
 		defer cancel()
-		if first, err := pinned(soon, h, resultLabel, func() (transacted, error) { return out, nil }); err == nil {
+		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transacted, error) { return out, nil }); err == nil {
 			return first, nil
 		}
 	}
