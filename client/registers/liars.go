@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"cmp"
@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -22,50 +24,50 @@ const (
 
 // Liars lists the replicas of signed registers against which a node has evidence. The evidence is checked here, so a liar cannot blame
 // others. A replica that is only silent leaves none. Unsupported: the registers are not signed.
-func (h *Heap) Liars(ctx context.Context) ([]Liar, error) {
+func (h RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if !h.directory().Settings.Signed {
+	if !h.backend.Directory().Settings.Signed {
 		return nil, errUnsigned
 	}
-	h.refresh(ctx)
+	h.backend.Refresh(ctx)
 	return h.liars(ctx, h.regs.signs.last.Load()), ctx.Err()
 }
 
 // liars gathers the evidence of all nodes and, if there is a register, that of an audit.
-func (h *Heap) liars(ctx context.Context, id *message.RegisterID) (all []Liar) {
+func (h RegisterClient) liars(ctx context.Context, id *message.RegisterID) (all []health.Liar) {
 	var found []signed.Evidence
 	var wg sync.WaitGroup
 	if id != nil {
 		wg.Go(func() { found = h.audit(ctx, *id) })
 	}
 	var kept []signed.Evidence
-	h.everyone(ctx, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
+	rpc.Broadcast(ctx, h.backend, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
 		var some []signed.Evidence
-		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(h.directory().Nodes)*2 {
+		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(h.backend.Directory().Nodes)*2 {
 			kept = append(kept, some...)
 		}
 	})
 	wg.Wait()
 	t := h.trust()
 	for _, e := range append(kept, found...) {
-		if slices.ContainsFunc(all, func(l Liar) bool { return l.Node == e.Member.Node }) ||
+		if slices.ContainsFunc(all, func(l health.Liar) bool { return l.Node == e.Member.Node }) ||
 			!slices.Contains(t.Registers.Members, e.Member) && !slices.Contains(t.Registers.Next, e.Member) {
 			continue
 		}
 		if what, err := t.Convicts(&e); err == nil {
-			all = append(all, Liar{Node: e.Member.Node, What: what, Evidence: message.JSON(e)})
+			all = append(all, health.Liar{Node: e.Member.Node, What: what, Evidence: message.JSON(e)})
 		}
 	}
-	slices.SortFunc(all, func(a, b Liar) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(all, func(a, b health.Liar) int { return cmp.Compare(a.Node, b.Node) })
 	return all
 }
 
 // AuditRegister tests the replicas of a signed register, and tells them of the liars that it finds.
-func (f ForNodes) AuditRegister(ctx context.Context, id message.RegisterID) { f.h.audit(ctx, id) }
+func AuditRegister(ctx context.Context, h RegisterClient, id message.RegisterID) { h.audit(ctx, id) }
 
-func (h *Heap) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
+func (h RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
 	asking, cancel := context.WithTimeout(ctx, auditTime)
 	defer cancel()
 	read := signed.NewRead(h.trust(), id, salt())
@@ -106,7 +108,7 @@ func (s *signing) due(all []signed.Evidence) (due []signed.Evidence) {
 }
 
 // accuse hands evidence to the other replicas of its register.
-func (h *Heap) accuse(ctx context.Context, all []signed.Evidence) {
+func (h RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 	ctx, cancel := context.WithTimeout(ctx, auditTime)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -114,7 +116,7 @@ func (h *Heap) accuse(ctx context.Context, all []signed.Evidence) {
 		for _, to := range h.trust().Groups(e.Answer.Register).Members() {
 			m := message.New(message.REGLIARS)
 			if m.Value, m.Data = message.LiarsAccuse, message.JSON(e); to != e.Member {
-				wg.Go(func() { _, _ = h.call(ctx, to.Node, m, auditTime) }) // a liar that goes on is accused again
+				wg.Go(func() { _, _ = h.backend.Call(ctx, to.Node, m, auditTime) }) // a liar that goes on is accused again
 			}
 		}
 	}
@@ -122,11 +124,11 @@ func (h *Heap) accuse(ctx context.Context, all []signed.Evidence) {
 }
 
 // Forgive has the nodes drop their evidence against one. It returns those that did not answer, and keep theirs.
-func (h *Heap) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
+func (h RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := h.current(ctx)
+	d := rpc.CurrentDirectory(ctx, h.backend)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -137,7 +139,7 @@ func (h *Heap) Forgive(ctx context.Context, node message.NodeID) (missing []mess
 	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
 		m.Value, m.Size = message.LiarsForgive, uint64(node)
-		if a, err := h.call(ctx, n.ID, m, takersWait); err != nil || a.Status != message.Done {
+		if a, err := h.backend.Call(ctx, n.ID, m, takersWait); err != nil || a.Status != message.Done {
 			mu.Lock()
 			defer mu.Unlock()
 			missing = append(missing, n.ID)

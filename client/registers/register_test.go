@@ -1,7 +1,8 @@
-package client
+package registers_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -12,6 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/testing/allocs"
 
 	"github.com/anishathalye/porcupine"
 
@@ -64,6 +68,11 @@ func newKeepers(t *testing.T, n, replicas int) *keepers {
 	return k
 }
 
+// refused is a link error after which certainly nothing was sent.
+type refused struct{ error }
+
+func (refused) MaybeSent() bool { return false }
+
 // asked is keepers as a client asks them.
 type asked struct{ *keepers }
 
@@ -83,7 +92,7 @@ func (k *keepers) start(to message.NodeID, m *message.Message, done func(*messag
 	}
 	k.mu.Unlock()
 	if keeper == nil || away || m.Op == message.DIRECTORY {
-		k.wait.Go(func() { done(nil, refused{errGone}) })
+		k.wait.Go(func() { done(nil, refused{errors.New("connection refused")}) })
 		return
 	}
 	if ice || lost {
@@ -112,6 +121,10 @@ func (k *keepers) decide(c message.Registers) {
 }
 
 func (k *keepers) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	type outcome struct {
+		m   *message.Message
+		err error
+	}
 	got := make(chan outcome, 1)
 	m.Source = 0 // a node
 	k.start(to, m, func(a *message.Message, err error) { got <- outcome{a, err} })
@@ -133,10 +146,10 @@ func (k *keepers) set(what map[message.NodeID]bool, on bool, ids ...message.Node
 	}
 }
 
-func (k *keepers) client() *Heap { return k.hedging(0) }
+func (k *keepers) client() *client.Heap { return k.hedging(0) }
 
-func (k *keepers) hedging(least time.Duration) *Heap {
-	h, err := New(Config{Carrier: asked{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
+func (k *keepers) hedging(least time.Duration) *client.Heap {
+	h, err := client.New(client.Config{Carrier: asked{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -151,7 +164,7 @@ func TestRegisterReadAndWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	first, err := h.WriteRegister(ctx, 9, []byte("one"))
-	if err != nil || first.TS != 1 || first.Writer != h.regs.writer {
+	if err != nil || first.TS != 1 || first.Writer != h.WriterID() {
 		t.Fatal(first, err)
 	}
 	second, err := other.WriteRegister(ctx, 9, nil)
@@ -231,6 +244,34 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 	}
 }
 
+func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
+	k := newKeepers(t, 3, 3)
+	open := func(attempt time.Duration) *client.Heap {
+		h, err := client.New(client.Config{Carrier: asked{k}, Directory: k.dir, Attempt: attempt})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return h
+	}
+	h := open(time.Hour)
+	try := func(code message.Code, says string, f func(context.Context) error) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		if err := f(ctx); message.CodeOf(err) != code || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "space") {
+			t.Errorf("%s: %v", message.CodeOf(err), err)
+		}
+	}
+	k.set(k.ice, true, 1)
+	k.set(k.ice, true, 2)
+	try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
+	h = open(time.Millisecond)
+	try(message.Unavailable, "the job words was not added: the storage of job modules has no quorum", func(ctx context.Context) error {
+		_, err := h.AddJob(ctx, "words", []byte("module"))
+		return err
+	})
+}
+
 // Only as many replicas as a quorum are asked, as long as they answer.
 func TestRegisterSparesReplicas(t *testing.T) {
 	k := newKeepers(t, 5, 5)
@@ -305,7 +346,7 @@ type historian struct {
 }
 
 // work reads and writes four registers until it is stopped.
-func (w *historian) work(h *Heap, n int) {
+func (w *historian) work(h *client.Heap, n int) {
 	rng := rand.New(rand.NewPCG(3, uint64(n)))
 	id := int(w.clients.Add(1))
 	for i := 0; !w.stop.Load(); i++ {
@@ -317,7 +358,7 @@ func (w *historian) work(h *Heap, n int) {
 		if in.write {
 			_, err = h.WriteRegister(ctx, uint64(in.key), []byte(in.value))
 		} else {
-			var r Register
+			var r client.Register
 			r, err = h.ReadRegister(ctx, uint64(in.key))
 			out = string(r.Value)
 			if message.CodeOf(err) == message.NotWritten {
@@ -391,3 +432,71 @@ func TestRegistersLinearizable(t *testing.T) {
 	}
 	t.Logf("%d operations", len(w.history))
 }
+
+// A replica that says nothing costs one hedge, and is then asked last.
+func TestFrozenReplicaCostsOneHedge(t *testing.T) {
+	k := newKeepers(t, 3, 3)
+	h := k.hedging(time.Millisecond)
+	if _, err := h.WriteRegister(t.Context(), 5, []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	k.set(k.ice, true, 1)
+	k.mu.Lock()
+	clear(k.asked)
+	k.mu.Unlock()
+	for range 60 {
+		if _, err := h.ReadRegister(t.Context(), 5); err != nil {
+			t.Fatal(err)
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if n := k.asked[1]; n > 20 { // of 40 if its turn always came; a few more than one, where the test was stopped for seconds
+		t.Errorf("the frozen node was asked %d times in 60 reads", n)
+	}
+}
+
+// steady is a Carrier to replicas that all have the same, and answer at once.
+type steady struct {
+	value []byte
+}
+
+func (steady) Forget(uint64)                   {}
+func (steady) Heard(message.NodeID) time.Time  { return time.Now() }
+func (steady) SetDirectory(*message.Directory) {}
+
+func (c steady) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+	a := m.Answer(message.Done, "")
+	if a.SetTag(message.Tag{TS: 1}); m.Op == message.REGGET {
+		a.Size, a.Data = uint64(len(c.value)), c.value
+	}
+	s.Done(tag, a, nil)
+	return 0
+}
+
+func steadyHeap(tb testing.TB) *client.Heap {
+	h, err := client.New(client.Config{Carrier: steady{[]byte("sixteen bytes...")}, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return h
+}
+
+// hotRegisters are operations on registers without what carries them: the operation, its requests and the answers, which
+// are this test's.
+func hotRegisters(tb testing.TB) []allocs.Operation {
+	h := steadyHeap(tb)
+	must := func(err error) {
+		if err != nil {
+			tb.Fatal(err)
+		}
+	}
+	return []allocs.Operation{
+		{Name: "read a register", Most: 4, Do: func() { _, err := h.ReadRegister(tb.Context(), 3); must(err) }},
+		{Name: "write a register", Most: 8, Do: func() { _, err := h.WriteRegister(tb.Context(), 3, nil); must(err) }},
+	}
+}
+
+func TestRegisterAllocations(t *testing.T) { allocs.Test(t, hotRegisters(t)...) }
+
+func BenchmarkRegisters(b *testing.B) { allocs.Bench(b, hotRegisters(b)...) }

@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
@@ -19,15 +20,15 @@ import (
 const leaveTime = 300 * time.Millisecond
 
 // Writer is the key with which this client writes signed registers. Each client draws its own, and keeps it in memory only.
-func (h *Heap) Writer() message.PublicKey { return h.regs.signs.key().Public() }
+func (h RegisterClient) Writer() message.PublicKey { return h.regs.signs.key().Public() }
 
 // ListKey has the directory list this client's key, if registers are signed and it does not list it. Each write does so first.
-func (f ForNodes) ListKey(ctx context.Context) error {
+func ListKey(ctx context.Context, h RegisterClient) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	h, s := f.h, f.h.regs.signs
-	if !h.directory().Settings.Signed {
+	s := h.regs.signs
+	if !h.backend.Directory().Settings.Signed {
 		return nil
 	}
 	if h.trust().MayWrite(h.Writer()) == nil {
@@ -43,8 +44,8 @@ func (f ForNodes) ListKey(ctx context.Context) error {
 		return nil
 	}
 	w := message.Writer{Key: h.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
-	if h.cfg.Runs != nil {
-		w.Node = &h.cfg.Home
+	if h.regs.cfg.InNode {
+		w.Node = &h.regs.cfg.Home
 	}
 	s.listed.Store(true)
 	if err := h.changeWriter(ctx, message.KeyList, w); err != nil {
@@ -54,21 +55,21 @@ func (f ForNodes) ListKey(ctx context.Context) error {
 }
 
 // changeWriter does a step of REGKEY, and takes in the directory that it makes.
-func (h *Heap) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
+func (h RegisterClient) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
 	m := message.New(message.REGKEY)
 	m.Value, m.Data = step, message.JSON(w)
-	err := h.directly(ctx, m)
+	err := h.backend.Commit(ctx, m)
 	if err == nil && step != message.KeyLeave {
-		_, err = h.decided(ctx)
+		_, err = h.backend.Decided(ctx)
 	}
 	return err
 }
 
-// leave takes this client's key off the list.
-func (h *Heap) leave() {
+// Close takes this client's key off the list.
+func Close(h RegisterClient) {
 	if h.regs.signs.listed.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
 		defer cancel()
@@ -77,11 +78,11 @@ func (h *Heap) leave() {
 }
 
 // Writers lists the keys that may write signed registers, and those that are shut out. Unsupported: the registers are not signed.
-func (h *Heap) Writers(ctx context.Context) ([]message.Writer, error) {
+func (h RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := h.current(ctx)
+	d := rpc.CurrentDirectory(ctx, h.backend)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -92,11 +93,11 @@ var errUnsigned = message.Errorf(message.Unsupported, "the registers of this clu
 
 // ShutOut keeps a key from writing signed registers. When it returns, so many replicas know it that the key gets no certificate any
 // more. A write that it has been permitted before can still appear: at most one for each register.
-func (h *Heap) ShutOut(ctx context.Context, key message.PublicKey) error {
+func (h RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
 	if err := h.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
 		return err
 	}
-	for config := h.directory().Registers; ; config = h.directory().Registers {
+	for config := h.backend.Directory().Registers; ; config = h.backend.Directory().Registers {
 		told := h.fence(ctx, config)
 		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return told[m] }); !few {
 			return nil
@@ -104,22 +105,22 @@ func (h *Heap) ShutOut(ctx context.Context, key message.PublicKey) error {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return gaveUp(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
 		}
-		h.refresh(ctx)
+		h.backend.Refresh(ctx)
 	}
 }
 
 // AdmitWriter lets a key that was shut out write again.
-func (h *Heap) AdmitWriter(ctx context.Context, key message.PublicKey) error {
+func (h RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey) error {
 	return h.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
 }
 
 // fence tells members of a configuration, and returns those that have it, or a newer one, on their disks.
-func (h *Heap) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
+func (h RegisterClient) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
 	has := make([]bool, len(config.Members))
 	_ = wait.Each(config.Members, func(to message.Member) error { // has says who failed
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
-		a, err := h.call(ctx, to.Node, m, statusFirst)
+		a, err := h.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
 		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Index == to.Incarnation && a.Term >= config.Epoch
 		return nil
 	})

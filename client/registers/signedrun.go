@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/sys/stall"
@@ -18,12 +19,12 @@ const refusedLeast = 5 * time.Millisecond
 // signedRun drives one operation on a signed register. Each round goes to all replicas, because any of them may lie. A refusal is not
 // signed, so it only makes the run look at the directory and ask again sooner.
 type signedRun struct {
-	h      *Heap
+	h      RegisterClient
 	op     *signed.Operation
 	writes bool
 	begin  time.Time
 	round  time.Time // when the current round began
-	trace  func(Event)
+	trace  func(rpc.Event)
 
 	answers chan signedAnswer // what does not fit is lost, and asked for again
 	cancels []func()
@@ -41,10 +42,10 @@ type signedAnswer struct {
 }
 
 // drive runs an operation to its end or the context's, and has the liars accused that it finds.
-func (h *Heap) drive(ctx context.Context, op *signed.Operation, writes bool) (signed.Record, error) {
+func (h RegisterClient) drive(ctx context.Context, op *signed.Operation, writes bool) (signed.Record, error) {
 	err := h.runSigned(ctx, op, writes)
 	if due := h.regs.signs.due(op.Evidence()); len(due) > 0 {
-		h.after.run(func(ctx context.Context) { h.accuse(ctx, due) })
+		h.backend.Background(func(ctx context.Context) { h.accuse(ctx, due) })
 	}
 	if err != nil {
 		return signed.Record{}, err
@@ -52,16 +53,16 @@ func (h *Heap) drive(ctx context.Context, op *signed.Operation, writes bool) (si
 	return op.Result()
 }
 
-func (h *Heap) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
+func (h RegisterClient) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r := &signedRun{h: h, op: op, writes: writes, begin: time.Now(), trace: h.tracer(), answers: make(chan signedAnswer, 4*signed.MostReplicas),
+	r := &signedRun{h: h, op: op, writes: writes, begin: time.Now(), trace: h.backend.Tracer(), answers: make(chan signedAnswer, 4*signed.MostReplicas),
 		timer: time.NewTimer(resendAfter), refused: map[message.NodeID]message.Code{}, said: map[message.NodeID]*message.Message{}}
 	defer r.forget(0)
 	defer r.timer.Stop()
 	if t := h.trust(); slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
-		h.refresh(ctx)
+		h.backend.Refresh(ctx)
 	}
 	op.Follow(h.trust())
 	r.newRound()
@@ -117,7 +118,7 @@ func (r *signedRun) send() {
 			m.Flags |= message.Traced
 			r.event(&m)
 		}
-		r.cancels = append(r.cancels, r.h.start(to.Node, &m, func(a *message.Message, err error) {
+		r.cancels = append(r.cancels, r.h.backend.Start(to.Node, &m, func(a *message.Message, err error) {
 			if err != nil {
 				return // it is asked again
 			}
@@ -157,13 +158,13 @@ func (r *signedRun) again(ctx context.Context) error {
 		r.pause = max(r.pause, resendAfter)
 	}
 	if r.pause >= resendMost {
-		h.newest(ctx)
+		rpc.LearnNewestDirectory(ctx, h.backend)
 	} else if r.pause >= resendAfter || doubts > signed.Liars(h.trust().Registers.Replicas) {
-		h.refresh(ctx)
+		h.backend.Refresh(ctx)
 	}
 	r.pause = min(2*r.pause, resendMost)
 	if r.writes && r.op.Request().Op == message.REGPERMIT {
-		if err := h.ListKey(ctx); err != nil {
+		if err := ListKey(ctx, h); err != nil {
 			return err
 		}
 	}
@@ -186,24 +187,24 @@ func (r *signedRun) giveUp(ctx context.Context) error {
 	}
 	why, overdue := "", false
 	for _, m := range r.op.Waiting() {
-		overdue = overdue || time.Since(r.round) > r.h.patience(m.Node)
+		overdue = overdue || time.Since(r.round) > r.h.backend.NodeTimeout(m.Node)
 		silent = append(silent, m.Node)
 		if a := r.said[m.Node]; a != nil && why == "" {
 			why = " (node " + m.Node.String() + " says " + message.Quote(a.Text) + ")"
 		}
 	}
 	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
-		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), allowMoreTime)
+		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), rpc.AllowMoreTime)
 	}
 	slices.Sort(all)
 	slices.Sort(silent)
 	return gaveUp(ctx, "%s has no quorum: it needs %d of its replicas %s, and %s do not answer or lie%s; revive a dead node, resume a frozen one, or heal a liar",
-		registerName(q.Register), signed.Quorum(r.h.trust().Registers.Replicas), list(slices.Compact(all)), list(slices.Compact(silent)), why)
+		registerName(q.Register), signed.Quorum(r.h.trust().Registers.Replicas), rpc.NodeList(slices.Compact(all)), rpc.NodeList(slices.Compact(silent)), why)
 }
 
 func (r *signedRun) event(m *message.Message) {
 	if r.trace != nil {
 		c := *m
-		r.trace(Event{After: time.Since(r.begin), Message: &c})
+		r.trace(rpc.Event{After: time.Since(r.begin), Message: &c})
 	}
 }

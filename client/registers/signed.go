@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/sigcache"
@@ -54,8 +55,8 @@ func salt() (n signed.Nonce) {
 }
 
 // trust is that of the newest directory.
-func (h *Heap) trust() *signed.Trust {
-	for s, d := h.regs.signs, h.directory(); ; {
+func (h RegisterClient) trust() *signed.Trust {
+	for s, d := h.regs.signs, h.backend.Directory(); ; {
 		old := s.trust.Load()
 		if old != nil && old.Directory >= d.Epoch {
 			return old
@@ -64,7 +65,7 @@ func (h *Heap) trust() *signed.Trust {
 	}
 }
 
-func (h *Heap) readSigned(ctx context.Context, id message.RegisterID) (Register, error) {
+func (h RegisterClient) readSigned(ctx context.Context, id message.RegisterID) (Register, error) {
 	h.regs.signs.last.Store(&id)
 	op := signed.NewRead(h.trust(), id, salt())
 	r, err := h.drive(ctx, op, false)
@@ -74,13 +75,13 @@ func (h *Heap) readSigned(ctx context.Context, id message.RegisterID) (Register,
 	return h.wasRead(id, Register{Address: id.Address, Value: r.Value, Tag: r.Tag, Rounds: op.Rounds()})
 }
 
-func (h *Heap) writeSigned(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
+func (h RegisterClient) writeSigned(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
 	if len(value) > message.MaxSigned {
 		return message.Tag{}, signed.TooLong(id, len(value))
 	}
 	s := h.regs.signs
 	s.last.Store(&id)
-	err := h.ListKey(ctx)
+	err := ListKey(ctx, h)
 	if other, many := s.tooManyLeft(); many && err == nil {
 		err = h.inTurn(ctx, other, func() {})
 	}
@@ -105,7 +106,7 @@ func (h *Heap) writeSigned(ctx context.Context, id message.RegisterID, value []b
 }
 
 // write drives a write whose turn it is, and leaves it to the next one if it has to be finished.
-func (h *Heap) write(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
+func (h RegisterClient) write(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
 	r, err := h.drive(ctx, op, true)
 	s := h.regs.signs
 	s.mu.Lock()
@@ -126,7 +127,7 @@ func (s *signing) tooManyLeft() (id message.RegisterID, many bool) {
 }
 
 // inTurn calls do when this client's earlier writes of a register have ended, also one that was given up.
-func (h *Heap) inTurn(ctx context.Context, id message.RegisterID, do func()) error {
+func (h RegisterClient) inTurn(ctx context.Context, id message.RegisterID, do func()) error {
 	s := h.regs.signs
 	s.mu.Lock()
 	t := s.turns[id]
@@ -147,7 +148,7 @@ func (h *Heap) inTurn(ctx context.Context, id message.RegisterID, do func()) err
 	case t.taken <- struct{}{}:
 		defer func() { <-t.taken }()
 	case <-ctx.Done():
-		return expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was written")
+		return rpc.Expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was written")
 	}
 	s.mu.Lock()
 	left := s.left[id]
@@ -175,20 +176,17 @@ func outcomeOf(err error, known string) error {
 }
 
 // CopyRegister brings a signed register to its new replicas, in the epoch of a change of members. It returns the tag that they have then.
-func (f ForNodes) CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error) {
+func CopyRegister(ctx context.Context, h RegisterClient, id message.RegisterID, epoch uint64) (message.Tag, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Tag{}, err
 	}
-	if f.h.trust().Registers.Epoch < epoch {
-		f.h.current(ctx)
+	if h.trust().Registers.Epoch < epoch {
+		rpc.CurrentDirectory(ctx, h.backend)
 	}
-	t := f.h.trust()
+	t := h.trust()
 	if t.Registers.Epoch != epoch {
 		return message.Tag{}, message.Errorf(message.Stale, "%s was not copied: the registers are at epoch %d, not at %d", id, t.Registers.Epoch, epoch)
 	}
-	r, err := f.h.drive(ctx, signed.NewCopy(t, id, salt()), false)
+	r, err := h.drive(ctx, signed.NewCopy(t, id, salt()), false)
 	return r.Tag, err
 }
-
-// SignAs has this Heap write signed registers with the key of another one. It is called before either is used.
-func (f ForNodes) SignAs(other *Heap) { f.h.regs.signs = other.regs.signs }

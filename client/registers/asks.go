@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"sync"
@@ -54,7 +54,7 @@ func (k *ask) cancel() {
 		k.pause.Stop()
 		return
 	}
-	k.r.h.cfg.Carrier.Forget(k.id)
+	k.r.h.regs.cfg.Transport.Forget(k.id)
 }
 
 // Alive is told of signs of life, for which nobody asks.
@@ -160,7 +160,7 @@ func (r *quorumRun) start(k *ask, m *message.Message, now time.Time) {
 		r.event(m)
 	}
 	k.begin = now
-	k.id = r.h.cfg.Carrier.Ask(to, m, k, 0)
+	k.id = r.h.regs.cfg.Transport.Ask(to, m, k, 0)
 }
 
 // end gives up what is under way. A run of which nothing is goes back to the others.
@@ -183,7 +183,7 @@ func (r *quorumRun) end() {
 	case <-r.wake:
 	default:
 	}
-	r.h, r.op, r.place, r.trace, r.m = nil, nil, nil, nil, message.Message{}
+	r.h, r.op, r.place, r.trace, r.m = RegisterClient{}, nil, nil, nil, message.Message{}
 	r.held, r.busy, r.told, r.failed, r.sick = nil, nil, nil, nil, nil
 	runs.Put(r)
 }

@@ -1,9 +1,10 @@
-package client
+package registers
 
 import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rtt"
 	"dmalloc/internal/core/register"
 	"dmalloc/message"
 )
@@ -45,9 +46,9 @@ func (r *quorumRun) rank(now time.Time) {
 	defer q.mu.Unlock()
 	for i, g := range groups {
 		o.ranks, o.trips = o.ranks[:0], o.trips[:0]
-		near := longestTrip
+		near := rtt.Max
 		for _, m := range g {
-			t := q.nodes[m.Node].trip.patience(0, longestTrip)
+			t := q.nodes[m.Node].trip.Timeout(0, rtt.Max)
 			o.trips = append(o.trips, t)
 			near = min(near, t)
 		}
@@ -75,11 +76,11 @@ func (r *quorumRun) rank(now time.Time) {
 func (r *quorumRun) rankOf(n message.NodeID, now time.Time, near time.Duration) rank {
 	seen := r.h.regs.nodes[n]
 	switch {
-	case seen.doubt.After(now) || r.h.cfg.Doubt != nil && r.h.cfg.Doubt(n):
+	case seen.doubt.After(now) || r.h.regs.cfg.Doubt != nil && r.h.regs.cfg.Doubt(n):
 		return rankDoubted
-	case n == r.h.cfg.Home && r.h.cfg.HomeFirst:
+	case n == r.h.regs.cfg.Home && r.h.regs.cfg.HomeFirst:
 		return rankHome
-	case seen.trip.least() > near && now.Sub(seen.at) < doubtFor: // what was long ago is tried again
+	case seen.trip.Min() > near && now.Sub(seen.at) < doubtFor: // what was long ago is tried again
 		return rankFar
 	}
 	return rankWell
@@ -111,9 +112,9 @@ func (o *ranking) nearest(into []message.Member) []message.Member {
 
 // seen is what a client has seen of a node that keeps registers.
 type seen struct {
-	doubt time.Time // until when it is asked last
-	trip  trip      // from a request to its answer
-	at    time.Time // of the last answer
+	doubt time.Time    // until when it is asked last
+	trip  rtt.Estimate // from a request to its answer
+	at    time.Time    // of the last answer
 }
 
 // heard takes in an answer of a node and how long it took. well says that it did what it was asked.
@@ -121,8 +122,8 @@ func (q *quorums) heard(n message.NodeID, took time.Duration, at time.Time, well
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.nodes[n]
-	if took <= longestTrip {
-		s.trip, s.at = s.trip.after(took), at
+	if took <= rtt.Max {
+		s.trip, s.at = s.trip.Add(took), at
 	}
 	if well {
 		s.doubt = time.Time{}

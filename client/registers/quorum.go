@@ -1,14 +1,16 @@
-package client
+package registers
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
@@ -28,14 +30,14 @@ import (
 // One goroutine owns it, that of the caller, and is woken once a round: answers wait in its mail until there
 // are as many as the round needs.
 type quorumRun struct {
-	h      *Heap
+	h      RegisterClient
 	id     message.RegisterID
 	number uint64 // of the operation: a write's op, and where the order of replicas begins
 	op     *register.Operation
 	place  *ring.Placement
 	all    bool // a quorum to put to is all replicas
 	begin  time.Time
-	trace  func(Event)
+	trace  func(rpc.Event)
 
 	mail
 	asks   []*ask
@@ -63,10 +65,10 @@ var runs = sync.Pool{New: func() any {
 	return r
 }}
 
-func (h *Heap) newRun(id message.RegisterID) *quorumRun {
+func (h RegisterClient) newRun(id message.RegisterID) *quorumRun {
 	r := runs.Get().(*quorumRun)
-	r.h, r.id, r.number, r.place, r.begin, r.trace = h, id, h.regs.ops.Add(1), h.placement(), time.Now(), h.tracer()
-	r.all = h.directory().Settings.Acks == "all"
+	r.h, r.id, r.number, r.place, r.begin, r.trace = h, id, h.regs.ops.Add(1), h.placement(), time.Now(), h.backend.Tracer()
+	r.all = h.backend.Directory().Settings.Acks == "all"
 	r.rank(r.begin)
 	return r
 }
@@ -124,7 +126,7 @@ func (r *quorumRun) do(ctx context.Context, op *register.Operation) error {
 
 // hedgeFrom sets when those that are held back are asked, too, for a round that begins now.
 func (r *quorumRun) hedgeFrom(now time.Time) {
-	r.hedge = now.Add(max(r.h.regs.hedge(r.h.cfg.Hedge), r.order.usual))
+	r.hedge = now.Add(max(r.h.regs.hedge(r.h.regs.cfg.Hedge), r.order.usual))
 	r.arm(now)
 }
 
@@ -212,7 +214,7 @@ func (r *quorumRun) stale(got quorumAnswer) (next []register.Request, anew bool)
 			r.fail(got.q.To.Node, err)
 			return nil, false
 		}
-		r.h.learnRegisters(c)
+		Learn(r.h, c)
 		next = r.follow(context.Background(), false)
 		if len(next) > 0 {
 			clear(r.failed)
@@ -241,7 +243,7 @@ func (r *quorumRun) stale(got quorumAnswer) (next []register.Request, anew bool)
 // removed, and those that answered are not asked again. It asks the directory once the wait is long.
 func (r *quorumRun) follow(ctx context.Context, ask bool) []register.Request {
 	if ask {
-		r.h.refresh(ctx)
+		r.h.backend.Refresh(ctx)
 	}
 	place := r.h.placement()
 	if place.Epoch <= r.op.Epoch() {
@@ -339,12 +341,12 @@ func (r *quorumRun) giveUp(ctx context.Context) error {
 	var silent, all []message.NodeID
 	waiting := r.op.Waiting()
 	for _, m := range waiting {
-		if r.failed[m.Node] != nil || time.Since(r.round) > r.h.patience(m.Node) {
+		if r.failed[m.Node] != nil || time.Since(r.round) > r.h.backend.NodeTimeout(m.Node) {
 			silent = append(silent, m.Node)
 		}
 	}
 	if len(silent) == 0 || len(waiting)-len(silent) >= r.op.Missing() { // the others could still have made a quorum
-		return expired(ctx, "waiting for the replicas of "+registerName(r.id), known)
+		return rpc.Expired(ctx, "waiting for the replicas of "+registerName(r.id), known)
 	}
 	for _, g := range r.groups() {
 		for _, m := range g {
@@ -354,7 +356,7 @@ func (r *quorumRun) giveUp(ctx context.Context) error {
 		}
 	}
 	return message.Errorf(message.Unavailable, "%s has no quorum: of its replicas %s, %s do not answer; %s; %s",
-		registerName(r.id), list(all), list(silent), known, r.h.remedy(ctx, all, "revive a dead node or resume a frozen one"))
+		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.h.backend.Remedy(ctx, all, "revive a dead node or resume a frozen one"))
 }
 
 // registerName names a register in an error. The registers that store job modules mean nothing to users.
@@ -368,12 +370,12 @@ func registerName(id message.RegisterID) string {
 func (r *quorumRun) event(m *message.Message) {
 	if r.trace != nil {
 		c := *m
-		r.trace(Event{After: time.Since(r.begin), Message: &c})
+		r.trace(rpc.Event{After: time.Since(r.begin), Message: &c})
 	}
 }
 
 func (r *quorumRun) note(format string, args ...any) {
 	if r.trace != nil {
-		(&request{trace: r.trace, begin: r.begin}).note(format, args...)
+		r.trace(rpc.Event{After: time.Since(r.begin), Note: fmt.Sprintf(format, args...)})
 	}
 }

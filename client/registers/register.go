@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"context"
@@ -13,8 +13,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
@@ -23,16 +26,17 @@ import (
 )
 
 const (
-	hedgeLeast  = 30 * time.Millisecond  // without an answer for four times a usual round, but at least this and
-	hedgeMost   = 200 * time.Millisecond // at most that, the replicas that were spared are asked too
-	resendAfter = 250 * time.Millisecond // without an end, those that are silent are asked again; grows
-	resendMost  = time.Second
-	doubtFor    = time.Second // how long a replica that did not answer in time is asked last
-	inlineBytes = 16 << 10    // a value up to this size comes from every replica that is asked, a larger one from the first
+	DefaultHedge = 30 * time.Millisecond  // without an answer for four times a usual round, but at least this and
+	hedgeMost    = 200 * time.Millisecond // at most that, the replicas that were spared are asked too
+	resendAfter  = 250 * time.Millisecond // without an end, those that are silent are asked again; grows
+	resendMost   = time.Second
+	doubtFor     = time.Second // how long a replica that did not answer in time is asked last
+	inlineBytes  = 16 << 10    // a value up to this size comes from every replica that is asked, a larger one from the first
 )
 
 // quorums is what a Heap knows for its registers.
 type quorums struct {
+	cfg    Config
 	writer message.ClientID // of this instance's tags, whatever its requests to companies are known by
 	mu     sync.Mutex       // guards config, place and nodes
 	config message.Registers
@@ -57,8 +61,8 @@ func (q *quorums) hedge(least time.Duration) time.Duration {
 	return max(least, min(4*time.Duration(q.pace.Load()), hedgeMost))
 }
 
-// learnRegisters takes in a configuration that is newer than the one known.
-func (h *Heap) learnRegisters(c message.Registers) {
+// Learn takes in a configuration that is newer than the one known.
+func Learn(h RegisterClient, c message.Registers) {
 	h.regs.mu.Lock()
 	defer h.regs.mu.Unlock()
 	if h.regs.place == nil || c.Epoch > h.regs.config.Epoch {
@@ -66,7 +70,7 @@ func (h *Heap) learnRegisters(c message.Registers) {
 	}
 }
 
-func (h *Heap) placement() *ring.Placement {
+func (h RegisterClient) placement() *ring.Placement {
 	h.regs.mu.Lock()
 	defer h.regs.mu.Unlock()
 	return h.regs.place
@@ -75,12 +79,12 @@ func (h *Heap) placement() *ring.Placement {
 // ReadRegister reads the register with a number. Registers are cells beside the heap that need no leader: they work while a
 // majority of their replicas answers. The read returns the value of the last write that had ended before it began, or of one that is
 // under way. The caller owns the value. NotWritten means that the register was never written.
-func (h *Heap) ReadRegister(ctx context.Context, address uint64) (Register, error) {
-	return h.readRegister(ctx, message.RegisterID{Address: address})
+func (h RegisterClient) ReadRegister(ctx context.Context, address uint64) (Register, error) {
+	return Read(ctx, h, message.RegisterID{Address: address})
 }
 
-func (h *Heap) readRegister(ctx context.Context, id message.RegisterID) (Register, error) {
-	if h.directory().Settings.Signed {
+func Read(ctx context.Context, h RegisterClient, id message.RegisterID) (Register, error) {
+	if h.backend.Directory().Settings.Signed {
 		return h.readSigned(ctx, id)
 	}
 	run := h.newRun(id)
@@ -96,7 +100,7 @@ func (h *Heap) readRegister(ctx context.Context, id message.RegisterID) (Registe
 }
 
 // wasRead counts a read, and is its result.
-func (h *Heap) wasRead(id message.RegisterID, got Register) (Register, error) {
+func (h RegisterClient) wasRead(id message.RegisterID, got Register) (Register, error) {
 	if got.Rounds > 1 {
 		h.regs.two.Add(1)
 	} else {
@@ -112,22 +116,22 @@ func (h *Heap) wasRead(id message.RegisterID, got Register) (Register, error) {
 // must not change value before it returns. A signed register holds message.MaxSigned bytes.
 //
 // InvalidArgument means that the value is too long, and Forbidden that this client is shut out. The text of any other error says whether the value may still appear.
-func (h *Heap) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
+func (h RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
-	if h.key != nil && len(value) <= message.MaxData && !h.directory().Settings.Signed { // a signed tag is certified for one writer
-		if h.supports(ctx, directory.CanDeduplicate) == nil {
+	if h.backend.Key() != nil && len(value) <= message.MaxData && !h.backend.Directory().Settings.Signed { // a signed tag is certified for one writer
+		if rpc.Supports(ctx, h.backend, directory.CanDeduplicate) == nil {
 			return h.writeRegisterOnce(ctx, id, value)
 		}
 	}
-	return h.writeRegister(ctx, id, value)
+	return Write(ctx, h, id, value)
 }
 
 // writeRegisterOnce is WriteRegister for a keyed request. Replicas keep no log, so the directory pins the write's tag. Storing
 // the same tag again has no effect, however late it comes.
-func (h *Heap) writeRegisterOnce(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
-	h = h.subkey("register")
-	tag, err := pinned(ctx, h, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
-		old, err := h.readRegister(ctx, id)
+func (h RegisterClient) writeRegisterOnce(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
+	h.backend = idempotency.Subkey(h.backend, "register")
+	tag, err := idempotency.Pin(ctx, h.backend, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
+		old, err := Read(ctx, h, id)
 		switch {
 		case err != nil && message.CodeOf(err) != message.NotWritten:
 			return message.Tag{}, err
@@ -144,8 +148,8 @@ func (h *Heap) writeRegisterOnce(ctx context.Context, id message.RegisterID, val
 	return tag, run.do(ctx, register.NewWriteWithTag(run.call(), tag, value))
 }
 
-func (h *Heap) writeRegister(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
-	if h.directory().Settings.Signed {
+func Write(ctx context.Context, h RegisterClient, id message.RegisterID, value []byte) (message.Tag, error) {
+	if h.backend.Directory().Settings.Signed {
 		return h.writeSigned(ctx, id, value)
 	}
 	if len(value) > message.MaxData {
@@ -159,7 +163,7 @@ func (h *Heap) writeRegister(ctx context.Context, id message.RegisterID, value [
 
 // RegisterAt returns what one node stores of a register, which may be older than what ReadRegister returns. NotWritten means
 // that the node stores nothing of it, and NoSuchNode that there is no such node.
-func (h *Heap) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
+func (h RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(message.RegisterID{Address: address})
 	a, err := h.say1(ctx, node, m)
@@ -171,8 +175,8 @@ func (h *Heap) RegisterAt(ctx context.Context, node message.NodeID, address uint
 
 // ListRegisters lists the registers that one node stores, at most so many, in the order of their numbers and beginning at
 // from. Fewer than most mean that there are no more.
-func (h *Heap) ListRegisters(ctx context.Context, node message.NodeID, from uint64, most int) ([]RegisterEntry, error) {
-	all := []RegisterEntry{}
+func (h RegisterClient) ListRegisters(ctx context.Context, node message.NodeID, from uint64, most int) ([]Entry, error) {
+	all := []Entry{}
 	for len(all) < most {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
@@ -183,14 +187,14 @@ func (h *Heap) ListRegisters(ctx context.Context, node message.NodeID, from uint
 		}
 		var rows []struct {
 			Space message.Space `json:"space"`
-			RegisterEntry
+			Entry
 		}
 		if err := json.Unmarshal(a.Data, &rows); err != nil {
 			return nil, fmt.Errorf("node %s lists registers: %w", node, err)
 		}
 		for _, r := range rows {
 			if r.Space == message.UserSpace {
-				all = append(all, r.RegisterEntry)
+				all = append(all, r.Entry)
 			}
 		}
 		if len(rows) < int(m.Value) || rows[len(rows)-1].Space != message.UserSpace || rows[len(rows)-1].Address == 1<<64-1 {
@@ -202,17 +206,17 @@ func (h *Heap) ListRegisters(ctx context.Context, node message.NodeID, from uint
 }
 
 // say1 asks one node for what only that node knows.
-func (h *Heap) say1(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+func (h RegisterClient) say1(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := h.directory()
+	d := h.backend.Directory()
 	if d.Node(node) == nil {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
 	}
-	a, err := h.call(ctx, node, m, 5*time.Second)
+	a, err := h.backend.Call(ctx, node, m, 5*time.Second)
 	switch {
-	case ctx.Err() != nil || errors.Is(err, errSilent):
+	case ctx.Err() != nil || errors.Is(err, rpc.ErrSilent):
 		return nil, message.Errorf(message.Timeout, "node %s does not answer; it may be paused: resume it, or ask another", node)
 	case err != nil:
 		return nil, message.Errorf(message.Unavailable, "node %s cannot be reached: %v; revive it, or ask another", node, err)
@@ -221,14 +225,14 @@ func (h *Heap) say1(ctx context.Context, node message.NodeID, m *message.Message
 }
 
 // RegisterPlace says which nodes keep a register. It audits the replicas of a signed one, and names those that have lied.
-func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace, error) {
+func (h RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Placement, error) {
 	if err := scope.Refuse(ctx); err != nil {
-		return RegisterPlace{}, err
+		return Placement{}, err
 	}
-	h.refresh(ctx)
+	h.backend.Refresh(ctx)
 	place := h.placement()
 	shard := ring.Shard(message.RegisterID{Address: address})
-	out := RegisterPlace{Address: address, Shard: shard, Epoch: place.Epoch}
+	out := Placement{Address: address, Shard: shard, Epoch: place.Epoch}
 	for i, g := range place.Groups(shard) {
 		nodes := make([]message.NodeID, len(g))
 		for j, m := range g {
@@ -241,8 +245,8 @@ func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace
 			out.Next = nodes
 		}
 	}
-	if out.Signed = h.directory().Settings.Signed; out.Signed {
-		out.Liars = slices.DeleteFunc(h.liars(ctx, &message.RegisterID{Address: address}), func(l Liar) bool {
+	if out.Signed = h.backend.Directory().Settings.Signed; out.Signed {
+		out.Liars = slices.DeleteFunc(h.liars(ctx, &message.RegisterID{Address: address}), func(l health.Liar) bool {
 			return !slices.Contains(out.Nodes, l.Node) && !slices.Contains(out.Next, l.Node)
 		})
 	}
@@ -250,8 +254,8 @@ func (h *Heap) RegisterPlace(ctx context.Context, address uint64) (RegisterPlace
 }
 
 // RegisterMembers says which nodes keep registers.
-func (h *Heap) RegisterMembers(ctx context.Context) (message.Registers, error) {
-	d, err := h.Directory(ctx)
+func (h RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
+	d, err := h.refreshed(ctx)
 	return d.Registers, err
 }
 
@@ -259,10 +263,12 @@ func (h *Heap) RegisterMembers(ctx context.Context) (message.Registers, error) {
 // with a line for people. If ctx ends first, the move goes on, and the error is a Timeout.
 //
 // Unavailable means that too few of the nodes answer, and Fenced that another change came first; then nothing was changed.
-func (h *Heap) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
-	_, err := decideOnce(ctx, h, message.REGCHANGE,
-		func(h *Heap) (struct{}, error) { return struct{}{}, h.spreadRegisters(ctx, nodes, progress) },
-		func(h *Heap, _ []byte) (struct{}, error) { return struct{}{}, h.awaitRegisterMove(ctx) })
+func (h RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	_, err := idempotency.Decide(ctx, h.backend, message.REGCHANGE,
+		func(b Backend) (struct{}, error) {
+			return struct{}{}, Derive(h, b).spreadRegisters(ctx, nodes, progress)
+		},
+		func(b Backend, _ []byte) (struct{}, error) { return struct{}{}, Derive(h, b).awaitRegisterMove(ctx) })
 	return err
 }
 
@@ -272,9 +278,9 @@ const registerPoll = 50 * time.Millisecond
 var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
 
 // awaitRegisterMove waits until no change of the registers' members is in progress.
-func (h *Heap) awaitRegisterMove(ctx context.Context) error {
+func (h RegisterClient) awaitRegisterMove(ctx context.Context) error {
 	for {
-		if d, err := h.decided(ctx); err == nil && len(d.Registers.Next) == 0 {
+		if d, err := h.backend.Decided(ctx); err == nil && len(d.Registers.Next) == 0 {
 			return nil
 		}
 		if !wait.Sleep(ctx, registerPoll) {
@@ -283,8 +289,8 @@ func (h *Heap) awaitRegisterMove(ctx context.Context) error {
 	}
 }
 
-func (h *Heap) spreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
-	d, err := h.decided(ctx)
+func (h RegisterClient) spreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	d, err := h.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -301,12 +307,12 @@ func (h *Heap) spreadRegisters(ctx context.Context, nodes []message.NodeID, prog
 	}
 	m := message.New(message.REGCHANGE)
 	m.Data, m.Size = message.JSON(nodes), d.Registers.Epoch
-	if err := h.directly(ctx, m); err != nil {
+	if err := h.backend.Commit(ctx, m); err != nil {
 		return err
 	}
 	told := ""
 	for {
-		d, err := h.Directory(ctx)
+		d, err := h.refreshed(ctx)
 		if err != nil {
 			return errRegistersMoving
 		}
@@ -314,7 +320,7 @@ func (h *Heap) spreadRegisters(ctx context.Context, nodes []message.NodeID, prog
 		if len(r.Next) == 0 && are(r.Members) {
 			return nil // a directory that has not yet heard of the change has other members
 		}
-		if text := fmt.Sprintf("registers move from nodes %s to %s", memberList(r.Members), list(wanted)); progress != nil && text != told {
+		if text := fmt.Sprintf("registers move from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != told {
 			progress(text)
 			told = text
 		}
@@ -327,7 +333,7 @@ func (h *Heap) spreadRegisters(ctx context.Context, nodes []message.NodeID, prog
 
 // takers refuses to have registers kept where, of some shard, no quorum answers: from the moment at which the change
 // begins every operation needs the new replicas, too, and without them it never ends.
-func (h *Heap) takers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
+func (h RegisterClient) takers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
 	next := d.Registers
 	next.Members, next.Next = nil, nil
 	for _, id := range nodes {
@@ -342,7 +348,7 @@ func (h *Heap) takers(ctx context.Context, d *message.Directory, nodes []message
 	)
 	for _, to := range next.Members {
 		wg.Go(func() {
-			a, err := h.call(ctx, to.Node, message.New(message.REGCONF), takersWait)
+			a, err := h.backend.Call(ctx, to.Node, message.New(message.REGCONF), takersWait)
 			if err == nil && a.Status == message.Done && a.Index == to.Incarnation {
 				mu.Lock()
 				there[to] = true
@@ -362,7 +368,7 @@ func (h *Heap) takers(ctx context.Context, d *message.Directory, nodes []message
 		}
 	}
 	return message.Errorf(message.Unavailable, "the registers cannot move to nodes %s: some would be on nodes %s, of which %s do not answer or have lost their disk; nothing was changed; revive those, or name others",
-		list(nodes), memberList(short), memberList(silent))
+		rpc.NodeList(nodes), memberList(short), memberList(silent))
 }
 
 // quorumOf is how many of n replicas of a register make a quorum in a cluster.
@@ -381,5 +387,5 @@ func memberList(members []message.Member) string {
 	for i, m := range members {
 		nodes[i] = m.Node
 	}
-	return list(nodes)
+	return rpc.NodeList(nodes)
 }

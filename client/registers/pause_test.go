@@ -1,4 +1,4 @@
-package client
+package registers
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 // Only so many requests to a replica are waited for. A pause after a refusal is none of them: without its end the replica
 // would not be asked again at all.
 func TestPausesAreNotGivenUp(t *testing.T) {
-	r := newKeepers(t, 3, 3).client().newRun(message.RegisterID{Address: 7})
+	r := offlineClient(3).newRun(message.RegisterID{Address: 7})
 	q := register.Request{Kind: register.Put, To: message.Member{Node: 1}}
 	r.later(q)
 	pause := r.asks[0]

@@ -1,0 +1,84 @@
+package registers
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// Backend is what registers need from the rest of the client.
+type Backend interface {
+	idempotency.Caller
+	// Start sends m to one node, once, and calls done with the reply. It does not wait.
+	Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+	// Tracer returns the function that receives trace events, or nil.
+	Tracer() func(rpc.Event)
+	// NodeTimeout returns how long a node may stay silent before an error blames it.
+	NodeTimeout(n message.NodeID) time.Duration
+	// Remedy returns the advice for an error about these nodes: to end the faults that were injected there, or else fallback.
+	Remedy(ctx context.Context, nodes []message.NodeID, fallback string) string
+	// Background runs f with a short timeout, and does not wait for it unless too many such tasks are running.
+	Background(f func(context.Context))
+}
+
+// Transport is the part of client.Carrier that unsigned reads and writes use. They bypass [Backend.Start], which allocates for
+// each request.
+type Transport interface {
+	// Ask sends m without waiting, and reports the reply to s. The caller may reuse m when Ask returns.
+	Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64)
+	// Forget cancels a request. A call of its Sink that has already begun may still finish.
+	Forget(id uint64)
+}
+
+// Config holds the settings of client.Config that concern registers.
+type Config struct {
+	Transport Transport
+	Home      message.NodeID            // the user's node
+	HomeFirst bool                      // ask Home before the other replicas
+	InNode    bool                      // this process is the node Home
+	Doubt     func(message.NodeID) bool // reports whether a failure detector suspects a node; may be nil
+	Hedge     time.Duration             // the shortest wait before the spare replicas are asked
+}
+
+// RegisterClient reads, writes and administers registers. client.Heap embeds it, so programs call its methods on a Heap. It is
+// safe for concurrent use.
+type RegisterClient struct {
+	backend Backend
+	regs    *quorums
+}
+
+// New returns a client with a new writer ID. Call [Learn] before its first operation.
+func New(b Backend, cfg Config) RegisterClient {
+	return RegisterClient{b, &quorums{cfg: cfg, writer: idempotency.NewID(), nodes: map[message.NodeID]seen{}, signs: newSigning()}}
+}
+
+// Derive returns a client that uses b, and shares the writer ID, signing key and replica statistics of h.
+func Derive(h RegisterClient, b Backend) RegisterClient { return RegisterClient{b, h.regs} }
+
+// SignAs makes h write signed registers with the key of other. Call it before either is used.
+func SignAs(h, other RegisterClient) { h.regs.signs = other.regs.signs }
+
+// KnownLiars is [RegisterClient.Liars] without the refresh of the directory, for a cluster whose registers are signed.
+func KnownLiars(ctx context.Context, h RegisterClient) []health.Liar {
+	return h.liars(ctx, h.regs.signs.last.Load())
+}
+
+// TakeReadCounts returns and resets the counts of the reads that no node has been told of.
+func TakeReadCounts(h RegisterClient) (oneRound, twoRounds uint64) {
+	return h.regs.one.Swap(0), h.regs.two.Swap(0)
+}
+
+// refreshed updates the cached directory and returns it, even with an error.
+func (h RegisterClient) refreshed(ctx context.Context) (*message.Directory, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return h.backend.Directory(), err
+	}
+	h.backend.Refresh(ctx)
+	return h.backend.Directory(), ctx.Err()
+}
