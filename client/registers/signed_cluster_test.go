@@ -1,4 +1,4 @@
-package node
+package registers_test
 
 import (
 	"bytes"
@@ -19,57 +19,61 @@ import (
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
+// herd is a cluster with signed registers.
+type herd struct{ *testcluster.Cluster }
+
 // signedHerd has signed registers with four replicas, and a directory that has the keys of all nodes.
 func signedHerd(t *testing.T, nodes int) (*herd, context.Context) {
-	h := newHerd(t, nodes, -1, func(s *message.Settings) {
+	h := &herd{testcluster.New(t, nodes, func(s *message.Settings) {
 		s.Version, s.Companies, s.Signed, s.RegisterReplicas = directory.Latest, 1, true, signed.FewestReplicas
-	})
+	})}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	h.until("the keys of all nodes", func(d *message.Directory) bool { return len(d.Writers) == nodes })
+	h.WaitDirectory("the keys of all nodes", func(d *message.Directory) bool { return len(d.Writers) == nodes })
 	return h, ctx
 }
 
-func (h *herd) lie(node message.NodeID, how fault.Lie) { h.nodes[node].SetFaults(fault.View{Lie: how}) }
+func (h *herd) lie(node message.NodeID, how fault.Lie) { h.Nodes[node].SetFaults(fault.View{Lie: how}) }
 
 func (h *herd) register(ctx context.Context, heap *client.Heap, address uint64, want string) {
-	h.t.Helper()
+	h.T.Helper()
 	if r, err := heap.ReadRegister(ctx, address); err != nil || string(r.Value) != want {
-		h.t.Fatalf("register %d has %.40q, want %.40q: %v", address, r.Value, want, err)
+		h.T.Fatalf("register %d has %.40q, want %.40q: %v", address, r.Value, want, err)
 	}
 }
 
 func (h *herd) eventually(ctx context.Context, what string, is func() bool) {
-	h.t.Helper()
+	h.T.Helper()
 	for !is() {
 		if time.Sleep(20 * time.Millisecond); ctx.Err() != nil {
-			h.t.Fatalf("%s did not come about", what)
+			h.T.Fatalf("%s did not come about", what)
 		}
 	}
 }
 
 // kept says against whom a node has evidence, without a client that audits.
 func (h *herd) kept(ctx context.Context, node message.NodeID) string {
-	return string(must[*message.Message](h.t)(h.nodes[node].heap.Ask(ctx, node, message.New(message.REGLIARS))).Data)
+	return string(testcluster.Must[*message.Message](h.T)(h.Nodes[node].Heap().Ask(ctx, node, message.New(message.REGLIARS))).Data)
 }
 
 // Each lie is borne, and all but silence is proved by the nodes themselves. The liar is a client, too.
 func TestSignedRegistersBearEachLie(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 4)
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
 		h.lie(2, how)
 		round := 0
 		step := func() {
 			round++
 			value := fmt.Sprint(how, round) + strings.Repeat(".", round%3*20_000)
-			must[message.Tag](t)(h.nodes[message.NodeID(round%4)].heap.WriteRegister(ctx, uint64(round%2), []byte(value)))
-			for _, n := range h.nodes {
-				h.register(ctx, n.heap, uint64(round%2), value)
+			testcluster.Must[message.Tag](t)(h.Nodes[message.NodeID(round%4)].Heap().WriteRegister(ctx, uint64(round%2), []byte(value)))
+			for _, n := range h.Nodes {
+				h.register(ctx, n.Heap(), uint64(round%2), value)
 			}
 		}
 		for range 8 {
@@ -79,13 +83,13 @@ func TestSignedRegistersBearEachLie(t *testing.T) {
 			step()
 			return how == fault.Silent || strings.Contains(h.kept(ctx, 1), `"node":2`)
 		})
-		liars := must[[]client.Liar](t)(heap.Liars(ctx))
+		liars := testcluster.Must[[]client.Liar](t)(heap.Liars(ctx))
 		if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
 			t.Errorf("%s: %+v", how, liars)
 		}
 		h.lie(2, 0)
 		h.eventually(ctx, "forgiveness", func() bool {
-			return len(must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.kept(ctx, 1), "node")
+			return len(testcluster.Must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.kept(ctx, 1), "node")
 		})
 	}
 }
@@ -102,7 +106,7 @@ func TestSignedWritersMeet(t *testing.T) {
 		wg.Go(func() {
 			for i := range 10 {
 				value := fmt.Sprint(w, "/", i)
-				tag, err := h.nodes[message.NodeID(w%3)].heap.WriteRegister(ctx, 1, []byte(value))
+				tag, err := h.Nodes[message.NodeID(w%3)].Heap().WriteRegister(ctx, 1, []byte(value))
 				mu.Lock()
 				if _, twice := values[tag]; err != nil || twice {
 					t.Errorf("%s: %s, %v", value, tag, err)
@@ -119,15 +123,15 @@ func TestSignedWritersMeet(t *testing.T) {
 			last = tag
 		}
 	}
-	h.register(ctx, h.nodes[3].heap, 1, values[last])
+	h.register(ctx, h.Nodes[3].Heap(), 1, values[last])
 }
 
 func TestSignedRefusals(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 4)
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	largest := bytes.Repeat([]byte("x"), message.MaxSigned)
-	must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
+	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
 	if _, err := heap.WriteRegister(ctx, 1, append(largest, 'x')); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("one byte more: %v", err)
 	}
@@ -141,9 +145,9 @@ func TestSignedRefusals(t *testing.T) {
 			t.Errorf("%s without signatures: %v, %v", op, a, err)
 		}
 	}
-	h.register(ctx, h.nodes[1].heap, 1, string(largest))
+	h.register(ctx, h.Nodes[1].Heap(), 1, string(largest))
 	h.eventually(ctx, "a list with the size of the value alone", func() bool {
-		rows := must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
+		rows := testcluster.Must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
 		return len(rows) == 1 && rows[0].Size == message.MaxSigned
 	})
 }
@@ -152,10 +156,10 @@ func TestSignedRefusals(t *testing.T) {
 func TestSignedWriteThatWasGivenUp(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 4)
-	heap := h.nodes[0].heap
-	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+	heap := h.Nodes[0].Heap()
+	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
 	for _, id := range []message.NodeID{2, 3} {
-		h.nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
+		h.Nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
 	}
 	value := []byte("second")
 	for {
@@ -169,13 +173,13 @@ func TestSignedWriteThatWasGivenUp(t *testing.T) {
 	}
 	clear(value) // it is the caller's again
 	for _, id := range []message.NodeID{2, 3} {
-		h.nodes[id].SetFaults(fault.View{})
+		h.Nodes[id].SetFaults(fault.View{})
 	}
 	h.lie(3, fault.Silent)
-	if tag := must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
+	if tag := testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
 		t.Errorf("the third write has tag %s", tag)
 	}
-	h.register(ctx, h.nodes[1].heap, 1, "third")
+	h.register(ctx, h.Nodes[1].Heap(), 1, "third")
 }
 
 // rogue is a client that follows the protocol only as far as it likes.
@@ -186,8 +190,8 @@ type rogue struct {
 
 // until drives a write of register 1 until it would store its value. False: it gets no certificate, because replicas forbid it.
 func (r rogue) until(ctx context.Context, value string) (record signed.Record, certified bool) {
-	heap := r.h.nodes[0].heap
-	trust := signed.NewTrust(must[*message.Directory](r.h.t)(heap.Decided(ctx)), signed.Verify)
+	heap := r.h.Nodes[0].Heap()
+	trust := signed.NewTrust(testcluster.Must[*message.Directory](r.h.T)(heap.Decided(ctx)), signed.Verify)
 	var salt signed.Nonce
 	_, _ = rand.Read(salt[:])
 	op := signed.NewWrite(trust, message.RegisterID{Address: 1}, salt, r.key, []byte(value))
@@ -206,7 +210,7 @@ func (r rogue) until(ctx context.Context, value string) (record signed.Record, c
 			}
 			if message.CodeOf(err) == message.Forbidden {
 				forbidden[to] = true
-			} else if err == nil && op.Step(must[signed.Reply](r.h.t)(signed.ParseReply(a.Data))) {
+			} else if err == nil && op.Step(testcluster.Must[signed.Reply](r.h.T)(signed.ParseReply(a.Data))) {
 				break
 			}
 		}
@@ -221,17 +225,17 @@ func TestLyingClient(t *testing.T) {
 	h, ctx := signedHerd(t, 4)
 	restart := func() {
 		for id := range message.NodeID(4) {
-			h.stop(id)
+			h.Stop(id)
 		}
 		for id := range message.NodeID(4) {
-			h.start(id, true)
+			h.Start(id)
 		}
-		for _, n := range h.nodes {
-			h.ready(n)
+		for _, n := range h.Nodes {
+			h.Ready(n)
 		}
 	}
 	r := rogue{h, signed.NewKey(make([]byte, 32))}
-	if err := h.nodes[0].heap.Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
+	if err := h.Nodes[0].Heap().Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := r.until(ctx, "in reserve"); !ok {
@@ -241,9 +245,9 @@ func TestLyingClient(t *testing.T) {
 	if _, ok := r.until(ctx, "another"); ok {
 		t.Error("it gets a second certificate")
 	}
-	heap := h.nodes[1].heap
+	heap := h.Nodes[1].Heap()
 	for range 2 {
-		must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
 	}
 	if err := heap.ShutOut(ctx, r.key.Public()); err != nil {
 		t.Fatal(err)
@@ -252,21 +256,21 @@ func TestLyingClient(t *testing.T) {
 	if _, ok := r.until(ctx, "shut out"); ok {
 		t.Error("it gets a certificate though it is shut out")
 	}
-	if err := h.nodes[1].heap.AdmitWriter(ctx, r.key.Public()); err != nil {
+	if err := h.Nodes[1].Heap().AdmitWriter(ctx, r.key.Public()); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := r.until(ctx, "admitted"); !ok {
 		t.Error("it gets no certificate though it is admitted")
 	}
-	h.register(ctx, h.nodes[2].heap, 1, "honest")
+	h.register(ctx, h.Nodes[2].Heap(), 1, "honest")
 }
 
 // An honest client that is shut out hears so, and can still read. One whose key has fallen off the list has it listed again.
 func TestSignedClientAndItsKey(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 4)
-	heap, other := h.nodes[0].heap, h.nodes[1].heap
-	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
+	heap, other := h.Nodes[0].Heap(), h.Nodes[1].Heap()
+	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
 	if err := other.ShutOut(ctx, heap.Writer()); err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +284,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.eventually(ctx, "the key's removal", func() bool {
-		for id := range h.nodes {
+		for id := range h.Nodes {
 			m := *leave
 			if a, err := other.Ask(ctx, id, &m); err == nil && a.Status == message.Done {
 				return true
@@ -288,7 +292,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 		}
 		return false
 	})
-	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
+	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
 	h.register(ctx, other, 1, "third")
 }
 
@@ -296,7 +300,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 6)
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	spread := func(nodes ...message.NodeID) {
 		t.Helper()
 		if err := heap.SpreadRegisters(ctx, nodes, nil); err != nil {
@@ -304,12 +308,12 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 		}
 	}
 	spread(0, 1, 2, 3)
-	h.stop(3)
+	h.Stop(3)
 	for i := range uint64(20) {
-		must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
+		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
 	}
 	h.lie(1, fault.Other)
-	h.ready(h.start(3, true))
+	h.Ready(h.Start(3))
 	h.eventually(ctx, "catching up", func() bool {
 		rows, _ := heap.ListRegisters(ctx, 3, 0, 100)
 		for _, r := range rows {
@@ -320,10 +324,10 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 		return len(rows) == 20
 	})
 	spread(0, 1, 4, 5)
-	h.stop(2)
-	h.stop(3)
+	h.Stop(2)
+	h.Stop(3)
 	for i := range uint64(20) {
-		h.register(ctx, h.nodes[5].heap, i, fmt.Sprint("value ", i))
+		h.register(ctx, h.Nodes[5].Heap(), i, fmt.Sprint("value ", i))
 	}
 }
 
@@ -331,14 +335,13 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
 	t.Parallel()
 	h, ctx := signedHerd(t, 5)
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {
 		t.Fatal(err)
 	}
-	must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("true")))
-	cfg := h.nodes[2].cfg
-	h.stop(2)
-	store := must[*disk.Store](t)(disk.Open(filepath.Join(cfg.Dir, "registers"), disk.Identity{Cluster: cfg.Settings.Cluster, Node: 2, Incarnation: cfg.Incarnation},
+	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("true")))
+	h.Stop(2)
+	store := testcluster.Must[*disk.Store](t)(disk.Open(filepath.Join(h.Dir(2), "registers"), disk.Identity{Cluster: h.Settings.Cluster, Node: 2},
 		disk.Options{Shards: ring.Shards, Shard: ring.Shard}))
 	invented, kept := signed.Record{Value: []byte("invented")}, make(chan error, 1)
 	invented.Tag.TS = 7
@@ -346,13 +349,13 @@ func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
 	if err := errors.Join(<-kept, store.Close()); err != nil {
 		t.Fatal(err)
 	}
-	h.ready(h.start(2, true))
+	h.Ready(h.Start(2))
 
 	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 4}, nil); err != nil {
 		t.Fatal(err)
 	}
-	h.stop(3)
-	h.register(ctx, h.nodes[4].heap, 1, "true")
+	h.Stop(3)
+	h.register(ctx, h.Nodes[4].Heap(), 1, "true")
 	rows, err := heap.ListRegisters(ctx, 4, 0, 100)
 	if err != nil || len(rows) > 1 || len(rows) == 1 && rows[0].Tag.TS != 1 {
 		t.Errorf("the new replica has %+v: %v", rows, err)

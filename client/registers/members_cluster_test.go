@@ -1,10 +1,11 @@
-package node
+package registers_test
 
 import (
 	"context"
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -12,11 +13,11 @@ import (
 // would need that node too.
 func TestRegistersStayWhereNobodyTakesThem(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1)
-	h.stop(2)
+	h := testcluster.New(t, 3)
+	h.Stop(2)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	heap := h.any().heap
+	heap := h.Heap()
 	short, end := context.WithTimeout(ctx, 10*time.Second)
 	err := heap.SpreadRegisters(short, []message.NodeID{2}, nil)
 	end()
