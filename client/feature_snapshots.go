@@ -12,12 +12,12 @@ type snapshotClient = snapshots.SnapshotClient
 
 // Types of package snapshots.
 type (
-	Snapped       = snapshots.Snapped
-	Restored      = snapshots.Restored
-	SnapFile      = snapshots.SnapFile
-	SnapshotCheck = snapshots.SnapshotCheck
-	KeptSnapshot  = snapshots.KeptSnapshot
-	Pieces        = snapshots.Pieces
+	Snapped       = snapshots.CreateResult
+	Restored      = snapshots.RestoreResult
+	SnapFile      = snapshots.File
+	SnapshotCheck = snapshots.CheckResult
+	KeptSnapshot  = snapshots.Status
+	Pieces        = snapshots.ChunkReader
 )
 
 func (h *Heap) bindSnapshots(*Heap) { h.snapshotClient = snapshots.New(caller{h}) }
@@ -35,26 +35,26 @@ func (c caller) HeldNames(ctx context.Context, d *message.Directory, companies [
 }
 
 // Every formats the interval of a schedule, as in 1h, 1h30m or 20s.
-func Every(s message.Schedule) string { return snapshots.Every(s) }
+func Every(s message.Schedule) string { return snapshots.FormatInterval(s) }
 
 // Pieces returns a reader that fetches the chunks of snapshots from these nodes, in order of preference.
 func (f ForNodes) Pieces(ctx context.Context, nodes []message.NodeID) *Pieces {
-	return snapshots.NewPieces(ctx, f.h.snapshotClient, nodes)
+	return snapshots.NewChunkReader(ctx, f.h.snapshotClient, nodes)
 }
 
 // KeptElsewhere is KeptSnapshots without the copies on one node.
 func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]KeptSnapshot, error) {
-	return snapshots.KeptElsewhere(ctx, f.h.snapshotClient, except)
+	return snapshots.StatusExcept(ctx, f.h.snapshotClient, except)
 }
 
 // SnapOnTime takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
 func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
-	return snapshots.SnapOnTime(ctx, f.h.snapshotClient, s)
+	return snapshots.TakeScheduled(ctx, f.h.snapshotClient, s)
 }
 
 // Void aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
 func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
-	return snapshots.Void(ctx, f.h.snapshotClient, company, generation, token)
+	return snapshots.AbortRestore(ctx, f.h.snapshotClient, company, generation, token)
 }
 
 // Temporary, for mapped.go and name_tags.go.

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// SnapshotCheck is the result of reading a whole snapshot.
-type SnapshotCheck struct {
+// CheckResult is the result of reading a whole snapshot.
+type CheckResult struct {
 	Bytes  uint64            `json:"bytes"` // of the heap that were read
 	Nodes  []message.Checked `json:"nodes"` // what each node found of its own copy
 	Silent []message.NodeID  `json:"silent,omitempty"`
@@ -20,19 +20,19 @@ type SnapshotCheck struct {
 }
 
 // Mended is how many pieces were damaged and have been replaced.
-func (c SnapshotCheck) Mended() (n uint64) {
+func (c CheckResult) Mended() (n uint64) {
 	for _, x := range c.Nodes {
 		n += x.Mended
 	}
 	return n
 }
 
-const checkWait = 30 * time.Minute // a node reads all that it has
+const checkTimeout = 30 * time.Minute // a node reads all that it has
 
 // CheckSnapshot has every node read its copy of a snapshot and mend it from those of the others, and then reads the snapshot as
 // somebody would who restores it. If anything is lost for good, it names the allocations that are hit, and the error is Corrupt.
-func (h SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c SnapshotCheck, err error) {
-	d, err := h.backend.Decided(ctx)
+func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckResult, err error) {
+	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return c, err
 	}
@@ -43,7 +43,7 @@ func (h SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c Snapsho
 		wg.Go(func() {
 			m := message.New(message.CHECK)
 			m.Data = []byte(id)
-			a, err := h.backend.Call(ctx, n.ID, m, checkWait)
+			a, err := sc.backend.Call(ctx, n.ID, m, checkTimeout)
 			if err == nil {
 				err = a.Err()
 			}
@@ -72,7 +72,7 @@ func (h SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c Snapsho
 	if failed != nil {
 		return c, failed
 	}
-	p, err := h.Past(ctx, id)
+	p, err := sc.Past(ctx, id)
 	if err != nil {
 		return c, err
 	}

@@ -19,17 +19,17 @@ import (
 	"dmalloc/message"
 )
 
-// Restored is what Restore has done.
-type Restored struct {
+// RestoreResult is what Restore has done.
+type RestoreResult struct {
 	Undo     message.Snapshot `json:"undo"`      // the heap as it was until then: to restore it undoes this
 	WaitedUS int64            `json:"waited_us"` // for how long nothing could be written
 }
 
 const (
-	restoreTries = 8
-	foundersWait = 10 * time.Second // for nodes that are fetching what they lack
-	foundersLook = 200 * time.Millisecond
-	restoreLook  = 20 * time.Millisecond
+	maxRestoreAttempts = 8
+	foundersTimeout    = 10 * time.Second // for nodes that are fetching what they lack
+	foundersPoll       = 200 * time.Millisecond
+	servingPoll        = 20 * time.Millisecond
 )
 
 // Restore makes the whole heap what it was when a snapshot was taken. What it is until then becomes a snapshot, too, so that this
@@ -38,41 +38,41 @@ const (
 //
 // Missing means that there is no such snapshot, or that no node that answers has all of it. OutOfMemory: the nodes have too little
 // memory, or the cluster has as many snapshots as it can; nothing was done then.
-func (h SnapshotClient) Restore(ctx context.Context, id string) (Restored, error) {
-	return idempotency.Decide(ctx, h.backend, message.RESTORE,
-		func(b Backend) (Restored, error) { return New(b).restoreRetrying(ctx, id) },
-		func(b Backend, data []byte) (Restored, error) { return New(b).resumeRestore(ctx, data) })
+func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult, error) {
+	return idempotency.Decide(ctx, sc.backend, message.RESTORE,
+		func(b Backend) (RestoreResult, error) { return New(b).restoreWithRetry(ctx, id) },
+		func(b Backend, data []byte) (RestoreResult, error) { return New(b).resumeRestore(ctx, data) })
 }
 
 // resumeRestore waits for a restore that another attempt with the same key has committed. data is that attempt's plan.
-func (h SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restored, error) {
+func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (RestoreResult, error) {
 	var plan message.Restore
 	if err := json.Unmarshal(data, &plan); err != nil || plan.Undo == nil {
-		return Restored{}, err
+		return RestoreResult{}, err
 	}
-	d, err := h.backend.Decided(ctx)
+	d, err := sc.backend.Decided(ctx)
 	if err == nil {
-		err = h.serves(ctx, d)
+		err = sc.awaitServing(ctx, d)
 	}
-	return Restored{Undo: *plan.Undo}, err
+	return RestoreResult{Undo: *plan.Undo}, err
 }
 
-// restoreRetrying plans the restore again if the directory changes before it commits.
-func (h SnapshotClient) restoreRetrying(ctx context.Context, id string) (Restored, error) {
+// restoreWithRetry plans the restore again if the directory changes before it commits.
+func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (RestoreResult, error) {
 	for try := 1; ; try++ {
-		r, err := h.restore(ctx, id)
-		if c := message.CodeOf(err); c != message.Stale || try == restoreTries || ctx.Err() != nil {
+		r, err := sc.tryRestore(ctx, id)
+		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
 			if err != nil {
 				err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
 			}
 			return r, err
 		}
-		wait.Sleep(ctx, time.Duration(try)*holdPause)
+		wait.Sleep(ctx, time.Duration(try)*retryBackoff)
 	}
 }
 
-func (h SnapshotClient) restore(ctx context.Context, id string) (r Restored, err error) {
-	d, err := h.backend.Decided(ctx)
+func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreResult, err error) {
+	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -86,57 +86,57 @@ func (h SnapshotClient) restore(ctx context.Context, id string) (r Restored, err
 	if len(d.Snapshots) >= message.MaxSnapshots {
 		return r, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can, and needs one to undo this; remove one with snap rm ID", len(d.Snapshots))
 	}
-	heap, err := h.Past(ctx, id)
+	heap, err := sc.Past(ctx, id)
 	if err != nil {
 		return r, err
 	}
 	if err := directory.CanRestore(d, heap.Record); err != nil {
 		return r, err
 	}
-	plan, err := h.planRestore(ctx, d, heap)
+	plan, err := sc.planRestore(ctx, d, heap)
 	if err != nil {
 		return r, err
 	}
-	if err := h.forestall(ctx); err != nil {
+	if err := sc.preflush(ctx); err != nil {
 		return r, err
 	}
 	begin := time.Now()
-	s, err := h.cut(ctx, restoreCut)
+	s, err := sc.cut(ctx, restoreCut)
 	if err != nil {
 		return r, err
 	}
-	if s.d.Epoch != d.Epoch {
-		h.letGo(ctx, s)
+	if s.dir.Epoch != d.Epoch {
+		sc.releaseHold(ctx, s)
 		return r, message.Errorf(message.Stale, "the directory has changed since this restore was planned")
 	}
-	r.Undo, err = h.record(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id})
+	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id})
 	if err != nil {
-		h.letGo(ctx, s)
+		sc.releaseHold(ctx, s)
 		return r, err
 	}
 	plan.Undo = &r.Undo
 	for i := range plan.Companies {
-		plan.Companies[i].Tree = s.trees[plan.Companies[i].Company]
+		plan.Companies[i].Tree = s.receiptTrees[plan.Companies[i].Company]
 	}
-	if err := h.begin(ctx, s, plan); err != nil {
+	if err := sc.commitRestore(ctx, s, plan); err != nil {
 		return r, err
 	}
-	err = h.serves(ctx, s.d)
+	err = sc.awaitServing(ctx, s.dir)
 	r.WaitedUS = time.Since(begin).Microseconds()
 	return r, err
 }
 
-// forestall has the owners write what has changed since the last snapshot before anything is held, so that little is left to be
+// preflush has the owners write what has changed since the last snapshot before anything is held, so that little is left to be
 // written while nobody can write.
-func (h SnapshotClient) forestall(ctx context.Context) error {
-	s, err := h.cut(ctx, message.SnapCut)
+func (sc SnapshotClient) preflush(ctx context.Context) error {
+	s, err := sc.cut(ctx, message.SnapCut)
 	if err != nil {
 		return err
 	}
 	var wg sync.WaitGroup
-	errs := make([]error, len(s.of))
-	for i, c := range s.of {
-		wg.Go(func() { _, errs[i] = h.drawn(ctx, s, c) })
+	errs := make([]error, len(s.companies))
+	for i, c := range s.companies {
+		wg.Go(func() { _, errs[i] = sc.awaitImage(ctx, s, c) })
 	}
 	wg.Wait()
 	for _, err := range errs {
@@ -147,17 +147,17 @@ func (h SnapshotClient) forestall(ctx context.Context) error {
 	return nil
 }
 
-// begin has the directory decide that all companies begin anew. If that was refused, they go on; if nobody knows, they are held
+// commitRestore has the directory decide that all companies begin anew. If that was refused, they go on; if nobody knows, they are held
 // until the directory says.
-func (h SnapshotClient) begin(ctx context.Context, s stillness, plan message.Restore) error {
-	err := rpc.Change(ctx, h.backend, message.RESTORE, plan)
+func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, plan message.Restore) error {
+	err := rpc.Change(ctx, sc.backend, message.RESTORE, plan)
 	if err == nil {
 		return nil
 	}
 	var d *message.Directory
-	unknown := h.void(ctx) // it may still be under way
+	unknown := sc.fenceRestores(ctx) // it may still be under way
 	if unknown == nil {
-		d, unknown = h.backend.Decided(ctx)
+		d, unknown = sc.backend.Decided(ctx)
 	}
 	if unknown != nil {
 		return fmt.Errorf("%w; whether it is done is not known: nothing can be written until the directory answers, and `snap ls` shows %.8s if it is", err, plan.Undo.ID)
@@ -165,131 +165,131 @@ func (h SnapshotClient) begin(ctx context.Context, s stillness, plan message.Res
 	if slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == plan.Undo.ID }) {
 		return nil // its answer was lost, and it was asked again
 	}
-	h.letGo(ctx, s)
+	sc.releaseHold(ctx, s)
 	return err
 }
 
-// serves waits until every company has a leader that began from the snapshot, and no majority is left of what it was before: who
+// awaitServing waits until every company has a leader that began from the snapshot, and no majority is left of what it was before: who
 // reads from then on reads what was restored.
-func (h SnapshotClient) serves(ctx context.Context, before *message.Directory) error {
+func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	for {
-		d, err := h.backend.Decided(ctx)
+		d, err := sc.backend.Decided(ctx)
 		if err != nil {
 			return err
 		}
-		var asking sync.WaitGroup
-		said := make([]message.NodeStatus, len(d.Nodes))
+		var wg sync.WaitGroup
+		statuses := make([]message.NodeStatus, len(d.Nodes))
 		for _, n := range d.Present() {
-			asking.Go(func() {
-				rpc.Knows(ctx, h.backend, n.ID, d) // who does not, asks for it
-				said[n.ID] = rpc.NodeStatus(ctx, h.backend, n.ID)
+			wg.Go(func() {
+				rpc.Knows(ctx, sc.backend, n.ID, d) // who does not, asks for it
+				statuses[n.ID] = rpc.NodeStatus(ctx, sc.backend, n.ID)
 			})
 		}
-		asking.Wait()
-		late := lateOf(before, d, said)
-		if len(late) == 0 {
+		wg.Wait()
+		pending := notServing(before, d, statuses)
+		if len(pending) == 0 {
 			return nil
 		}
-		wait.Sleep(ctx, restoreLook)
+		wait.Sleep(ctx, servingPoll)
 		if ctx.Err() != nil {
-			return message.Errorf(message.Timeout, "the heap is restored, but companies %s do not serve yet; `companies` shows when they do", strings.Join(late, ", "))
+			return message.Errorf(message.Timeout, "the heap is restored, but companies %s do not serve yet; `companies` shows when they do", strings.Join(pending, ", "))
 		}
 	}
 }
 
-// lateOf lists the companies that do not serve yet what they were restored to.
-func lateOf(before, d *message.Directory, said []message.NodeStatus) (late []string) {
+// notServing lists the companies that do not serve yet what they were restored to.
+func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pending []string) {
 	for _, c := range d.Companies[1:] {
-		led, old := false, 0
-		was := before.Company(c.ID)
-		for n, s := range said {
+		hasLeader, old := false, 0
+		previous := before.Company(c.ID)
+		for n, s := range statuses {
 			for _, r := range s.Replicas {
 				if r.Company != c.ID {
 					continue
 				}
-				led = led || r.Leader != nil && *r.Leader == message.NodeID(n) && c.Owner(r.Replica) != nil
-				if was != nil && was.Generation < c.Generation && was.Owner(r.Replica) != nil {
+				hasLeader = hasLeader || r.Leader != nil && *r.Leader == message.NodeID(n) && c.Owner(r.Replica) != nil
+				if previous != nil && previous.Generation < c.Generation && previous.Owner(r.Replica) != nil {
 					old++
 				}
 			}
 		}
-		if !led || was != nil && 2*old > len(was.Owners) {
-			late = append(late, c.ID.String())
+		if !hasLeader || previous != nil && 2*old > len(previous.Owners) {
+			pending = append(pending, c.ID.String())
 		}
 	}
-	return late
+	return pending
 }
 
 // planRestore says who founds each company: nodes that have its part of the snapshot, its owners before others.
-func (h SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
+func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
-	for begin := time.Now(); ; wait.Sleep(ctx, foundersLook) {
-		said := h.copies(ctx, d)
+	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
+		inventory := sc.inventory(ctx, d)
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
-		var thin bool
-		if r.Companies, thin, err = founders(d, heap, said); err == nil && !thin {
+		var underReplicated bool
+		if r.Companies, underReplicated, err = chooseFounders(d, heap, inventory); err == nil && !underReplicated {
 			break
 		}
-		if time.Since(begin) >= foundersWait {
+		if time.Since(begin) >= foundersTimeout {
 			if err != nil {
 				return r, err
 			}
 			break // fewer found it, and others join
 		}
 	}
-	return r, roomFor(d, heap, r.Companies)
+	return r, checkCapacity(d, heap, r.Companies)
 }
 
-// copies asks every node what it has of snapshots. Who is silent has nothing.
-func (h SnapshotClient) copies(ctx context.Context, d *message.Directory) [][]message.Copy {
-	said := make([][]message.Copy, len(d.Nodes))
+// inventory asks every node what it has of snapshots. Who is silent has nothing.
+func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory) [][]message.Copy {
+	inventory := make([][]message.Copy, len(d.Nodes))
 	var wg sync.WaitGroup
 	for _, n := range d.Present() {
 		wg.Go(func() {
-			a, err := h.backend.Call(ctx, n.ID, message.New(message.KEPT), rpc.StatusTimeout)
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &said[n.ID]) != nil {
-				said[n.ID] = nil
+			a, err := sc.backend.Call(ctx, n.ID, message.New(message.KEPT), rpc.StatusTimeout)
+			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &inventory[n.ID]) != nil {
+				inventory[n.ID] = nil
 			}
 		})
 	}
 	wg.Wait()
-	return said
+	return inventory
 }
 
-// founders chooses who begins each company. thin says that one has fewer of them than it should, and that an owner that answers
+// chooseFounders chooses who begins each company. thin says that one has fewer of them than it should, and that an owner that answers
 // may have what it lacks soon.
-func founders(d *message.Directory, heap *past.Heap, said [][]message.Copy) (all []message.Restored, thin bool, err error) {
+func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message.Copy) (all []message.Restored, underReplicated bool, err error) {
 	images, last := map[message.CompanyID]image.Name{}, message.CompanyID(len(d.Companies)-1)
 	for id, name := range heap.Images() {
 		images[id], last = name, max(last, id)
 	}
 	has := func(n message.NodeID, id message.CompanyID) bool {
-		return slices.ContainsFunc(said[n], func(c message.Copy) bool { return c.ID == heap.ID.String() && slices.Contains(c.Companies, id) })
+		return slices.ContainsFunc(inventory[n], func(c message.Copy) bool { return c.ID == heap.ID.String() && slices.Contains(c.Companies, id) })
 	}
 	for id := message.CompanyID(1); id <= last; id++ {
 		x := message.Restored{Company: id}
-		name, has1 := images[id]
-		if has1 {
+		name, inSnapshot := images[id]
+		if inSnapshot {
 			x.Image = name.String()
 		}
-		var first []message.NodeID
+		var candidates []message.NodeID
 		if c := d.Company(id); c != nil {
-			first = c.OwnerNodes()
+			candidates = c.OwnerNodes()
 		}
 		for _, n := range d.From(message.NodeID(id)) {
-			if !slices.Contains(first, n.ID) {
-				first = append(first, n.ID)
+			if !slices.Contains(candidates, n.ID) {
+				candidates = append(candidates, n.ID)
 			}
 		}
-		later := 0 // owners that may still fetch it; nobody else does
-		for _, n := range first {
+		fetching := 0 // owners that may still fetch it; nobody else does
+		for _, n := range candidates {
 			switch {
-			case said[n] == nil || d.Node(n).Leaving:
-			case has1 && !has(n, id):
+			case inventory[n] == nil || d.Node(n).Leaving:
+			case inSnapshot && !has(n, id):
 				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
-					later++
+					fetching++
 				}
 			case len(x.Founders) < ring.Wanted(d, id) && !slices.Contains(x.Founders, n):
 				x.Founders = append(x.Founders, n)
@@ -298,14 +298,14 @@ func founders(d *message.Directory, heap *past.Heap, said [][]message.Copy) (all
 		if len(x.Founders) == 0 {
 			return nil, true, message.Errorf(message.Missing, "company %s of it is on no node that answers; revive one that has it", id)
 		}
-		thin = thin || len(x.Founders) < ring.Wanted(d, id) && later > 0
+		underReplicated = underReplicated || len(x.Founders) < ring.Wanted(d, id) && fetching > 0
 		all = append(all, x)
 	}
-	return all, thin, nil
+	return all, underReplicated, nil
 }
 
-// roomFor refuses what the founders have too little memory for.
-func roomFor(d *message.Directory, heap *past.Heap, all []message.Restored) error {
+// checkCapacity refuses what the founders have too little memory for.
+func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored) error {
 	next := d.Clone()
 	next.Companies = next.Companies[:1]
 	for _, x := range all {
@@ -324,21 +324,21 @@ func roomFor(d *message.Directory, heap *past.Heap, all []message.Restored) erro
 		if err != nil {
 			return err
 		}
-		if room := next.Company(x.Company).Capacity; need > room {
+		if capacity := next.Company(x.Company).Capacity; need > capacity {
 			return message.Errorf(message.OutOfMemory, "company %s of it takes %s, and nodes %s have %s for it; nothing was done, start the nodes with more --memory or add nodes with `node add`",
-				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(room))
+				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(capacity))
 		}
 	}
 	return nil
 }
 
-// Void ends the hold of a company whose restore nobody has finished. From then on that restore is refused; if it was done before,
+// AbortRestore ends the hold of a company whose restore nobody has finished. From then on that restore is refused; if it was done before,
 // the hold stays, for the company goes on elsewhere.
-func Void(ctx context.Context, h SnapshotClient, company message.CompanyID, generation, token uint64) error {
-	if err := h.void(ctx); err != nil {
+func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
+	if err := sc.fenceRestores(ctx); err != nil {
 		return err
 	}
-	d, err := h.backend.Decided(ctx)
+	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -347,16 +347,16 @@ func Void(ctx context.Context, h SnapshotClient, company message.CompanyID, gene
 	}
 	m := message.New(message.SNAP)
 	m.Value, m.Token = message.SnapLetGo, token
-	a, err := h.backend.Do(ctx, company, m)
+	a, err := sc.backend.Do(ctx, company, m)
 	if err == nil {
 		err = a.Err()
 	}
 	return err
 }
 
-// void has the directory refuse every restore that was planned until now.
-func (h SnapshotClient) void(ctx context.Context) error {
+// fenceRestores has the directory refuse every restore that was planned until now.
+func (sc SnapshotClient) fenceRestores(ctx context.Context) error {
 	m := message.New(message.RESTORE)
 	m.Value = 1
-	return h.backend.Commit(ctx, m)
+	return sc.backend.Commit(ctx, m)
 }

@@ -12,7 +12,7 @@ import (
 
 // A restore waits for owners that may still fetch their part, and for nobody else: a dead owner, or a node that owns nothing of a
 // company, never gets it.
-func TestFounders(t *testing.T) {
+func TestChooseFounders(t *testing.T) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 5, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 5))
 	owners, all := d.Company(1).OwnerNodes(), []message.NodeID{0, 1, 2, 3, 4}
 	shelf := image.NewShelf()
@@ -29,26 +29,26 @@ func TestFounders(t *testing.T) {
 	}
 	has := []message.Copy{{ID: heap.ID.String(), Companies: []message.CompanyID{1}}}
 	for _, c := range []struct {
-		name          string
-		alive, having []message.NodeID
-		founders      int
-		thin          bool
+		name            string
+		alive, having   []message.NodeID
+		founders        int
+		underReplicated bool
 	}{
 		{"all is well", all, owners, 3, false},
 		{"an owner is dead", slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return n == owners[0] }), owners[1:], 2, false},
 		{"an owner is back and has not fetched it", all, owners[1:], 2, true},
 		{"nobody has it yet", all, nil, 0, true},
 	} {
-		said := make([][]message.Copy, len(d.Nodes))
+		inventory := make([][]message.Copy, len(d.Nodes))
 		for _, n := range c.alive {
-			said[n] = []message.Copy{}
+			inventory[n] = []message.Copy{}
 			if slices.Contains(c.having, n) {
-				said[n] = has
+				inventory[n] = has
 			}
 		}
-		got, thin, err := founders(d, heap, said)
-		if (err != nil) != (c.founders == 0) || thin != c.thin || err == nil && len(got[0].Founders) != c.founders {
-			t.Errorf("%s: %+v, thin %v, %v", c.name, got, thin, err)
+		got, underReplicated, err := chooseFounders(d, heap, inventory)
+		if (err != nil) != (c.founders == 0) || underReplicated != c.underReplicated || err == nil && len(got[0].Founders) != c.founders {
+			t.Errorf("%s: %+v, thin %v, %v", c.name, got, underReplicated, err)
 		}
 	}
 }

@@ -14,30 +14,30 @@ import (
 
 // Schedule has the cluster take snapshots by itself, the first one now, and remove the oldest of those beyond Keep. With EveryMS 0
 // it takes no more, and what it took stays.
-func (h SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error {
-	return idempotency.Once(ctx, h.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
+func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error {
+	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
 }
 
-// SnapOnTime takes the snapshot that a schedule wants now, and removes the oldest that it took and does not keep.
-func SnapOnTime(ctx context.Context, h SnapshotClient, s message.Schedule) error {
-	_, err := h.snap(ctx, message.Snapshot{Note: "every " + Every(s), Scheduled: true})
+// TakeScheduled takes the snapshot that a schedule wants now, and removes the oldest that it took and does not keep.
+func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) error {
+	_, err := sc.create(ctx, message.Snapshot{Note: "every " + FormatInterval(s), Scheduled: true})
 	if err != nil {
 		return err
 	}
-	d, err := h.backend.Decided(ctx)
+	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
-	for _, id := range outlived(d.Snapshots, s.Keep) {
-		if e := h.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // somebody else was as fast
+	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
+		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // somebody else was as fast
 			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, e))
 		}
 	}
 	return err
 }
 
-// Every is how often a schedule takes a snapshot, as people write it: 1h, 1h30m, 90s.
-func Every(s message.Schedule) string {
+// FormatInterval is how often a schedule takes a snapshot, as people write it: 1h, 1h30m, 90s.
+func FormatInterval(s message.Schedule) string {
 	t := (time.Duration(s.EveryMS) * time.Millisecond).String()
 	if cut, ok := strings.CutSuffix(t, "m0s"); ok {
 		t = cut + "m"
@@ -48,8 +48,8 @@ func Every(s message.Schedule) string {
 	return t
 }
 
-// outlived are the snapshots that a schedule took, but for the last ones.
-func outlived(all []message.Snapshot, keep int) (ids []string) {
+// beyondRetention are the snapshots that a schedule took, but for the last ones.
+func beyondRetention(all []message.Snapshot, keep int) (ids []string) {
 	for _, s := range all {
 		if s.Scheduled {
 			ids = append(ids, s.ID)

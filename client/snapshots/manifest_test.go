@@ -36,14 +36,14 @@ func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
 		nodes := storingNodes{silent: map[message.NodeID]bool{0: true}}
-		h := New(nodes)
-		cut, begin := stillness{d: d, of: d.Companies[1:2]}, time.Now()
-		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) > 0 || time.Since(begin) != storeGrace {
-			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), thin)
+		sc := New(nodes)
+		cut, begin := consistentCut{dir: d, companies: d.Companies[1:2]}, time.Now()
+		if underReplicated := sc.broadcastManifest(t.Context(), cut, nil); len(underReplicated) > 0 || time.Since(begin) != storeGrace {
+			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), underReplicated)
 		}
 		nodes.silent[1] = true
-		if thin := h.storeEverywhere(t.Context(), cut, nil); len(thin) != 1 {
-			t.Errorf("one copy of three: companies %v lack a majority", thin)
+		if underReplicated := sc.broadcastManifest(t.Context(), cut, nil); len(underReplicated) != 1 {
+			t.Errorf("one copy of three: companies %v lack a majority", underReplicated)
 		}
 	})
 }

@@ -13,43 +13,43 @@ import (
 // STORE fetches the snapshot when it finds it in the directory.
 const storeGrace = time.Second
 
-// storeEverywhere sends a snapshot's record to all nodes. It returns the companies that fewer than a majority of their
+// broadcastManifest sends a snapshot's record to all nodes. It returns the companies that fewer than a majority of their
 // owners have stored.
-func (h SnapshotClient) storeEverywhere(ctx context.Context, s stillness, record []byte) (thin []string) {
+func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut, record []byte) (underReplicated []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type reply struct {
 		node message.NodeID
 		copy message.Copy
 	}
-	nodes := s.d.Present()
+	nodes := s.dir.Present()
 	replies := make(chan reply, len(nodes))
 	for _, n := range nodes {
 		go func() { // ends with ctx
 			r := reply{node: n.ID}
 			m := message.New(message.STORE)
 			m.Token, m.Data = s.token, record
-			if a, err := h.backend.Call(ctx, n.ID, m, storeWait); err == nil && a.Status == message.Done {
+			if a, err := sc.backend.Call(ctx, n.ID, m, storeTimeout); err == nil && a.Status == message.Done {
 				_ = json.Unmarshal(a.Data, &r.copy) // an unreadable reply counts as no copy
 			}
 			replies <- r
 		}()
 	}
-	copies := make([]message.Copy, len(s.d.Nodes))
+	copies := make([]message.Copy, len(s.dir.Nodes))
 	var grace *time.Timer
 	for range nodes {
 		r := <-replies
 		copies[r.node] = r.copy
-		if thin = withoutMajority(s.of, copies); len(thin) == 0 && grace == nil {
+		if underReplicated = withoutMajority(s.companies, copies); len(underReplicated) == 0 && grace == nil {
 			grace = time.AfterFunc(storeGrace, cancel)
 			defer grace.Stop()
 		}
 	}
-	return thin
+	return underReplicated
 }
 
 // withoutMajority lists the companies of which at most half of the voting owners have a copy.
-func withoutMajority(companies []message.Company, copies []message.Copy) (thin []string) {
+func withoutMajority(companies []message.Company, copies []message.Copy) (underReplicated []string) {
 	for _, c := range companies {
 		have, voters := 0, 0
 		for _, o := range c.Owners {
@@ -61,8 +61,8 @@ func withoutMajority(companies []message.Company, copies []message.Copy) (thin [
 			}
 		}
 		if 2*have <= voters {
-			thin = append(thin, c.ID.String())
+			underReplicated = append(underReplicated, c.ID.String())
 		}
 	}
-	return thin
+	return underReplicated
 }

@@ -1,0 +1,340 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// CreateResult is a snapshot that was just taken.
+type CreateResult struct {
+	message.Snapshot
+	WaitedUS int64 `json:"waited_us"` // for how long writers may have waited
+}
+
+const (
+	maxCutAttempts    = 8
+	maxHoldMS         = 1000            // milliseconds that a company is held at most, also if this process dies
+	holdTimeout       = 5 * time.Second // for a company that has no leader
+	retryBackoff      = 20 * time.Millisecond
+	imageTimeout      = 10 * time.Minute // an owner writes all that has changed
+	storeTimeout      = 30 * time.Second
+	holdUntilReleased = 0 // until it is let go
+)
+
+// Snap keeps the whole heap as it is at one instant between the call and its return. It is there when it returns: on the disks of a
+// majority of the owners of each company. Writers wait for a few milliseconds; readers notice nothing.
+//
+// Unavailable names a company that has no majority now, and OutOfMemory says which disks are full.
+func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, error) {
+	return sc.SnapWithout(ctx, note)
+}
+
+// SnapWithout is Snap without companies that have no majority. Its snapshot can be read, but the heap cannot be restored from it.
+func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (CreateResult, error) {
+	if len(note) > message.MaxNote {
+		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note has %d bytes, and at most %d are possible", len(note), message.MaxNote)
+	}
+	row := message.Snapshot{Note: note, Incomplete: len(without) > 0}
+	return idempotency.Decide(ctx, sc.backend, message.KEEP,
+		func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) },
+		func(_ Backend, data []byte) (s CreateResult, err error) {
+			err = json.Unmarshal(data, &s.Snapshot)
+			return s, err
+		})
+}
+
+func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return CreateResult{}, err
+	}
+	s, err := sc.cut(ctx, message.SnapCut, without...)
+	if len(s.unreachable) > 0 {
+		err = fmt.Errorf("%w; to take it without them: `snap --without %s`", err, strings.Join(s.unreachable, ","))
+	}
+	if err == nil {
+		row, err = sc.persist(ctx, s, row)
+	}
+	if err == nil {
+		err = rpc.Change(ctx, sc.backend, message.KEEP, row)
+	}
+	if err != nil {
+		return CreateResult{}, fmt.Errorf("take a snapshot: %w", err)
+	}
+	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds()}, nil
+}
+
+// consistentCut is companies as they were at one instant: all of them, but for those that were to be left out.
+type consistentCut struct {
+	dir          *message.Directory
+	companies    []message.Company
+	names        []message.Name // of the allocations in them
+	token        uint64
+	at           time.Time
+	waited       time.Duration
+	unreachable  []string                     // companies that did not answer
+	inDoubt      []message.CompanyID          // that have pledges of transactions
+	receiptTrees map[message.CompanyID]string // of receipts, as they were then; filled by record
+}
+
+// cut holds all companies, and when all stand still has each keep what it is. Only if every hold had stood until then were they
+// like that at one instant; otherwise it tries again.
+func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...message.CompanyID) (s consistentCut, err error) {
+	for try := 1; ; try++ {
+		if s, err = sc.tryCut(ctx, cutStep, without); err == nil {
+			return s, nil
+		}
+		if try == 1 && (len(s.unreachable) > 0 || message.CodeOf(err) == message.Leased) && sc.backend.SaveMapped(ctx, s.companies) {
+			continue
+		}
+		if c := message.CodeOf(err); try == maxCutAttempts || ctx.Err() != nil || c != message.Stale && c != message.Busy && c != message.Leased {
+			return s, err
+		}
+		wait.Sleep(ctx, time.Duration(try)*retryBackoff)
+	}
+}
+
+func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []message.CompanyID) (s consistentCut, err error) {
+	hold, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	if s.dir, err = sc.backend.Decided(hold); err != nil {
+		return s, err
+	}
+	for _, id := range without {
+		if id == 0 || s.dir.Company(id) == nil {
+			return s, message.Errorf(message.InvalidArgument, "company %s cannot be left out: the heap has companies 1 to %d", id, len(s.dir.Companies)-1)
+		}
+	}
+	s.companies = slices.DeleteFunc(slices.Clone(s.dir.Companies[1:]), func(c message.Company) bool { return slices.Contains(without, c.ID) })
+	var random [8]byte
+	if _, err := rand.Read(random[:]); err != nil {
+		return s, fmt.Errorf("draw the number of a snapshot: %w", err)
+	}
+	s.receiptTrees = map[message.CompanyID]string{}
+	s.token = binary.LittleEndian.Uint64(random[:]) | 1
+	begin := time.Now()
+	limit := uint64(maxHoldMS)
+	if cutStep == message.SnapCutHeld {
+		limit = holdUntilReleased
+	}
+	if err = sc.broadcastStep(hold, &s, message.SnapHold, limit); err == nil {
+		err = sc.settlePrepared(hold, s)
+	}
+	if err == nil {
+		err = sc.readMetadata(hold, &s)
+	}
+	s.at = time.Now()
+	if err == nil {
+		err = sc.broadcastStep(hold, &s, cutStep, 0)
+	}
+	s.waited = time.Since(begin)
+	if err != nil {
+		sc.releaseHold(ctx, s)
+	}
+	return s, err
+}
+
+// readMetadata reads the directory again while the companies are held, so that names and tables are of the same instant as the bytes.
+func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) error {
+	d, err := sc.backend.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.EqualFunc(d.Companies, s.dir.Companies, func(a, b message.Company) bool { return a.Generation == b.Generation }) {
+		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot began; try again")
+	}
+	s.dir = d
+	s.names, err = sc.backend.HeldNames(ctx, s.dir, s.companies)
+	return err
+}
+
+// releaseHold ends a hold, also after ctx has ended.
+func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxHoldMS*time.Millisecond)
+	defer cancel()
+	_ = sc.broadcastStep(ctx, &s, message.SnapLetGo, 0) // it ends by itself otherwise
+}
+
+// broadcastStep has all companies take one step of SNAP, at once.
+func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, step, length uint64) error {
+	companies := s.companies
+	errs, prepared := make([]error, len(companies)), make([]uint64, len(companies))
+	var wg sync.WaitGroup
+	for i := range companies {
+		wg.Go(func() {
+			m := message.New(message.SNAP)
+			m.Value, m.Token, m.Length = step, s.token, length
+			a, err := sc.backend.Do(ctx, companies[i].ID, m)
+			if err == nil {
+				prepared[i], err = a.Length, a.Err()
+			}
+			errs[i] = err
+		})
+	}
+	wg.Wait()
+	s.inDoubt = nil
+	for i, n := range prepared {
+		if n > 0 {
+			s.inDoubt = append(s.inDoubt, companies[i].ID)
+		}
+	}
+	for i, err := range errs {
+		if c := message.CodeOf(err); step == message.SnapHold && (c == message.Unavailable || c == message.Timeout) {
+			s.unreachable = append(s.unreachable, companies[i].ID.String())
+		}
+	}
+	for _, err := range errs { // the one that is worth another try comes last
+		if c := message.CodeOf(err); err != nil && c != message.Stale && c != message.Busy && c != message.Leased {
+			return err
+		}
+	}
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settlePrepared ends the transactions that companies had pledged when they were held. None begins and none commits while all are.
+func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) error {
+	return wait.Each(s.inDoubt, func(c message.CompanyID) error {
+		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK))
+		if err == nil {
+			err = a.Err()
+		}
+		if err != nil {
+			return err
+		}
+		doubts, err := message.ParseDoubts(a.Data)
+		for batch := range slices.Chunk(doubts, settleBatchSize) {
+			err = cmp.Or(err, wait.Each(batch, func(d message.Doubt) error { return sc.backend.Settle(ctx, c, d.Home, d.Txn) }))
+		}
+		return err
+	})
+}
+
+// settleBatchSize is how many transactions are ended at once.
+const settleBatchSize = 32
+
+// companyImage is what the owners of a company say that they have of it.
+type companyImage struct {
+	message.Kept
+	name  image.Name
+	nodes []message.NodeID
+	err   error // of an owner that has nothing
+}
+
+// awaitImage waits until a majority of a company's owners has what was cut on its disk, and the others have had a moment more.
+func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c message.Company) (majority companyImage, err error) {
+	type reply struct {
+		kept message.Kept
+		node message.NodeID
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	replies := make(chan reply, len(c.Owners))
+	voters := 0
+	for _, o := range c.Owners {
+		if o.Joining {
+			continue
+		}
+		voters++
+		go func() { // ends with ctx, and answers has room for all
+			x := reply{node: o.Node}
+			m := message.New(message.KEPT)
+			m.Company, m.Token = c.ID, s.token
+			var a *message.Message
+			if a, x.err = sc.backend.Call(ctx, o.Node, m, imageTimeout); x.err == nil {
+				if x.err = a.Err(); x.err == nil {
+					x.err = json.Unmarshal(a.Data, &x.kept)
+				}
+			}
+			replies <- x
+		}()
+	}
+	byImage := map[string]*companyImage{}
+	var failed error
+	for received := 0; received < voters; received++ {
+		var x reply
+		select {
+		case x = <-replies:
+		case <-ctx.Done():
+			return majority, ctx.Err()
+		}
+		if x.err != nil {
+			failed = fmt.Errorf("node %s: %w", x.node, x.err)
+			continue
+		}
+		d := byImage[x.kept.Image]
+		if d == nil {
+			d = &companyImage{Kept: x.kept}
+			if err := d.name.UnmarshalText([]byte(x.kept.Image)); err != nil {
+				return majority, err
+			}
+			byImage[x.kept.Image] = d
+		}
+		if d.nodes = append(d.nodes, x.node); 2*len(d.nodes) > voters {
+			return *d, nil
+		}
+	}
+	if len(byImage) > 1 {
+		return majority, message.Errorf(message.Broken, "the owners of company %s drew different images of the same entry; `verify %s` names the one that is wrong", c.ID, c.ID)
+	}
+	if failed == nil {
+		failed = message.Errorf(message.Unavailable, "fewer than half of its owners answer")
+	}
+	return majority, fmt.Errorf("company %s is on the disks of too few of its owners %s: %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
+}
+
+// persist makes a snapshot of what was cut, on the nodes, and the row that it is to have on the list.
+func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row message.Snapshot) (message.Snapshot, error) {
+	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.companies)
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.dir.Tables}
+	if directory.HasTags(s.dir) {
+		record.Format, record.Incomplete = s.dir.Format(), row.Incomplete
+	}
+	images := make([]companyImage, len(s.companies))
+	var wg sync.WaitGroup
+	for i, c := range s.companies {
+		record.Companies = append(record.Companies, c.ID)
+		wg.Go(func() { images[i], images[i].err = sc.awaitImage(ctx, s, c) })
+	}
+	wg.Wait()
+	names := make([]image.Name, len(images))
+	for i, d := range images {
+		if d.err != nil {
+			return row, d.err
+		}
+		names[i], s.receiptTrees[s.companies[i].ID] = d.name, d.Tree
+		row.Allocations, row.Size, row.Added = row.Allocations+d.Allocations, row.Size+d.Size, row.Added+d.Added
+	}
+	p := past.Piece(record, names)
+	row.ID = p.Name().String()
+	return row, sc.storeManifest(ctx, s, p)
+}
+
+// storeManifest has the nodes keep the snapshot, and is satisfied when a majority of each company's owners does.
+func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
+	if underReplicated := sc.broadcastManifest(ctx, s, p.Body); len(underReplicated) > 0 {
+		return message.Errorf(message.Unavailable, "companies %s are kept by too few of their owners; it was given up", strings.Join(underReplicated, ", "))
+	}
+	return nil
+}
