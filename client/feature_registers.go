@@ -15,7 +15,7 @@ func (h *Heap) bindRegisters(from *Heap) {
 		return
 	}
 	h.registerClient = registers.New(caller{h}, registers.Config{Transport: h.cfg.Carrier, Home: h.cfg.Home,
-		HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil, Doubt: h.cfg.Doubt, Hedge: h.cfg.Hedge})
+		HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil, Suspected: h.cfg.Doubt, Hedge: h.cfg.Hedge})
 }
 
 func (c caller) Tracer() func(Event)                { return c.h.tracer() }

@@ -42,7 +42,7 @@ type Config struct {
 	Home      message.NodeID            // the user's node
 	HomeFirst bool                      // ask Home before the other replicas
 	InNode    bool                      // this process is the node Home
-	Doubt     func(message.NodeID) bool // reports whether a failure detector suspects a node; may be nil
+	Suspected func(message.NodeID) bool // reports whether a failure detector suspects a node; may be nil
 	Hedge     time.Duration             // the shortest wait before the spare replicas are asked
 }
 
@@ -50,35 +50,35 @@ type Config struct {
 // safe for concurrent use.
 type RegisterClient struct {
 	backend Backend
-	regs    *quorums
+	shared  *sharedState
 }
 
 // New returns a client with a new writer ID. Call [Learn] before its first operation.
 func New(b Backend, cfg Config) RegisterClient {
-	return RegisterClient{b, &quorums{cfg: cfg, writer: idempotency.NewID(), nodes: map[message.NodeID]seen{}, signs: newSigning()}}
+	return RegisterClient{b, &sharedState{cfg: cfg, writer: idempotency.NewID(), nodes: map[message.NodeID]replicaStats{}, signer: newSigner()}}
 }
 
 // Derive returns a client that uses b, and shares the writer ID, signing key and replica statistics of h.
-func Derive(h RegisterClient, b Backend) RegisterClient { return RegisterClient{b, h.regs} }
+func Derive(rc RegisterClient, b Backend) RegisterClient { return RegisterClient{b, rc.shared} }
 
 // SignAs makes h write signed registers with the key of other. Call it before either is used.
-func SignAs(h, other RegisterClient) { h.regs.signs = other.regs.signs }
+func SignAs(rc, other RegisterClient) { rc.shared.signer = other.shared.signer }
 
 // KnownLiars is [RegisterClient.Liars] without the refresh of the directory, for a cluster whose registers are signed.
-func KnownLiars(ctx context.Context, h RegisterClient) []health.Liar {
-	return h.liars(ctx, h.regs.signs.last.Load())
+func KnownLiars(ctx context.Context, rc RegisterClient) []health.Liar {
+	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load())
 }
 
 // TakeReadCounts returns and resets the counts of the reads that no node has been told of.
-func TakeReadCounts(h RegisterClient) (oneRound, twoRounds uint64) {
-	return h.regs.one.Swap(0), h.regs.two.Swap(0)
+func TakeReadCounts(rc RegisterClient) (oneRound, twoRounds uint64) {
+	return rc.shared.oneRoundReads.Swap(0), rc.shared.twoRoundReads.Swap(0)
 }
 
-// refreshed updates the cached directory and returns it, even with an error.
-func (h RegisterClient) refreshed(ctx context.Context) (*message.Directory, error) {
+// refreshDirectory updates the cached directory and returns it, even with an error.
+func (rc RegisterClient) refreshDirectory(ctx context.Context) (*message.Directory, error) {
 	if err := scope.Refuse(ctx); err != nil {
-		return h.backend.Directory(), err
+		return rc.backend.Directory(), err
 	}
-	h.backend.Refresh(ctx)
-	return h.backend.Directory(), ctx.Err()
+	rc.backend.Refresh(ctx)
+	return rc.backend.Directory(), ctx.Err()
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // WriterID returns the writer ID in this client's tags.
-func (h RegisterClient) WriterID() message.ClientID { return h.regs.writer }
+func (rc RegisterClient) WriterID() message.ClientID { return rc.shared.writer }
 
 // offline is a Backend and a Transport whose nodes never answer, so a test delivers the replies itself.
 type offline struct {
@@ -24,7 +24,7 @@ func (offline) Forget(uint64)                                                   
 // offlineClient returns a client of a cluster in which each of the nodes replicates every register.
 func offlineClient(nodes int) RegisterClient {
 	o := offline{dir: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: nodes, Replicas: 3, Memory: 1 << 20, RegisterReplicas: nodes}, nil)}
-	h := New(o, Config{Transport: o, Home: message.NoNode, Hedge: DefaultHedge})
-	Learn(h, o.dir.Registers)
-	return h
+	rc := New(o, Config{Transport: o, Home: message.NoNode, Hedge: DefaultHedge})
+	Learn(rc, o.dir.Registers)
+	return rc
 }

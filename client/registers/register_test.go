@@ -27,24 +27,24 @@ import (
 
 // keepers is a Carrier to nodes that keep registers, each on a disk of its own, and nothing else. Nodes can
 // be away (they refuse connections), frozen (they take a request and say nothing) or lossy.
-type keepers struct {
-	t     *testing.T
-	dir   *message.Directory
-	mu    sync.Mutex
-	nodes map[message.NodeID]*quorum.Keeper
-	away  map[message.NodeID]bool
-	ice   map[message.NodeID]bool
-	loss  float64
-	rng   *rand.Rand
-	wait  sync.WaitGroup
-	asked map[message.NodeID]int // requests of reads and writes
-	last  message.Registers      // what a directory would say
+type replicaSet struct {
+	t      *testing.T
+	dir    *message.Directory
+	mu     sync.Mutex
+	nodes  map[message.NodeID]*quorum.Keeper
+	away   map[message.NodeID]bool
+	frozen map[message.NodeID]bool
+	loss   float64
+	rng    *rand.Rand
+	wait   sync.WaitGroup
+	asked  map[message.NodeID]int // requests of reads and writes
+	last   message.Registers      // what a directory would say
 }
 
-func newKeepers(t *testing.T, n, replicas int) *keepers {
+func newReplicaSet(t *testing.T, n, replicas int) *replicaSet {
 	s := message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, Memory: 1 << 20, RegisterReplicas: replicas}
-	k := &keepers{t: t, dir: ring.Plan(s, nil), nodes: map[message.NodeID]*quorum.Keeper{}, away: map[message.NodeID]bool{},
-		ice: map[message.NodeID]bool{}, rng: rand.New(rand.NewPCG(1, 2)), asked: map[message.NodeID]int{}}
+	k := &replicaSet{t: t, dir: ring.Plan(s, nil), nodes: map[message.NodeID]*quorum.Keeper{}, away: map[message.NodeID]bool{},
+		frozen: map[message.NodeID]bool{}, rng: rand.New(rand.NewPCG(1, 2)), asked: map[message.NodeID]int{}}
 	dir := t.TempDir() // removed after the keepers are closed
 	t.Cleanup(func() {
 		for _, keeper := range k.nodes {
@@ -73,19 +73,19 @@ type refused struct{ error }
 
 func (refused) MaybeSent() bool { return false }
 
-// asked is keepers as a client asks them.
-type asked struct{ *keepers }
+// replicaCarrier is keepers as a client asks them.
+type replicaCarrier struct{ *replicaSet }
 
-func (k asked) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (k replicaCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	k.start(to, m, func(a *message.Message, err error) { s.Done(tag, a, err) })
 	return 0
 }
 
-func (asked) Forget(uint64) {}
+func (replicaCarrier) Forget(uint64) {}
 
-func (k *keepers) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) {
+func (k *replicaSet) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) {
 	k.mu.Lock()
-	keeper, away, ice := k.nodes[to], k.away[to], k.ice[to]
+	keeper, away, frozen := k.nodes[to], k.away[to], k.frozen[to]
 	lost := k.loss > 0 && k.rng.Float64() < k.loss
 	if m.Op == message.REGGET || m.Op == message.REGTAG || m.Op == message.REGPUT {
 		k.asked[to]++
@@ -95,7 +95,7 @@ func (k *keepers) start(to message.NodeID, m *message.Message, done func(*messag
 		k.wait.Go(func() { done(nil, refused{errors.New("connection refused")}) })
 		return
 	}
-	if ice || lost {
+	if frozen || lost {
 		return
 	}
 	c := *m
@@ -104,7 +104,7 @@ func (k *keepers) start(to message.NodeID, m *message.Message, done func(*messag
 }
 
 // refresh tells one node what the directory says.
-func (k *keepers) refresh(id message.NodeID) {
+func (k *replicaSet) refresh(id message.NodeID) {
 	k.mu.Lock()
 	keeper, last := k.nodes[id], k.last
 	k.mu.Unlock()
@@ -114,13 +114,13 @@ func (k *keepers) refresh(id message.NodeID) {
 }
 
 // decide changes what the directory says.
-func (k *keepers) decide(c message.Registers) {
+func (k *replicaSet) decide(c message.Registers) {
 	k.mu.Lock()
 	k.last = c.Clone()
 	k.mu.Unlock()
 }
 
-func (k *keepers) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+func (k *replicaSet) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
@@ -136,9 +136,9 @@ func (k *keepers) Ask(ctx context.Context, to message.NodeID, m *message.Message
 	}
 }
 
-func (k *keepers) Heard(message.NodeID) time.Time  { return time.Time{} }
-func (k *keepers) SetDirectory(*message.Directory) {}
-func (k *keepers) set(what map[message.NodeID]bool, on bool, ids ...message.NodeID) {
+func (k *replicaSet) Heard(message.NodeID) time.Time  { return time.Time{} }
+func (k *replicaSet) SetDirectory(*message.Directory) {}
+func (k *replicaSet) set(what map[message.NodeID]bool, on bool, ids ...message.NodeID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, id := range ids {
@@ -146,10 +146,10 @@ func (k *keepers) set(what map[message.NodeID]bool, on bool, ids ...message.Node
 	}
 }
 
-func (k *keepers) client() *client.Heap { return k.hedging(0) }
+func (k *replicaSet) client() *client.Heap { return k.clientWithHedge(0) }
 
-func (k *keepers) hedging(least time.Duration) *client.Heap {
-	h, err := client.New(client.Config{Carrier: asked{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
+func (k *replicaSet) clientWithHedge(least time.Duration) *client.Heap {
+	h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func (k *keepers) hedging(least time.Duration) *client.Heap {
 }
 
 func TestRegisterReadAndWrite(t *testing.T) {
-	k := newKeepers(t, 5, 3)
+	k := newReplicaSet(t, 5, 3)
 	h, other := k.client(), k.client()
 	ctx := t.Context()
 	if _, err := h.ReadRegister(ctx, 9); message.CodeOf(err) != message.NotWritten {
@@ -189,7 +189,7 @@ func TestRegisterReadAndWrite(t *testing.T) {
 
 // A look at one node says what that node has, and that a node which is no replica has nothing.
 func TestRegisterAt(t *testing.T) {
-	k := newKeepers(t, 3, 2)
+	k := newReplicaSet(t, 3, 2)
 	h := k.client()
 	if _, err := h.WriteRegister(t.Context(), 1, []byte("I am server 1")); err != nil {
 		t.Fatal(err)
@@ -212,9 +212,9 @@ func TestRegisterAt(t *testing.T) {
 
 // A minority that is away or frozen costs nothing but time; without a majority the refusal says what is known.
 func TestRegisterWithoutReplicas(t *testing.T) {
-	k := newKeepers(t, 3, 3)
+	k := newReplicaSet(t, 3, 3)
 	h := k.client()
-	for what, down := range map[string]map[message.NodeID]bool{"away": k.away, "frozen": k.ice} {
+	for what, down := range map[string]map[message.NodeID]bool{"away": k.away, "frozen": k.frozen} {
 		k.set(down, true, 1)
 		for i := range 20 {
 			want := fmt.Sprint(what, i)
@@ -245,9 +245,9 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 }
 
 func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
-	k := newKeepers(t, 3, 3)
+	k := newReplicaSet(t, 3, 3)
 	open := func(attempt time.Duration) *client.Heap {
-		h, err := client.New(client.Config{Carrier: asked{k}, Directory: k.dir, Attempt: attempt})
+		h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -262,8 +262,8 @@ func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 			t.Errorf("%s: %v", message.CodeOf(err), err)
 		}
 	}
-	k.set(k.ice, true, 1)
-	k.set(k.ice, true, 2)
+	k.set(k.frozen, true, 1)
+	k.set(k.frozen, true, 2)
 	try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
 	h = open(time.Millisecond)
 	try(message.Unavailable, "the job words was not added: the storage of job modules has no quorum", func(ctx context.Context) error {
@@ -274,8 +274,8 @@ func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 
 // Only as many replicas as a quorum are asked, as long as they answer.
 func TestRegisterSparesReplicas(t *testing.T) {
-	k := newKeepers(t, 5, 5)
-	h := k.hedging(time.Hour)
+	k := newReplicaSet(t, 5, 5)
+	h := k.clientWithHedge(time.Hour)
 	if _, err := h.WriteRegister(t.Context(), 5, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ var regModel = porcupine.Model{
 }
 
 // historian runs clients and writes down what they did.
-type historian struct {
+type historyRecorder struct {
 	mu      sync.Mutex
 	history []porcupine.Operation
 	begin   time.Time
@@ -346,7 +346,7 @@ type historian struct {
 }
 
 // work reads and writes four registers until it is stopped.
-func (w *historian) work(h *client.Heap, n int) {
+func (w *historyRecorder) work(h *client.Heap, n int) {
 	rng := rand.New(rand.NewPCG(3, uint64(n)))
 	id := int(w.clients.Add(1))
 	for i := 0; !w.stop.Load(); i++ {
@@ -385,9 +385,9 @@ func (w *historian) work(h *client.Heap, n int) {
 // Clients read and write while replicas come and go, messages are lost and members change: the whole
 // history is one that a single memory could have had.
 func TestRegistersLinearizable(t *testing.T) {
-	k := newKeepers(t, 5, 3)
+	k := newReplicaSet(t, 5, 3)
 	k.loss = 0.02
-	w := &historian{begin: time.Now()}
+	w := &historyRecorder{begin: time.Now()}
 	for n := range 6 {
 		h := k.client()
 		w.wg.Go(func() { w.work(h, n) })
@@ -398,7 +398,7 @@ func TestRegistersLinearizable(t *testing.T) {
 		id := message.NodeID(rng.IntN(5))
 		what := k.away
 		if rng.IntN(2) == 0 {
-			what = k.ice
+			what = k.frozen
 		}
 		k.set(what, true, id)
 		time.Sleep(40 * time.Millisecond)
@@ -435,12 +435,12 @@ func TestRegistersLinearizable(t *testing.T) {
 
 // A replica that says nothing costs one hedge, and is then asked last.
 func TestFrozenReplicaCostsOneHedge(t *testing.T) {
-	k := newKeepers(t, 3, 3)
-	h := k.hedging(time.Millisecond)
+	k := newReplicaSet(t, 3, 3)
+	h := k.clientWithHedge(time.Millisecond)
 	if _, err := h.WriteRegister(t.Context(), 5, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	k.set(k.ice, true, 1)
+	k.set(k.frozen, true, 1)
 	k.mu.Lock()
 	clear(k.asked)
 	k.mu.Unlock()
@@ -457,15 +457,15 @@ func TestFrozenReplicaCostsOneHedge(t *testing.T) {
 }
 
 // steady is a Carrier to replicas that all have the same, and answer at once.
-type steady struct {
+type instantCarrier struct {
 	value []byte
 }
 
-func (steady) Forget(uint64)                   {}
-func (steady) Heard(message.NodeID) time.Time  { return time.Now() }
-func (steady) SetDirectory(*message.Directory) {}
+func (instantCarrier) Forget(uint64)                   {}
+func (instantCarrier) Heard(message.NodeID) time.Time  { return time.Now() }
+func (instantCarrier) SetDirectory(*message.Directory) {}
 
-func (c steady) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+func (c instantCarrier) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	a := m.Answer(message.Done, "")
 	if a.SetTag(message.Tag{TS: 1}); m.Op == message.REGGET {
 		a.Size, a.Data = uint64(len(c.value)), c.value
@@ -474,8 +474,8 @@ func (c steady) Ask(_ message.NodeID, m *message.Message, s transport.Sink, tag 
 	return 0
 }
 
-func steadyHeap(tb testing.TB) *client.Heap {
-	h, err := client.New(client.Config{Carrier: steady{[]byte("sixteen bytes...")}, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
+func instantHeap(tb testing.TB) *client.Heap {
+	h, err := client.New(client.Config{Carrier: instantCarrier{[]byte("sixteen bytes...")}, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -485,7 +485,7 @@ func steadyHeap(tb testing.TB) *client.Heap {
 // hotRegisters are operations on registers without what carries them: the operation, its requests and the answers, which
 // are this test's.
 func hotRegisters(tb testing.TB) []allocs.Operation {
-	h := steadyHeap(tb)
+	h := instantHeap(tb)
 	must := func(err error) {
 		if err != nil {
 			tb.Fatal(err)

@@ -24,11 +24,11 @@ import (
 )
 
 // herd is a cluster with signed registers.
-type herd struct{ *testcluster.Cluster }
+type signedCluster struct{ *testcluster.Cluster }
 
 // signedHerd has signed registers with four replicas, and a directory that has the keys of all nodes.
-func signedHerd(t *testing.T, nodes int) (*herd, context.Context) {
-	h := &herd{testcluster.New(t, nodes, func(s *message.Settings) {
+func newSignedCluster(t *testing.T, nodes int) (*signedCluster, context.Context) {
+	h := &signedCluster{testcluster.New(t, nodes, func(s *message.Settings) {
 		s.Version, s.Companies, s.Signed, s.RegisterReplicas = directory.Latest, 1, true, signed.FewestReplicas
 	})}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -37,16 +37,18 @@ func signedHerd(t *testing.T, nodes int) (*herd, context.Context) {
 	return h, ctx
 }
 
-func (h *herd) lie(node message.NodeID, how fault.Lie) { h.Nodes[node].SetFaults(fault.View{Lie: how}) }
+func (h *signedCluster) lie(node message.NodeID, how fault.Lie) {
+	h.Nodes[node].SetFaults(fault.View{Lie: how})
+}
 
-func (h *herd) register(ctx context.Context, heap *client.Heap, address uint64, want string) {
+func (h *signedCluster) expectValue(ctx context.Context, heap *client.Heap, address uint64, want string) {
 	h.T.Helper()
 	if r, err := heap.ReadRegister(ctx, address); err != nil || string(r.Value) != want {
 		h.T.Fatalf("register %d has %.40q, want %.40q: %v", address, r.Value, want, err)
 	}
 }
 
-func (h *herd) eventually(ctx context.Context, what string, is func() bool) {
+func (h *signedCluster) eventually(ctx context.Context, what string, is func() bool) {
 	h.T.Helper()
 	for !is() {
 		if time.Sleep(20 * time.Millisecond); ctx.Err() != nil {
@@ -56,14 +58,14 @@ func (h *herd) eventually(ctx context.Context, what string, is func() bool) {
 }
 
 // kept says against whom a node has evidence, without a client that audits.
-func (h *herd) kept(ctx context.Context, node message.NodeID) string {
+func (h *signedCluster) evidenceAt(ctx context.Context, node message.NodeID) string {
 	return string(testcluster.Must[*message.Message](h.T)(h.Nodes[node].Heap().Ask(ctx, node, message.New(message.REGLIARS))).Data)
 }
 
 // Each lie is borne, and all but silence is proved by the nodes themselves. The liar is a client, too.
-func TestSignedRegistersBearEachLie(t *testing.T) {
+func TestSignedRegistersTolerateEachLie(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	heap := h.Nodes[0].Heap()
 	for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
 		h.lie(2, how)
@@ -73,7 +75,7 @@ func TestSignedRegistersBearEachLie(t *testing.T) {
 			value := fmt.Sprint(how, round) + strings.Repeat(".", round%3*20_000)
 			testcluster.Must[message.Tag](t)(h.Nodes[message.NodeID(round%4)].Heap().WriteRegister(ctx, uint64(round%2), []byte(value)))
 			for _, n := range h.Nodes {
-				h.register(ctx, n.Heap(), uint64(round%2), value)
+				h.expectValue(ctx, n.Heap(), uint64(round%2), value)
 			}
 		}
 		for range 8 {
@@ -81,7 +83,7 @@ func TestSignedRegistersBearEachLie(t *testing.T) {
 		}
 		h.eventually(ctx, "evidence of "+how.String(), func() bool {
 			step()
-			return how == fault.Silent || strings.Contains(h.kept(ctx, 1), `"node":2`)
+			return how == fault.Silent || strings.Contains(h.evidenceAt(ctx, 1), `"node":2`)
 		})
 		liars := testcluster.Must[[]client.Liar](t)(heap.Liars(ctx))
 		if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
@@ -89,15 +91,15 @@ func TestSignedRegistersBearEachLie(t *testing.T) {
 		}
 		h.lie(2, 0)
 		h.eventually(ctx, "forgiveness", func() bool {
-			return len(testcluster.Must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.kept(ctx, 1), "node")
+			return len(testcluster.Must[[]message.NodeID](t)(heap.Forgive(ctx, 2))) == 0 && !strings.Contains(h.evidenceAt(ctx, 1), "node")
 		})
 	}
 }
 
 // Writers of one register, several of them with one key, all get tags of their own, and the greatest stays.
-func TestSignedWritersMeet(t *testing.T) {
+func TestSignedConcurrentWriters(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	h.lie(3, fault.Split)
 	var mu sync.Mutex // guards values
 	values := map[message.Tag]string{}
@@ -123,12 +125,12 @@ func TestSignedWritersMeet(t *testing.T) {
 			last = tag
 		}
 	}
-	h.register(ctx, h.Nodes[3].Heap(), 1, values[last])
+	h.expectValue(ctx, h.Nodes[3].Heap(), 1, values[last])
 }
 
 func TestSignedRefusals(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	heap := h.Nodes[0].Heap()
 	largest := bytes.Repeat([]byte("x"), message.MaxSigned)
 	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, largest))
@@ -145,7 +147,7 @@ func TestSignedRefusals(t *testing.T) {
 			t.Errorf("%s without signatures: %v, %v", op, a, err)
 		}
 	}
-	h.register(ctx, h.Nodes[1].Heap(), 1, string(largest))
+	h.expectValue(ctx, h.Nodes[1].Heap(), 1, string(largest))
 	h.eventually(ctx, "a list with the size of the value alone", func() bool {
 		rows := testcluster.Must[[]client.RegisterEntry](t)(heap.ListRegisters(ctx, 0, 0, 10))
 		return len(rows) == 1 && rows[0].Size == message.MaxSigned
@@ -153,9 +155,9 @@ func TestSignedRefusals(t *testing.T) {
 }
 
 // A write that was given up with permits of two replicas is finished by the client's next one, which they would refuse otherwise.
-func TestSignedWriteThatWasGivenUp(t *testing.T) {
+func TestSignedAbandonedWrite(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	heap := h.Nodes[0].Heap()
 	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
 	for _, id := range []message.NodeID{2, 3} {
@@ -179,17 +181,17 @@ func TestSignedWriteThatWasGivenUp(t *testing.T) {
 	if tag := testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
 		t.Errorf("the third write has tag %s", tag)
 	}
-	h.register(ctx, h.Nodes[1].Heap(), 1, "third")
+	h.expectValue(ctx, h.Nodes[1].Heap(), 1, "third")
 }
 
 // rogue is a client that follows the protocol only as far as it likes.
-type rogue struct {
-	h   *herd
+type byzantineClient struct {
+	h   *signedCluster
 	key signed.PrivateKey
 }
 
 // until drives a write of register 1 until it would store its value. False: it gets no certificate, because replicas forbid it.
-func (r rogue) until(ctx context.Context, value string) (record signed.Record, certified bool) {
+func (r byzantineClient) certify(ctx context.Context, value string) (record signed.Record, certified bool) {
 	heap := r.h.Nodes[0].Heap()
 	trust := signed.NewTrust(testcluster.Must[*message.Directory](r.h.T)(heap.Decided(ctx)), signed.Verify)
 	var salt signed.Nonce
@@ -222,7 +224,7 @@ func (r rogue) until(ctx context.Context, value string) (record signed.Record, c
 // when that one is overwritten (DIRECTORY18).
 func TestLyingClient(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	restart := func() {
 		for id := range message.NodeID(4) {
 			h.Stop(id)
@@ -234,15 +236,15 @@ func TestLyingClient(t *testing.T) {
 			h.Ready(n)
 		}
 	}
-	r := rogue{h, signed.NewKey(make([]byte, 32))}
+	r := byzantineClient{h, signed.NewKey(make([]byte, 32))}
 	if err := h.Nodes[0].Heap().Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := r.until(ctx, "in reserve"); !ok {
+	if _, ok := r.certify(ctx, "in reserve"); !ok {
 		t.Fatal("it gets no certificate")
 	}
 	restart()
-	if _, ok := r.until(ctx, "another"); ok {
+	if _, ok := r.certify(ctx, "another"); ok {
 		t.Error("it gets a second certificate")
 	}
 	heap := h.Nodes[1].Heap()
@@ -253,22 +255,22 @@ func TestLyingClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	restart()
-	if _, ok := r.until(ctx, "shut out"); ok {
+	if _, ok := r.certify(ctx, "shut out"); ok {
 		t.Error("it gets a certificate though it is shut out")
 	}
 	if err := h.Nodes[1].Heap().AdmitWriter(ctx, r.key.Public()); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := r.until(ctx, "admitted"); !ok {
+	if _, ok := r.certify(ctx, "admitted"); !ok {
 		t.Error("it gets no certificate though it is admitted")
 	}
-	h.register(ctx, h.Nodes[2].Heap(), 1, "honest")
+	h.expectValue(ctx, h.Nodes[2].Heap(), 1, "honest")
 }
 
 // An honest client that is shut out hears so, and can still read. One whose key has fallen off the list has it listed again.
 func TestSignedClientAndItsKey(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 4)
+	h, ctx := newSignedCluster(t, 4)
 	heap, other := h.Nodes[0].Heap(), h.Nodes[1].Heap()
 	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
 	if err := other.ShutOut(ctx, heap.Writer()); err != nil {
@@ -277,7 +279,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 	if _, err := heap.WriteRegister(ctx, 1, []byte("second")); message.CodeOf(err) != message.Forbidden {
 		t.Errorf("shut out: %v", err)
 	}
-	h.register(ctx, heap, 1, "first")
+	h.expectValue(ctx, heap, 1, "first")
 	leave := message.New(message.REGKEY)
 	leave.Value, leave.Data = message.KeyLeave, message.JSON(message.Writer{Key: heap.Writer()})
 	if err := other.AdmitWriter(ctx, heap.Writer()); err != nil {
@@ -293,13 +295,13 @@ func TestSignedClientAndItsKey(t *testing.T) {
 		return false
 	})
 	testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third")))
-	h.register(ctx, other, 1, "third")
+	h.expectValue(ctx, other, 1, "third")
 }
 
 // QUORUM6: a replica catches up, and registers move, while a liar lists values that there are not. Certificates outlive their signers.
 func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 6)
+	h, ctx := newSignedCluster(t, 6)
 	heap := h.Nodes[0].Heap()
 	spread := func(nodes ...message.NodeID) {
 		t.Helper()
@@ -327,14 +329,14 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 	h.Stop(2)
 	h.Stop(3)
 	for i := range uint64(20) {
-		h.register(ctx, h.Nodes[5].Heap(), i, fmt.Sprint("value ", i))
+		h.expectValue(ctx, h.Nodes[5].Heap(), i, fmt.Sprint("value ", i))
 	}
 }
 
 // QUORUM6: a member that lists a register without a certificate is left out of the move, and the register does not come about.
 func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
 	t.Parallel()
-	h, ctx := signedHerd(t, 5)
+	h, ctx := newSignedCluster(t, 5)
 	heap := h.Nodes[0].Heap()
 	if err := heap.SpreadRegisters(ctx, []message.NodeID{0, 1, 2, 3}, nil); err != nil {
 		t.Fatal(err)
@@ -355,7 +357,7 @@ func TestSignedRegistersMoveWithoutAFalseList(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.Stop(3)
-	h.register(ctx, h.Nodes[4].Heap(), 1, "true")
+	h.expectValue(ctx, h.Nodes[4].Heap(), 1, "true")
 	rows, err := heap.ListRegisters(ctx, 4, 0, 100)
 	if err != nil || len(rows) > 1 || len(rows) == 1 && rows[0].Tag.TS != 1 {
 		t.Errorf("the new replica has %+v: %v", rows, err)

@@ -16,73 +16,73 @@ import (
 	"dmalloc/message"
 )
 
-// leaveTime is how long a client that ends waits to be taken off the directory's list. Otherwise its key stays until the list is full.
-const leaveTime = 300 * time.Millisecond
+// unlistTimeout is how long a client that ends waits to be taken off the directory's list. Otherwise its key stays until the list is full.
+const unlistTimeout = 300 * time.Millisecond
 
 // Writer is the key with which this client writes signed registers. Each client draws its own, and keeps it in memory only.
-func (h RegisterClient) Writer() message.PublicKey { return h.regs.signs.key().Public() }
+func (rc RegisterClient) Writer() message.PublicKey { return rc.shared.signer.key().Public() }
 
 // ListKey has the directory list this client's key, if registers are signed and it does not list it. Each write does so first.
-func ListKey(ctx context.Context, h RegisterClient) error {
+func ListKey(ctx context.Context, rc RegisterClient) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	s := h.regs.signs
-	if !h.backend.Directory().Settings.Signed {
+	s := rc.shared.signer
+	if !rc.backend.Directory().Settings.Signed {
 		return nil
 	}
-	if h.trust().MayWrite(h.Writer()) == nil {
+	if rc.trust().MayWrite(rc.Writer()) == nil {
 		return nil
 	}
 	select {
 	case s.listing <- struct{}{}:
 		defer func() { <-s.listing }()
 	case <-ctx.Done():
-		return gaveUp(ctx, "the directory has not listed this client's key yet; `status` says what it lacks")
+		return canceledOrUnavailable(ctx, "the directory has not listed this client's key yet; `status` says what it lacks")
 	}
-	if h.trust().MayWrite(h.Writer()) == nil {
+	if rc.trust().MayWrite(rc.Writer()) == nil {
 		return nil
 	}
-	w := message.Writer{Key: h.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
-	if h.regs.cfg.InNode {
-		w.Node = &h.regs.cfg.Home
+	w := message.Writer{Key: rc.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
+	if rc.shared.cfg.InNode {
+		w.Node = &rc.shared.cfg.Home
 	}
 	s.listed.Store(true)
-	if err := h.changeWriter(ctx, message.KeyList, w); err != nil {
+	if err := rc.changeWriter(ctx, message.KeyList, w); err != nil {
 		return fmt.Errorf("have the directory list this client's key: %w", err)
 	}
-	return h.trust().MayWrite(w.Key)
+	return rc.trust().MayWrite(w.Key)
 }
 
 // changeWriter does a step of REGKEY, and takes in the directory that it makes.
-func (h RegisterClient) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
+func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
 	m := message.New(message.REGKEY)
 	m.Value, m.Data = step, message.JSON(w)
-	err := h.backend.Commit(ctx, m)
+	err := rc.backend.Commit(ctx, m)
 	if err == nil && step != message.KeyLeave {
-		_, err = h.backend.Decided(ctx)
+		_, err = rc.backend.Decided(ctx)
 	}
 	return err
 }
 
 // Close takes this client's key off the list.
-func Close(h RegisterClient) {
-	if h.regs.signs.listed.Load() {
-		ctx, cancel := context.WithTimeout(context.Background(), leaveTime)
+func Close(rc RegisterClient) {
+	if rc.shared.signer.listed.Load() {
+		ctx, cancel := context.WithTimeout(context.Background(), unlistTimeout)
 		defer cancel()
-		_ = h.changeWriter(ctx, message.KeyLeave, message.Writer{Key: h.Writer()})
+		_ = rc.changeWriter(ctx, message.KeyLeave, message.Writer{Key: rc.Writer()})
 	}
 }
 
 // Writers lists the keys that may write signed registers, and those that are shut out. Unsupported: the registers are not signed.
-func (h RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) {
+func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := rpc.CurrentDirectory(ctx, h.backend)
+	d := rpc.CurrentDirectory(ctx, rc.backend)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -93,40 +93,40 @@ var errUnsigned = message.Errorf(message.Unsupported, "the registers of this clu
 
 // ShutOut keeps a key from writing signed registers. When it returns, so many replicas know it that the key gets no certificate any
 // more. A write that it has been permitted before can still appear: at most one for each register.
-func (h RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
-	if err := h.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
+func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
+	if err := rc.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
 		return err
 	}
-	for config := h.backend.Directory().Registers; ; config = h.backend.Directory().Registers {
-		told := h.fence(ctx, config)
-		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return told[m] }); !few {
+	for config := rc.backend.Directory().Registers; ; config = rc.backend.Directory().Registers {
+		acked := rc.fence(ctx, config)
+		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return acked[m] }); !few {
 			return nil
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			return gaveUp(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
+			return canceledOrUnavailable(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
 		}
-		h.backend.Refresh(ctx)
+		rc.backend.Refresh(ctx)
 	}
 }
 
 // AdmitWriter lets a key that was shut out write again.
-func (h RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey) error {
-	return h.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
+func (rc RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey) error {
+	return rc.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
 }
 
 // fence tells members of a configuration, and returns those that have it, or a newer one, on their disks.
-func (h RegisterClient) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
+func (rc RegisterClient) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
 	has := make([]bool, len(config.Members))
 	_ = wait.Each(config.Members, func(to message.Member) error { // has says who failed
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
-		a, err := h.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
+		a, err := rc.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
 		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Index == to.Incarnation && a.Term >= config.Epoch
 		return nil
 	})
-	told := map[message.Member]bool{}
+	acked := map[message.Member]bool{}
 	for i, m := range config.Members {
-		told[m] = has[i]
+		acked[m] = has[i]
 	}
-	return told
+	return acked
 }

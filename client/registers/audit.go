@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	auditTime   = 400 * time.Millisecond // for an audit, and for telling nodes what it has found
-	auditTries  = 2                      // of each replica: one may lie only now and then
-	accuseEvery = time.Second            // of one member, by one client
+	auditTimeout   = 400 * time.Millisecond // for an audit, and for telling nodes what it has found
+	auditAttempts  = 2                      // of each replica: one may lie only now and then
+	accuseInterval = time.Second            // of one member, by one client
 )
 
 // Liars lists the replicas of signed registers against which a node has evidence. The evidence is checked here, so a liar cannot blame
 // others. A replica that is only silent leaves none. Unsupported: the registers are not signed.
-func (h RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
+func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if !h.backend.Directory().Settings.Signed {
+	if !rc.backend.Directory().Settings.Signed {
 		return nil, errUnsigned
 	}
-	h.backend.Refresh(ctx)
-	return h.liars(ctx, h.regs.signs.last.Load()), ctx.Err()
+	rc.backend.Refresh(ctx)
+	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load()), ctx.Err()
 }
 
-// liars gathers the evidence of all nodes and, if there is a register, that of an audit.
-func (h RegisterClient) liars(ctx context.Context, id *message.RegisterID) (all []health.Liar) {
+// collectLiars gathers the evidence of all nodes and, if there is a register, that of an audit.
+func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterID) (all []health.Liar) {
 	var found []signed.Evidence
 	var wg sync.WaitGroup
 	if id != nil {
-		wg.Go(func() { found = h.audit(ctx, *id) })
+		wg.Go(func() { found = rc.audit(ctx, *id) })
 	}
-	var kept []signed.Evidence
-	rpc.Broadcast(ctx, h.backend, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
+	var stored []signed.Evidence
+	rpc.Broadcast(ctx, rc.backend, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
 		var some []signed.Evidence
-		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(h.backend.Directory().Nodes)*2 {
-			kept = append(kept, some...)
+		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(rc.backend.Directory().Nodes)*2 {
+			stored = append(stored, some...)
 		}
 	})
 	wg.Wait()
-	t := h.trust()
-	for _, e := range append(kept, found...) {
+	t := rc.trust()
+	for _, e := range append(stored, found...) {
 		if slices.ContainsFunc(all, func(l health.Liar) bool { return l.Node == e.Member.Node }) ||
 			!slices.Contains(t.Registers.Members, e.Member) && !slices.Contains(t.Registers.Next, e.Member) {
 			continue
@@ -65,21 +65,21 @@ func (h RegisterClient) liars(ctx context.Context, id *message.RegisterID) (all 
 }
 
 // AuditRegister tests the replicas of a signed register, and tells them of the liars that it finds.
-func AuditRegister(ctx context.Context, h RegisterClient, id message.RegisterID) { h.audit(ctx, id) }
+func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID) { rc.audit(ctx, id) }
 
-func (h RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
-	asking, cancel := context.WithTimeout(ctx, auditTime)
+func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
+	limited, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	read := signed.NewRead(h.trust(), id, salt())
-	_ = h.runSigned(asking, read, false) // without a value there is nothing to test
+	read := signed.NewRead(rc.trust(), id, newNonce())
+	_ = rc.runSigned(limited, read, false) // without a value there is nothing to test
 	found = read.Evidence()
 	if r, _ := read.Result(); !r.Tag.IsZero() {
 		var mu sync.Mutex // guards found
-		t := h.trust()
+		t := rc.trust()
 		_ = wait.Each(t.Groups(id).Members(), func(m message.Member) error {
-			for range auditTries {
-				op := signed.NewAudit(t, id, salt(), m, r)
-				err := h.runSigned(asking, op, false)
+			for range auditAttempts {
+				op := signed.NewAudit(t, id, newNonce(), m, r)
+				err := rc.runSigned(limited, op, false)
 				e := op.Evidence()
 				mu.Lock()
 				found = append(found, e...)
@@ -91,16 +91,16 @@ func (h RegisterClient) audit(ctx context.Context, id message.RegisterID) (found
 			return nil
 		})
 	}
-	h.accuse(ctx, h.regs.signs.due(found))
+	rc.accuse(ctx, rc.shared.signer.throttleAccusations(found))
 	return found
 }
 
-// due leaves out the evidence against members that were accused a moment ago.
-func (s *signing) due(all []signed.Evidence) (due []signed.Evidence) {
+// throttleAccusations leaves out the evidence against members that were accused a moment ago.
+func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Evidence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range all {
-		if time.Since(s.accused[e.Member]) >= accuseEvery {
+		if time.Since(s.accused[e.Member]) >= accuseInterval {
 			s.accused[e.Member], due = time.Now(), append(due, e)
 		}
 	}
@@ -108,15 +108,15 @@ func (s *signing) due(all []signed.Evidence) (due []signed.Evidence) {
 }
 
 // accuse hands evidence to the other replicas of its register.
-func (h RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
-	ctx, cancel := context.WithTimeout(ctx, auditTime)
+func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, e := range all {
-		for _, to := range h.trust().Groups(e.Answer.Register).Members() {
+		for _, to := range rc.trust().Groups(e.Answer.Register).Members() {
 			m := message.New(message.REGLIARS)
 			if m.Value, m.Data = message.LiarsAccuse, message.JSON(e); to != e.Member {
-				wg.Go(func() { _, _ = h.backend.Call(ctx, to.Node, m, auditTime) }) // a liar that goes on is accused again
+				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) }) // a liar that goes on is accused again
 			}
 		}
 	}
@@ -124,11 +124,11 @@ func (h RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 }
 
 // Forgive has the nodes drop their evidence against one. It returns those that did not answer, and keep theirs.
-func (h RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
+func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := rpc.CurrentDirectory(ctx, h.backend)
+	d := rpc.CurrentDirectory(ctx, rc.backend)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -139,7 +139,7 @@ func (h RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missi
 	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
 		m.Value, m.Size = message.LiarsForgive, uint64(node)
-		if a, err := h.backend.Call(ctx, n.ID, m, takersWait); err != nil || a.Status != message.Done {
+		if a, err := rc.backend.Call(ctx, n.ID, m, diskQueryTimeout); err != nil || a.Status != message.Done {
 			mu.Lock()
 			defer mu.Unlock()
 			missing = append(missing, n.ID)

@@ -11,7 +11,7 @@ import (
 
 // Registers are not sent to a node that cannot take them: until the change had ended, which it could not, everything
 // would need that node too.
-func TestRegistersStayWhereNobodyTakesThem(t *testing.T) {
+func TestSpreadRefusesDeadNodes(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3)
 	h.Stop(2)

@@ -1,0 +1,30 @@
+package registers
+
+import (
+	"testing"
+
+	"dmalloc/internal/core/register"
+	"dmalloc/message"
+)
+
+// Only so many requests to a replica are waited for. A pause after a refusal is none of them: without its end the replica
+// would not be asked again at all.
+func TestBackoffIsNotAbandoned(t *testing.T) {
+	r := offlineClient(3).newCoordinator(message.RegisterID{Address: 7})
+	q := register.Request{Kind: register.Put, To: message.Member{Node: 1}}
+	r.backOff(q)
+	retry := r.requests[0]
+	defer retry.backoff.Stop()
+	for range 2 * maxInFlight {
+		r.allocRequest(q)
+	}
+	abandoned := 0
+	for _, k := range r.requests {
+		if k.abandoned {
+			abandoned++
+		}
+	}
+	if retry.abandoned || abandoned != maxInFlight {
+		t.Errorf("%d of %d requests are given up; the pause is: %v", abandoned, 2*maxInFlight, retry.abandoned)
+	}
+}

@@ -1,0 +1,109 @@
+package registers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// RegisterAt returns what one node stores of a register, which may be older than what ReadRegister returns. NotWritten means
+// that the node stores nothing of it, and NoSuchNode that there is no such node.
+func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
+	m := message.New(message.REGGET)
+	m.SetRegister(message.RegisterID{Address: address})
+	a, err := rc.askNode(ctx, node, m)
+	if err != nil {
+		return Register{}, err
+	}
+	return Register{Address: address, Value: a.Data, Tag: a.Tag()}, nil
+}
+
+// ListRegisters lists the registers that one node stores, at most so many, in the order of their numbers and beginning at
+// from. Fewer than most mean that there are no more.
+func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]Entry, error) {
+	all := []Entry{}
+	for len(all) < limit {
+		m := message.New(message.REGLIST)
+		m.SetRegister(message.RegisterID{Address: from})
+		m.Value = uint64(min(limit-len(all), 1000))
+		a, err := rc.askNode(ctx, node, m)
+		if err != nil {
+			return nil, err
+		}
+		var rows []struct {
+			Space message.Space `json:"space"`
+			Entry
+		}
+		if err := json.Unmarshal(a.Data, &rows); err != nil {
+			return nil, fmt.Errorf("node %s lists registers: %w", node, err)
+		}
+		for _, r := range rows {
+			if r.Space == message.UserSpace {
+				all = append(all, r.Entry)
+			}
+		}
+		if len(rows) < int(m.Value) || rows[len(rows)-1].Space != message.UserSpace || rows[len(rows)-1].Address == 1<<64-1 {
+			break
+		}
+		from = rows[len(rows)-1].Address + 1
+	}
+	return all, nil
+}
+
+// askNode asks one node for what only that node knows.
+func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	d := rc.backend.Directory()
+	if d.Node(node) == nil {
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+	}
+	a, err := rc.backend.Call(ctx, node, m, 5*time.Second)
+	switch {
+	case ctx.Err() != nil || errors.Is(err, rpc.ErrSilent):
+		return nil, message.Errorf(message.Timeout, "node %s does not answer; it may be paused: resume it, or ask another", node)
+	case err != nil:
+		return nil, message.Errorf(message.Unavailable, "node %s cannot be reached: %v; revive it, or ask another", node, err)
+	}
+	return a, a.Err()
+}
+
+// RegisterPlace says which nodes keep a register. It audits the replicas of a signed one, and names those that have lied.
+func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Placement, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return Placement{}, err
+	}
+	rc.backend.Refresh(ctx)
+	place := rc.placement()
+	shard := ring.Shard(message.RegisterID{Address: address})
+	out := Placement{Address: address, Shard: shard, Epoch: place.Epoch}
+	for i, g := range place.Groups(shard) {
+		nodes := make([]message.NodeID, len(g))
+		for j, m := range g {
+			nodes[j] = m.Node
+		}
+		sort.Slice(nodes, func(a, b int) bool { return nodes[a] < nodes[b] })
+		if i == 0 {
+			out.Nodes = nodes
+		} else {
+			out.Next = nodes
+		}
+	}
+	if out.Signed = rc.backend.Directory().Settings.Signed; out.Signed {
+		out.Liars = slices.DeleteFunc(rc.collectLiars(ctx, &message.RegisterID{Address: address}), func(l health.Liar) bool {
+			return !slices.Contains(out.Nodes, l.Node) && !slices.Contains(out.Next, l.Node)
+		})
+	}
+	return out, ctx.Err()
+}

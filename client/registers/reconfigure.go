@@ -1,0 +1,156 @@
+package registers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// RegisterMembers says which nodes keep registers.
+func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
+	d, err := rc.refreshDirectory(ctx)
+	return d.Registers, err
+}
+
+// SpreadRegisters moves the registers to exactly these nodes, and returns when they are there. progress may be nil; it is called
+// with a line for people. If ctx ends first, the move goes on, and the error is a Timeout.
+//
+// Unavailable means that too few of the nodes answer, and Fenced that another change came first; then nothing was changed.
+func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	_, err := idempotency.Decide(ctx, rc.backend, message.REGCHANGE,
+		func(b Backend) (struct{}, error) {
+			return struct{}{}, Derive(rc, b).reconfigure(ctx, nodes, progress)
+		},
+		func(b Backend, _ []byte) (struct{}, error) {
+			return struct{}{}, Derive(rc, b).awaitReconfiguration(ctx)
+		})
+	return err
+}
+
+// reconfigurationPoll is how often a client checks whether the registers have moved.
+const reconfigurationPoll = 50 * time.Millisecond
+
+var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
+
+// awaitReconfiguration waits until no change of the registers' members is in progress.
+func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
+	for {
+		if d, err := rc.backend.Decided(ctx); err == nil && len(d.Registers.Next) == 0 {
+			return nil
+		}
+		if !wait.Sleep(ctx, reconfigurationPoll) {
+			return errRegistersMoving
+		}
+	}
+}
+
+func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	d, err := rc.backend.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	wanted := slices.Clone(nodes)
+	slices.Sort(wanted)
+	wanted = slices.Compact(wanted)
+	isWanted := func(members []message.Member) bool {
+		return slices.EqualFunc(members, wanted, func(m message.Member, n message.NodeID) bool { return m.Node == n })
+	}
+	if !isWanted(d.Registers.Members) { // where they are they can stay
+		if err := rc.checkNewMembers(ctx, d, wanted); err != nil {
+			return err
+		}
+	}
+	m := message.New(message.REGCHANGE)
+	m.Data, m.Size = message.JSON(nodes), d.Registers.Epoch
+	if err := rc.backend.Commit(ctx, m); err != nil {
+		return err
+	}
+	reported := ""
+	for {
+		d, err := rc.refreshDirectory(ctx)
+		if err != nil {
+			return errRegistersMoving
+		}
+		r := d.Registers
+		if len(r.Next) == 0 && isWanted(r.Members) {
+			return nil // a directory that has not yet heard of the change has other members
+		}
+		if text := fmt.Sprintf("registers move from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
+			progress(text)
+			reported = text
+		}
+		select {
+		case <-time.After(reconfigurationPoll):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// checkNewMembers refuses to have registers kept where, of some shard, no quorum answers: from the moment at which the change
+// begins every operation needs the new replicas, too, and without them it never ends.
+func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
+	next := d.Registers
+	next.Members, next.Next = nil, nil
+	for _, id := range nodes {
+		if n := d.Node(id); n != nil { // the directory refuses others
+			next.Members = append(next.Members, message.Member{Node: id, Incarnation: n.Incarnation})
+		}
+	}
+	var (
+		wg        sync.WaitGroup
+		mu        sync.Mutex // guards there
+		reachable = map[message.Member]bool{}
+	)
+	for _, to := range next.Members {
+		wg.Go(func() {
+			a, err := rc.backend.Call(ctx, to.Node, message.New(message.REGCONF), diskQueryTimeout)
+			if err == nil && a.Status == message.Done && a.Index == to.Incarnation {
+				mu.Lock()
+				reachable[to] = true
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	short, few := ring.Short(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
+	if err := ctx.Err(); err != nil || !few {
+		return err
+	}
+	var silent []message.Member
+	for _, m := range short {
+		if !reachable[m] {
+			silent = append(silent, m)
+		}
+	}
+	return message.Errorf(message.Unavailable, "the registers cannot move to nodes %s: some would be on nodes %s, of which %s do not answer or have lost their disk; nothing was changed; revive those, or name others",
+		rpc.NodeList(nodes), memberList(short), memberList(silent))
+}
+
+// quorumFunc is how many of n replicas of a register make a quorum in a cluster.
+func quorumFunc(d *message.Directory) func(n int) int {
+	if d.Settings.Signed {
+		return signed.Quorum
+	}
+	return register.Quorum
+}
+
+// diskQueryTimeout is for what a node says of its disk, which may be slow.
+const diskQueryTimeout = 2 * time.Second
+
+func memberList(members []message.Member) string {
+	nodes := make([]message.NodeID, len(members))
+	for i, m := range members {
+		nodes[i] = m.Node
+	}
+	return rpc.NodeList(nodes)
+}

@@ -1,0 +1,210 @@
+package registers
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+// refusalBackoff is the first pause after a refusal.
+const refusalBackoff = 5 * time.Millisecond
+
+// signedCoordinator drives one operation on a signed register. Each round goes to all replicas, because any of them may lie. A refusal is not
+// signed, so it only makes the run look at the directory and ask again sooner.
+type signedCoordinator struct {
+	rc         RegisterClient
+	op         *signed.Operation
+	writes     bool
+	begin      time.Time
+	roundStart time.Time // when the current round began
+	trace      func(rpc.Event)
+
+	replies    chan signedReply // what does not fit is lost, and asked for again
+	cancels    []func()
+	timer      *time.Timer
+	backoff    time.Duration                       // before the round is repeated
+	earlyRetry bool                                // by a refusal
+	refused    map[message.NodeID]message.Code     // since the round was last sent
+	refusals   map[message.NodeID]*message.Message // the last refusals, for the error
+}
+
+type signedReply struct {
+	from  message.NodeID
+	round int
+	a     *message.Message
+}
+
+// runAndAccuse runs an operation to its end or the context's, and has the liars accused that it finds.
+func (rc RegisterClient) runAndAccuse(ctx context.Context, op *signed.Operation, writes bool) (signed.Record, error) {
+	err := rc.runSigned(ctx, op, writes)
+	if due := rc.shared.signer.throttleAccusations(op.Evidence()); len(due) > 0 {
+		rc.backend.Background(func(ctx context.Context) { rc.accuse(ctx, due) })
+	}
+	if err != nil {
+		return signed.Record{}, err
+	}
+	return op.Result()
+}
+
+func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	r := &signedCoordinator{rc: rc, op: op, writes: writes, begin: time.Now(), trace: rc.backend.Tracer(), replies: make(chan signedReply, 4*signed.MostReplicas),
+		timer: time.NewTimer(minResendInterval), refused: map[message.NodeID]message.Code{}, refusals: map[message.NodeID]*message.Message{}}
+	defer r.cancelOldest(0)
+	defer r.timer.Stop()
+	if t := rc.trust(); slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
+		rc.backend.Refresh(ctx)
+	}
+	op.Follow(rc.trust())
+	r.newRound()
+	for !op.Done() && stall.Waited(ctx) {
+		select {
+		case got := <-r.replies:
+			r.handleReply(got)
+		case <-r.timer.C:
+			if err := r.resend(ctx); err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return r.contextError(ctx)
+		}
+	}
+	if !op.Done() {
+		return r.contextError(ctx)
+	}
+	return nil
+}
+
+// cancelOldest gives up all requests but the newest.
+func (r *signedCoordinator) cancelOldest(keep int) {
+	for ; len(r.cancels) > keep; r.cancels = r.cancels[1:] {
+		r.cancels[0]()
+	}
+}
+
+func (r *signedCoordinator) newRound() {
+	r.backoff, r.roundStart = refusalBackoff, time.Now()
+	clear(r.refusals)
+	r.send()
+}
+
+// send asks those of which no answer has counted.
+func (r *signedCoordinator) send() {
+	waiting := r.op.Waiting()
+	if len(waiting) == 0 {
+		return
+	}
+	clear(r.refused)
+	r.earlyRetry = false
+	r.timer.Reset(max(r.backoff, minResendInterval))
+	r.cancelOldest(maxInFlight * signed.MostReplicas)
+	template, round := r.op.Request().Message(), r.op.Rounds()
+	template.Epoch = r.rc.trust().Directory
+	for _, to := range waiting {
+		m := *template
+		if m.Target, m.Final = to.Node, to.Node; m.Op == message.REGSHOW {
+			m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // the node counts them
+		}
+		if r.trace != nil {
+			m.Flags |= message.Traced
+			r.traceMessage(&m)
+		}
+		r.cancels = append(r.cancels, r.rc.backend.Start(to.Node, &m, func(a *message.Message, err error) {
+			if err != nil {
+				return // it is asked again
+			}
+			select {
+			case r.replies <- signedReply{to.Node, round, a}:
+			default:
+			}
+		}))
+	}
+}
+
+func (r *signedCoordinator) handleReply(got signedReply) {
+	r.traceMessage(got.a)
+	switch {
+	case got.round != r.op.Rounds():
+	case got.a.Status != message.Done:
+		if r.refused[got.from], r.refusals[got.from] = got.a.Status, got.a; !r.earlyRetry {
+			r.earlyRetry = true
+			r.timer.Reset(r.backoff)
+		}
+	default:
+		if a, err := signed.ParseReply(got.a.Data); err == nil && r.op.Step(a) {
+			r.newRound()
+		}
+	}
+}
+
+// resend repeats the round, with a newer directory if more replicas ask for one than can lie, or if it has waited long.
+func (r *signedCoordinator) resend(ctx context.Context) error {
+	rc, rejections := r.rc, 0
+	for _, code := range r.refused {
+		if code != message.Busy {
+			rejections++
+		}
+	}
+	if !r.earlyRetry {
+		r.backoff = max(r.backoff, minResendInterval)
+	}
+	if r.backoff >= maxResendInterval {
+		rpc.LearnNewestDirectory(ctx, rc.backend)
+	} else if r.backoff >= minResendInterval || rejections > signed.Liars(rc.trust().Registers.Replicas) {
+		rc.backend.Refresh(ctx)
+	}
+	r.backoff = min(2*r.backoff, maxResendInterval)
+	if r.writes && r.op.Request().Op == message.REGPERMIT {
+		if err := ListKey(ctx, rc); err != nil {
+			return err
+		}
+	}
+	if r.op.Follow(rc.trust()) {
+		r.newRound()
+	} else if len(r.replies) == 0 {
+		r.send()
+	} else {
+		r.timer.Reset(refusalBackoff) // what has come meanwhile may be enough
+	}
+	return nil
+}
+
+// contextError says who is missing.
+func (r *signedCoordinator) contextError(ctx context.Context) error {
+	q := r.op.Request()
+	var all, silent []message.NodeID
+	for _, m := range r.rc.trust().Groups(q.Register).Members() {
+		all = append(all, m.Node)
+	}
+	why, overdue := "", false
+	for _, m := range r.op.Waiting() {
+		overdue = overdue || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node)
+		silent = append(silent, m.Node)
+		if a := r.refusals[m.Node]; a != nil && why == "" {
+			why = " (node " + m.Node.String() + " says " + message.Quote(a.Text) + ")"
+		}
+	}
+	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
+		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), rpc.AllowMoreTime)
+	}
+	slices.Sort(all)
+	slices.Sort(silent)
+	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas %s, and %s do not answer or lie%s; revive a dead node, resume a frozen one, or heal a liar",
+		registerName(q.Register), signed.Quorum(r.rc.trust().Registers.Replicas), rpc.NodeList(slices.Compact(all)), rpc.NodeList(slices.Compact(silent)), why)
+}
+
+func (r *signedCoordinator) traceMessage(m *message.Message) {
+	if r.trace != nil {
+		c := *m
+		r.trace(rpc.Event{After: time.Since(r.begin), Message: &c})
+	}
+}
