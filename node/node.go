@@ -12,6 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/server/documents"
+	"dmalloc/internal/server/snapshots"
+
 	"github.com/gofrs/flock"
 
 	"dmalloc/certs"
@@ -92,8 +95,6 @@ type Node struct {
 	stats     *stats.Stats
 	services  service.Set
 	pulse     *statuswatch.Server
-	feeds     *feeds
-	mirrors   *mirrors
 	started   time.Time
 	queries   chan struct{} // slots of SQL and LOG
 	control   *client.Control
@@ -101,9 +102,9 @@ type Node struct {
 	members   *member.Members
 	jobs      *job.Runner
 	names     *naming.Server
-	lives     *lives
+	documents *documents.Service
 	gap       *stall.Watch
-	album     *album
+	snapshots *snapshots.Service
 	ledger    *receipts.Ledger
 	near      *client.Heap // prefers this node's own replicas, for jobs
 
@@ -131,7 +132,6 @@ type Node struct {
 	open      atomic.Bool   // the owners are there: requests can be answered
 	moving    atomic.Bool   // a task moves registers
 	planning  atomic.Bool   // a task plans for the directory
-	snapping  atomic.Bool   // a task takes a snapshot on schedule
 	changes   changes       // only that task uses it
 	asking    atomic.Bool   // a task asks who may be deleted
 	learning  atomic.Bool   // a task asks for the directory, of which somebody has a newer one
@@ -198,7 +198,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
-	n.table.Documents = n.documents
+	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
 	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
 	if n.heap, err = client.New(c); err != nil {
@@ -293,7 +293,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		}
 		seat := owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
 		if k.Seeded {
-			n.album.seed(&seat)
+			n.snapshots.AttachSeed(&seat)
 		}
 		if !have && !k.Joined {
 			for _, o := range c.Owners {
@@ -334,7 +334,7 @@ func (n *Node) seat(s owner.Seat) error {
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
 		n.unheard.begin(s.Company, s.Replica)
 	}
-	n.feeds.void(s.Company) // that of a replica which was here before
+	n.documents.ResetFeed(s.Company) // that of a replica which was here before
 	r, err := n.host.Start(s, state)
 	if err != nil {
 		return err
@@ -426,10 +426,10 @@ const releaseTime = time.Second
 // Close stops everything and waits for it.
 func (n *Node) Close() {
 	if n.open.Load() {
-		n.lives.ends.Store(true)
+		n.documents.BeginShutdown()
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
 		var last sync.WaitGroup
-		last.Go(func() { n.lives.close(n.ctx) }) // first of all: the other owners may be about to go
+		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
 		last.Go(func() { n.runs.EndSession(ctx) })
 		n.holder.ReleaseAll(ctx)
 		last.Wait()

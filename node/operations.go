@@ -12,19 +12,6 @@ import (
 func (n *Node) coreService() service.Service {
 	handlers := map[message.Op]service.Handler{}
 	for op, h := range map[message.Op]func(*Node, *message.Message, service.Reply){
-		message.LOOK:     readKeys,
-		message.GET:      readKeys,
-		message.SCAN:     readKeys,
-		message.REFRESH:  readKeys,
-		message.FEED:     answerFeed,
-		message.SEEK:     answerSeek,
-		message.TABLEADD: addTable,
-		message.SNAP:     hold,
-		message.KEPT:     answerKept,
-		message.CHECK:    answerCheck,
-		message.FETCH:    answerFetch,
-		message.STORE:    answerStore,
-
 		// Registers.
 		message.REGTAG:    registers,
 		message.REGGET:    registers,

@@ -101,7 +101,7 @@ func (n *Node) unseed(r *owner.Replica) error {
 
 // removeSeed deletes what a replica here began with, wherever that is.
 func (n *Node) removeSeed(id message.CompanyID, replica uint64) error {
-	if err := n.album.unplant(id, replica); err != nil {
+	if err := n.snapshots.UnpinSeed(id, replica); err != nil {
 		return err
 	}
 	return n.host.RemoveSeed(id, replica)

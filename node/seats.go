@@ -87,11 +87,11 @@ func (n *Node) takeSeat(c *message.Company, o message.Owner) error {
 	case founder != nil && founder.Replica == o.Replica:
 		seat.Voting, seat.Founders, seat.Seeded = true, c.Founders, founder.From != 0 || c.Image != ""
 		if c.Image != "" {
-			is, err := n.album.plant(c, o.Replica)
+			is, err := n.snapshots.PinSeed(c, o.Replica)
 			if !is {
 				return err
 			}
-			n.album.seed(&seat)
+			n.snapshots.AttachSeed(&seat)
 		} else if seat.Seeded && !n.canBegin(c.ID, o.Replica) {
 			return nil
 		}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"dmalloc/client"
-	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/job/dispatch"
 	"dmalloc/internal/server/naming"
@@ -11,7 +10,6 @@ import (
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
-	"dmalloc/message"
 )
 
 // openServices builds the node's services. It runs before the transport listens and before any log is replayed, so no
@@ -24,9 +22,7 @@ func (n *Node) openServices() (err error) {
 
 	n.openLeasing()
 
-	n.feeds, n.lives, n.mirrors = newFeeds(n), newLives(n), &mirrors{n: n, all: map[mirrorOf]*mirroring{}}
-
-	n.album = newAlbum(n)
+	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
 
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
@@ -38,29 +34,14 @@ func (n *Node) openServices() (err error) {
 
 	n.services, err = service.NewSet(
 		n.ledger.Service(),
-
 		n.lessor.Service(),
 		n.lessor.MappingService(),
-
-		service.Service{Name: "documents", Run: n.lives.run, Applied: n.feeds.applied, Restored: n.feeds.void,
-			Tick: func() { n.feeds.rest(); n.mirrors.look() }},
-
-		service.Service{Name: "snapshots", Run: n.album.run, Learn: n.album.learn, Tick: n.snapOnTime, Close: n.album.close,
-			Applied: func(id message.CompanyID, a *company.Applied) {
-				if n.open.Load() {
-					n.album.cut(id, a.Cuts)
-					return
-				}
-				for _, c := range a.Cuts { // which a start reads again
-					c.End()
-				}
-			}},
-
+		n.documents.Service(),
+		n.snapshots.Service(),
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-
-		n.names.Service(func(m *message.Message, reply service.Reply) { changeKeys(n, m, reply) }),
+		n.names.Service(n.documents.Change),
 		jobs.Service(),
 		n.pulse.Service(),
 		n.coreService(),
