@@ -10,7 +10,7 @@ import (
 // The log may still have the addresses of an earlier start. What the launcher says is newer, but for a node
 // that has lost its disk since.
 func TestAddressesOfLauncherStand(t *testing.T) {
-	n := &Node{pulse: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	d := &message.Directory{Nodes: []message.Node{{ID: 0, Address: "old:0"}, {ID: 1, Address: "old:1", Incarnation: 2}, {ID: 2, Address: "old:2"}}}
 	n.directory.Store(&message.Directory{Nodes: make([]message.Node, 3)})
 	n.learn(d)

@@ -45,7 +45,7 @@ func (n *Node) planNext() {
 				return
 			}
 			if c.Op == message.MOVE {
-				n.stats.Begun.Add(1)
+				n.stats.MovesPlanned.Add(1)
 			}
 		}
 	})
@@ -137,7 +137,7 @@ func (n *Node) record(ctx context.Context, r *owner.Replica, s ring.Step, member
 		return
 	}
 	if s.Kind == ring.Record {
-		n.stats.Moves.Add(1)
+		n.stats.MovesDone.Add(1)
 		n.prefer[r.ID] = true
 	}
 	n.askDirectory()
@@ -183,7 +183,7 @@ func (n *Node) size(r *owner.Replica) {
 // writeMoves puts out what concerns owners that come and go: how many companies lack owners that live, and of those that
 // are led here, how many each.
 func (n *Node) writeMoves(w io.Writer) {
-	fmt.Fprintf(w, "dmalloc_moves_total %d\n", n.stats.Begun.Load())
+	fmt.Fprintf(w, "dmalloc_moves_total %d\n", n.stats.MovesPlanned.Load())
 	fmt.Fprintf(w, "dmalloc_companies_under_replicated %d\n", len(n.thin()))
 	d := n.directory.Load()
 	for _, r := range n.host.Replicas() {

@@ -20,7 +20,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		if m.Flags&message.Traced != 0 {
 			a.Path = m.Path
 		}
-		n.stats.Answered(m.Op, a.Status, time.Since(n.started)-begin)
+		n.stats.Observe(m.Op, a.Status, time.Since(n.started)-begin)
 		reply(a)
 	}
 	defer func() {

@@ -81,32 +81,32 @@ type Config struct {
 type Node struct {
 	leasing
 
-	cfg       Config
-	lock      *flock.Flock
-	identity  *identity
-	transport *transport.Transport
-	host      *owner.Host
-	inbox     owner.Inbox
-	table     *pagetable.Table
-	heap      *client.Heap
-	web       *web.Server
-	memory    memory
-	spill     *spill.File // has the companies' pages; nil: memory has
-	stats     *stats.Stats
-	services  service.Set
-	pulse     *statuswatch.Server
-	started   time.Time
-	queries   chan struct{} // slots of SQL and LOG
-	control   *client.Control
-	keeper    *quorum.Keeper
-	members   *member.Members
-	jobs      *job.Runner
-	names     *naming.Server
-	documents *documents.Service
-	gap       *stall.Watch
-	snapshots *snapshots.Service
-	ledger    *receipts.Ledger
-	near      *client.Heap // prefers this node's own replicas, for jobs
+	cfg         Config
+	lock        *flock.Flock
+	identity    *identity
+	transport   *transport.Transport
+	host        *owner.Host
+	inbox       owner.Inbox
+	table       *pagetable.Table
+	heap        *client.Heap
+	web         *web.Server
+	memory      memory
+	spill       *spill.File // has the companies' pages; nil: memory has
+	stats       *stats.Stats
+	services    service.Set
+	statusWatch *statuswatch.Server
+	started     time.Time
+	queries     chan struct{} // slots of SQL and LOG
+	control     *client.Control
+	keeper      *quorum.Keeper
+	members     *member.Members
+	jobs        *job.Runner
+	names       *naming.Server
+	documents   *documents.Service
+	gap         *stall.Watch
+	snapshots   *snapshots.Service
+	receipts    *receipts.Ledger
+	near        *client.Heap // prefers this node's own replicas, for jobs
 
 	directory atomic.Pointer[message.Directory]
 	learnt    atomic.Pointer[message.Directory] // what directory was made of
@@ -258,10 +258,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.host, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.led, Voted: n.pulse.RecordVote,
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.led, Voted: n.statusWatch.RecordVote,
 		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Leaving: n.identity.leaving(),
-		Together: n.transport.Together, Gap: n.gap, Ask: host{n}.start, Keep: n.ledger.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
+		Together: n.transport.Together, Gap: n.gap, Ask: host{n}.start, Keep: n.receipts.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.rush(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {
@@ -341,7 +341,7 @@ func (n *Node) seat(s owner.Seat) error {
 	}
 	if s.Company != 0 {
 		n.table.Attach(s.Company, source{r})
-		n.ledger.Adopt(r) // from a seed
+		n.receipts.Adopt(r) // from a seed
 	}
 	return n.begun(s.Company, s.Replica)
 }

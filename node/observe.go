@@ -133,7 +133,7 @@ func (n *Node) configure(d *message.Directory) {
 // led hears of a change of leadership. Who led before has led until others heard of it last, not until they hear of its
 // successor.
 func (n *Node) led(id message.CompanyID, term uint64, leader message.NodeID) {
-	defer n.pulse.Notify()
+	defer n.statusWatch.Notify()
 	now := n.now()
 	n.electMu.Lock()
 	defer n.electMu.Unlock()

@@ -42,7 +42,7 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 func (n *Node) openRegisters() (err error) {
 	var signing *quorum.Signing
 	if n.cfg.Settings.Signed {
-		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.ledger.Key().Private())}, Directory: n.directory.Load(), Client: n.heap}
+		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.receipts.Key().Private())}, Directory: n.directory.Load(), Client: n.heap}
 	}
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},

@@ -15,7 +15,7 @@ import (
 // openServices builds the node's services. It runs before the transport listens and before any log is replayed, so no
 // hook or handler can meet a service that does not exist yet. The order of the list is the order of the hooks.
 func (n *Node) openServices() (err error) {
-	if n.ledger, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
+	if n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
 		return err
 	}
 	n.gap = stall.New(new(boottime.Clock).Now) // after the last slow step, which would count as a stall
@@ -30,10 +30,10 @@ func (n *Node) openServices() (err error) {
 		Runner: n.jobs, Near: func() *client.Heap { return n.near }, Loads: n.loads, Suspected: n.doubt,
 		RegisterNodes: n.registerNodes, AskOnce: n.askOnce,
 	})
-	n.pulse = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
+	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
 
 	n.services, err = service.NewSet(
-		n.ledger.Service(),
+		n.receipts.Service(),
 		n.lessor.Service(),
 		n.lessor.MappingService(),
 		n.documents.Service(),
@@ -43,7 +43,7 @@ func (n *Node) openServices() (err error) {
 		n.runs.RecoveryService(),
 		n.names.Service(n.documents.Change),
 		jobs.Service(),
-		n.pulse.Service(),
+		n.statusWatch.Service(),
 		n.coreService(),
 	)
 	return err

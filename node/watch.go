@@ -24,7 +24,7 @@ const (
 
 // announce tells the directory that the node has started, and ends the node when its files are too old.
 func (n *Node) announce() {
-	me := message.Node{ID: n.cfg.ID, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, Signs: n.ledger.Key().Public()}
+	me := message.Node{ID: n.cfg.ID, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, Signs: n.receipts.Key().Public()}
 	me.Host = n.cfg.Host
 	if int(n.cfg.ID) < len(n.cfg.Hosts) {
 		me.Host = n.cfg.Hosts[n.cfg.ID]

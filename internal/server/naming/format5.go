@@ -25,7 +25,7 @@ func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Me
 	}
 	// replyAfter changes the names on a best-effort basis, because the answer stands either way.
 	replyAfter := func(a *message.Message, names []message.Name, remove bool) {
-		if len(names) == 0 || !s.nameTask(m.Company, func(ctx context.Context) {
+		if len(names) == 0 || !s.spawn(m.Company, func(ctx context.Context) {
 			_, _ = setAll(ctx, names, remove)
 			reply(a)
 		}) {

@@ -19,8 +19,8 @@ import (
 // The handlers in this file run the steps around the requests that create or end names.
 
 const (
-	nameTime      = 2 * time.Second // for one step; the client's next attempt or the next sweep continues after a timeout
-	mostNameTasks = 1024            // of each kind on a node; further requests are refused with Busy
+	stepTimeout = 2 * time.Second // for one step; the client's next attempt or the next sweep continues after a timeout
+	maxTasks    = 1024            // of each kind on a node; further requests are refused with Busy
 )
 
 // Server is the names service of one node. It acts for the companies that the node leads, and for the directory.
@@ -28,8 +28,8 @@ type Server struct {
 	host           service.Host
 	freshDirectory func(context.Context) (*message.Directory, error)
 
-	nameTasks  [2]atomic.Int32 // running tasks: for the directory, and for all other companies
-	nameSweeps sync.Map        // the set of companies that are being swept
+	tasks    [2]atomic.Int32 // running tasks: for the directory, and for all other companies
+	sweeping sync.Map        // the set of companies that are being swept
 }
 
 // New returns a node's names service. freshDirectory must read the directory linearizably and update the node's copy. If it
@@ -41,25 +41,25 @@ func New(host service.Host, freshDirectory func(context.Context) (*message.Direc
 // Service returns the handlers of all operations that create or end names. A transaction can free allocations too, so the
 // service takes CHANGE, PLEDGE and FULFIL, and passes them on to change.
 func (s *Server) Service(change service.Handler) service.Service {
-	change = s.endingNames(change)
+	change = s.releasingNames(change)
 	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
-		message.MALLOC: s.allocate,
-		message.COMMIT: s.allocate,
-		message.NAME:   s.changeName,
-		message.FREE:   s.endingNames(s.host.Submit),
+		message.MALLOC: s.handleAllocate,
+		message.COMMIT: s.handleAllocate,
+		message.NAME:   s.handleName,
+		message.FREE:   s.releasingNames(s.host.Submit),
 		message.CHANGE: change,
 		message.PLEDGE: change,
 		message.FULFIL: change,
 	}}
 }
 
-// nameTask runs f in the background. It returns false if the node is stopping or already runs too many such tasks.
-func (s *Server) nameTask(company message.CompanyID, f func(ctx context.Context)) bool {
+// spawn runs f in the background. It returns false if the node is stopping or already runs too many such tasks.
+func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) bool {
 	// Tasks of companies wait for tasks of the directory, so the two kinds must not compete for slots.
-	running := &s.nameTasks[min(company, 1)]
-	started := running.Add(1) <= mostNameTasks && s.host.Go(func() {
+	running := &s.tasks[min(company, 1)]
+	started := running.Add(1) <= maxTasks && s.host.Go(func() {
 		defer running.Add(-1)
-		ctx, cancel := context.WithTimeout(s.host.Context(), nameTime)
+		ctx, cancel := context.WithTimeout(s.host.Context(), stepTimeout)
 		defer cancel()
 		f(ctx)
 	})
@@ -71,7 +71,7 @@ func (s *Server) nameTask(company message.CompanyID, f func(ctx context.Context)
 
 // beforeLogging is nameTask for work that precedes a request's log entry.
 func (s *Server) beforeLogging(m *message.Message, reply service.Reply, f func(ctx context.Context)) {
-	if !s.nameTask(m.Company, f) {
+	if !s.spawn(m.Company, f) {
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many requests about names; nothing was done, try again", s.host.ID())))
 	}
 }
@@ -84,8 +84,8 @@ func (s *Server) leading(id message.CompanyID) *owner.Replica {
 	return nil
 }
 
-// allocate handles MALLOC and COMMIT. For a request with a name, it completes the pending allocation before it replies.
-func (s *Server) allocate(m *message.Message, reply service.Reply) {
+// handleAllocate handles MALLOC and COMMIT. For a request with a name, it completes the pending allocation before it replies.
+func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 	var r *owner.Replica
 	if len(m.Data) > 0 {
 		r = s.leading(m.Company)
@@ -96,7 +96,7 @@ func (s *Server) allocate(m *message.Message, reply service.Reply) {
 	}
 	complete := func(a *message.Message) {
 		pending := a.Status == message.Retry && a.Token != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
-		if !pending || !s.nameTask(m.Company, func(ctx context.Context) {
+		if !pending || !s.spawn(m.Company, func(ctx context.Context) {
 			if Complete(ctx, s.host.Heap(), message.Name{Name: string(m.Data), Address: a.Address, Tag: a.Token}, r.Generation) != nil {
 				reply(a)
 				return
@@ -116,8 +116,8 @@ func (s *Server) allocate(m *message.Message, reply service.Reply) {
 	})
 }
 
-// changeName handles NAME.
-func (s *Server) changeName(m *message.Message, reply service.Reply) {
+// handleName handles NAME.
+func (s *Server) handleName(m *message.Message, reply service.Reply) {
 	m.Company = 0
 	if m.Value > message.NameRemove || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) {
 		s.host.Submit(m, reply)
@@ -142,8 +142,8 @@ func (s *Server) changeName(m *message.Message, reply service.Reply) {
 	})
 }
 
-// endingNames wraps the handler of an operation that can free allocations.
-func (s *Server) endingNames(next service.Handler) service.Handler {
+// releasingNames wraps the handler of an operation that can free allocations.
+func (s *Server) releasingNames(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		d := s.host.Directory()
 		// The cached directory may lack a new name. FREE carries the epoch that its client knows, but a transaction does not.
@@ -189,7 +189,7 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 	}
 	// Purging before the reply keeps cached directories, and clients that do not know tags, up to date.
 	purge := func(a *message.Message) {
-		if a.Status != message.Done || m.Op == message.PLEDGE || !s.nameTask(m.Company, func(ctx context.Context) {
+		if a.Status != message.Done || m.Op == message.PLEDGE || !s.spawn(m.Company, func(ctx context.Context) {
 			if d, err := s.freshDirectory(ctx); err == nil { // after a failure, Sweep does it
 				_ = Purge(ctx, s.host.Heap(), d, func(e message.Name) bool {
 					return slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })
@@ -246,11 +246,11 @@ func (s *Server) Sweep(r *owner.Replica) {
 	if len(pending)+len(untagged)+len(suspect) == 0 {
 		return
 	}
-	if _, running := s.nameSweeps.LoadOrStore(r.ID, nil); running {
+	if _, running := s.sweeping.LoadOrStore(r.ID, nil); running {
 		return
 	}
-	if !s.nameTask(r.ID, func(ctx context.Context) { // the next sweep repeats what fails
-		defer s.nameSweeps.Delete(r.ID)
+	if !s.spawn(r.ID, func(ctx context.Context) { // the next sweep repeats what fails
+		defer s.sweeping.Delete(r.ID)
 		// One that waits for an unreachable company uses up the sweep's time, so it must not always come first.
 		rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
 		for _, e := range pending {
@@ -264,6 +264,6 @@ func (s *Server) Sweep(r *owner.Replica) {
 			_, _ = s.freshDirectory(ctx)
 		}
 	}) {
-		s.nameSweeps.Delete(r.ID)
+		s.sweeping.Delete(r.ID)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-const ledgerAgain = 2 * time.Second // after which what could not be fetched is asked for again
+const backfillRetry = 2 * time.Second // after which what could not be fetched is asked for again
 
-// run fetches leaves that other owners have and this node has not, until the node ends.
-func (l *Ledger) run() {
+// backfillLoop fetches leaves that other owners have and this node has not, until the node ends.
+func (l *Ledger) backfillLoop() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -24,41 +24,41 @@ func (l *Ledger) run() {
 		case <-l.wake:
 		case <-timer.C:
 		}
-		if err := l.fill(); err != nil && l.host.Context().Err() == nil {
+		if err := l.backfill(); err != nil && l.host.Context().Err() == nil {
 			l.host.Log().Debug("fetch receipts", "error", err)
-			timer.Reset(ledgerAgain)
+			timer.Reset(backfillRetry)
 		}
 	}
 }
 
-func (l *Ledger) fill() error {
+func (l *Ledger) backfill() error {
 	if l.empty() {
 		return nil
 	}
-	s, err := l.store()
+	s, err := l.openStore()
 	if err != nil {
 		return err
 	}
 	gaps, err := s.Gaps()
 	for _, g := range gaps {
-		err = errors.Join(err, l.fillFrom(s, g))
+		err = errors.Join(err, l.fillGap(s, g))
 	}
 	return err
 }
 
-// fillFrom closes a gap from the first node that can.
-func (l *Ledger) fillFrom(s *store.Ledger, g store.Gap) error {
+// fillGap closes a gap from the first node that can.
+func (l *Ledger) fillGap(s *store.Ledger, g store.Gap) error {
 	err := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
 	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
-		if err = s.Fill(g, func(from int64) ([][]byte, error) { return l.ask(to, g, from) }); err == nil || l.host.Context().Err() != nil {
+		if err = s.Fill(g, func(from int64) ([][]byte, error) { return l.fetchLeaves(to, g, from) }); err == nil || l.host.Context().Err() != nil {
 			return err
 		}
 	}
 	return err
 }
 
-// ask gets some leaves from a node.
-func (l *Ledger) ask(to message.NodeID, g store.Gap, from int64) (all [][]byte, err error) {
+// fetchLeaves gets some leaves from a node.
+func (l *Ledger) fetchLeaves(to message.NodeID, g store.Gap, from int64) (all [][]byte, err error) {
 	ctx, cancel := context.WithTimeout(l.host.Context(), service.QueryTimeout)
 	defer cancel()
 	m := message.New(message.LEAVES)

@@ -14,11 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// signTime is how long an owner waits until it has applied what it is to sign.
-const signTime = time.Second
+// signTimeout is how long an owner waits until it has applied what it is to sign.
+const signTimeout = time.Second
 
-// answerSign answers SIGN.
-func (l *Ledger) answerSign(m *message.Message, reply service.Reply) {
+// handleSign answers SIGN.
+func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 	r := l.host.Replica(m.Company)
 	if r == nil || m.Company == 0 {
 		l.host.Redirect(m, reply)
@@ -28,7 +28,7 @@ func (l *Ledger) answerSign(m *message.Message, reply service.Reply) {
 		reply(l.sign(r, m))
 		return
 	}
-	l.host.Slow(m, reply, signTime, func(ctx context.Context) (*message.Message, error) {
+	l.host.Slow(m, reply, signTimeout, func(ctx context.Context) (*message.Message, error) {
 		for r.Status().Applied < m.Index {
 			select {
 			case <-time.After(time.Millisecond):
@@ -43,9 +43,9 @@ func (l *Ledger) answerSign(m *message.Message, reply service.Reply) {
 // sign signs a root that follows from what this node has applied.
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // before the tree is looked at, which may be newer
-	now, _ := treeOf(r)
+	now, _ := treeHead(r)
 	if m.Size != 0 && (now.Origin.Generation != m.Token || m.Size != uint64(now.Size)) {
-		c, err := l.earlier(now, m)
+		c, err := l.pastCheckpoint(now, m)
 		if err != nil {
 			return m.Fail(err)
 		}
@@ -63,13 +63,13 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	return a
 }
 
-// earlier is the tree that a SIGN names as it was.
-func (l *Ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
+// pastCheckpoint is the tree that a SIGN names as it was.
+func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
 	same := now.Origin.Generation == m.Token
 	if m.Token > now.Origin.Generation || same && m.Size > uint64(now.Size) || l.empty() {
 		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, and the root of %d in generation %d was asked for", m.Company, now.Size, now.Origin.Generation, m.Size, m.Token)
 	}
-	s, err := l.store()
+	s, err := l.openStore()
 	if err != nil {
 		return now, err
 	}
@@ -89,9 +89,9 @@ func (l *Ledger) earlier(now chain.Checkpoint, m *message.Message) (chain.Checkp
 	return c, err
 }
 
-// answerProve answers PROVE.
-func (l *Ledger) answerProve(m *message.Message, reply service.Reply) {
-	l.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
+// handleProve answers PROVE.
+func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
+	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		if m.Length > 0 {
 			if m.Length > m.Size || m.Size > 1<<62 {
 				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot continue one with %d", m.Size, m.Length)
@@ -123,9 +123,9 @@ func appendHashes(b []byte, all []chain.Hash) []byte {
 	return b
 }
 
-// answerLeaves answers LEAVES.
-func (l *Ledger) answerLeaves(m *message.Message, reply service.Reply) {
-	l.answer(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
+// handleLeaves answers LEAVES.
+func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
+	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		for i := m.Value; i < m.Size && i < 1<<62; i++ {
 			text, err := s.Leaf(of, int64(i))
 			if err != nil && a.Value == 0 {
@@ -141,13 +141,13 @@ func (l *Ledger) answerLeaves(m *message.Message, reply service.Reply) {
 	})
 }
 
-// answer has f answer from the files.
-func (l *Ledger) answer(m *message.Message, reply service.Reply, f func(s *store.Ledger, of store.Tree, a *message.Message) error) {
+// serveFromStore has f answer from the files.
+func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(s *store.Ledger, of store.Tree, a *message.Message) error) {
 	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
 		if l.empty() {
 			return nil, message.Errorf(message.Missing, "node %s has no receipts of company %s", l.host.ID(), m.Company)
 		}
-		s, err := l.store()
+		s, err := l.openStore()
 		if err != nil {
 			return nil, err
 		}

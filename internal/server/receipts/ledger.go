@@ -45,12 +45,12 @@ const (
 // Open loads the node's signing key, or creates one. cluster is the cluster's ID. The ledger calls fail if it cannot store
 // a leaf, and the node must then stop.
 func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) {
-	key, err := signingKey(host.Dir(), chain.NodeName(cluster, host.ID()))
+	key, err := loadOrCreateKey(host.Dir(), chain.NodeName(cluster, host.ID()))
 	if err != nil {
 		return nil, err
 	}
 	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1)}
-	l.look()
+	l.requestBackfill()
 	return l, nil
 }
 
@@ -58,8 +58,8 @@ func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) 
 func (l *Ledger) Service() service.Service {
 	return service.Service{
 		Name:     "receipts",
-		Handlers: map[message.Op]service.Handler{message.SIGN: l.answerSign, message.PROVE: l.answerProve, message.LEAVES: l.answerLeaves},
-		Run:      l.run,
+		Handlers: map[message.Op]service.Handler{message.SIGN: l.handleSign, message.PROVE: l.handleProve, message.LEAVES: l.handleLeaves},
+		Run:      l.backfillLoop,
 		Applied:  l.applied,
 		Restored: func(id message.CompanyID) {
 			if r := l.host.Replica(id); r != nil {
@@ -73,8 +73,8 @@ func (l *Ledger) Service() service.Service {
 // Key returns the node's signing key.
 func (l *Ledger) Key() *chain.Key { return l.key }
 
-// signingKey reads the node's key, or makes it where there is none.
-func signingKey(dir, name string) (*chain.Key, error) {
+// loadOrCreateKey reads the node's key, or makes it where there is none.
+func loadOrCreateKey(dir, name string) (*chain.Key, error) {
 	path := filepath.Join(dir, keyFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -95,8 +95,8 @@ func signingKey(dir, name string) (*chain.Key, error) {
 	return chain.NewKey(name, seed)
 }
 
-// store opens the files when somebody needs them first: most clusters have no receipt.
-func (l *Ledger) store() (*store.Ledger, error) {
+// openStore opens the files when somebody needs them first: most clusters have no receipt.
+func (l *Ledger) openStore() (*store.Ledger, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.files != nil {
@@ -136,7 +136,7 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	if len(a.Leaves) == 0 {
 		return
 	}
-	s, err := l.store()
+	s, err := l.openStore()
 	if err == nil {
 		err = s.Put(id, a.Leaves)
 	}
@@ -150,7 +150,7 @@ func (l *Ledger) Sync(message.CompanyID) error {
 	if l.empty() {
 		return nil
 	}
-	s, err := l.store()
+	s, err := l.openStore()
 	if err == nil {
 		err = s.Sync()
 	}
@@ -162,11 +162,11 @@ func (l *Ledger) Sync(message.CompanyID) error {
 
 // Adopt takes in the tree of a company whose state came from elsewhere.
 func (l *Ledger) Adopt(r *owner.Replica) {
-	now, edge := treeOf(r)
+	now, edge := treeHead(r)
 	if now.Size == 0 {
 		return
 	}
-	s, err := l.store()
+	s, err := l.openStore()
 	if err == nil {
 		err = s.Adopt(store.Tree{Company: r.ID, Generation: now.Origin.Generation}, edge)
 	}
@@ -174,15 +174,15 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 		l.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", r.ID, err))
 		return
 	}
-	l.look()
+	l.requestBackfill()
 }
 
-// treeOf is the tree of a company as its owner here has it.
-func treeOf(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
+// treeHead is the tree of a company as its owner here has it.
+func treeHead(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
 	service.View(r, func(c *company.Company) { now, edge = c.Ledger() })
 	return now, edge
 }
 
-func (l *Ledger) look() {
+func (l *Ledger) requestBackfill() {
 	wait.Signal(l.wake)
 }

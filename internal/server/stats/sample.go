@@ -22,13 +22,13 @@ var kinds = []struct {
 
 // Sample is how often each kind was answered up to a moment, and how fast.
 type Sample struct {
-	At    time.Time
-	kinds [][]uint64 // by kind: the buckets of its Histogram
-	again []uint64   // by kind: answers that had the client ask once more, here or elsewhere
+	At      time.Time
+	kinds   [][]uint64 // by kind: the buckets of its Histogram
+	retried []uint64   // by kind: answers that had the client ask once more, here or elsewhere
 }
 
 func (s *Stats) Sample(now time.Time) *Sample {
-	t := &Sample{At: now, kinds: make([][]uint64, len(kinds)), again: make([]uint64, len(kinds))}
+	t := &Sample{At: now, kinds: make([][]uint64, len(kinds)), retried: make([]uint64, len(kinds))}
 	for i, k := range kinds {
 		t.kinds[i] = make([]uint64, len(Histogram{}.buckets))
 		for _, op := range k.ops {
@@ -39,7 +39,7 @@ func (s *Stats) Sample(now time.Time) *Sample {
 			for b := range h.buckets {
 				t.kinds[i][b] += h.buckets[b].Load()
 			}
-			t.again[i] += s.again[op].Load()
+			t.retried[i] += s.retried[op].Load()
 		}
 	}
 	return t
@@ -61,14 +61,14 @@ func (t *Sample) Since(before *Sample) []message.Work {
 		if count == 0 {
 			continue
 		}
-		count -= min(count, t.again[i]-before.again[i])
+		count -= min(count, t.retried[i]-before.retried[i])
 		allCount += count
 		if count > 0 {
-			out = append(out, message.Work{Kind: k.name, Ops: perSecond(count, seconds), P99US: below99(buckets)})
+			out = append(out, message.Work{Kind: k.name, Ops: perSecond(count, seconds), P99US: p99Micros(buckets)})
 		}
 	}
 	if allCount > 0 {
-		out[0].Ops, out[0].P99US = perSecond(allCount, seconds), below99(all)
+		out[0].Ops, out[0].P99US = perSecond(allCount, seconds), p99Micros(all)
 	}
 	return out
 }
@@ -78,8 +78,8 @@ func perSecond(count uint64, seconds float64) uint64 {
 	return max(1, uint64(math.Round(float64(count)/seconds)))
 }
 
-// below99 is what 99 of 100 durations stayed below, in microseconds.
-func below99(buckets []uint64) uint64 {
+// p99Micros is what 99 of 100 durations stayed below, in microseconds.
+func p99Micros(buckets []uint64) uint64 {
 	var count uint64
 	for _, n := range buckets {
 		count += n

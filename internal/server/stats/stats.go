@@ -28,8 +28,8 @@ func bucketOf(ns uint64) int {
 	return exp*8 + int(ns>>(exp-3)&7)
 }
 
-// bucketTop is the greatest duration that the bucket counts.
-func bucketTop(b int) float64 {
+// bucketUpperBound is the greatest duration that the bucket counts.
+func bucketUpperBound(b int) float64 {
 	exp, eighth := b/8, b%8
 	if exp < 3 {
 		return float64(b)
@@ -66,7 +66,7 @@ func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
 	for b := range len(Histogram{}.buckets) {
 		n := bucket(b)
 		if n > want {
-			return bucketTop(b)
+			return bucketUpperBound(b)
 		}
 		want -= n
 	}
@@ -82,11 +82,11 @@ type Stats struct {
 	// RegisterSync is the fsync that puts of registers share.
 	RegisterSync Histogram
 	codes        [256]atomic.Uint64
-	again        [math.MaxUint8 + 1]atomic.Uint64 // by op: answers that had the client ask once more
+	retried      [math.MaxUint8 + 1]atomic.Uint64 // by op: answers that had the client ask once more
 	Refused      atomic.Uint64
 	Settled      atomic.Uint64
-	Moves        atomic.Uint64
-	Begun        atomic.Uint64 // moves that this node planned as the directory's leader
+	MovesDone    atomic.Uint64
+	MovesPlanned atomic.Uint64 // moves that this node planned as the directory's leader
 }
 
 func New() *Stats {
@@ -97,14 +97,14 @@ func New() *Stats {
 	return s
 }
 
-func (s *Stats) Answered(op message.Op, code message.Code, took time.Duration) {
+func (s *Stats) Observe(op message.Op, code message.Code, took time.Duration) {
 	if h := s.ops[op]; h != nil {
 		h.Add(took)
 	}
 	s.codes[code].Add(1)
 	switch code {
 	case message.NotLeader, message.Stale, message.Retry, message.Elsewhere, message.Leased, message.Busy, message.Unavailable:
-		s.again[op].Add(1)
+		s.retried[op].Add(1)
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeSt
 		}
 	}
 	out.Counters = append(out.Counters, message.Counter{Name: "transactions_settled", Value: s.Settled.Load()},
-		message.Counter{Name: "replicas_moved", Value: s.Moves.Load()})
+		message.Counter{Name: "replicas_moved", Value: s.MovesDone.Load()})
 	out.Counters = append(out.Counters, more...)
 	return out
 }
@@ -145,7 +145,7 @@ func (s *Stats) WritePrometheus(w io.Writer) {
 	for _, c := range message.Codes() {
 		fmt.Fprintf(w, "dmalloc_answers_total{code=%q} %d\n", c.String(), s.codes[c].Load())
 	}
-	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.Settled.Load(), s.Moves.Load())
+	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.Settled.Load(), s.MovesDone.Load())
 }
 
 // writeLatency puts a histogram out twice: as a summary of this node since its start, and as a Prometheus histogram, with

@@ -18,14 +18,14 @@ func TestHistogram(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	for ns := uint64(1); ns < 1<<40; ns = ns*9/8 + 1 {
-		if top := bucketTop(bucketOf(ns)); top < float64(ns) || (ns > 8 && top > 1.13*float64(ns)+1) {
+		if top := bucketUpperBound(bucketOf(ns)); top < float64(ns) || (ns > 8 && top > 1.13*float64(ns)+1) {
 			t.Fatalf("%d ns is counted as up to %g", ns, top)
 		}
 	}
 }
 
 // What had the client ask again is no operation of a user's, but its time counts.
-func TestTally(t *testing.T) {
+func TestSampleExcludesRetries(t *testing.T) {
 	s, begin := New(), time.Now()
 	before := s.Sample(begin)
 	for i := range 100 {
@@ -33,9 +33,9 @@ func TestTally(t *testing.T) {
 		if i%4 == 0 {
 			code = message.NotLeader
 		}
-		s.Answered(message.READ, code, time.Millisecond)
+		s.Observe(message.READ, code, time.Millisecond)
 	}
-	s.Answered(message.FREE, message.Done, time.Second)
+	s.Observe(message.FREE, message.Done, time.Second)
 	work := s.Sample(begin.Add(2 * time.Second)).Since(before)
 	want := []message.Work{{Kind: "all", Ops: 38}, {Kind: "read", Ops: 38}, {Kind: "free", Ops: 1}}
 	if len(work) != len(want) {

@@ -33,7 +33,7 @@ func poll(p *Server, seen, ms uint64) <-chan *message.Message {
 	m := message.New(message.PULSE)
 	m.Value, m.Size = seen, ms
 	answer := make(chan *message.Message, 1)
-	p.answerPulse(m, func(a *message.Message) { answer <- a })
+	p.handlePoll(m, func(a *message.Message) { answer <- a })
 	return answer
 }
 
@@ -48,23 +48,23 @@ func TestIdleServerKeepsNothing(t *testing.T) {
 	<-poll(p, 0, 0)
 	p.RecordVote(message.Vote{Company: 1, Term: 2})
 	tick := p.Service().Tick
-	if tick(); len(p.votes) != 1 || p.before == nil || !reporting {
-		t.Errorf("while polled: %d votes, sample %v, reporting %v", len(p.votes), p.before != nil, reporting)
+	if tick(); len(p.votes) != 1 || p.windowStart == nil || !reporting {
+		t.Errorf("while polled: %d votes, sample %v, reporting %v", len(p.votes), p.windowStart != nil, reporting)
 	}
-	p.asked = p.asked.Add(-pulseRests - time.Second)
-	if tick(); p.looked || p.votes != nil || p.before != nil || reporting {
+	p.lastPoll = p.lastPoll.Add(-idleAfter - time.Second)
+	if tick(); p.active || p.votes != nil || p.windowStart != nil || reporting {
 		t.Error("the server keeps collecting after the last poll")
 	}
 }
 
 // Without a free slot, a poll that would wait is refused at once. Open polls end with the node.
-func TestMostPulses(t *testing.T) {
+func TestPollLimit(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	p := newServer(ctx, t, func(bool) {})
 	seen := (<-poll(p, 0, 0)).Value
 	var open []<-chan *message.Message
-	for range pulseSlots {
+	for range maxPolls {
 		open = append(open, poll(p, seen, 60_000))
 	}
 	if a := <-poll(p, seen, 60_000); a.Status != message.Busy {

@@ -9,17 +9,17 @@ import (
 	"dmalloc/message"
 )
 
-// modules keeps the bytes of modules that were read. Which it keeps is of no matter: what is not there is
+// moduleCache keeps the bytes of modules that were read. Which it keeps is of no matter: what is not there is
 // read again.
-type modules struct {
-	mu  sync.Mutex
-	all map[string][]byte // by digest
-	sum int               // bytes
+type moduleCache struct {
+	mu   sync.Mutex
+	all  map[string][]byte // by digest
+	size int               // bytes
 }
 
-const modulesMost = 2 * message.MaxJobModule // bytes that are kept
+const moduleCacheBytes = 2 * message.MaxJobModule // bytes that are kept
 
-func (m *modules) get(digest string, read func() ([]byte, error)) ([]byte, error) {
+func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, error) {
 	m.mu.Lock()
 	have, ok := m.all[digest]
 	m.mu.Unlock()
@@ -32,12 +32,12 @@ func (m *modules) get(digest string, read func() ([]byte, error)) ([]byte, error
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.sum+len(have) > modulesMost || m.all == nil {
-		m.all, m.sum = map[string][]byte{}, 0
+	if m.size+len(have) > moduleCacheBytes || m.all == nil {
+		m.all, m.size = map[string][]byte{}, 0
 	}
 	if _, ok := m.all[digest]; !ok {
 		m.all[digest] = have
-		m.sum += len(have)
+		m.size += len(have)
 	}
 	return have, nil
 }
@@ -46,22 +46,22 @@ func (m *modules) get(digest string, read func() ([]byte, error)) ([]byte, error
 // register is read once and then served from what was read, so that a job that reads it in pieces sees
 // one value.
 type jobData struct {
-	heap    *client.Heap
-	ask     func(context.Context) error // whether the job may write
-	touched bool
-	at      message.JobAddress // of the register that was read last
-	have    *client.Register
+	heap        *client.Heap
+	beforeWrite func(context.Context) error // whether the job may write
+	touched     bool
+	cachedAt    message.JobAddress // of the register that was read last
+	cached      *client.Register
 }
 
 func (d *jobData) register(ctx context.Context, a message.JobAddress, offset uint64) (*client.Register, error) {
-	if d.have == nil || d.at != a || offset == 0 {
+	if d.cached == nil || d.cachedAt != a || offset == 0 {
 		r, err := d.heap.ReadRegister(ctx, a.Number)
 		if err != nil {
 			return nil, err
 		}
-		d.at, d.have = a, &r
+		d.cachedAt, d.cached = a, &r
 	}
-	return d.have, nil
+	return d.cached, nil
 }
 
 func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error) {
@@ -107,14 +107,14 @@ func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, of
 
 func (d *jobData) WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error {
 	d.touched = true
-	if err := d.ask(ctx); err != nil {
+	if err := d.beforeWrite(ctx); err != nil {
 		return err
 	}
 	if a.Heap {
 		_, err := d.heap.WriteAt(ctx, p, message.Addr(a.Number+offset))
 		return err
 	}
-	d.have = nil
+	d.cached = nil
 	_, err := d.heap.WriteRegister(ctx, a.Number, p)
 	return err
 }

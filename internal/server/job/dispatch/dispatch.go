@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	jobTime   = 35 * time.Second // for a job and its way, where the asker names no shorter one
-	jobAddSum = 10 * time.Second // for reading and judging a module that is added
-	placeTime = 2 * time.Second  // for finding out who holds the addresses
+	jobTimeout      = 35 * time.Second // for a job and its way, where the asker names no shorter one
+	validateTimeout = 10 * time.Second // for reading and judging a module that is added
+	locateTimeout   = 2 * time.Second  // for finding out who holds the addresses
 )
 
 // Config is what a Dispatcher needs from its node besides the Host. The functions are called only while it serves a request.
@@ -42,8 +42,8 @@ type Config struct {
 type Dispatcher struct {
 	host    service.Host
 	cfg     Config
-	modules modules
-	halted  halted
+	modules moduleCache
+	paused  pausedJobs
 }
 
 // New returns a node's dispatcher.
@@ -53,16 +53,16 @@ func New(host service.Host, cfg Config) *Dispatcher { return &Dispatcher{host: h
 func (s *Dispatcher) Service() service.Service {
 	return service.Service{
 		Name:     "jobs",
-		Handlers: map[message.Op]service.Handler{message.JOB: s.runJob, message.JOBRUN: s.jobHere, message.JOBADD: s.addJob},
+		Handlers: map[message.Op]service.Handler{message.JOB: s.handleJob, message.JOBRUN: s.handleForwarded, message.JOBADD: s.handleAdd},
 	}
 }
 
-// addJob judges a module before the directory gets its name, whoever wrote its pieces.
-func (s *Dispatcher) addJob(m *message.Message, reply service.Reply) {
+// handleAdd judges a module before the directory gets its name, whoever wrote its pieces.
+func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
 	started := s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), jobAddSum)
+		ctx, cancel := context.WithTimeout(s.host.Context(), validateTimeout)
 		defer cancel()
-		if err := s.judgeJob(ctx, m.Data); err != nil {
+		if err := s.validateModule(ctx, m.Data); err != nil {
 			reply(m.Fail(err))
 			return
 		}
@@ -73,7 +73,7 @@ func (s *Dispatcher) addJob(m *message.Message, reply service.Reply) {
 	}
 }
 
-func (s *Dispatcher) judgeJob(ctx context.Context, data []byte) error {
+func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	var j message.Job
 	if err := json.Unmarshal(data, &j); err != nil {
 		return message.Errorf(message.InvalidArgument, "the description of a job is not JSON")
@@ -88,10 +88,10 @@ func (s *Dispatcher) judgeJob(ctx context.Context, data []byte) error {
 	return job.Check(module)
 }
 
-// runJob has a job done: where most of what it is about lies, or as near to that as can be.
-func (s *Dispatcher) runJob(m *message.Message, reply service.Reply) {
-	s.jobTask(m, reply, func(ctx context.Context, q message.JobRequest, e *errand) (message.JobResult, bool, error) {
-		holders, err := s.holders(ctx, q.Addresses)
+// handleJob has a job done: where most of what it is about lies, or as near to that as can be.
+func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
+	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
+		holders, err := s.locate(ctx, q.Addresses)
 		if err != nil {
 			return message.JobResult{}, false, err
 		}
@@ -109,11 +109,11 @@ func (s *Dispatcher) runJob(m *message.Message, reply service.Reply) {
 			var out message.JobResult
 			begun := false
 			if to == s.host.ID() {
-				out, begun, err = s.doJob(ctx, q, holders, e)
+				out, begun, err = s.runLocally(ctx, q, holders, run)
 			} else {
-				out, begun, err = s.sendJob(ctx, to, q, e)
+				out, begun, err = s.forward(ctx, to, q, run)
 			}
-			if err == nil || ctx.Err() != nil || e.writes || begun && !went(err) {
+			if err == nil || ctx.Err() != nil || run.mayHaveWritten || begun && !canFailOver(err) {
 				return out, begun, err
 			}
 			if begun && message.CodeOf(err) != message.Busy {
@@ -130,28 +130,28 @@ func (s *Dispatcher) runJob(m *message.Message, reply service.Reply) {
 	})
 }
 
-// went says whether an error is that of a node that went away or had no room: another one may do better.
-func went(err error) bool {
+// canFailOver says whether an error is that of a node that went away or had no room: another one may do better.
+func canFailOver(err error) bool {
 	var link interface{ MaybeSent() bool }
 	return errors.As(err, &link) || message.CodeOf(err) == message.Busy
 }
 
-// jobHere does a job on this node, which another one has chosen.
-func (s *Dispatcher) jobHere(m *message.Message, reply service.Reply) {
-	s.jobTask(m, reply, func(ctx context.Context, q message.JobRequest, e *errand) (message.JobResult, bool, error) {
-		holders, err := s.holders(ctx, q.Addresses)
+// handleForwarded does a job on this node, which another one has chosen.
+func (s *Dispatcher) handleForwarded(m *message.Message, reply service.Reply) {
+	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
+		holders, err := s.locate(ctx, q.Addresses)
 		if err != nil {
 			return message.JobResult{}, false, err
 		}
-		return s.doJob(ctx, q, holders, e)
+		return s.runLocally(ctx, q, holders, run)
 	})
 }
 
-// jobTask answers a request about a job from a task of its own. How many there are is bounded by the
+// serve answers a request about a job from a task of its own. How many there are is bounded by the
 // transport's limit on open requests, how many run by the runner.
-func (s *Dispatcher) jobTask(m *message.Message, reply service.Reply, do func(ctx context.Context, q message.JobRequest, e *errand) (out message.JobResult, begun bool, err error)) {
+func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx context.Context, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error)) {
 	if m.Token != 0 {
-		s.goOn(m, reply)
+		s.resume(m, reply)
 		return
 	}
 	var q message.JobRequest
@@ -163,7 +163,7 @@ func (s *Dispatcher) jobTask(m *message.Message, reply service.Reply, do func(ct
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job has at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
 		return
 	}
-	limit := jobTime
+	limit := jobTimeout
 	if m.Value > 0 && m.Value < uint64(limit.Milliseconds()) {
 		limit = time.Duration(m.Value) * time.Millisecond
 	}
@@ -173,22 +173,22 @@ func (s *Dispatcher) jobTask(m *message.Message, reply service.Reply, do func(ct
 		defer cancel()
 		ctx, cancel = stall.For(ctx, func() bool { return boottime.Exact() < end }) // also where this process stood still
 		defer cancel()
-		e := &errand{s: s, m: m, reply: reply}
-		out, begun, err := do(ctx, q, e)
+		run := &runningJob{s: s, m: m, reply: reply}
+		out, begun, err := do(ctx, q, run)
 		if err != nil {
-			a := e.m.Fail(err)
+			a := run.m.Fail(err)
 			switch {
-			case s.host.Context().Err() != nil && !e.writes:
+			case s.host.Context().Err() != nil && !run.mayHaveWritten:
 				a.Value = message.JobLeft
 			case !begun:
 				a.Value = message.JobNotBegun
 			}
-			e.reply(a)
+			run.reply(a)
 			return
 		}
-		a := e.m.Answer(message.Done, "")
+		a := run.m.Answer(message.Done, "")
 		a.Data = message.JSON(out)
-		e.reply(a)
+		run.reply(a)
 	})
 	if !started {
 		a := m.Answer(message.Unavailable, "the node is stopping; nothing was done")
@@ -197,9 +197,9 @@ func (s *Dispatcher) jobTask(m *message.Message, reply service.Reply, do func(ct
 	}
 }
 
-// sendJob has another node do it, and waits. If the job wants to write, its asker decides, and hears the rest from that
+// forward has another node do it, and waits. If the job wants to write, its asker decides, and hears the rest from that
 // node; if the asker left it to this node, the job goes on.
-func (s *Dispatcher) sendJob(ctx context.Context, to message.NodeID, q message.JobRequest, e *errand) (out message.JobResult, begun bool, err error) {
+func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error) {
 	m := message.New(message.JOBRUN)
 	m.Flags, m.Data = message.AskFirst, message.JSON(q)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -211,9 +211,9 @@ func (s *Dispatcher) sendJob(ctx context.Context, to message.NodeID, q message.J
 	}
 	wrote := "it has written nothing"
 	if err == nil && a.Flags&message.AskFirst != 0 {
-		e.writes = true
-		if e.m.Flags&message.AskFirst != 0 {
-			e.pass(a.Token, to)
+		run.mayHaveWritten = true
+		if run.m.Flags&message.AskFirst != 0 {
+			run.reportPaused(a.Token, to)
 			return out, true, nil
 		}
 		m = message.New(message.JOBRUN)
@@ -236,9 +236,9 @@ func (s *Dispatcher) sendJob(ctx context.Context, to message.NodeID, q message.J
 	return out, true, err
 }
 
-// holders lists, for each address, the nodes that hold it.
-func (s *Dispatcher) holders(ctx context.Context, addresses []message.JobAddress) ([][]message.NodeID, error) {
-	ctx, cancel := context.WithTimeout(ctx, placeTime)
+// locate lists, for each address, the nodes that hold it.
+func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress) ([][]message.NodeID, error) {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	all := make([][]message.NodeID, len(addresses))
 	for i, a := range addresses {
@@ -257,8 +257,8 @@ func (s *Dispatcher) holders(ctx context.Context, addresses []message.JobAddress
 	return all, nil
 }
 
-// doJob does a job here. begun says whether it had its turn: only then can it have written anything.
-func (s *Dispatcher) doJob(ctx context.Context, q message.JobRequest, holders [][]message.NodeID, e *errand) (_ message.JobResult, begun bool, _ error) {
+// runLocally does a job here. begun says whether it had its turn: only then can it have written anything.
+func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob) (_ message.JobResult, begun bool, _ error) {
 	var module job.Module
 	if !job.Builtin(q.Job) {
 		j, err := s.host.Heap().FindJob(ctx, q.Job)
@@ -272,7 +272,7 @@ func (s *Dispatcher) doJob(ctx context.Context, q message.JobRequest, holders []
 		}
 	}
 	begin := time.Now()
-	data := &jobData{heap: s.cfg.Near(), ask: e.ask}
+	data := &jobData{heap: s.cfg.Near(), beforeWrite: run.awaitPermit}
 	result, read, err := s.cfg.Runner.Run(ctx, q, module, data)
 	begun = begun || data.touched
 	if err != nil {
