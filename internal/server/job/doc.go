@@ -10,7 +10,7 @@
 //	                                                       ▼
 //	                                                     Data: the given addresses, and nothing else
 //
-// The node implements Data with its client, fetches modules, and says how many of the bytes were local.
+// Package dispatch implements Data with the node's client, fetches modules, and says how many of the bytes were local.
 //
 //	JOB1  A job reaches its addresses by their position in the request, and nothing else: no file, no socket,
 //	    no environment, no other job, no real clock and no real dice. The same job on the same data answers
@@ -78,5 +78,5 @@
 // heap, before it reports an overflow. Compiling cannot be stopped. The bounds in scan.go keep it short, one module is
 // compiled at a time, and a job's time does not include it. A user who may put modules can keep a node busy.
 //
-// Next: package message, which has the request and its answer; package node, which serves them.
+// Next: package message, which has the request and its answer; package dispatch, which serves them.
 package job

@@ -69,7 +69,7 @@ func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) b
 	return started
 }
 
-// beforeLogging is nameTask for work that precedes a request's log entry.
+// beforeLogging is spawn for work that precedes a request's log entry.
 func (s *Server) beforeLogging(m *message.Message, reply service.Reply, f func(ctx context.Context)) {
 	if !s.spawn(m.Company, f) {
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many requests about names; nothing was done, try again", s.host.ID())))

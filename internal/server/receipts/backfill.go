@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-const backfillRetry = 2 * time.Second // after which what could not be fetched is asked for again
+const backfillRetry = 2 * time.Second // delay after a failed backfill
 
-// backfillLoop fetches leaves that other owners have and this node has not, until the node ends.
+// backfillLoop fetches missing leaves from other nodes until the node stops.
 func (l *Ledger) backfillLoop() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -46,7 +46,7 @@ func (l *Ledger) backfill() error {
 	return err
 }
 
-// fillGap closes a gap from the first node that can.
+// fillGap fills a gap from the first node that has the leaves.
 func (l *Ledger) fillGap(s *store.Ledger, g store.Gap) error {
 	err := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
 	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
@@ -57,7 +57,7 @@ func (l *Ledger) fillGap(s *store.Ledger, g store.Gap) error {
 	return err
 }
 
-// fetchLeaves gets some leaves from a node.
+// fetchLeaves fetches the next batch of a gap's leaves from a node.
 func (l *Ledger) fetchLeaves(to message.NodeID, g store.Gap, from int64) (all [][]byte, err error) {
 	ctx, cancel := context.WithTimeout(l.host.Context(), service.QueryTimeout)
 	defer cancel()

@@ -14,10 +14,10 @@ import (
 	"dmalloc/message"
 )
 
-// signTimeout is how long an owner waits until it has applied what it is to sign.
+// signTimeout bounds how long SIGN waits for the replica to apply the requested entry.
 const signTimeout = time.Second
 
-// handleSign answers SIGN.
+// handleSign serves SIGN, once the local replica has applied the entry that the request names.
 func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 	r := l.host.Replica(m.Company)
 	if r == nil || m.Company == 0 {
@@ -40,9 +40,9 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 	})
 }
 
-// sign signs a root that follows from what this node has applied.
+// sign signs the current checkpoint, or the earlier one that m names (RECEIPTS1).
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
-	index := r.Status().Applied // before the tree is looked at, which may be newer
+	index := r.Status().Applied // read first, so that the tree is at least as new as the index
 	now, _ := treeHead(r)
 	if m.Size != 0 && (now.Origin.Generation != m.Token || m.Size != uint64(now.Size)) {
 		c, err := l.pastCheckpoint(now, m)
@@ -63,7 +63,7 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	return a
 }
 
-// pastCheckpoint is the tree that a SIGN names as it was.
+// pastCheckpoint computes the checkpoint for the size and generation that a SIGN names.
 func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
 	same := now.Origin.Generation == m.Token
 	if m.Token > now.Origin.Generation || same && m.Size > uint64(now.Size) || l.empty() {
@@ -89,7 +89,7 @@ func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain
 	return c, err
 }
 
-// handleProve answers PROVE.
+// handleProve serves PROVE: a consistency proof if Length is set, and otherwise an inclusion proof followed by the leaf.
 func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		if m.Length > 0 {
@@ -123,7 +123,7 @@ func appendHashes(b []byte, all []chain.Hash) []byte {
 	return b
 }
 
-// handleLeaves answers LEAVES.
+// handleLeaves serves LEAVES: as many leaves of a range as fit into one message.
 func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		for i := m.Value; i < m.Size && i < 1<<62; i++ {
@@ -141,7 +141,7 @@ func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 	})
 }
 
-// serveFromStore has f answer from the files.
+// serveFromStore runs f in a query slot, because it reads the disk.
 func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(s *store.Ledger, of store.Tree, a *message.Message) error) {
 	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
 		if l.empty() {

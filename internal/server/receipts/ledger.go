@@ -21,25 +21,21 @@ import (
 	"dmalloc/message"
 )
 
-// Ledger is what this node can prove: the leaves of the companies that it owns, and the key with which it signs their roots.
-//
-//	an entry is applied ─▶ applied ─▶ files
-//	a snapshot of Raft is taken ─▶ keep: the files are on the disk before the log is cut
-//	a state comes from elsewhere ─▶ adopt ─▶ run fetches the leaves that are missing here
+// Ledger stores the leaves of the companies that have a replica on this node, and holds the key that signs their roots.
 type Ledger struct {
 	host    service.Host
 	cluster string
 	fail    func(error)
 	key     *chain.Key
-	wake    chan struct{} // something is missing; has room for one
+	wake    chan struct{} // requests a backfill; capacity 1
 
 	mu    sync.Mutex // guards files
 	files *store.Ledger
 }
 
 const (
-	ledgerDir = "receipts"    // in the node's directory
-	keyFile   = "signing.key" // beside it
+	ledgerDir = "receipts"    // in the node's data directory
+	keyFile   = "signing.key" // in the node's data directory
 )
 
 // Open loads the node's signing key, or creates one. cluster is the cluster's ID. The ledger calls fail if it cannot store
@@ -73,7 +69,7 @@ func (l *Ledger) Service() service.Service {
 // Key returns the node's signing key.
 func (l *Ledger) Key() *chain.Key { return l.key }
 
-// loadOrCreateKey reads the node's key, or makes it where there is none.
+// loadOrCreateKey reads the node's signing key, and creates it if the file does not exist.
 func loadOrCreateKey(dir, name string) (*chain.Key, error) {
 	path := filepath.Join(dir, keyFile)
 	b, err := os.ReadFile(path)
@@ -95,7 +91,7 @@ func loadOrCreateKey(dir, name string) (*chain.Key, error) {
 	return chain.NewKey(name, seed)
 }
 
-// openStore opens the files when somebody needs them first: most clusters have no receipt.
+// openStore opens the store on first use, because most clusters never issue a receipt.
 func (l *Ledger) openStore() (*store.Ledger, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +106,7 @@ func (l *Ledger) openStore() (*store.Ledger, error) {
 	return s, nil
 }
 
-// empty says whether this node has never had a leaf.
+// empty reports whether this node has never stored a leaf.
 func (l *Ledger) empty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,8 +126,8 @@ func (l *Ledger) close() error {
 	return l.files.Close()
 }
 
-// applied keeps the leaves of an entry. It is the one thing about an entry that waits for a disk, and only entries with receipts do.
-// What cannot be kept ends the node, as with the log: it could never be proved again.
+// applied stores the leaves of applied entries. This is the only step of applying that waits for the disk, and only
+// entries with receipts take it. A failure stops the node (RECEIPTS3).
 func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	if len(a.Leaves) == 0 {
 		return
@@ -145,7 +141,7 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	}
 }
 
-// Sync has the leaves on the disk before the log is cut that they came from.
+// Sync makes all stored leaves durable. The node must call it before it truncates a log (RECEIPTS2).
 func (l *Ledger) Sync(message.CompanyID) error {
 	if l.empty() {
 		return nil
@@ -160,7 +156,7 @@ func (l *Ledger) Sync(message.CompanyID) error {
 	return err
 }
 
-// Adopt takes in the tree of a company whose state came from elsewhere.
+// Adopt takes over the tree of a replica whose state came from a snapshot or seed, and schedules the backfill of its leaves.
 func (l *Ledger) Adopt(r *owner.Replica) {
 	now, edge := treeHead(r)
 	if now.Size == 0 {
@@ -177,7 +173,7 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 	l.requestBackfill()
 }
 
-// treeHead is the tree of a company as its owner here has it.
+// treeHead returns the current checkpoint and right edge of a replica's tree.
 func treeHead(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
 	service.View(r, func(c *company.Company) { now, edge = c.Ledger() })
 	return now, edge

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// kinds are the operations that users ask for, by the word that viewers see.
+// kinds groups the operations of users under the labels that live views show.
 var kinds = []struct {
 	name string
 	ops  []message.Op
@@ -20,13 +20,14 @@ var kinds = []struct {
 	{"job", []message.Op{message.JOB}},
 }
 
-// Sample is how often each kind was answered up to a moment, and how fast.
+// Sample is a copy of the cumulative latency histograms at one moment, by kind of operation.
 type Sample struct {
 	At      time.Time
-	kinds   [][]uint64 // by kind: the buckets of its Histogram
-	retried []uint64   // by kind: answers that had the client ask once more, here or elsewhere
+	kinds   [][]uint64 // by kind: the bucket counts
+	retried []uint64   // by kind: replies that made the client retry
 }
 
+// Sample copies the current counts.
 func (s *Stats) Sample(now time.Time) *Sample {
 	t := &Sample{At: now, kinds: make([][]uint64, len(kinds)), retried: make([]uint64, len(kinds))}
 	for i, k := range kinds {
@@ -45,7 +46,8 @@ func (s *Stats) Sample(now time.Time) *Sample {
 	return t
 }
 
-// Since is what was done from one tally to the next: all kinds together, and each of which there was any.
+// Since returns the rate and p99 latency between an earlier sample and t: first of all kinds together, then of each kind that
+// occurred. A request that the client had to retry counts for the latency, but not for the rate.
 func (t *Sample) Since(before *Sample) []message.Work {
 	seconds := t.At.Sub(before.At).Seconds()
 	all, allCount := make([]uint64, len(Histogram{}.buckets)), uint64(0)
@@ -73,12 +75,12 @@ func (t *Sample) Since(before *Sample) []message.Work {
 	return out
 }
 
-// perSecond is at least 1 where there was something.
+// perSecond returns a rate, rounded to at least 1 so that rare operations remain visible.
 func perSecond(count uint64, seconds float64) uint64 {
 	return max(1, uint64(math.Round(float64(count)/seconds)))
 }
 
-// p99Micros is what 99 of 100 durations stayed below, in microseconds.
+// p99Micros returns the 99th percentile in microseconds.
 func p99Micros(buckets []uint64) uint64 {
 	var count uint64
 	for _, n := range buckets {

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Histogram counts durations in buckets that grow by an eighth of a power of two, so a quantile is
-// within 12 % of the truth. Its zero value is ready; all methods may run at once.
+// Histogram counts durations in log-linear buckets, eight for each power of two, so a quantile is accurate to 12 %.
+// The zero value is ready to use, and all methods are safe for concurrent use.
 type Histogram struct {
 	buckets [64 * 8]atomic.Uint64
 	count   atomic.Uint64
@@ -28,7 +28,7 @@ func bucketOf(ns uint64) int {
 	return exp*8 + int(ns>>(exp-3)&7)
 }
 
-// bucketUpperBound is the greatest duration that the bucket counts.
+// bucketUpperBound returns the upper bound of a bucket, in nanoseconds.
 func bucketUpperBound(b int) float64 {
 	exp, eighth := b/8, b%8
 	if exp < 3 {
@@ -37,6 +37,7 @@ func bucketUpperBound(b int) float64 {
 	return float64(uint64(1)<<exp) * (1 + float64(eighth+1)/8)
 }
 
+// Add records one duration.
 func (h *Histogram) Add(d time.Duration) {
 	ns := uint64(max(d, 0))
 	h.buckets[bucketOf(ns)].Add(1)
@@ -60,7 +61,7 @@ func (h *Histogram) quantile(q float64, count uint64) float64 {
 	return min(quantile(q, count, func(b int) uint64 { return h.buckets[b].Load() }), float64(h.max.Load()))
 }
 
-// quantile is below what a share q of so many durations stayed, in nanoseconds, by how many each bucket has.
+// quantile returns the q-quantile of count durations, in nanoseconds. bucket returns the count of each bucket.
 func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
 	want := uint64(q * float64(count))
 	for b := range len(Histogram{}.buckets) {
@@ -73,22 +74,23 @@ func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
 	return 0
 }
 
-// Stats is what a node counts. The table is filled when it is made and only read afterwards.
+// Stats holds the request metrics of one node. It is safe for concurrent use.
 type Stats struct {
-	ops       [math.MaxUint8 + 1]*Histogram // by op; nil where there is none
-	Queue     Histogram                     // waiting for the entry before
-	Commit    Histogram                     // proposing, replicating, applying
-	ReadIndex Histogram
-	// RegisterSync is the fsync that puts of registers share.
+	ops       [math.MaxUint8 + 1]*Histogram // by operation; nil for an unknown one; fixed after New
+	Queue     Histogram                     // time that a request waits for the previous proposal
+	Commit    Histogram                     // time to propose, replicate and apply
+	ReadIndex Histogram                     // time to confirm leadership for a read
+	// RegisterSync is the time of the fsync that concurrent register writes share.
 	RegisterSync Histogram
 	codes        [256]atomic.Uint64
-	retried      [math.MaxUint8 + 1]atomic.Uint64 // by op: answers that had the client ask once more
-	Refused      atomic.Uint64
-	Settled      atomic.Uint64
-	MovesDone    atomic.Uint64
-	MovesPlanned atomic.Uint64 // moves that this node planned as the directory's leader
+	retried      [math.MaxUint8 + 1]atomic.Uint64 // by operation: replies that make the client retry
+	Refused      atomic.Uint64                    // requests refused as invalid, forbidden or late
+	Settled      atomic.Uint64                    // abandoned transactions that this node resolved
+	MovesDone    atomic.Uint64                    // replica moves that this node completed
+	MovesPlanned atomic.Uint64                    // replica moves that this node planned as the directory's leader
 }
 
+// New returns empty metrics.
 func New() *Stats {
 	s := new(Stats)
 	for op := message.NONE; op.Valid(); op++ {
@@ -97,6 +99,7 @@ func New() *Stats {
 	return s
 }
 
+// Observe records the status and latency of one reply.
 func (s *Stats) Observe(op message.Op, code message.Code, took time.Duration) {
 	if h := s.ops[op]; h != nil {
 		h.Add(took)
@@ -108,6 +111,7 @@ func (s *Stats) Observe(op message.Op, code message.Code, took time.Duration) {
 	}
 }
 
+// Report returns the response to STATS, with the given counters appended.
 func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeStats {
 	out := message.NodeStats{Node: id, Operations: map[string]message.Latency{}, Stages: map[string]message.Latency{}}
 	for op := message.NONE; op.Valid(); op++ {
@@ -129,7 +133,7 @@ func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeSt
 	return out
 }
 
-// WritePrometheus puts the same numbers out in the Prometheus text format.
+// WritePrometheus writes the metrics in the Prometheus text format.
 func (s *Stats) WritePrometheus(w io.Writer) {
 	for op := message.NONE; op.Valid(); op++ {
 		if h := s.ops[op]; h.count.Load() > 0 {
@@ -148,8 +152,8 @@ func (s *Stats) WritePrometheus(w io.Writer) {
 	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.Settled.Load(), s.MovesDone.Load())
 }
 
-// writeLatency puts a histogram out twice: as a summary of this node since its start, and as a Prometheus histogram, with
-// which a dashboard can look at all nodes and at the last minutes.
+// writeLatency writes a histogram twice: as a summary since the node's start, and as a Prometheus histogram, which a
+// dashboard can aggregate over nodes and time ranges.
 func writeLatency(w io.Writer, name, label string, h *Histogram) {
 	writeSummary(w, name+"_seconds", label, h)
 	writeBuckets(w, name+"_duration_seconds", label, h)
@@ -166,7 +170,7 @@ func writeSummary(w io.Writer, name, label string, h *Histogram) {
 // The buckets of a Prometheus histogram end at powers of two: 8.2 µs to 34 s, in nanoseconds.
 const firstPower, lastPower = 13, 35
 
-// writeBuckets takes the count from the buckets: durations may be added meanwhile, and the two must be equal.
+// writeBuckets sums the buckets instead of reading h.count: the two must be equal, and h may change meanwhile.
 func writeBuckets(w io.Writer, name, label string, h *Histogram) {
 	var below uint64
 	b := 0

@@ -24,7 +24,7 @@ func TestHistogram(t *testing.T) {
 	}
 }
 
-// What had the client ask again is no operation of a user's, but its time counts.
+// A reply that makes the client retry counts for the latency, but not for the rate.
 func TestSampleExcludesRetries(t *testing.T) {
 	s, begin := New(), time.Now()
 	before := s.Sample(begin)

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	maxPolls        = 256              // open questions; beyond them Busy
-	maxPollTime     = 10 * time.Second // that a question stays open
-	idleAfter       = 15 * time.Second // after the last question, until this node notes nothing more for viewers
-	maxVotes        = 256              // that are kept for the next question
+	maxPolls        = 256              // polls that wait at one time; more get Busy
+	maxPollTime     = 10 * time.Second // for which a poll is held
+	idleAfter       = 15 * time.Second // without a poll, until the server stops collecting
+	maxVotes        = 256              // kept for the next poll
 	voteDedupWindow = 50 * time.Millisecond
-	rateWindow      = 900 * time.Millisecond // over which operations are counted
+	rateWindow      = 900 * time.Millisecond // over which rates are measured
 	minRateWindow   = 200 * time.Millisecond
 )
 
@@ -29,24 +29,23 @@ type Config struct {
 	ReportVotes func(on bool) // turns the calls of RecordVote on or off
 }
 
-// Server answers PULSE, and keeps what viewers want to know and a node has no other use for. While nobody asks it keeps
-// nothing, and costs a look at a flag.
+// Server serves the long polls of one node. It is safe for concurrent use.
 type Server struct {
 	host  service.Host
 	cfg   Config
 	slots chan struct{}
 
-	mu          sync.Mutex // guards what follows
-	active      bool       // somebody asks
-	lastPoll    time.Time  // the last time
-	version     uint64     // number of the last news; never 0
+	mu          sync.Mutex // guards the fields below
+	active      bool       // there has been a recent poll
+	lastPoll    time.Time  // when the last poll arrived
+	version     uint64     // counts events; never 0
 	changed     chan struct{}
 	votes       []recordedVote
-	windowStart *stats.Sample // operations up to the beginning of the window
+	windowStart *stats.Sample // the sample at the start of the rate window
 	rates       []message.Work
 }
 
-// recordedVote is a vote, and the number of its news.
+// recordedVote is a vote, with the version that it created.
 type recordedVote struct {
 	message.Vote
 	version uint64
@@ -68,7 +67,7 @@ func (s *Server) Service() service.Service {
 	}
 }
 
-// Notify is news for everybody who looks.
+// Notify reports an event, which ends all waiting polls.
 func (s *Server) Notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,20 +76,20 @@ func (s *Server) Notify() {
 	}
 }
 
-// advance numbers the news and wakes those who wait for some. s.mu is held.
+// advance increments the version and wakes the waiting polls. s.mu is held.
 func (s *Server) advance() {
 	s.version++
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// RecordVote hears of votes from Raft's goroutines.
+// RecordVote records a vote for the next polls. Raft's goroutines call it.
 func (s *Server) RecordVote(v message.Vote) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	if !s.active || slices.ContainsFunc(s.votes, func(x recordedVote) bool { return x.Vote == v && now.Sub(x.at) < voteDedupWindow }) {
-		return // a node asks each of the others
+		return // a candidate sends the same request to every voter
 	}
 	s.advance()
 	if len(s.votes) == maxVotes {
@@ -99,7 +98,7 @@ func (s *Server) RecordVote(v message.Vote) {
 	s.votes = append(s.votes, recordedVote{v, s.version, now})
 }
 
-// stopIfIdle has the node note nothing more once nobody has asked for long. watch calls it.
+// stopIfIdle stops collecting when nobody has polled for a while (STATUSWATCH1).
 func (s *Server) stopIfIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +108,7 @@ func (s *Server) stopIfIdle() {
 	}
 }
 
-// subscribe notes that somebody asks, and gives what is closed by the next news; nil if there is some already.
+// subscribe starts collecting, and returns a channel that the next event closes. It returns nil if seen is outdated.
 func (s *Server) subscribe(seen uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,14 +156,14 @@ func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 	}
 }
 
-// response says how this node is now, and what has happened since the news that the question names.
+// response returns the node's status, with the votes since the version that the poll names.
 func (s *Server) response(m *message.Message, held time.Duration) *message.Message {
 	a := m.Answer(message.Done, "")
 	out := message.Pulse{HeldMS: held.Milliseconds()}
 	s.mu.Lock()
-	a.Value = s.version // before the status: what happens meanwhile is told by the next answer
+	a.Value = s.version // STATUSWATCH2
 	for _, v := range s.votes {
-		if v.version > m.Value || m.Value > s.version { // a number from before this process began says nothing
+		if v.version > m.Value || m.Value > s.version { // a version from an earlier process means nothing
 			out.Votes = append(out.Votes, v.Vote)
 		}
 	}
@@ -175,7 +174,8 @@ func (s *Server) response(m *message.Message, held time.Duration) *message.Messa
 	return a
 }
 
-// currentRates is what the node did in the last second; nil while that is not known. All viewers share a window. s.mu is held.
+// currentRates returns the rates of about the last second, or nil before they are known. All polls share one window.
+// s.mu is held.
 func (s *Server) currentRates(now time.Time) []message.Work {
 	if s.windowStart == nil {
 		return s.rates

@@ -9,15 +9,14 @@ import (
 	"dmalloc/message"
 )
 
-// moduleCache keeps the bytes of modules that were read. Which it keeps is of no matter: what is not there is
-// read again.
+// moduleCache caches the bytes of modules. It is simply cleared when it is full, because a miss costs only a read.
 type moduleCache struct {
 	mu   sync.Mutex
 	all  map[string][]byte // by digest
 	size int               // bytes
 }
 
-const moduleCacheBytes = 2 * message.MaxJobModule // bytes that are kept
+const moduleCacheBytes = 2 * message.MaxJobModule // capacity of a moduleCache
 
 func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, error) {
 	m.mu.Lock()
@@ -42,14 +41,13 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 	return have, nil
 }
 
-// jobData is how a job reaches its addresses: through a client that prefers this node's own replicas. A
-// register is read once and then served from what was read, so that a job that reads it in pieces sees
-// one value.
+// jobData implements job.Data with a client that prefers this node's own replicas. It caches the last register, so that a
+// job that reads a register in pieces sees one value.
 type jobData struct {
 	heap        *client.Heap
-	beforeWrite func(context.Context) error // whether the job may write
+	beforeWrite func(context.Context) error // returns nil once the job may write
 	touched     bool
-	cachedAt    message.JobAddress // of the register that was read last
+	cachedAt    message.JobAddress // address of the cached register
 	cached      *client.Register
 }
 

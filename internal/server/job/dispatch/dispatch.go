@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	jobTimeout      = 35 * time.Second // for a job and its way, where the asker names no shorter one
-	validateTimeout = 10 * time.Second // for reading and judging a module that is added
-	locateTimeout   = 2 * time.Second  // for finding out who holds the addresses
+	jobTimeout      = 35 * time.Second // for a whole request, unless the client sets a shorter one
+	validateTimeout = 10 * time.Second // for reading and validating a new module
+	locateTimeout   = 2 * time.Second  // for finding the nodes that hold a job's addresses
 )
 
 // Config is what a Dispatcher needs from its node besides the Host. The functions are called only while it serves a request.
@@ -57,7 +57,7 @@ func (s *Dispatcher) Service() service.Service {
 	}
 }
 
-// handleAdd judges a module before the directory gets its name, whoever wrote its pieces.
+// handleAdd serves JOBADD. It validates the module itself, because any client may have uploaded it (DISPATCH2).
 func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
 	started := s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), validateTimeout)
@@ -88,7 +88,7 @@ func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	return job.Check(module)
 }
 
-// handleJob has a job done: where most of what it is about lies, or as near to that as can be.
+// handleJob serves JOB. It tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1).
 func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
 	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
 		holders, err := s.locate(ctx, q.Addresses)
@@ -122,7 +122,7 @@ func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
 			if lost == message.MaxJobLost {
 				return out, begun, err
 			}
-			if last == nil || message.CodeOf(last) == message.Unavailable { // any other says more
+			if last == nil || message.CodeOf(last) == message.Unavailable { // any other error is more informative
 				last = err
 			}
 		}
@@ -130,13 +130,13 @@ func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
 	})
 }
 
-// canFailOver says whether an error is that of a node that went away or had no room: another one may do better.
+// canFailOver reports whether err means that the node is unreachable or full, so that another node may succeed.
 func canFailOver(err error) bool {
 	var link interface{ MaybeSent() bool }
 	return errors.As(err, &link) || message.CodeOf(err) == message.Busy
 }
 
-// handleForwarded does a job on this node, which another one has chosen.
+// handleForwarded serves JOBRUN: another node has placed the job on this one.
 func (s *Dispatcher) handleForwarded(m *message.Message, reply service.Reply) {
 	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
 		holders, err := s.locate(ctx, q.Addresses)
@@ -147,8 +147,7 @@ func (s *Dispatcher) handleForwarded(m *message.Message, reply service.Reply) {
 	})
 }
 
-// serve answers a request about a job from a task of its own. How many there are is bounded by the
-// transport's limit on open requests, how many run by the runner.
+// serve decodes a JOB or JOBRUN, calls do in a new goroutine, and replies. A request with a token resumes a paused job.
 func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx context.Context, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error)) {
 	if m.Token != 0 {
 		s.resume(m, reply)
@@ -171,7 +170,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	started := s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), limit)
 		defer cancel()
-		ctx, cancel = stall.For(ctx, func() bool { return boottime.Exact() < end }) // also where this process stood still
+		ctx, cancel = stall.For(ctx, func() bool { return boottime.Exact() < end }) // expires also if the machine was suspended
 		defer cancel()
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
@@ -197,8 +196,8 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	}
 }
 
-// forward has another node do it, and waits. If the job wants to write, its asker decides, and hears the rest from that
-// node; if the asker left it to this node, the job goes on.
+// forward runs the job on another node and waits. If the job pauses before a write, the client decides and gets the result
+// directly from that node. If the client did not set AskFirst, this node gives the permit.
 func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error) {
 	m := message.New(message.JOBRUN)
 	m.Flags, m.Data = message.AskFirst, message.JSON(q)
@@ -236,7 +235,7 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 	return out, true, err
 }
 
-// locate lists, for each address, the nodes that hold it.
+// locate returns the nodes that hold each address.
 func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress) ([][]message.NodeID, error) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
@@ -257,7 +256,7 @@ func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress)
 	return all, nil
 }
 
-// runLocally does a job here. begun says whether it had its turn: only then can it have written anything.
+// runLocally runs a job on this node. begun reports whether the job left the queue: only then can it have written.
 func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob) (_ message.JobResult, begun bool, _ error) {
 	var module job.Module
 	if !job.Builtin(q.Job) {

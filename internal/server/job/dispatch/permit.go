@@ -9,27 +9,19 @@ import (
 	"dmalloc/message"
 )
 
-// runningJob is a job on its way, and who waits for its answer. A job that has written nothing can be run again on another
-// node. But nobody can ask a dead node whether its job has written. So a job stops before its first write and tells its
-// asker; only when the asker has let it go on may it have written.
-//
-//	asker ── JOB, AskFirst ──▶ node ── JOBRUN, AskFirst ──▶ node that holds the data
-//	      ◀─── AskFirst, token ─────────────────────────── stops before it writes
-//	      ── JOB, token ──────────────────────────────────▶ goes on
-//	      ◀─── the result ─────────────────────────────────
-//
-// An asker that does not send AskFirst takes the risk from the beginning. All fields belong to the task that runs the job.
+// runningJob is a job in progress, with the request that waits for its result. Only the job's goroutine uses it. The package
+// comment describes the handshake before the first write.
 type runningJob struct {
 	s              *Dispatcher
 	m              *message.Message
 	reply          func(*message.Message)
-	mayHaveWritten bool // it may have written
+	mayHaveWritten bool // set with the permit; forbids failover (DISPATCH1)
 }
 
-// discardReply is the reply of an errand whose asker has its answer.
+// discardReply replaces the reply function of a request that has been answered.
 func discardReply(*message.Message) {}
 
-// awaitPermit comes before each write of a job that runs here.
+// awaitPermit is called before each write of a local job. The first call pauses the job until its client permits writes.
 func (j *runningJob) awaitPermit(ctx context.Context) error {
 	if j.mayHaveWritten || j.m.Flags&message.AskFirst == 0 {
 		j.mayHaveWritten = true
@@ -43,14 +35,14 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	if !j.s.paused.remove(token, nil) { // leave has come this very moment
+	if !j.s.paused.remove(token, nil) { // the permit arrived at the same moment
 		p := <-permits
 		j.m, j.reply = p.m, p.reply
 	}
 	return context.Cause(ctx)
 }
 
-// reportPaused tells the asker that the job has stopped before its first write, and where.
+// reportPaused tells the client that the job has paused before its first write, and on which node.
 func (j *runningJob) reportPaused(token uint64, at message.NodeID) {
 	a := j.m.Answer(message.Done, "")
 	a.Flags, a.Token, a.Final = message.AskFirst, token, at
@@ -58,14 +50,14 @@ func (j *runningJob) reportPaused(token uint64, at message.NodeID) {
 	j.reply = discardReply
 }
 
-// permit is the request that lets a job go on, and gets its result.
+// permit is the request that resumes a paused job. It gets the job's result.
 type permit struct {
 	m     *message.Message
 	reply service.Reply
 }
 
-// pausedJobs are the jobs that have stopped before their first write. Each has a place of the runner, and permits when its
-// time is over, so there are few.
+// pausedJobs holds the jobs that wait for a permit, by token. It stays small, because each job occupies a slot of the runner
+// and removes itself when it times out.
 type pausedJobs struct {
 	mu  sync.Mutex
 	all map[uint64]chan permit
@@ -85,7 +77,7 @@ func (h *pausedJobs) add() (token uint64, permits <-chan permit) {
 	return token, c
 }
 
-// remove ends a job's halt, with leave to go on or without, and says whether there was one.
+// remove takes a job out of the table, and resumes it if p is not nil. It reports whether the job was there.
 func (h *pausedJobs) remove(token uint64, p *permit) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -97,7 +89,7 @@ func (h *pausedJobs) remove(token uint64, p *permit) bool {
 	return c != nil
 }
 
-// resume answers a JOB or JOBRUN with a token: the job that stopped here may write.
+// resume serves a JOB or JOBRUN with a token, which permits a paused job to write.
 func (s *Dispatcher) resume(m *message.Message, reply service.Reply) {
 	if !s.paused.remove(m.Token, &permit{m, reply}) {
 		a := m.Answer(message.Unavailable, "the job does not wait here any more; it has written nothing; run it again")
