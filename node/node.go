@@ -80,6 +80,8 @@ type Config struct {
 // Node is one running node.
 type Node struct {
 	leasing
+	lives *lives
+	album *album
 
 	cfg         Config
 	lock        *flock.Flock
@@ -102,7 +104,7 @@ type Node struct {
 	members     *member.Members
 	jobs        *job.Runner
 	names       *naming.Server
-	documents   *documents.Service
+	docs        *documents.Service
 	gap         *stall.Watch
 	snapshots   *snapshots.Service
 	receipts    *receipts.Ledger
@@ -198,7 +200,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
-	n.table.Documents = n.documents.List
+	n.table.Documents = n.docs.List
 	n.memory.cached = n.holder
 	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
 	if n.heap, err = client.New(c); err != nil {
@@ -334,7 +336,7 @@ func (n *Node) seat(s owner.Seat) error {
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
 		n.unheard.begin(s.Company, s.Replica)
 	}
-	n.documents.ResetFeed(s.Company) // that of a replica which was here before
+	n.docs.ResetFeed(s.Company) // that of a replica which was here before
 	r, err := n.host.Start(s, state)
 	if err != nil {
 		return err
@@ -426,10 +428,10 @@ const releaseTime = time.Second
 // Close stops everything and waits for it.
 func (n *Node) Close() {
 	if n.open.Load() {
-		n.documents.BeginShutdown()
+		n.docs.BeginShutdown()
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
 		var last sync.WaitGroup
-		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
+		last.Go(func() { n.docs.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
 		last.Go(func() { n.runs.EndSession(ctx) })
 		n.holder.ReleaseAll(ctx)
 		last.Wait()

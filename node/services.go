@@ -22,7 +22,7 @@ func (n *Node) openServices() (err error) {
 
 	n.openLeasing()
 
-	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
+	n.docs, n.snapshots = n.newDocuments(), n.newSnapshots()
 
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
@@ -36,12 +36,12 @@ func (n *Node) openServices() (err error) {
 		n.receipts.Service(),
 		n.lessor.Service(),
 		n.lessor.MappingService(),
-		n.documents.Service(),
+		n.docs.Service(),
 		n.snapshots.Service(),
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(n.documents.Change),
+		n.names.Service(n.docs.Change),
 		jobs.Service(),
 		n.statusWatch.Service(),
 		n.coreService(),
