@@ -13,9 +13,6 @@ func Private[T any](n *node.Node) T {
 	v := reflect.ValueOf(n).Elem()
 	for i := range v.NumField() {
 		f := v.Field(i)
-		if f.Kind() == reflect.Pointer && !f.IsNil() && f.Elem().Kind() == reflect.Struct && f.Elem().NumField() > 0 && f.Elem().Type().Field(0).Anonymous && f.Elem().Field(0).Type() == reflect.TypeFor[T]() {
-			f = f.Elem().Field(0) // a wrapper
-		}
 		if f.Type() == reflect.TypeFor[T]() {
 			return *(*T)(f.Addr().UnsafePointer())
 		}
