@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -13,18 +13,21 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 func acksAll(s *message.Settings) { s.Acks = "all" }
 
 // has says whether this node's owner of a company has these bytes now.
-func has(n *Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
-	r := n.host.Replica(id)
+func has(n *node.Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
+	r := n.Owners().Replica(id)
 	if r == nil {
 		return false
 	}
-	source{r}.view(func(c *company.Company) {
+	service.View(r, func(c *company.Company) {
 		m := message.New(message.READ)
 		m.Company, m.Address, m.Size = id, a, uint64(len(want))
 		ok = bytes.Equal(c.Read(m).Data, want)
@@ -32,11 +35,11 @@ func has(n *Node, id message.CompanyID, a message.Addr, want []byte) (ok bool) {
 	return ok
 }
 
-// slowly makes the way to and from a node longer than the others, so that a majority is faster than all.
-func (h *herd) slowly(id message.NodeID, by time.Duration) {
-	for i, n := range h.nodes {
+// delayLinks makes the way to and from a node longer than the others, so that a majority is faster than all.
+func delayLinks(h *testcluster.Cluster, id message.NodeID, by time.Duration) {
+	for i, n := range h.Nodes {
 		v := fault.View{Links: map[message.NodeID]fault.Link{}}
-		for other := range h.nodes {
+		for other := range h.Nodes {
 			if other != i && (other == id || i == id) {
 				v.Links[other] = fault.Link{Delay: by}
 			}
@@ -51,14 +54,14 @@ func TestAcksAll(t *testing.T) {
 	t.Parallel()
 	for _, setting := range []string{"all", "majority"} {
 		t.Run(setting, func(t *testing.T) {
-			h := newHerd(t, 3, -1, func(s *message.Settings) { s.Acks, s.Version = setting, logsMore })
-			h.slowly(2, 5*time.Millisecond)
+			h := testcluster.New(t, 3, func(s *message.Settings) { s.Acks, s.Version = setting, 5 })
+			delayLinks(h, 2, 5*time.Millisecond)
 			ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 			defer cancel()
 			var all sync.WaitGroup
 			for w := range 8 {
 				all.Go(func() {
-					heap := h.nodes[message.NodeID(w%3)].heap
+					heap := h.Nodes[message.NodeID(w%3)].Heap()
 					x, err := heap.MallocWith(ctx, 64, client.MallocOptions{Acks: message.AcksAll})
 					if err != nil {
 						t.Error(err)
@@ -71,9 +74,9 @@ func TestAcksAll(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						for _, n := range h.nodes {
+						for _, n := range h.Nodes {
 							if !has(n, id, x.Address, p) {
-								t.Errorf("node %s does not have %q, which was acknowledged", n.cfg.ID, p)
+								t.Errorf("node %s does not have %q, which was acknowledged", n.Config().ID, p)
 								return
 							}
 						}
@@ -115,10 +118,10 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 // A change waits for an owner that is stopped, or cut off, and reads go on meanwhile (ACKS3).
 func TestAcksWait(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, acksAll)
+	h := testcluster.New(t, 3, acksAll)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	x, err := heap.Malloc(ctx, 64)
 	if err != nil {
 		t.Fatal(err)
@@ -129,25 +132,25 @@ func TestAcksWait(t *testing.T) {
 			t.Errorf("it was done twice: the word was %d", was)
 		}
 		return err
-	}, func() { h.stop(2) }, func() {
+	}, func() { h.Stop(2) }, func() {
 		var p [8]byte
 		if err := heap.ReadAt(ctx, p[:], x.Address); err != nil || p[0] != 5 {
 			t.Errorf("a read meanwhile: %v, %v", p, err)
 		}
-		h.start(2, true)
+		h.Start(2)
 	})
 }
 
 // An owner whose place another one has taken is not waited for (ACKS2).
 func TestAcksOfReplaced(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 4, 1500, acksAll)
+	h := testcluster.New(t, 4, testcluster.ReplaceAfter(1500*time.Millisecond), acksAll)
 	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
 	defer cancel()
-	d := h.nodes[0].directory.Load()
+	d := h.Nodes[0].CachedDirectory()
 	away := message.NodeID(3)
-	heap := h.nodes[0].heap
-	h.stop(away)
+	heap := h.Nodes[0].Heap()
+	h.Stop(away)
 	for i := range d.Companies[1:] {
 		c := &d.Companies[i+1]
 		if !slices.Contains(c.OwnerNodes(), away) {
@@ -166,8 +169,8 @@ func TestAcksOfReplaced(t *testing.T) {
 				t.Fatalf("company %s: %v %v", c.ID, a, err)
 			}
 		}
-		for _, n := range h.nodes {
-			r := n.host.Replica(c.ID)
+		for _, n := range h.Nodes {
+			r := n.Owners().Replica(c.ID)
 			if r == nil || !r.Leads() {
 				continue
 			}

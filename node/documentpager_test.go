@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -12,9 +12,10 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 // recorder is a client.DocumentPager that notes every call: V41.
@@ -65,14 +66,14 @@ func (r *recorder) hears(ctx context.Context, what string, want ...string) {
 // D8, V12, V13, V39, V40: a pager hears of the first watcher of a document and when the last one has left, whether that one says so or dies.
 func TestPagerHearsOfWatchers(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 1, -1, func(s *message.Settings) { s.Version, s.Replicas, s.RegisterReplicas = directory.Latest, 1, 1 })
+	h := testcluster.New(t, 1, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	n, r := h.any(), &recorder{t: t, news: make(chan struct{})}
-	must[message.Table](t)(n.heap.MakeNamespace(ctx, "todo", message.Pager{}))
-	heap := must[*client.Heap](t)(client.New(client.Config{Carrier: carrier{n}, Home: n.cfg.ID, HomeFirst: true, Directory: n.directory.Load(), Pager: r}))
-	l := h.listen()
-	s := must[*web.Server](t)(web.New(web.Config{Heap: webHeap{heap}, Listener: l}))
+	n, r := h.Any(), &recorder{t: t, news: make(chan struct{})}
+	testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
+	heap := testcluster.Must[*client.Heap](t)(client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r}))
+	l := h.Listen()
+	s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: node.WebHeap(heap), Listener: l}))
 	served := make(chan error, 1)
 	go func() { served <- s.Serve() }()
 	defer func() {
@@ -83,8 +84,8 @@ func TestPagerHearsOfWatchers(t *testing.T) {
 	watch := func(documents string) (die func()) { // returns when the stream has begun
 		t.Helper()
 		ctx, cancel := context.WithCancel(ctx)
-		q := must[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+"/v1/watch", strings.NewReader(`{"documents":`+documents+`}`)))
-		a := must[*http.Response](t)(http.DefaultClient.Do(q))
+		q := testcluster.Must[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.Addr().String()+"/v1/watch", strings.NewReader(`{"documents":`+documents+`}`)))
+		a := testcluster.Must[*http.Response](t)(http.DefaultClient.Do(q))
 		if a.StatusCode != http.StatusOK {
 			text, _ := io.ReadAll(a.Body)
 			t.Fatalf("%s: %s", a.Status, text)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"fmt"
@@ -8,17 +8,15 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 // smallAPI is the HTTP interface of three nodes with three companies of 1 MiB, and the table t, whose values are text.
-func smallAPI(t *testing.T, format int) *keyedAPI {
-	a := &keyedAPI{herd: newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Companies, s.Memory = format, 3, 3<<20 })}
-	s := must[*web.Server](t)(web.New(web.Config{Heap: webHeap{a.nodes[0].heap}, Debug: true}))
-	t.Cleanup(func() { _ = s.Close(t.Context()) })
-	a.servers = append(a.servers, s)
-	a.do(t, `PUT /v1/tables/t {"keys":"text","type":"text"}`)
+func smallAPI(t *testing.T, format int) *testcluster.API {
+	a := testcluster.NewAPI(t, 3, testcluster.Format(format), testcluster.Companies(3), func(s *message.Settings) { s.Memory = 3 << 20 })
+	a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"text"}`)
 	return a
 }
 
@@ -34,10 +32,10 @@ func transactionOf(first, n int, step string) string {
 }
 
 // addLongKeys adds keys of 1000 bytes without values to a new table, up to a total size, and returns the size that was accepted.
-func (a *keyedAPI) addLongKeys(t *testing.T, size int) (accepted int) {
-	a.do(t, `PUT /v1/tables/seen {"keys":"text","type":"null"}`)
+func addLongKeys(t *testing.T, a *testcluster.API, size int) (accepted int) {
+	a.Do(t, `PUT /v1/tables/seen {"keys":"text","type":"null"}`)
 	for ; accepted < size; accepted += 500 * 1000 {
-		w := a.send(0, transactionOf(accepted, 500, `{"put":{"table":"seen","key":"`+strings.Repeat("k", 992)+`#","value":null}}`))
+		w := a.Send(0, transactionOf(accepted, 500, `{"put":{"table":"seen","key":"`+strings.Repeat("k", 992)+`#","value":null}}`))
 		if w.Code == http.StatusInsufficientStorage {
 			break
 		} else if w.Code != http.StatusOK {
@@ -47,26 +45,26 @@ func (a *keyedAPI) addLongKeys(t *testing.T, size int) (accepted int) {
 	return accepted
 }
 
-func (a *keyedAPI) usedBytes(t *testing.T) (sum int) {
-	for _, c := range must[[]client.Company](t)(a.nodes[0].heap.Companies(t.Context()))[1:] {
+func usedBytes(t *testing.T, a *testcluster.API) (sum int) {
+	for _, c := range testcluster.Must[[]client.Company](t)(a.Nodes[0].Heap().Companies(t.Context()))[1:] {
 		sum += int(c.Used)
 	}
 	return sum
 }
 
 // storeShrinkable stores what shrinkAll makes smaller. The twelve keys of t are spread over all companies.
-func (a *keyedAPI) storeShrinkable(t *testing.T) {
+func storeShrinkable(t *testing.T, a *testcluster.API) {
 	var entries []string
 	for i := range 20 {
 		entries = append(entries, fmt.Sprintf(`{"_id":"e%d","t":%s}`, i, textOfSize(5000)))
 	}
 	list := "[" + strings.Join(entries, ",") + "]"
-	a.do(t, `PUT /v1/namespaces/logged {}`, `PUT /v1/namespaces/live {"pager":"live"}`, "PUT /v1/documents/logged/d "+list, "PUT /v1/documents/live/d "+list,
+	a.Do(t, `PUT /v1/namespaces/logged {}`, `PUT /v1/namespaces/live {"pager":"live"}`, "PUT /v1/documents/logged/d "+list, "PUT /v1/documents/live/d "+list,
 		"GET /v1/documents/live", transactionOf(0, 12, `{"put":{"table":"t","key":"k#","value":`+textOfSize(70_000)+`}}`))
 }
 
 // shrinkAll makes changes that need no more space than they free. It repeats each one, as a client does that has lost the reply.
-func (a *keyedAPI) shrinkAll(t *testing.T) {
+func shrinkAll(t *testing.T, a *testcluster.API) {
 	t.Helper()
 	const removal = ` {"changes":[["-","e1"],["-","e2"],["-","e3"]]}`
 	for i, request := range []string{
@@ -79,79 +77,79 @@ func (a *keyedAPI) shrinkAll(t *testing.T) {
 		transactionOf(2, 10, `{"remove":{"table":"t","key":"k#"}}`),
 	} {
 		key := fmt.Sprint("Idempotency-Key: ", i)
-		first, second := a.send(0, request, key), a.send(0, request, key)
-		if first.Code >= http.StatusMultipleChoices || outcomeOf(first) != outcomeOf(second) {
+		first, second := a.Send(0, request, key), a.Send(0, request, key)
+		if first.Code >= http.StatusMultipleChoices || fixture.Outcome(first) != fixture.Outcome(second) {
 			t.Errorf("%.80s: %d %.300s, then %d %.300s", request, first.Code, first.Body, second.Code, second.Body)
 		}
 	}
 	for _, ns := range []string{"logged", "live"} {
-		if d := a.do(t, "GET /v1/documents/"+ns, "GET /v1/documents/"+ns+"/d"); strings.Count(d, textOfSize(5000)) != 17 {
+		if d := a.Do(t, "GET /v1/documents/"+ns, "GET /v1/documents/"+ns+"/d"); strings.Count(d, textOfSize(5000)) != 17 {
 			t.Errorf("%s/d has %d entries, want 17", ns, strings.Count(d, textOfSize(5000)))
 		}
 	}
-	if value := a.do(t, "GET /v1/tables/t/k0"); !strings.Contains(value, textOfSize(66_000)) {
+	if value := a.Do(t, "GET /v1/tables/t/k0"); !strings.Contains(value, textOfSize(66_000)) {
 		t.Errorf("k0 has %d bytes", len(value))
 	}
-	a.agree(a.nodes[0].directory.Load())
+	verifyReplicas(a.Cluster, a.Nodes[0].CachedDirectory())
 }
 
 func TestKeysCountAgainstMemory(t *testing.T) {
 	t.Parallel()
 	a := smallAPI(t, directory.Latest)
-	accepted := a.addLongKeys(t, 6<<20)
+	accepted := addLongKeys(t, a, 6<<20)
 	if accepted < 2<<20 || accepted > 3<<20 {
 		t.Fatalf("a heap of 3 MiB accepted %d bytes of keys", accepted)
 	}
-	a.wait("the keys show as used", func() bool { return a.usedBytes(t) >= accepted })
-	for _, company := range must[[]client.Company](t)(a.nodes[0].heap.Companies(t.Context()))[1:] {
+	a.Wait("the keys show as used", func() bool { return usedBytes(t, a) >= accepted })
+	for _, company := range testcluster.Must[[]client.Company](t)(a.Nodes[0].Heap().Companies(t.Context()))[1:] {
 		if company.Room > company.Capacity/3 {
 			t.Errorf("company %s reports %d bytes of free space", company.ID, company.Room)
 		}
 	}
-	must[[]message.Addr](t)(allocateAll(t.Context(), a.nodes[0].heap))
-	a.do(t, "DELETE /v1/tables/t", "DELETE /v1/tables/seen", `POST /v1/malloc {"size":500000}`)
+	testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
+	a.Do(t, "DELETE /v1/tables/t", "DELETE /v1/tables/seen", `POST /v1/malloc {"size":500000}`)
 }
 
 func TestFullHeapAcceptsShrinkingChanges(t *testing.T) {
 	t.Parallel()
 	a := smallAPI(t, directory.Latest)
-	a.storeShrinkable(t)
-	must[[]message.Addr](t)(allocateAll(t.Context(), a.nodes[0].heap))
-	if w := a.send(0, "PUT /v1/tables/t/k0 "+textOfSize(200_000)); w.Code != http.StatusInsufficientStorage {
+	storeShrinkable(t, a)
+	testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
+	if w := a.Send(0, "PUT /v1/tables/t/k0 "+textOfSize(200_000)); w.Code != http.StatusInsufficientStorage {
 		t.Errorf("a larger value: %d %.300s", w.Code, w.Body)
 	}
-	a.shrinkAll(t)
+	shrinkAll(t, a)
 }
 
 // Format 5 accepts keys far beyond the capacity. They survive the upgrade, and the restore of a snapshot from before it.
 func TestHeapOverCapacityAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	a := smallAPI(t, 5)
-	heap, ctx := a.nodes[0].heap, t.Context()
-	a.storeShrinkable(t)
-	keys := a.addLongKeys(t, 4<<20)
+	heap, ctx := a.Nodes[0].Heap(), t.Context()
+	storeShrinkable(t, a)
+	keys := addLongKeys(t, a, 4<<20)
 	if keys < 4<<20 {
 		t.Fatalf("format 5 accepted only %d bytes of keys", keys)
 	}
-	a.do(t, `POST /v1/malloc {"size":100000}`)
-	old := must[client.Snapped](t)(heap.Snap(ctx, ""))
-	must[int](t)(heap.Raise(ctx))
-	for _, n := range a.nodes {
-		a.wait("every node knows the format", func() bool { return n.directory.Load().Format() == directory.Latest })
+	a.Do(t, `POST /v1/malloc {"size":100000}`)
+	old := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+	testcluster.Must[int](t)(heap.Raise(ctx))
+	for _, n := range a.Nodes {
+		a.Wait("every node knows the format", func() bool { return n.CachedDirectory().Format() == directory.Latest })
 	}
 	refusesGrowth := func() {
 		t.Helper()
 		for _, request := range []string{`PUT /v1/tables/t/new "x"`, `PUT /v1/documents/live/new []`, `POST /v1/malloc {"size":16}`} {
-			if w := a.send(0, request); w.Code != http.StatusInsufficientStorage {
+			if w := a.Send(0, request); w.Code != http.StatusInsufficientStorage {
 				t.Errorf("%s: %d %.300s", request, w.Code, w.Body)
 			}
 		}
 	}
 	refusesGrowth()
-	a.do(t, "PUT /v1/tables/t/k0 "+textOfSize(10))
-	must[client.Restored](t)(heap.Restore(ctx, old.ID))
+	a.Do(t, "PUT /v1/tables/t/k0 "+textOfSize(10))
+	testcluster.Must[client.Restored](t)(heap.Restore(ctx, old.ID))
 	refusesGrowth()
-	a.wait("all keys are back", func() bool { return a.usedBytes(t) >= keys })
-	a.shrinkAll(t)
-	a.do(t, "DELETE /v1/tables/seen", `PUT /v1/tables/t/new "x"`)
+	a.Wait("all keys are back", func() bool { return usedBytes(t, a) >= keys })
+	shrinkAll(t, a)
+	a.Do(t, "DELETE /v1/tables/seen", `PUT /v1/tables/t/new "x"`)
 }

@@ -1,16 +1,19 @@
-package node
+package node_test
 
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"dmalloc/internal/testing/testcluster"
 )
 
 // STATS and /metrics show the counters of every room, each name once.
 func TestCounters(t *testing.T) {
 	t.Parallel()
-	n := newHerd(t, 1, 60000).any()
+	n := testcluster.New(t, 1, testcluster.ReplaceAfter(time.Minute)).Any()
 	seen := map[string]bool{}
-	for _, c := range n.counters() {
+	for _, c := range n.Counters() {
 		if seen[c.Name] {
 			t.Errorf("%s is there twice", c.Name)
 		}
@@ -20,7 +23,7 @@ func TestCounters(t *testing.T) {
 		t.Errorf("some rooms are missing: %v", seen)
 	}
 	var metrics strings.Builder
-	n.writeMetrics(&metrics)
+	n.WriteMetrics(&metrics)
 	if !strings.Contains(metrics.String(), "dmalloc_gossip_packets_sent_total ") {
 		t.Error("the metrics do not have them")
 	}

@@ -1,17 +1,18 @@
-package node
+package node_test
 
 import (
 	"context"
 	"slices"
 	"testing"
 
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
-// sent sums up one of the counters of what Raft had the nodes send.
-func (h *herd) sent(name string) (sum uint64) {
-	for _, n := range h.nodes {
-		for _, c := range n.host.Traffic() {
+// raftTraffic sums up one of the counters of what Raft had the nodes send.
+func raftTraffic(h *testcluster.Cluster, name string) (sum uint64) {
+	for _, n := range h.Nodes {
+		for _, c := range n.Owners().Traffic() {
 			if c.Name == name {
 				sum += c.Value
 			}
@@ -24,8 +25,8 @@ func (h *herd) sent(name string) (sum uint64) {
 func TestWhoJoinsIsSentTheState(t *testing.T) {
 	t.Parallel()
 	const nodes, again, size = 3, 12, message.MaxData
-	h := newHerd(t, nodes, -1, func(s *message.Settings) { s.Election = 100 }) // a leader that is new has a long log
-	ctx, heap := context.Background(), h.any().heap
+	h := testcluster.New(t, nodes, func(s *message.Settings) { s.Election = 100 }) // a leader that is new has a long log
+	ctx, heap := context.Background(), h.Heap()
 	d, err := heap.Directory(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -54,10 +55,10 @@ func TestWhoJoinsIsSentTheState(t *testing.T) {
 		}
 		written[d.Companies[at].ID] = true
 	}
-	log, snapshots := h.sent("raft_log_bytes_out"), h.sent("raft_snapshot_bytes_out")
-	h.join(7)
-	d = h.until("balance", func(d *message.Directory) bool { return len(d.Companies) == nodes+2 && calm(d, nobody) })
-	log, snapshots = h.sent("raft_log_bytes_out")-log, h.sent("raft_snapshot_bytes_out")-snapshots
+	log, snapshots := raftTraffic(h, "raft_log_bytes_out"), raftTraffic(h, "raft_snapshot_bytes_out")
+	h.Join(7)
+	d = h.WaitDirectory("balance", func(d *message.Directory) bool { return len(d.Companies) == nodes+2 && calm(d, nobody) })
+	log, snapshots = raftTraffic(h, "raft_log_bytes_out")-log, raftTraffic(h, "raft_snapshot_bytes_out")-snapshots
 	moved := uint64(0)
 	for _, c := range d.Companies {
 		if written[c.ID] && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == nodes }) {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
@@ -8,17 +8,20 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/node"
 )
 
 // scrape is what Prometheus gets of a node that has done something.
 func scrape(t *testing.T) string {
-	n := newHerd(t, 2, 60000).any() // one that has another to watch
-	if _, err := n.heap.Malloc(t.Context(), 100); err != nil {
+	n := testcluster.New(t, 2, testcluster.ReplaceAfter(time.Minute)).Any() // one that has another to watch
+	if _, err := n.Heap().Malloc(t.Context(), 100); err != nil {
 		t.Fatal(err)
 	}
-	s, err := web.New(web.Config{Heap: webHeap{n.heap}, Metrics: n.writeMetrics})
+	s, err := web.New(web.Config{Heap: node.WebHeap(n.Heap()), Metrics: n.WriteMetrics})
 	if err != nil {
 		t.Fatal(err)
 	}

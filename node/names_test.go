@@ -1,210 +1,36 @@
-package node
+package node_test
 
 import (
-	"bytes"
 	"context"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A name goes with its allocation, also if the company's leader has not heard of the name yet.
 func TestNameGoesWithItsAllocation(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	h := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	x := must[message.Allocation](t)(h.nodes[0].heap.Malloc(ctx, 64))
-	leader, heap := h.nodes[0], h.nodes[1].heap
-	for id, n := range h.nodes {
-		if r := n.host.Replica(x.Blocks[0].Company); r != nil && r.Leads() {
-			leader, heap = n, h.nodes[(id+1)%3].heap
+	x := testcluster.Must[message.Allocation](t)(h.Nodes[0].Heap().Malloc(ctx, 64))
+	leader, heap := h.Nodes[0], h.Nodes[1].Heap()
+	for id, n := range h.Nodes {
+		if r := n.Owners().Replica(x.Blocks[0].Company); r != nil && r.Leads() {
+			leader, heap = n, h.Nodes[(id+1)%3].Heap()
 		}
 	}
-	before := leader.directory.Load()
+	before := leader.CachedDirectory()
 	if err := heap.Name(ctx, "passing", x.Address); err != nil {
 		t.Fatal(err)
 	}
-	leader.directory.Store(before)
+	leader.SetCachedDirectory(before)
 	if err := heap.Free(ctx, x.Address); err != nil {
 		t.Fatal(err)
 	}
-	if names := must[[]message.Name](t)(heap.Names(ctx)); len(names) > 0 {
+	if names := testcluster.Must[[]message.Name](t)(heap.Names(ctx)); len(names) > 0 {
 		t.Errorf("%+v", names)
 	}
-}
-
-// purged waits until the directory itself has no entry for a name.
-func (c *nameTest) purged(name string) {
-	c.t.Helper()
-	c.wait("the purge of "+name, func() bool {
-		_, found := must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Named(name)
-		return !found
-	})
-}
-
-// logOnly has company 1 log a message without the steps that its leader would run before and after, as if the leader had died.
-func (c *nameTest) logOnly(m *message.Message) (a *message.Message) {
-	c.t.Helper()
-	m.Company = 1
-	c.wait("an entry in company 1", func() bool {
-		for _, n := range c.nodes {
-			if r := n.host.Replica(1); r != nil && r.Leads() {
-				answer := make(chan *message.Message, 1)
-				r.Do(m, func(a *message.Message) { answer <- a })
-				a = <-answer
-			}
-		}
-		return a != nil && a.Index != 0
-	})
-	return a
-}
-
-func TestLeadersFinishInterruptedNames(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	prepare := func(key byte) message.Addr {
-		m := message.New(message.MALLOC)
-		m.Client, m.Seq, m.Low, m.Size, m.Data = message.ClientID{key}, 1, 1, 64, []byte("lock")
-		return c.logOnly(m).Address
-	}
-	a := prepare(1)
-	c.wait("the name", func() bool { _, err := c.heap.Named(c.ctx, "lock"); return err == nil })
-	c.resolves("lock", a)
-	prepare(2)
-	c.wait("the rejection", func() bool {
-		pending := 0
-		for _, n := range c.nodes {
-			source{n.host.Replica(1)}.view(func(c *company.Company) { pending += len(c.PendingNames()) })
-		}
-		return pending == 0
-	})
-	c.allocated(a)
-
-	free := message.New(message.FREE)
-	free.Client, free.Seq, free.Address = message.ClientID{3}, 1, a
-	c.expect(message.Done, c.logOnly(free).Err())
-	c.resolves("lock", 0)
-	c.purged("lock")
-
-	// The clients that were interrupted get the outcomes that the leader reached without them.
-	if got := c.malloc(1, "lock"); got != a {
-		t.Errorf("the repetition returned %s, want %s", got, a)
-	}
-	_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "lock")
-	c.expect(message.Taken, err)
-	c.allocated()
-}
-
-func TestOneOfManyGetsAName(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest)
-	var wg sync.WaitGroup
-	var won [30]message.Addr
-	for i := range won {
-		wg.Go(func() {
-			heap := c.nodes[message.NodeID(i%3)].heap
-			if i%2 == 0 {
-				heap = heap.Idempotent(message.ClientID{byte(i + 1)})
-			}
-			x, err := heap.MallocNamed(c.ctx, 64, "lock")
-			if won[i] = x.Address; err != nil && message.CodeOf(err) != message.Taken {
-				t.Error(err)
-			}
-		})
-	}
-	wg.Wait()
-	winners := slices.DeleteFunc(won[:], func(a message.Addr) bool { return a == 0 })
-	if len(winners) != 1 {
-		t.Fatalf("the name was given to %v", winners)
-	}
-	c.resolves("lock", winners[0])
-	c.allocated(winners...)
-}
-
-func TestNamesOfEveryKindOfAllocation(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, directory.Latest, func(s *message.Settings) { s.Runs = 64 })
-	capacity := c.nodes[0].directory.Load().Companies[1].Capacity
-	large := must[message.Allocation](t)(c.heap.MallocWith(c.ctx, capacity+message.PageSize, client.MallocOptions{Name: "large", Acks: message.AcksAll}))
-	if len(large.Blocks) < 2 {
-		t.Fatalf("%+v does not span companies", large)
-	}
-	c.resolves("large", large.Address)
-	c.expect(message.InvalidArgument, c.heap.Name(c.ctx, "inside", large.Address+16))
-	c.expect(message.Taken, c.heap.Name(c.ctx, "second", large.Address))
-	c.expect(message.NotAllocated, c.heap.Name(c.ctx, "outside", 5))
-
-	shared := must[message.Mapped](t)(c.heap.Map(c.ctx, "shared", message.PageSize))
-	burst := c.burst(c.ctx, c.nodes[0], 1)
-	small := burst[len(burst)-1]
-	c.expect(message.Done, c.heap.Name(c.ctx, "small", small))
-	for name, a := range map[string]message.Addr{"large": large.Address, "shared": shared.Address, "small": small} {
-		c.resolves(name, a)
-		c.expect(message.Done, c.heap.Free(c.ctx, a))
-		c.resolves(name, 0)
-		c.purged(name)
-	}
-}
-
-// Names from format 5 survive an upgrade and a restore, and end with their allocations afterwards.
-func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
-	t.Parallel()
-	c := newNameTest(t, 5)
-	old, freed := c.malloc(1, "old"), c.malloc(2, "freed")
-	_, err := c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-	c.expect(message.Taken, err)
-	c.expect(message.Done, c.heap.SetName(c.ctx, message.Name{Name: "dangling", Address: old + 1<<20}, false))
-	format5 := must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	other := newNameTest(t, 5)
-
-	must[int](t)(c.nodes[1].heap.Raise(c.ctx))
-	c.expect(message.Done, c.heap.Free(c.ctx, freed))
-	c.resolves("freed", 0)
-	c.resolves("old", old)
-	c.purged("dangling")
-	_, err = c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-	c.expect(message.Taken, err) // repeated across the upgrade
-	young := c.malloc(4, "young")
-
-	var file bytes.Buffer
-	format6 := must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
-	must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, format6, "", nil))
-	must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
-	c.resolves("young", 0)
-	c.resolves("freed", freed)
-	c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(old) }))
-	c.resolves("old", 0)
-
-	must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
-	_, err = other.heap.Restore(c.ctx, format6)
-	c.expect(message.Unsupported, err)
-	must[int](t)(other.heap.Raise(c.ctx))
-	must[client.Restored](t)(other.heap.Restore(c.ctx, format6))
-	other.resolves("old", old)
-	other.resolves("young", young)
-	c.expect(message.Done, other.heap.Free(c.ctx, young))
-	other.resolves("young", 0)
-}
-
-// On a full heap a taken name is still reported as taken, and a refused request leaves the name free.
-func TestNamesOnAFullHeap(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
-		lock := c.malloc(1, "lock")
-		const tooMuch = 1 << 32
-		_, err := c.heap.MallocNamed(c.ctx, tooMuch, "lock")
-		c.expect(message.Taken, err)
-		for _, heap := range []*client.Heap{c.heap, c.heap.Idempotent(message.ClientID{2})} {
-			_, err = heap.MallocNamed(c.ctx, tooMuch, "large")
-			c.expect(message.OutOfMemory, err)
-		}
-		c.resolves("large", 0)
-		c.allocated(lock)
-	})
 }

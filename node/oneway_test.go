@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // cutInbound drops everything that the other nodes send to one node. What that node sends still arrives.
-func (h *herd) cutInbound(to message.NodeID) {
-	for id, n := range h.nodes {
+func cutInbound(h *testcluster.Cluster, to message.NodeID) {
+	for id, n := range h.Nodes {
 		if id != to {
 			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{to: {Cut: true}}})
 		}
@@ -23,16 +23,16 @@ func (h *herd) cutInbound(to message.NodeID) {
 // The old leader can send but not receive. Its traffic must not make the majority wait for it.
 func TestMajorityWorksDuringOneWayCut(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
+	h := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
 	defer cancel()
-	heap := h.nodes[1].heap
+	heap := h.Nodes[1].Heap()
 	a, err := heap.Malloc(ctx, 8)
 	if err != nil {
 		t.Fatal(err)
 	}
 	company, _ := a.Address.Company()
-	h.wait("node 0 as the leader", func() bool {
+	h.Wait("node 0 as the leader", func() bool {
 		if heap.Lead(ctx, company, 0) != nil {
 			return false
 		}
@@ -45,16 +45,16 @@ func TestMajorityWorksDuringOneWayCut(t *testing.T) {
 	defer cancel()
 	traffic.Go(func() { // stands for the retries of clients at node 0
 		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
-			_ = h.nodes[0].transport.Tell(1, message.New(message.TEST))
+			_ = h.Nodes[0].Transport().Tell(1, message.New(message.TEST))
 		}
 	})
-	h.cutInbound(0)
+	cutInbound(h, 0)
 
 	if _, err := heap.WriteAt(ctx, []byte("during"), a.Address); err != nil {
 		t.Fatalf("write at the majority: %v", err)
 	}
 	got := make([]byte, 6)
-	if err := h.nodes[2].heap.ReadAt(ctx, got, a.Address); err != nil || string(got) != "during" {
+	if err := h.Nodes[2].Heap().ReadAt(ctx, got, a.Address); err != nil || string(got) != "during" {
 		t.Fatalf("read at the majority: %q, %v", got, err)
 	}
 }
@@ -63,12 +63,12 @@ func TestMajorityWorksDuringOneWayCut(t *testing.T) {
 // waits for a transfer that cannot finish.
 func TestUnreachableMasterIsNotReady(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version = directory.Latest })
-	master := h.nodes[0]
-	c := master.directory.Load().Company(1)
-	h.wait("a master that is ready", func() bool { return master.readyToTake(t.Context(), c, 1) })
-	h.nodes[1].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: {Cut: true}}})
-	if master.readyToTake(t.Context(), c, 1) {
+	h := testcluster.New(t, 3, testcluster.Latest)
+	master := h.Nodes[0]
+	c := master.CachedDirectory().Company(1)
+	h.Wait("a master that is ready", func() bool { return master.ReadyToTake(t.Context(), c, 1) })
+	h.Nodes[1].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: {Cut: true}}})
+	if master.ReadyToTake(t.Context(), c, 1) {
 		t.Error("the master would take a company from a leader that cannot reach it")
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -7,27 +7,29 @@ import (
 	"time"
 
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 // released stands for a node with a released program: it announces no format and does not know FORMAT.
 type released struct {
 	*transport.Transport
-	h  *herd
+	h  *testcluster.Cluster
 	me message.Node
 }
 
 // askDirectory sends a request without a format to the directory's leader, and returns its answer.
-func (h *herd) askDirectory(from *transport.Transport, op message.Op, data any) (a *message.Message) {
-	h.t.Helper()
-	from.SetDirectory(h.any().directory.Load())
+func askDirectory(h *testcluster.Cluster, from *transport.Transport, op message.Op, data any) (a *message.Message) {
+	h.T.Helper()
+	from.SetDirectory(h.Any().CachedDirectory())
 	m := message.New(op)
 	m.Data = message.JSON(data)
-	h.wait("an answer to "+op.String(), func() bool {
-		ctx, cancel := context.WithTimeout(h.t.Context(), 5*time.Second)
+	h.Wait("an answer to "+op.String(), func() bool {
+		ctx, cancel := context.WithTimeout(h.T.Context(), 5*time.Second)
 		defer cancel()
-		leader, _, known := h.any().host.Replica(0).Leader()
+		leader, _, known := h.Any().Owners().Replica(0).Leader()
 		if !known {
 			return false
 		}
@@ -38,67 +40,63 @@ func (h *herd) askDirectory(from *transport.Transport, op message.Op, data any) 
 	return a
 }
 
-func (h *herd) newTransport(c transport.Config) *transport.Transport {
+func newTransport(h *testcluster.Cluster, c transport.Config) *transport.Transport {
 	tr, err := transport.New(c)
 	if err != nil {
-		h.t.Fatal(err)
+		h.T.Fatal(err)
 	}
-	h.t.Cleanup(func() { _ = tr.Close() })
+	h.T.Cleanup(func() { _ = tr.Close() })
 	return tr
 }
 
-func (h *herd) admitReleased() *message.Message {
-	return h.askDirectory(h.newTransport(transport.Config{Self: message.NoNode}), message.ADMIT, message.Node{Key: 7})
+func admitReleased(h *testcluster.Cluster) *message.Message {
+	return askDirectory(h, newTransport(h, transport.Config{Self: message.NoNode}), message.ADMIT, message.Node{Key: 7})
 }
 
 // startReleased returns a node for an admitted ID. Programs of format 5 have a signing key, and older ones have none.
-func (h *herd) startReleased(id uint64, signs string) *released {
-	l := h.listen()
+func startReleased(h *testcluster.Cluster, id uint64, signs string) *released {
+	l := h.Listen()
 	r := &released{h: h, me: message.Node{ID: message.NodeID(id), Address: l.Addr().String(), Signs: signs}}
-	r.Transport = h.newTransport(transport.Config{Self: r.me.ID, Cluster: clusterNumber(h.settings.Cluster), Listener: l,
+	r.Transport = newTransport(h, transport.Config{Self: r.me.ID, Cluster: node.ClusterNumber(h.Settings.Cluster), Listener: l,
 		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.InvalidArgument, "unknown operation"))
 		}})
-	h.until("the new node", func(d *message.Directory) bool { return d.Node(r.me.ID) != nil })
+	h.WaitDirectory("the new node", func(d *message.Directory) bool { return d.Node(r.me.ID) != nil })
 	return r
 }
 
 func (r *released) boot() *message.Message {
 	r.me.Boot++
-	return r.h.askDirectory(r.Transport, message.BOOT, r.me)
-}
-
-func withFormat(format int) func(*message.Settings) {
-	return func(s *message.Settings) { s.Version = format }
+	return askDirectory(r.h, r.Transport, message.BOOT, r.me)
 }
 
 func TestOlderProgramCannotJoin(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, withFormat(directory.Latest))
-	if a := h.admitReleased(); a.Status != message.InvalidArgument || !strings.Contains(a.Text, "formats up to 5") {
+	h := testcluster.New(t, 3, testcluster.Format(directory.Latest))
+	if a := admitReleased(h); a.Status != message.InvalidArgument || !strings.Contains(a.Text, "formats up to 5") {
 		t.Errorf("ADMIT without a format: %v", a)
 	}
-	h.join(8)
+	h.Join(8)
 }
 
 // ADMIT does not tell programs of formats 4 and 5 apart, but BOOT does.
 func TestProgramOfFormat4IsRefusedAndRemoved(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, withFormat(5))
-	old := h.startReleased(h.admitReleased().Value, "")
+	h := testcluster.New(t, 3, testcluster.Format(5))
+	old := startReleased(h, admitReleased(h).Value, "")
 	if a := old.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 4") {
 		t.Fatalf("BOOT of format 4: %v", a)
 	}
-	h.until("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
+	h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
 }
 
 func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1, withFormat(5))
+	h := testcluster.New(t, 3, testcluster.Format(5))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap := h.any().heap
-	old := h.startReleased(h.admitReleased().Value, "key")
+	heap := h.Heap()
+	old := startReleased(h, admitReleased(h).Value, "key")
 	if a := old.boot(); a.Status != message.Done {
 		t.Fatalf("a program of format 5 in a cluster of format 5: %v", a)
 	}
@@ -124,13 +122,13 @@ func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 	if err := heap.Dismiss(ctx, old.me.ID); err != nil {
 		t.Fatal(err)
 	}
-	h.until("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
-	h.stop(2) // a dead member that last ran this program is no obstacle
+	h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
+	h.Stop(2) // a dead member that last ran this program is no obstacle
 	if format, err := heap.Raise(ctx); err != nil || format != directory.Latest {
 		t.Fatalf("upgrade: format %d, %v", format, err)
 	}
 
-	back := h.startReleased(2, "key") // it missed the upgrade, and comes back with the older program
+	back := startReleased(h, 2, "key") // it missed the upgrade, and comes back with the older program
 	back.me.Boot = 1
 	if a := back.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 5") {
 		t.Errorf("BOOT of format 5 after the upgrade: %v", a)

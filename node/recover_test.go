@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 // written is the answer of a node to a write, asked of it alone.
-func written(n *Node, a message.Addr, text string) message.Code {
+func written(n *node.Node, a message.Addr, text string) message.Code {
 	m := message.New(message.WRITE)
 	m.Company, m.Address, m.Size, m.Data = 1, a, uint64(len(text)), []byte(text)
 	done := make(chan message.Code, 1)
@@ -25,10 +27,10 @@ func written(n *Node, a message.Addr, text string) message.Code {
 // and serve nobody.
 func TestACompanyBeginsAnew(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 5, -1)
+	h := testcluster.New(t, 5)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	heap := h.nodes[0].heap
+	heap := h.Nodes[0].Heap()
 	x, err := heap.Malloc(ctx, 64)
 	if err != nil {
 		t.Fatal(err)
@@ -43,8 +45,8 @@ func TestACompanyBeginsAnew(t *testing.T) {
 	if _, err := heap.Recover(ctx, 1, true); message.CodeOf(err) != message.InvalidArgument {
 		t.Fatalf("with a majority: %v", err)
 	}
-	h.stop(1)
-	h.stop(2)
+	h.Stop(1)
+	h.Stop(2)
 	if r, err := heap.Recover(ctx, 1, false); message.CodeOf(err) != message.InvalidArgument || len(r.Missing) != 2 {
 		t.Fatalf("without a yes: %+v, %v", r, err)
 	}
@@ -54,56 +56,56 @@ func TestACompanyBeginsAnew(t *testing.T) {
 	if r, err := heap.Recover(ctx, 1, true); err != nil || r.Generation != 1 || r.Node != 0 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	h.reads(ctx, a, "hello")
+	expectText(ctx, h, a, "hello")
 	if _, err := heap.WriteAt(ctx, []byte("again"), a); err != nil {
 		t.Fatal(err)
 	}
-	h.stop(0)
-	h.stop(3)
-	h.stop(4)
+	h.Stop(0)
+	h.Stop(3)
+	h.Stop(4)
 
 	for _, id := range []message.NodeID{1, 2} {
-		h.start(id, false)
+		h.StartOn(id, h.Listen())
 	}
-	h.tell()
+	h.Announce()
 	deadline := time.Now().Add(30 * time.Second)
-	leads := func(n *Node) bool { r := n.host.Replica(1); return r != nil && r.Generation == 0 && r.Leads() }
-	for !leads(h.nodes[1]) && !leads(h.nodes[2]) {
+	leads := func(n *node.Node) bool { r := n.Owners().Replica(1); return r != nil && r.Generation == 0 && r.Leads() }
+	for !leads(h.Nodes[1]) && !leads(h.Nodes[2]) {
 		if time.Now().After(deadline) {
 			t.Fatal("those who were lost elect nobody, and this shows nothing")
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 	for range 20 {
-		for _, n := range h.nodes {
+		for _, n := range h.Nodes {
 			if code := written(n, a, "wrong"); code != message.NotLeader {
-				t.Fatalf("node %s answers %v for a company that has begun anew elsewhere", n.cfg.ID, code)
+				t.Fatalf("node %s answers %v for a company that has begun anew elsewhere", n.Config().ID, code)
 			}
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 
 	for _, id := range []message.NodeID{0, 3, 4} {
-		h.start(id, false)
+		h.StartOn(id, h.Listen())
 	}
-	h.tell()
-	for _, n := range h.nodes {
-		h.ready(n)
+	h.Announce()
+	for _, n := range h.Nodes {
+		h.Ready(n)
 	}
-	h.until("three owners", func(d *message.Directory) bool {
+	h.WaitDirectory("three owners", func(d *message.Directory) bool {
 		return calm(d, nobody) && len(d.Companies[1].Owners) == 3 && d.Companies[1].Generation == 1
 	})
-	h.reads(ctx, a, "again")
-	for time.Now().Before(deadline.Add(30*time.Second)) && !h.onlyNew() {
+	expectText(ctx, h, a, "again")
+	for time.Now().Before(deadline.Add(30*time.Second)) && !onlyNewGeneration(h) {
 		time.Sleep(20 * time.Millisecond)
 	}
-	if !h.onlyNew() {
+	if !onlyNewGeneration(h) {
 		t.Error("somebody still has a replica of the earlier generation")
 	}
-	if seeds, _ := filepath.Glob(filepath.Join(h.dir, "*", "seed-*")); len(seeds) > 0 {
+	if seeds, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(seeds) > 0 {
 		t.Errorf("left over: %v", seeds)
 	}
-	if v, err := h.any().heap.Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
+	if v, err := h.Heap().Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
 		t.Errorf("%+v, %v", v, err)
 	}
 }
@@ -111,32 +113,32 @@ func TestACompanyBeginsAnew(t *testing.T) {
 // A recovered company has one copy. It gets the others from nodes that are up, also where dead nodes are never replaced.
 func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 5, -1)
+	h := testcluster.New(t, 5)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	h.stop(1)
-	h.stop(2)
-	if r, err := h.nodes[0].heap.Recover(ctx, 1, true); err != nil || r.Node != 0 {
+	h.Stop(1)
+	h.Stop(2)
+	if r, err := h.Nodes[0].Heap().Recover(ctx, 1, true); err != nil || r.Node != 0 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	h.until("three owners that are up", func(d *message.Directory) bool {
+	h.WaitDirectory("three owners that are up", func(d *message.Directory) bool {
 		c := d.Company(1)
 		return !c.Changing() && slices.Equal(slices.Sorted(slices.Values(c.OwnerNodes())), []message.NodeID{0, 3, 4})
 	})
 }
 
-func (h *herd) reads(ctx context.Context, a message.Addr, want string) {
-	h.t.Helper()
+func expectText(ctx context.Context, h *testcluster.Cluster, a message.Addr, want string) {
+	h.T.Helper()
 	p := make([]byte, len(want))
-	if err := h.any().heap.ReadAt(ctx, p, a); err != nil || string(p) != want {
-		h.t.Fatalf("%s holds %q, %v; want %q", a, p, err, want)
+	if err := h.Heap().ReadAt(ctx, p, a); err != nil || string(p) != want {
+		h.T.Fatalf("%s holds %q, %v; want %q", a, p, err, want)
 	}
 }
 
-// onlyNew says whether all replicas of company 1 that run are of its second generation.
-func (h *herd) onlyNew() bool {
-	for _, n := range h.nodes {
-		if r := n.host.Replica(1); r != nil && r.Generation != 1 {
+// onlyNewGeneration says whether all replicas of company 1 that run are of its second generation.
+func onlyNewGeneration(h *testcluster.Cluster) bool {
+	for _, n := range h.Nodes {
+		if r := n.Owners().Replica(1); r != nil && r.Generation != 1 {
 			return false
 		}
 	}
@@ -146,20 +148,20 @@ func (h *herd) onlyNew() bool {
 // A founder that has lost its seed does not begin with nothing.
 func TestNoSeedNoCompany(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1)
-	n := h.nodes[0]
-	n.seatMu.Lock()
-	defer n.seatMu.Unlock()
-	if n.canBegin(1, 9) {
+	h := testcluster.New(t, 3)
+	n := h.Nodes[0]
+	n.SeatMu().Lock()
+	defer n.SeatMu().Unlock()
+	if n.CanBegin(1, 9) {
 		t.Error("there is another replica of the company")
 	}
-	if n.canBegin(message.MaxCompany, 9) {
+	if n.CanBegin(message.MaxCompany, 9) {
 		t.Error("there is no seed")
 	}
-	if err := os.WriteFile(filepath.Join(n.cfg.Dir, "seed-64-9"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if !n.canBegin(message.MaxCompany, 9) {
+	if !n.CanBegin(message.MaxCompany, 9) {
 		t.Error("there is a seed")
 	}
 }

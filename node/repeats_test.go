@@ -1,38 +1,10 @@
 package node
 
 import (
-	"context"
 	"testing"
-	"time"
 
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/fault"
 	"dmalloc/message"
 )
-
-// Links lose requests and replies without an error. Requests to single nodes must be resent like all others.
-func TestSnapshotOverLossyLinks(t *testing.T) {
-	t.Parallel()
-	h := newHerd(t, 3, -1, func(s *message.Settings) { s.Version, s.Election = directory.Latest, 100 })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	heap := h.nodes[0].heap
-	counts := newCounters(ctx, t, h)
-	for _, n := range h.nodes {
-		links := map[message.NodeID]fault.Link{}
-		for other := range h.nodes {
-			links[other] = fault.Link{Drop: 0.1}
-		}
-		n.SetFaults(fault.View{Links: links})
-	}
-	for taken := range 4 {
-		s, err := heap.Snap(ctx, "")
-		if err != nil {
-			t.Fatalf("after %d snapshots: %v", taken, err)
-		}
-		counts.check(ctx, t, heap, s.ID)
-	}
-}
 
 func TestCopiesShareOneExecution(t *testing.T) {
 	var r inflight

@@ -1,18 +1,18 @@
-package node
+package node_test
 
 import (
 	"testing"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
-// rests waits until all replicas of some nodes do.
-func (h *herd) rests(nodes ...message.NodeID) {
-	h.t.Helper()
-	h.wait("rest", func() bool {
+// waitIdle waits until all replicas of some nodes do.
+func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
+	h.T.Helper()
+	h.Wait("rest", func() bool {
 		for _, id := range nodes {
-			if host := h.nodes[id].host; host.Resting() < len(host.Replicas()) {
+			if host := h.Nodes[id].Owners(); host.Resting() < len(host.Replicas()) {
 				return false
 			}
 		}
@@ -20,26 +20,14 @@ func (h *herd) rests(nodes ...message.NodeID) {
 	})
 }
 
-// isolate cuts all links of a node, or heals them.
-func (h *herd) isolate(id message.NodeID, cut bool) {
-	own := map[message.NodeID]fault.Link{}
-	for other, n := range h.nodes {
-		if other != id {
-			own[other] = fault.Link{Cut: cut}
-			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{id: {Cut: cut}}})
-		}
-	}
-	h.nodes[id].SetFaults(fault.View{Links: own})
-}
-
-// restingLeader waits until all rest, and says who leads company 1, and who does not.
-func (h *herd) restingLeader() (leader message.NodeID, others []message.NodeID) {
-	h.t.Helper()
-	h.wait("a leader at rest", func() bool {
-		h.rests(0, 1, 2)
+// idleLeader waits until all rest, and says who leads company 1, and who does not.
+func idleLeader(h *testcluster.Cluster) (leader message.NodeID, others []message.NodeID) {
+	h.T.Helper()
+	h.Wait("a leader at rest", func() bool {
+		waitIdle(h, 0, 1, 2)
 		others = nil
-		for id, n := range h.nodes {
-			if n.host.Replica(1).Leads() {
+		for id, n := range h.Nodes {
+			if n.Owners().Replica(1).Leads() {
 				leader = id
 			} else {
 				others = append(others, id)
@@ -54,13 +42,13 @@ func oneCompany(s *message.Settings) { s.Companies = 1 }
 
 func TestCompaniesRestAndWake(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 3, -1)
+	h := testcluster.New(t, 3)
 	for range 2 {
-		h.rests(0, 1, 2)
-		a := must[message.Allocation](t)(h.any().heap.Malloc(t.Context(), 5))
-		must[uint64](t)(h.any().heap.WriteAt(t.Context(), []byte("awake"), a.Address))
-		h.rests(0, 1, 2)
-		h.reads(t.Context(), a.Address, "awake")
+		waitIdle(h, 0, 1, 2)
+		a := testcluster.Must[message.Allocation](t)(h.Heap().Malloc(t.Context(), 5))
+		testcluster.Must[uint64](t)(h.Heap().WriteAt(t.Context(), []byte("awake"), a.Address))
+		waitIdle(h, 0, 1, 2)
+		expectText(t.Context(), h, a.Address, "awake")
 	}
 }
 
@@ -69,18 +57,18 @@ func TestARestingLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
 		t.Run(how, func(t *testing.T) {
-			h := newHerd(t, 3, -1, oneCompany)
-			leader, others := h.restingLeader()
+			h := testcluster.New(t, 3, oneCompany)
+			leader, others := idleLeader(h)
 			if how == "ends" {
-				h.stop(leader)
+				h.Stop(leader)
 			} else {
-				h.isolate(leader, true)
-				h.wait("its resignation", func() bool { return !h.nodes[leader].host.Replica(1).Leads() })
+				h.Isolate(leader, true)
+				h.Wait("its resignation", func() bool { return !h.Nodes[leader].Owners().Replica(1).Leads() })
 			}
-			h.wait("another leader", func() bool {
-				return h.nodes[others[0]].host.Replica(1).Leads() || h.nodes[others[1]].host.Replica(1).Leads()
+			h.Wait("another leader", func() bool {
+				return h.Nodes[others[0]].Owners().Replica(1).Leads() || h.Nodes[others[1]].Owners().Replica(1).Leads()
 			})
-			h.rests(others...)
+			waitIdle(h, others...)
 		})
 	}
 }
@@ -90,23 +78,23 @@ func TestAFollowerCatchesUpWithARestingLeader(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"ends", "is cut off"} {
 		t.Run(how, func(t *testing.T) {
-			h := newHerd(t, 3, -1, oneCompany)
-			leader, others := h.restingLeader()
+			h := testcluster.New(t, 3, oneCompany)
+			leader, others := idleLeader(h)
 			away := others[0]
 			if how == "ends" {
-				h.stop(away)
+				h.Stop(away)
 			} else {
-				h.isolate(away, true)
+				h.Isolate(away, true)
 			}
-			must[message.Allocation](t)(h.nodes[leader].heap.Malloc(t.Context(), 5))
-			h.rests(leader, others[1])
+			testcluster.Must[message.Allocation](t)(h.Nodes[leader].Heap().Malloc(t.Context(), 5))
+			waitIdle(h, leader, others[1])
 			if how == "ends" {
-				h.start(away, true)
+				h.Start(away)
 			} else {
-				h.isolate(away, false)
+				h.Isolate(away, false)
 			}
-			h.wait("the allocation", func() bool { return h.nodes[away].host.Replica(1).Status().Count == 1 })
-			h.rests(0, 1, 2)
+			h.Wait("the allocation", func() bool { return h.Nodes[away].Owners().Replica(1).Status().Count == 1 })
+			waitIdle(h, 0, 1, 2)
 		})
 	}
 }

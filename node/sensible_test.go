@@ -1,21 +1,22 @@
-package node
+package node_test
 
 import (
 	"context"
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // What no company could do is refused before it costs an entry, and before a copy under a lease takes it.
 func TestSenselessWritesGoNowhere(t *testing.T) {
 	t.Parallel()
-	h := newHerd(t, 1, -1, func(s *message.Settings) { s.WriteBack = true })
-	n := h.any()
+	h := testcluster.New(t, 1, func(s *message.Settings) { s.WriteBack = true })
+	n := h.Any()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	x, err := n.heap.Malloc(ctx, message.PageSize)
+	x, err := n.Heap().Malloc(ctx, message.PageSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +28,7 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 		seq++
 		m.Client, m.Seq, m.Low = message.ClientID{9}, seq, seq
 		if op == message.WRITE {
-			m.Flags, m.Value = message.WriteBack, n.session()
+			m.Flags, m.Value = message.WriteBack, n.Session()
 		}
 		got := make(chan *message.Message, 1)
 		n.Handle(m, func(a *message.Message) { got <- a })
@@ -35,11 +36,11 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 	}
 	for _, leased := range []bool{false, true} {
 		if leased {
-			if _, err := n.heap.Lease(ctx, x.Address, "w", 30*time.Second); err != nil {
+			if _, err := n.Heap().Lease(ctx, x.Address, "w", 30*time.Second); err != nil {
 				t.Fatal(err)
 			}
 		}
-		before, refused := n.host.Replica(1).Status().Applied, n.stats.Refused.Load()
+		before, refused := n.Owners().Replica(1).Status().Applied, n.Stats().Refused.Load()
 		for _, c := range []struct {
 			op   message.Op
 			at   message.Addr
@@ -58,8 +59,8 @@ func TestSenselessWritesGoNowhere(t *testing.T) {
 				t.Errorf("%s at %s of %d, leased %v: %s, want %s", c.op, c.at, c.size, leased, got, c.want)
 			}
 		}
-		if after := n.host.Replica(1).Status().Applied; after != before || n.stats.Refused.Load() != refused+6 || n.holder.Status().Dirty != 0 {
-			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.stats.Refused.Load()-refused, n.holder.Status().Dirty)
+		if after := n.Owners().Replica(1).Status().Applied; after != before || n.Stats().Refused.Load() != refused+6 || n.Holder().Status().Dirty != 0 {
+			t.Errorf("leased %v: index %d became %d, %d were refused, %d bytes are dirty", leased, before, after, n.Stats().Refused.Load()-refused, n.Holder().Status().Dirty)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 //go:build long
 
-package node
+package naming_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -22,7 +23,7 @@ func TestLongAllNamesInUse(t *testing.T) {
 	for first := range clients {
 		wg.Go(func() {
 			for i := first; i < len(all); i += clients {
-				x, err := c.nodes[message.NodeID(i%3)].heap.MallocNamed(c.ctx, 64, fmt.Sprint("n", i))
+				x, err := c.Nodes[message.NodeID(i%3)].Heap().MallocNamed(c.ctx, 64, fmt.Sprint("n", i))
 				if all[i] = x.Address; err != nil {
 					t.Error(err)
 					return
@@ -36,7 +37,7 @@ func TestLongAllNamesInUse(t *testing.T) {
 		t.Errorf("the refusal does not mention names: %v", err)
 	}
 	c.allocated(all...)
-	p := must[*client.Past](t)(c.heap.Past(c.ctx, must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
+	p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
 	if len(p.Record.Names) != len(all) {
 		t.Errorf("the snapshot has %d names, want %d", len(p.Record.Names), len(all))
 	}

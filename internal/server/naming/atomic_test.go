@@ -1,4 +1,4 @@
-package node
+package naming_test
 
 import (
 	"context"
@@ -6,32 +6,31 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 // nameTest is a cluster of three nodes with helpers for tests of names.
 type nameTest struct {
-	*herd
+	*testcluster.API
 	t    *testing.T
 	ctx  context.Context //nolint:containedctx // it lives for one test
 	heap *client.Heap
 }
 
 func newNameTest(t *testing.T, format int, change ...func(*message.Settings)) *nameTest {
-	h := newHerd(t, 3, -1, append(change, func(s *message.Settings) { s.Version = format })...)
+	h := testcluster.NewAPI(t, 3, append(change, testcluster.Format(format))...)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	return &nameTest{h, t, ctx, h.nodes[0].heap}
+	return &nameTest{h, t, ctx, h.Nodes[0].Heap()}
 }
 
 // inBothFormats runs a test in a cluster of format 5 and in one of the latest format.
@@ -52,18 +51,18 @@ func (c *nameTest) expect(want message.Code, err error) {
 // malloc allocates in company 1, so that a freed address is reused at once. The name may be empty.
 func (c *nameTest) malloc(key byte, name string) message.Addr {
 	c.t.Helper()
-	return must[message.Allocation](c.t)(c.heap.Idempotent(message.ClientID{key}).MallocWith(c.ctx, 64, client.MallocOptions{Name: name})).Address
+	return testcluster.Must[message.Allocation](c.t)(c.heap.Idempotent(message.ClientID{key}).MallocWith(c.ctx, 64, client.MallocOptions{Name: name})).Address
 }
 
 // resolves checks at every node that a name has an address, or none if want is 0.
 func (c *nameTest) resolves(name string, want message.Addr) {
 	c.t.Helper()
-	for id, n := range c.nodes {
-		got, err := n.heap.Named(c.ctx, name)
+	for id, n := range c.Nodes {
+		got, err := n.Heap().Named(c.ctx, name)
 		if got != want || want == 0 && message.CodeOf(err) != message.NotAllocated {
 			c.t.Fatalf("at node %s, %s resolves to %s (%v), want %s", id, name, got, err, want)
 		}
-		if listed := slices.Contains(must[[]message.Name](c.t)(n.heap.Names(c.ctx)), message.Name{Name: name, Address: want}); listed != (want != 0) {
+		if listed := slices.Contains(testcluster.Must[[]message.Name](c.t)(n.Heap().Names(c.ctx)), message.Name{Name: name, Address: want}); listed != (want != 0) {
 			c.t.Fatalf("at node %s, the list of names disagrees about %s", id, name)
 		}
 	}
@@ -72,7 +71,7 @@ func (c *nameTest) resolves(name string, want message.Addr) {
 func (c *nameTest) allocated(want ...message.Addr) {
 	c.t.Helper()
 	slices.Sort(want)
-	if got := c.listed(c.ctx, c.any()); !slices.Equal(got, want) {
+	if got := c.Allocated(c.ctx, c.Any()); !slices.Equal(got, want) {
 		c.t.Fatalf("the allocations are %v, want %v", got, want)
 	}
 }
@@ -80,11 +79,7 @@ func (c *nameTest) allocated(want ...message.Addr) {
 // request sends an HTTP request with an Idempotency-Key to a node, and returns the status and the address in the response.
 func (c *nameTest) request(node message.NodeID, key, method, path, body string) (int, message.Addr) {
 	c.t.Helper()
-	s := must[*web.Server](c.t)(web.New(web.Config{Heap: webHeap{c.nodes[node].heap}}))
-	defer s.Close(c.ctx)
-	r, w := httptest.NewRequest(method, "http://127.0.0.1"+path+"?timeout=30s", strings.NewReader(body)), httptest.NewRecorder()
-	r.Header.Set("Idempotency-Key", key)
-	s.ServeHTTP(w, r)
+	w := c.Send(int(node), method+" "+path+" "+body, "Idempotency-Key: "+key)
 	var response struct{ Address message.Addr }
 	if w.Code == http.StatusCreated {
 		c.expect(message.Done, json.Unmarshal(w.Body.Bytes(), &response))
@@ -155,7 +150,7 @@ func TestRepeatedFreeKeepsALaterName(t *testing.T) {
 			if reused := c.malloc(key+3, later); reused != a {
 				c.t.Fatalf("%s was not reused; the next allocation is at %s", a, reused)
 			}
-			c.expect(message.Done, free(c.nodes[1].heap.Idempotent(message.ClientID{key + 2}), a))
+			c.expect(message.Done, free(c.Nodes[1].Heap().Idempotent(message.ClientID{key + 2}), a))
 			c.resolves(later, a)
 		}
 	})
@@ -163,24 +158,24 @@ func TestRepeatedFreeKeepsALaterName(t *testing.T) {
 
 func TestNamesInTransactions(t *testing.T) {
 	inBothFormats(t, func(c *nameTest) {
-		words := newCounters(c.ctx, c.t, c.herd)
+		words := fixture.NewCounters(c.ctx, c.t, c.heap)
 		slices.Sort(words)
 		// The named block is in the transaction's only company, in its home company, and in another participant.
 		for i, row := range []struct{ block, word message.Addr }{{c.malloc(1, ""), words[0]}, {c.malloc(2, ""), words[1]}, {words[2], words[0]}} {
 			name := fmt.Sprint("block", i)
 			c.expect(message.Done, c.heap.Name(c.ctx, name, row.block))
-			epoch := must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch
-			_, _, err := c.nodes[1].heap.Transact(c.ctx, client.Transaction{
+			epoch := testcluster.Must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch
+			_, _, err := c.Nodes[1].Heap().Transact(c.ctx, client.Transaction{
 				If: []client.TxCheck{{Address: row.word, Data: []byte("other")}},
 				Do: []client.TxChange{{Kind: client.TxFree, Address: row.block}}})
 			if !errors.As(err, new(*client.FailedCheck)) {
 				c.t.Fatalf("%s: got %v, want a failed check", name, err)
 			}
 			c.resolves(name, row.block)
-			if now := must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch; now != epoch {
+			if now := testcluster.Must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch; now != epoch {
 				c.t.Errorf("%s: the aborted transaction changed the directory %d times", name, now-epoch)
 			}
-			c.expect(message.Done, c.nodes[2].heap.Atomically(c.ctx, func(tx *client.Tx) error {
+			c.expect(message.Done, c.Nodes[2].Heap().Atomically(c.ctx, func(tx *client.Tx) error {
 				return errors.Join(tx.Add(row.word, 1), tx.Free(row.block))
 			}))
 			c.resolves(name, 0)
@@ -196,12 +191,12 @@ func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	for id, n := range c.nodes {
+	for id, n := range c.Nodes {
 		wg.Go(func() {
 			for busy.Err() == nil {
-				x, err := n.heap.MallocNamed(c.ctx, 64, fmt.Sprint("lock", id%2))
+				x, err := n.Heap().MallocNamed(c.ctx, 64, fmt.Sprint("lock", id%2))
 				if err == nil {
-					err = n.heap.Free(c.ctx, x.Address)
+					err = n.Heap().Free(c.ctx, x.Address)
 				}
 				if err != nil && message.CodeOf(err) != message.Taken {
 					t.Errorf("node %s: %v", id, err)
@@ -211,7 +206,7 @@ func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 		})
 	}
 	for taken, withNames := 0, 0; taken < 12 || withNames == 0; taken++ {
-		p := must[*client.Past](t)(c.heap.Past(c.ctx, must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
+		p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
 		var named, allocated []message.Addr
 		for _, n := range p.Record.Names {
 			named = append(named, n.Address)

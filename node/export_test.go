@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/holder"
+	"dmalloc/internal/server/job"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/stats"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// The cluster tests are in package node_test, because package testcluster imports node. This file gives them the
+// internals that they inspect or tamper with.
+
+// Seat is an entry in the identity file: a replica that is assigned to this node.
+type Seat = kept
+
+const IdentityFile = identityFile
+
+var ClusterNumber = clusterNumber
+
+func WebHeap(h *client.Heap) web.Heap { return webHeap{h} }
+
+// Parts of a node.
+
+func (n *Node) Config() Config                  { return n.cfg }
+func (n *Node) Owners() *owner.Host             { return n.host }
+func (n *Node) Transport() *transport.Transport { return n.transport }
+func (n *Node) Stats() *stats.Stats             { return n.stats }
+func (n *Node) Jobs() *job.Runner               { return n.jobs }
+func (n *Node) Holder() *holder.Holder          { return n.holder }
+func (n *Node) Carrier() client.Carrier         { return host{n} }
+func (n *Node) Session() uint64                 { return n.session() }
+func (n *Node) Counters() []message.Counter     { return n.counters() }
+func (n *Node) WriteMetrics(w io.Writer)        { n.writeMetrics(w) }
+
+// Cancel does what Close does first to the node's goroutines.
+func (n *Node) Cancel() { n.cancel() }
+
+// The directory.
+
+func (n *Node) CachedDirectory() *message.Directory                  { return n.directory.Load() }
+func (n *Node) SetCachedDirectory(d *message.Directory)              { n.directory.Store(d) }
+func (n *Node) May(m *message.Message, reply service.Reply) bool     { return n.may(m, reply) }
+func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registerNodes(id) }
+func (n *Node) Thin() []web.Thin                                     { return n.thin() }
+
+// Replica assignments. SeatMu guards Identity, FindSeat, MarkDropped, ForgetFailedStarts and CanBegin.
+
+func (n *Node) SeatMu() *sync.Mutex { return &n.seatMu }
+func (n *Node) Identity() *identity { return n.identity }
+func (n *Node) FindSeat(id message.CompanyID, replica uint64) *Seat {
+	return n.identity.find(id, replica)
+}
+func (n *Node) MarkDropped(id message.CompanyID, replica uint64)   { n.identity.dropped(id, replica) }
+func (n *Node) ForgetFailedStarts()                                { clear(n.failed) }
+func (n *Node) CanBegin(id message.CompanyID, replica uint64) bool { return n.canBegin(id, replica) }
+func (n *Node) TakeSeats()                                         { n.takeSeats() }
+func (n *Node) AskingForMembership() bool                          { return n.asking.Load() }
+
+// Leadership.
+
+func (n *Node) IsMaster() bool                     { return n.chosen(n.directory.Load()) }
+func (n *Node) GaveAway(id message.CompanyID) bool { return n.master.gave(id, false, 0) }
+func (n *Node) Unled(id message.CompanyID)         { n.unled(id) }
+
+func (n *Node) ReadyToTake(ctx context.Context, c *message.Company, leader message.NodeID) bool {
+	return n.readyToTake(ctx, c, leader)
+}
+
+func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Led, bool) {
+	return n.leadership(ctx, d)
+}

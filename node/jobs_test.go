@@ -1,0 +1,105 @@
+package node_test
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// A job whose node goes away is run again, if it has written nothing. It does not matter whether that is the node that the
+// client has asked, or the one that it has passed the job on to.
+func TestJobOutlivesItsNode(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name                   string
+		passed, writes, killed bool
+	}{
+		{"where it was asked", false, false, true},
+		{"elsewhere", true, false, true},
+		{"stopped where it was asked", false, false, false},
+		{"writes where it was asked", false, true, true},
+		{"writes elsewhere", true, true, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := testcluster.New(t, 5, testcluster.ReplaceAfter(time.Minute))
+			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+			defer cancel()
+			if _, err := h.Nodes[4].Heap().AddJob(ctx, "waits", fixture.WaitingJob(c.writes)); err != nil {
+				t.Fatal(err)
+			}
+			h.Wait("the module", func() bool {
+				return !slices.ContainsFunc(slices.Collect(maps.Values(h.Nodes)), func(n *node.Node) bool { return len(n.CachedDirectory().Jobs) == 0 })
+			})
+			// The client asks node 0 first. It keeps both registers, and is the only one that does, or it keeps none.
+			first, second := pickRegisters(h, !c.passed)
+			outside, err := client.Dial(ctx, h.Nodes[0].Status().Address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer outside.Close()
+			var x message.JobResult
+			var failed error
+			ended := make(chan struct{})
+			go func() {
+				defer close(ended)
+				x, failed = outside.RunJob(ctx, message.JobRequest{Job: "waits", Addresses: []message.JobAddress{{Number: first}, {Number: second}}})
+			}()
+			at := message.NoNode
+			h.Wait("the job", func() bool {
+				for id, n := range h.Nodes {
+					if n.Jobs().Running() > 0 {
+						at = id
+					}
+				}
+				return at != message.NoNode
+			})
+			if c.writes {
+				h.Wait("its write", func() bool {
+					r, err := h.Nodes[4].Heap().ReadRegister(ctx, first)
+					return err == nil && string(r.Value) == "x"
+				})
+			}
+			n := h.Nodes[at]
+			if c.killed { // the others see it as they see a SIGKILL
+				_ = n.Transport().Close()
+			} else { // as Close begins
+				n.Cancel()
+			}
+			delete(h.Nodes, at)
+			if _, err := h.Heap().WriteRegister(ctx, second, nil); err != nil { // before a job's time is over
+				t.Fatal(err)
+			}
+			n.Close()
+			<-ended
+			switch {
+			case c.writes && (message.CodeOf(failed) != message.Unavailable || !strings.Contains(failed.Error(), "may be there")):
+				t.Errorf("a job that had written ends with %+v, %v", x, failed)
+			case !c.writes && (failed != nil || x.Node == at):
+				t.Errorf("a job that had written nothing ends with %+v, %v", x, failed)
+			}
+		})
+	}
+}
+
+// pickRegisters are two of which node 0 keeps both and every other node one at most, or of which it keeps none.
+func pickRegisters(h *testcluster.Cluster, kept bool) (first, second uint64) {
+	keepers := func(a uint64) []message.NodeID { return h.Nodes[0].RegisterNodes(message.RegisterID{Address: a}) }
+	for slices.Contains(keepers(first), 0) != kept {
+		first++
+	}
+	for second = first + 1; ; second++ {
+		both := slices.DeleteFunc(keepers(second), func(id message.NodeID) bool { return !slices.Contains(keepers(first), id) })
+		if kept && len(both) == 1 && both[0] == 0 || !kept && !slices.Contains(keepers(second), 0) {
+			return first, second
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package node_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+)
+
+// Links lose requests and replies without an error. Requests to single nodes must be resent like all others.
+func TestSnapshotOverLossyLinks(t *testing.T) {
+	t.Parallel()
+	h := testcluster.New(t, 3, func(s *message.Settings) { s.Version, s.Election = directory.Latest, 100 })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	heap := h.Nodes[0].Heap()
+	counts := fixture.NewCounters(ctx, t, h.Heap())
+	for _, n := range h.Nodes {
+		links := map[message.NodeID]fault.Link{}
+		for other := range h.Nodes {
+			links[other] = fault.Link{Drop: 0.1}
+		}
+		n.SetFaults(fault.View{Links: links})
+	}
+	for taken := range 4 {
+		s, err := heap.Snap(ctx, "")
+		if err != nil {
+			t.Fatalf("after %d snapshots: %v", taken, err)
+		}
+		counts.Check(ctx, t, heap, s.ID)
+	}
+}
