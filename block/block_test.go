@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -122,6 +123,7 @@ func (m *model) best(places []Extent, footprint uint64) (message.Addr, bool) {
 }
 
 func TestAgainstCells(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s, m := New(testBase, testLimit), new(model)
 		high := message.Addr(testBase)

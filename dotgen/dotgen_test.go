@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -207,6 +208,7 @@ func drawTenure(t *rapid.T) message.Tenure {
 
 // DOTGEN1: the order of what is told changes no byte. DOTGEN2: whatever the words are, it is DOT. The caller's state stays as it is.
 func TestOrderDoesNotCount(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := drawState(t)
 		before := fmt.Sprintf("%+v", s)

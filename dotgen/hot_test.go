@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/testing/allocs"
+	"dmalloc/internal/testing/slow"
 )
 
 // hot is the pictures that a page shows again and again.
@@ -18,6 +19,9 @@ func hot(testing.TB) []allocs.Operation {
 }
 
 // What this package is asked again and again allocates no more than it did.
-func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
+func TestAllocations(t *testing.T) {
+	slow.Skip(t)
+	allocs.Test(t, hot(t)...)
+}
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

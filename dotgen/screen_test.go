@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -132,6 +133,7 @@ func reigns(s *picture.State) (all []message.Tenure) {
 // DOTGEN3: however large a cluster and its heap are, the picture fits on a screen, and graphviz takes it. With
 // DMALLOC_LOOK=DIR the pictures are written there, to be looked at.
 func TestPicturesFitOnAScreen(t *testing.T) {
+	slow.Skip(t)
 	look := os.Getenv("DMALLOC_LOOK")
 	box := regexp.MustCompile(`(?m)^graph \S+ (\S+) (\S+)$`)
 	for name, text := range screens() {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -188,6 +189,7 @@ func TestNodesComeAndGo(t *testing.T) {
 
 // A node that leaves goes on leaving after the launcher has ended, wherever it stood.
 func TestLeavingGoesOn(t *testing.T) {
+	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	var r *roll

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -195,6 +196,7 @@ func TestWardenEnds(t *testing.T) {
 
 // CLUSTER2: a warden waits for the nodes of the one before, and not for ever.
 func TestWardensOfOneDirectory(t *testing.T) {
+	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	first, second := byHand(t), byHand(t)

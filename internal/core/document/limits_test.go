@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -45,6 +46,7 @@ func parseEntry(b []byte) error    { return new(Entry).UnmarshalJSON(b) }
 
 // The parser stops at the limit, so what it allocates does not depend on how far past the limit the input goes.
 func TestParserStopsAtLimit(t *testing.T) {
+	slow.Skip(t)
 	for _, x := range []struct {
 		name, open, element, end string
 		parse                    func([]byte) error

@@ -6,10 +6,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // A document remembers the newest edits, and as many of their reports as there is room for: DOCUMENT4.
 func TestMemory(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var memory []byte

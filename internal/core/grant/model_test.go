@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -389,7 +390,10 @@ func play(seed uint64, bug string) (w *world, wrong broken) {
 }
 
 // Nobody reads an old word, unless somebody has accepted that, and all goes on after the faults: GRANT1 to GRANT7.
-func TestHistories(t *testing.T) { playSeeds(t, *seeds) }
+func TestHistories(t *testing.T) {
+	slow.Skip(t)
+	playSeeds(t, *seeds)
+}
 
 func playSeeds(t *testing.T, count int) {
 	writes, losses := uint64(0), 0

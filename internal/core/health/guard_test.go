@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -48,6 +49,7 @@ func alone(v View) View {
 
 // HEALTH5, and the other way round: who has costs is missed.
 func TestKillCostsAreTrue(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(2, 7).Draw(t, "nodes")
 		one := rapid.IntRange(0, n-1)

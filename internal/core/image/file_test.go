@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -78,6 +79,7 @@ func load(r io.Reader, into *Shelf) (Name, error) {
 
 // What was saved is loaded again, each piece once, and what another file has need not be in it.
 func TestFile(t *testing.T) {
+	slow.Skip(t)
 	number := rapid.Uint64Range(0, 300)
 	state := rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 3), 0, 9), 0, 60)
 	rapid.Check(t, func(t *rapid.T) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // A small cluster: two holders, two pages, a client without a lease, one leader and the next. What they send is
@@ -280,6 +282,7 @@ func explore(c *cluster, seen map[string]bool) []string {
 
 // Each thing that is built wrong breaks a promise in some order of events.
 func TestFlawsAreFound(t *testing.T) {
+	slow.Skip(t)
 	for _, x := range []struct {
 		name  string
 		flaw  flaw

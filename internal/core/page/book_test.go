@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/testing/allocs"
+	"dmalloc/internal/testing/slow"
 )
 
 // strict is an arena that spoils what comes back, and notices pages that come back twice or were never its own.
@@ -65,6 +66,7 @@ func spoil(p *[size]byte) { copy(p[:], spoilt) }
 
 // With an arena the bytes are the same, and once all snapshots have ended it has out what the store needs.
 func TestArenaAgainstFlat(t *testing.T) {
+	slow.Skip(t)
 	againstFlat(t, func() (*Store, func()) {
 		a := newStrict()
 		s := New(a)

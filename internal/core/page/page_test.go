@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -25,6 +26,7 @@ func drawRange(t *rapid.T) (off, n uint64) {
 }
 
 func TestAgainstFlat(t *testing.T) {
+	slow.Skip(t)
 	againstFlat(t, func() (*Store, func()) { return new(Store), func() {} })
 }
 

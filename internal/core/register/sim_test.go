@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -99,6 +100,7 @@ func story(seed uint64, planted variants) string {
 
 // Every history of the right protocol is linearizable, and everything ends once the faults do.
 func TestSimulation(t *testing.T) {
+	slow.Skip(t)
 	if *seedFlag != 0 {
 		t.Log(story(*seedFlag, 0))
 	}

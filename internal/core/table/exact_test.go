@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -311,6 +312,7 @@ func checkExact(t *testing.T, typ *Type, text []byte) bool {
 var exactTypes = []string{"any", "float", "int", "text", `["float"]`, `{"*":"any"}`}
 
 func TestRandomValuesRoundTrip(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/signed"
+	"dmalloc/internal/testing/slow"
 )
 
 // .ci/run plays 20,000 more.
 func TestHistories(t *testing.T) {
+	slow.Skip(t)
 	total, err := Many(t.Context(), Config{}, 1000, 2, nil)
 	if f := total.Failed; f != nil {
 		t.Fatalf("%s\nseed %d: %v", strings.Join(f.Story, "\n"), f.Config.Seed, f.Err)
@@ -20,6 +22,7 @@ func TestHistories(t *testing.T) {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
+	slow.Skip(t)
 	for _, rule := range signed.Rules() {
 		t.Run(rule.String(), func(t *testing.T) {
 			total, _ := Many(t.Context(), Config{Without: rule}, 20_000, 2, nil)

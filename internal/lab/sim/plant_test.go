@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"dmalloc/internal/testing/slow"
+)
 
 // hunt is where a planted bug is looked for: with these classes of faults and no others, or, where none are named,
 // with those that each seed chooses. seeds is how many are tried: five times as many as it takes, or more.
@@ -70,6 +74,7 @@ func find(b bug) (Result, bool) {
 
 // Each bug that is planted in what stands around the core is found by some seed.
 func TestPlantedBugsAreFound(t *testing.T) {
+	slow.Skip(t)
 	for b := noBug + 1; b < bugEnd; b++ {
 		t.Run(b.String(), func(t *testing.T) {
 			r, ok := find(b)

@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 var (
@@ -28,6 +30,7 @@ func TestMain(m *testing.M) {
 
 // Every history passes, whatever its seed.
 func TestHistories(t *testing.T) {
+	slow.Skip(t)
 	if *oneSeed >= 0 {
 		f, err := ParseFaults(*without)
 		if err != nil {
@@ -59,6 +62,7 @@ func TestHistories(t *testing.T) {
 
 // A seed is all that a history depends on.
 func TestSameSeedSameHistory(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(50) {
 		a, b := Run(Config{Seed: seed}), Run(Config{Seed: seed, Tell: true})
 		if a.Hash != b.Hash || a.Operations != b.Operations || a.Events != b.Events {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/lni/vfs"
 	"pgregory.net/rapid"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // counted frames a record by its length, and records reads a file of such up to its room.
@@ -107,6 +109,7 @@ func TestACommitIsOfItsOwnLogs(t *testing.T) {
 
 // LOGFILE2 with a journal: after a power failure at any step and a replay, each log has all that was committed.
 func TestPowerFailureWithAJournal(t *testing.T) {
+	slow.Skip(t)
 	base, runs, replayed, emptied := t.TempDir(), 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		runs++

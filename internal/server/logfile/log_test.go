@@ -13,6 +13,8 @@ import (
 	"github.com/lni/vfs"
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"dmalloc/internal/testing/slow"
 )
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
@@ -68,6 +70,7 @@ const logBlock = 32 << 10 // Dragonboat's log writes a record as pieces that end
 // LOGFILE1: however a log is written, a reader by name, a reader by handle and its size tell the same as plain bytes would, and so
 // does the closed file.
 func TestLogIsWhatWasAppended(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir()
 	some := make([]byte, 6<<20)
 	for i := range some {
@@ -215,6 +218,7 @@ func TestReaderDoesNotSeeRoom(t *testing.T) {
 // What is asked of the disk for small synced appends is one write each, which leaves the file as long as it is; and
 // seldom one that makes it longer.
 func TestSmallSyncedAppends(t *testing.T) {
+	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
 	f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)}), path)
 	defer f.Close()
@@ -291,6 +295,7 @@ func TestRoomIsNotForced(t *testing.T) {
 
 // Who syncs, opens and asks for the size while another appends sees all that was appended before, and never room.
 func TestLogIsReadWhileItIsWritten(t *testing.T) {
+	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
 	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(mark)})
 	f, _ := createLog(t, fsys, path)

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -207,6 +208,7 @@ func FuzzReceive(f *testing.F) {
 
 // What the guard takes, memberlist takes as well: a forger within the guard's limits can annoy, not crash.
 func TestForgedWithinLimits(t *testing.T) {
+	slow.Skip(t)
 	w := newWorld(t, 2, func(c *Config) { c.Nodes = ids(0, 9) })
 	m := w.node(0).m
 	var wg sync.WaitGroup

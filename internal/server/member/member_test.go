@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -36,6 +37,7 @@ func TestDeadAndBack(t *testing.T) {
 
 // A node whose packets are held, as a frozen process's are, is found; once released, all is well again on both sides (MEMBER5).
 func TestFrozen(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 5)
 	everyone, rest := ids(0, 5), ids(0, 4)
@@ -49,6 +51,7 @@ func TestFrozen(t *testing.T) {
 
 // Both halves of a cluster believe the other dead, and find each other when the cut heals.
 func TestPartition(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 6)
 	everyone, left, right := ids(0, 6), ids(0, 3), ids(3, 6)
@@ -85,6 +88,7 @@ func TestAskAround(t *testing.T) {
 
 // Flapping: whatever was believed meanwhile, the end is the truth.
 func TestFlapping(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	everyone := ids(0, 4)
@@ -140,6 +144,7 @@ func TestBadLinkAccusesNobody(t *testing.T) {
 
 // With a fifth of all packets lost nobody stays dead, and the dead are found.
 func TestLoss(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 6)
 	w.mu.Lock()
@@ -178,6 +183,7 @@ func TestSetNodes(t *testing.T) {
 }
 
 func TestLoad(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 3)
 	load := func(of message.NodeID) func() bool {
@@ -202,6 +208,7 @@ func TestLoad(t *testing.T) {
 
 // Since is when the state began: it stays while the state does.
 func TestSince(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 3)
 	w.await("all alive", w.all(Alive, ids(0, 3), ids(0, 3)...))
@@ -244,6 +251,7 @@ func TestCloseWhileJoining(t *testing.T) {
 
 // In the rush of a start nodes join nobody until they have started, and suspect nobody.
 func TestRush(t *testing.T) {
+	slow.Skip(t)
 	started := make(chan struct{})
 	w := newWorld(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
 	time.Sleep(5 * coalesce.Beat) // only so long does a wrong one have for being found out

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -84,9 +85,7 @@ func child() {
 
 // A process that is stopped is found dead, and alive when it goes on; it itself believes the others alive (MEMBER5).
 func TestStoppedProcess(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a process and waits for its death")
-	}
+	slow.Skip(t)
 	t.Parallel()
 	w := newWorld(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
 	cmd := exec.Command(os.Args[0])

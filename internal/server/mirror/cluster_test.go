@@ -15,6 +15,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -136,6 +137,7 @@ func (f *fleet) cut(i int) {
 // A site of three nodes and its headquarters edit the same documents, while the node that sends them is cut off from the others, and dies, and headquarters
 // cannot be reached. Both become equal, and have each entry once. MIRROR1, MIRROR2
 func TestRemoteFaults(t *testing.T) {
+	slow.Skip(t)
 	hq := newSite(t, "00000000000000a1")
 	if _, err := hq.n.Heap().MakeNamespace(t.Context(), "shop", message.Pager{}); err != nil {
 		t.Fatal(err)

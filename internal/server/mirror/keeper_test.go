@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -87,6 +88,7 @@ func text(d *document.Document) string {
 // Two sites mirror a document, and users edit it on all three sides while answers and events come late or never. In the end all are equal, with
 // whole entries, and none was lost or came back. MIRROR1, MIRROR2
 func TestMirrors(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(300) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 3))

@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // With the pager sim, the other side is a namespace of the same cluster behind a line that is slow and loses requests and answers. People who edit
 // on both sides have each entry once. V15, MIRROR1, MIRROR2
 func TestSimulatedLine(t *testing.T) {
+	slow.Skip(t)
 	s := newSite(t, "00000000000000a1")
 	heap := s.n.Heap()
 	for _, bad := range []string{`{"loss":"110%"}`, `{"loss":"0.1"}`, `{"loss":"NaN%"}`, `{"delay":"5"}`, `{"delay":"1h"}`, `{"namespace":"shop"}`, `{"namespace":"A B"}`, `{"speed":1}`} {

@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/copy"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/mirror"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -191,6 +192,7 @@ var errFound = message.Errorf(message.Done, "it is as it should be")
 
 // A site and its headquarters edit the same documents. The line is down for a time: both go on, and become equal. MIRROR1, MIRROR2, MIRROR4, DOC10
 func TestRemote(t *testing.T) {
+	slow.Skip(t)
 	hq := newSite(t, "00000000000000a1")
 	if _, err := hq.n.Heap().MakeNamespace(t.Context(), "todo", message.Pager{}); err != nil {
 		t.Fatal(err)

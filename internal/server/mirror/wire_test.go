@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -96,6 +97,7 @@ func (p *tap) until(t *testing.T, what string, seen func() bool) {
 // V42: the pager remote needs a url. It repeats an unanswered edit unchanged and keeps later ones back, rebases them on what the other side
 // tells, and resumes with a list of what it has.
 func TestRemoteOnTheWire(t *testing.T) {
+	slow.Skip(t)
 	const name = "todo/groceries"
 	hq := newSite(t, "00000000000000a1")
 	if _, err := hq.n.Heap().MakeNamespace(t.Context(), "todo", message.Pager{}); err != nil {

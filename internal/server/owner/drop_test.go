@@ -10,11 +10,13 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // A kill while a replica is deleted: at any step the node starts again, and goes on deleting.
 func TestDropCutShort(t *testing.T) {
+	slow.Skip(t)
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot %v", snapshot), func(t *testing.T) {
 			dir := t.TempDir()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -69,6 +70,7 @@ func killed(t *testing.T, dir string) string {
 }
 
 func TestTheJournalKeepsWhatLogsLack(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	end := sync.OnceFunc(h.Close)

@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // A journal that has lost its end may have lost acknowledged changes. The node refuses it at every start.
 func TestTruncatedJournalIsRefused(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	defer h.Close()

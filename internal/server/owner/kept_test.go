@@ -16,6 +16,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -91,6 +92,7 @@ func keptImages(t *testing.T) (ended, killed tree, next uint64) {
 // nothing. The one thing that cannot be told from a crash is a last log that lost its end: what is left of it is what
 // was written.
 func TestAlteredFilesAreNeverServed(t *testing.T) {
+	slow.Skip(t)
 	ended, killed, next := keptImages(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	const rounds = 4

@@ -4,12 +4,14 @@ import (
 	"math"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // What replicas know of themselves names the entry that changed their members last, and another replica costs what a
 // replica costs, however many there are: many nodes ask each other all the time while owners change.
 func TestStatusOfAll(t *testing.T) {
+	slow.Skip(t)
 	const few, many, each = 2, 24, 5 // each: allocations for one
 	cfg := alone(t.TempDir())
 	cfg.Settings.Tick = 100 // little else is to go on

@@ -7,6 +7,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -55,6 +56,7 @@ func TestLogIsReadInPieces(t *testing.T) {
 
 // What a replica starts with from its log, piece by piece, is the whole log.
 func TestLongLogIsReplayed(t *testing.T) {
+	slow.Skip(t)
 	cfg := alone(t.TempDir())
 	cfg.Settings.Tick = 10 // a candidate reads the last entry with each of its elections
 	h, r, _, err := openAlone(cfg)

@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -26,6 +27,7 @@ const (
 // Whatever was acknowledged is there after the power was lost (OWNER1), and nothing that nobody wrote. Between power
 // losses some nodes are killed: what only the system's memory has then is read as if it were on the disk.
 func TestPowerLoss(t *testing.T) {
+	slow.Skip(t)
 	begin := time.Now()
 	var acked, unknown, kills atomic.Int64
 	var nodes sync.WaitGroup

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/testing/slow"
 )
 
 // A node that was killed, or lost its power in the middle of a write, left room in its log, and some sectors of that write.
 // It starts with all that was acknowledged, and neither is in the log any more.
 func TestStartCutsRoom(t *testing.T) {
+	slow.Skip(t)
 	_, killed, next := keptImages(t)
 	for _, unfinished := range []bool{false, true} {
 		dir := t.TempDir()

@@ -16,6 +16,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -83,6 +84,7 @@ func begin(t testing.TB, cfg Config) (*Host, *Replica, *numbers, error) {
 // A company that begins anew has what its survivor had, under greater terms, also after starts from its seed and from
 // the snapshot that takes the seed's place.
 func TestBeginAnew(t *testing.T) {
+	slow.Skip(t)
 	cfg := alone(t.TempDir())
 	h, r, _, err := openAlone(cfg)
 	if err != nil {
@@ -151,11 +153,9 @@ func clean(seqs []uint64) []uint64 {
 
 // After a power loss at any moment of beginning anew, everything is there when it is done again.
 func TestBeginAnewPowerLoss(t *testing.T) {
+	slow.Skip(t)
 	rnd := rand.New(rand.NewPCG(7, 7))
-	cuts := 16
-	if testing.Short() {
-		cuts = 5
-	}
+	const cuts = 16
 	done := 0
 	for cut := range cuts {
 		fs := newCrashFS()

@@ -24,14 +24,14 @@ func (l *last) Snapshot() io.WriterTo {
 
 func (l *last) Bytes() uint64 { return 16 }
 
-// slow holds the writing of a snapshot until it is let go.
-type slow struct {
+// blockedSnapshot holds the writing of a snapshot until it is let go.
+type blockedSnapshot struct {
 	last
 	began chan struct{}
 	goOn  chan struct{}
 }
 
-func (s *slow) Snapshot() io.WriterTo { return held{s.last.Snapshot(), s.began, s.goOn} }
+func (s *blockedSnapshot) Snapshot() io.WriterTo { return held{s.last.Snapshot(), s.began, s.goOn} }
 
 type held struct {
 	io.WriterTo
@@ -71,7 +71,7 @@ func fill(t *testing.T, r *Replica, from, to uint64) {
 // Before somebody joins the log is cut off behind a snapshot, so that it is not sent; what is done meanwhile does not
 // wait for the snapshot, and whether it is there is not guessed.
 func TestShorten(t *testing.T) {
-	state := &slow{began: make(chan struct{}, 1), goOn: make(chan struct{})}
+	state := &blockedSnapshot{began: make(chan struct{}, 1), goOn: make(chan struct{})}
 	h, r := startAlone(t, state)
 	letGo := sync.OnceFunc(func() { close(state.goOn) })
 	t.Cleanup(letGo)  // before the host is closed, which waits for the snapshot

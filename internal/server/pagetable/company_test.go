@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -82,6 +83,7 @@ func drawRequest(t *rapid.T, c *company.Company) *message.Message {
 
 // What company says has changed is enough to keep the view equal to it, record by record.
 func TestViewFollowsCompany(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		table, err := Open()
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -213,6 +214,7 @@ func same(t *rapid.T, what string, got, want []string) {
 
 // After any history a query shows the state of now (PAGETABLE2, PAGETABLE3), whatever overflowed, came, went or failed.
 func TestViewEqualsState(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		table, err := Open()
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -111,6 +112,7 @@ func TestMoveAndLostDisk(t *testing.T) {
 
 // QUORUM3: what is acknowledged under a newer configuration is not forgotten by an older one.
 func TestSweeperAndNewEpoch(t *testing.T) {
+	slow.Skip(t)
 	w := newNet(t, 2, 1)
 	k := w.nodes[0]
 	with, without := w.config.Clone(), w.config.Clone()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -203,6 +204,7 @@ func TestKeeperComesBack(t *testing.T) {
 
 // A replica that was away gets what it missed, without anybody reading it.
 func TestCatchUp(t *testing.T) {
+	slow.Skip(t)
 	w := newNet(t, 3, 3)
 	w.stop(2)
 	for a := range uint64(50) {
@@ -222,6 +224,7 @@ func TestCatchUp(t *testing.T) {
 }
 
 func TestMove(t *testing.T) {
+	slow.Skip(t)
 	w := newNet(t, 4, 3)
 	const registers = 300
 	all := w.config.Members

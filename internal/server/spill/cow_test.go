@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // mountBtrfs mounts a small, empty btrfs. It skips the test where that is not possible.
@@ -54,6 +56,7 @@ func fillDisk(t *testing.T, dir string) {
 
 // SPILL1 on a copy-on-write file system: pages that were written out can be changed again after the disk has filled.
 func TestFullBtrfs(t *testing.T) {
+	slow.Skip(t)
 	t.Run("plain", func(t *testing.T) { overwriteOnFullDisk(t, mountBtrfs(t)) })
 	t.Run("compressed directory", func(t *testing.T) {
 		dir := mountBtrfs(t)

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/internal/core/page"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -108,6 +109,7 @@ func TestPagesStay(t *testing.T) {
 
 // The file has no name, and gives room back when it is not needed.
 func TestShrinks(t *testing.T) {
+	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "made")
 	f := open(t, Config{Dir: dir})
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
@@ -140,6 +142,7 @@ func TestShrinks(t *testing.T) {
 
 // A page that comes back is used again, also where its neighbours stay.
 func TestHalfFull(t *testing.T) {
+	slow.Skip(t)
 	f := open(t, Config{})
 	a := f.Arena()
 	var all [][]byte
@@ -216,6 +219,7 @@ func TestRefuses(t *testing.T) {
 
 // What was written to a store comes back from the disk, also to a snapshot.
 func TestStoreFromDisk(t *testing.T) {
+	slow.Skip(t)
 	f := open(t, Config{})
 	s := page.New(f.Arena())
 	const size = 24 << 20

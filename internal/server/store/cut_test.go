@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/testing/slow"
 )
 
 // cutter keeps what a disk would have if the power failed before one of its writes.
@@ -51,6 +52,7 @@ func (c *cutter) know(label string, root image.Name) {
 
 // Q3: before whichever write the power fails, what the labels need is there, and nothing else.
 func TestPowerCutsAtAnyWrite(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(4) {
 		dice := rand.New(rand.NewPCG(seed, 1))
 		c := &cutter{dice: rand.New(rand.NewPCG(seed, 2)), disk: vfs.NewCrashableMem(), sure: map[string]image.Name{}}

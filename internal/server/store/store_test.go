@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -153,6 +154,7 @@ func TestStore(t *testing.T) {
 
 // What is removed makes room, and what is kept can be read all the time.
 func TestShrink(t *testing.T) {
+	slow.Skip(t)
 	files := vfs.NewMem()
 	s := open(t, files)
 	root := keep(t, s, "kept", 100)
@@ -205,6 +207,7 @@ func TestShrink(t *testing.T) {
 
 // Q3: whenever the power fails, what the labels need is there, and nothing else.
 func TestPowerCuts(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(40) {
 		dice := rand.New(rand.NewPCG(seed, 1))
 		files := vfs.NewCrashableMem()
@@ -350,6 +353,7 @@ func TestFullDisk(t *testing.T) {
 
 // STORE3: bits that flip in the files of a closed store are found by who reads, and never given out.
 func TestFlippedFiles(t *testing.T) {
+	slow.Skip(t)
 	good := image.NewShelf()
 	if _, err := draw(good, 1); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -227,6 +228,7 @@ func TestBusy(t *testing.T) {
 
 // The machine is seen, whatever it is.
 func TestLook(t *testing.T) {
+	slow.Skip(t)
 	m, err := Look(t.TempDir())
 	if err != nil || m.CPU == "" || m.Cores < 1 || m.Sync <= 0 || m.Files == "" {
 		t.Errorf("%s, %v", fmt.Sprintf("%+v", m), err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -54,6 +55,7 @@ func started(t *testing.T, ctx context.Context, name, dir string) *Server {
 
 // Every peer keeps what is written, as far as it keeps anything, and leaves nothing behind.
 func TestPeers(t *testing.T) {
+	slow.Skip(t)
 	for _, name := range []string{Etcd, Redis, RedisVolatile, Raw} {
 		t.Run(name, func(t *testing.T) {
 			ctx, dir := limit(t), t.TempDir()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -51,6 +52,7 @@ func TestGroup(t *testing.T) {
 
 // Replicas that serve clients do what a group does, find their leader, and refuse what is none of their business.
 func TestServe(t *testing.T) {
+	slow.Skip(t)
 	for _, groups := range []int{1, 3} {
 		t.Run(fmt.Sprint(groups), func(t *testing.T) { serve(t, groups) })
 	}

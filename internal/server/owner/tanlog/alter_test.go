@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // images makes what a clean end leaves and what a kill leaves, of a node that was started twice and took a snapshot.
@@ -108,6 +110,7 @@ func sample(t *testing.T, path string, seed uint64, n int) []alteration {
 
 // Nothing in these images is torn, so that an altered byte anywhere must be refused.
 func TestEveryAlteredByteIsRefused(t *testing.T) {
+	slow.Skip(t)
 	_, ended, killed := images(t)
 	tried, found := map[string]int{}, map[string]int{}
 	for _, dir := range []string{ended, killed} {
@@ -138,6 +141,7 @@ func TestEveryAlteredByteIsRefused(t *testing.T) {
 
 // A torn end hides nothing that is whole: an altered byte before it is refused, the last record's length too.
 func TestAlteredBytesBeforeTornEnd(t *testing.T) {
+	slow.Skip(t)
 	_, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	records, err := ends(path)
@@ -168,6 +172,7 @@ func TestAlteredBytesBeforeTornEnd(t *testing.T) {
 // A crash cuts the last log file anywhere. Dragonboat must start from what Check lets pass, and with
 // every entry that was whole.
 func TestCutLastLogPasses(t *testing.T) {
+	slow.Skip(t)
 	live, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	full, err := os.ReadFile(path)
@@ -266,6 +271,7 @@ func startsWith(t *testing.T, live, from string, want uint64) {
 // What tan cannot tell from a torn end: the same image, with one byte altered in the header of a
 // record in the middle, would start without what follows.
 func TestSilentLossIsRefused(t *testing.T) {
+	slow.Skip(t)
 	live, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	records, err := ends(path)

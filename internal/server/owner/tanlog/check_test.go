@@ -8,11 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // A node lives: it starts, ends, starts, is killed, starts, is killed again, with snapshots between.
 func TestUnalteredFilesPass(t *testing.T) {
+	slow.Skip(t)
 	rnd := newRand(1)
 	dir := filepath.Join(t.TempDir(), "node")
 	if r := mustCheck(t, dir); r.Files != 0 {

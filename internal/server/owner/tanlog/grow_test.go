@@ -5,13 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // A log file that is full gets its index and a successor; a snapshot lets old ones go.
 func TestFullLogFiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes 140 MB")
-	}
+	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
 	s := single(t, dir)
 	rnd := newRand(6)
@@ -55,6 +55,7 @@ func TestFullLogFiles(t *testing.T) {
 
 // One of three replicas comes back late and gets a snapshot instead of the log.
 func TestReplicaThatGotASnapshot(t *testing.T) {
+	slow.Skip(t)
 	root := t.TempDir()
 	members := map[uint64]string{}
 	dirs := map[uint64]string{}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // childEnv makes the test program a node: it opens the directory that it names, says what it counts and
@@ -83,6 +85,7 @@ func child(t *testing.T, dir string, acknowledged int, pause time.Duration) (fir
 
 // Kill after kill, all that was acknowledged stays, and Check never refuses.
 func TestKilledNodesPass(t *testing.T) {
+	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
 	rnd := newRand(5)
 	torn, last := 0, uint64(0)
@@ -100,6 +103,7 @@ func TestKilledNodesPass(t *testing.T) {
 // A power failure may leave a last record of which zeros took the place of what did not reach the
 // disk. Dragonboat does not start from one, so Check may as well say why.
 func TestZerosInLastRecord(t *testing.T) {
+	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "node")
 	child(t, dir, 20, 0)
 	path := one(t, dir, "*.log")

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // withRoom is a file of records with room behind them, as the owner of a log writes it.
@@ -47,6 +49,7 @@ func TestRoomIsNoDamage(t *testing.T) {
 // TANLOG6: a power failure leaves any sectors of a write into room. Everything before that write is read, and it is said where
 // it ends.
 func TestUnfinishedWriteIsCut(t *testing.T) {
+	slow.Skip(t)
 	torn := 0
 	rapid.Check(t, func(t *rapid.T) {
 		file, ends := encode(drawRecords(t))
@@ -205,6 +208,7 @@ func TestRoomInFinishedLogs(t *testing.T) {
 
 // Cut at its room, a log is what it was without, for Dragonboat, too.
 func TestDragonboatReadsWhatIsCut(t *testing.T) {
+	slow.Skip(t)
 	live, _, killed := images(t)
 	path := one(t, killed, "*.log")
 	all := entriesIn(t, killed)

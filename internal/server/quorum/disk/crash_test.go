@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -91,6 +92,7 @@ func live(t *testing.T, seed uint64, n int) (*memory, []image, model) {
 // DISK1, DISK3, DISK5: whenever a crash comes, the files hold all that was acknowledged, and of what was under way all
 // or nothing.
 func TestCrashBeforeEveryChange(t *testing.T) {
+	slow.Skip(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			_, images, _ := live(t, seed, 150)
@@ -123,6 +125,7 @@ func TestCrashBeforeEveryChange(t *testing.T) {
 // DISK6: whichever change finds no room, a step is done or refused as a whole, and the store goes on when there
 // is room again.
 func TestFullDiskAtEveryChange(t *testing.T) {
+	slow.Skip(t)
 	refusedAll, rnd := 0, rand.New(rand.NewPCG(4, 4))
 	for at := 0; ; at++ {
 		m, now := newMemory(), newModel()
@@ -178,6 +181,7 @@ func TestFullDiskAtEveryChange(t *testing.T) {
 
 // DISK6: after a failed write or sync nothing is taken or served, and what was acknowledged is on the disk.
 func TestFailureAtEveryChange(t *testing.T) {
+	slow.Skip(t)
 	for _, failure := range []error{syscall.EIO, syscall.ENOSPC} { // for a sync both are the end
 		failAtEveryChange(t, failure)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -52,6 +53,7 @@ func newestOf(m *memory) (newest string) {
 
 // DISK2, DISK3: whichever bit is flipped in files at rest, Open refuses them, or the bit was in the mark at the end.
 func TestEveryFlippedBit(t *testing.T) {
+	slow.Skip(t)
 	closed, killed, holds := resting(t)
 	for what, m := range map[string]*memory{"closed": closed, "killed": killed} {
 		flips, cut := 0, 0
