@@ -10,8 +10,8 @@ import (
 
 // DocumentClient has the methods for documents and their namespaces. client.Heap embeds it.
 type DocumentClient struct {
-	store   *kv.Store
-	watched *watching
+	store *kv.Store
+	feed  *changeFeed
 }
 
 // Transport is what the change feed needs for long polls, which go to one replica and bypass the client's retries.
@@ -36,10 +36,10 @@ type Config struct {
 
 // New returns a DocumentClient that works through store. It is for package client, and sends nothing.
 func New(store *kv.Store, cfg Config) DocumentClient {
-	return DocumentClient{store, newWatching(store, cfg)}
+	return DocumentClient{store, newChangeFeed(store, cfg)}
 }
 
 // Derive returns a DocumentClient that works through store and shares the change feed of from. It is for package client.
 func Derive(from *DocumentClient, store *kv.Store) DocumentClient {
-	return DocumentClient{store, from.watched}
+	return DocumentClient{store, from.feed}
 }

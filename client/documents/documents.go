@@ -30,17 +30,17 @@ type DocumentRow struct {
 	Size uint64 `json:"size"` // in bytes, as it is stored
 }
 
-// aDocument is a document's place.
-type aDocument struct {
+// location is a document's place.
+type location struct {
 	*kv.Schema
-	id   string
-	key  []byte // as companies have it
-	in   message.CompanyID
-	name string
+	id      string
+	key     []byte // as companies have it
+	company message.CompanyID
+	name    string
 }
 
-// onDocument has f work with a document, which need not be there.
-func onDocument(ctx context.Context, st *kv.Store, name string, f func(x *aDocument) error) error {
+// withDocument has f work with a document, which need not be there.
+func withDocument(ctx context.Context, st *kv.Store, name string, f func(x *location) error) error {
 	ns, id, err := document.SplitName(name)
 	if err != nil {
 		return err
@@ -55,7 +55,7 @@ func onDocument(ctx context.Context, st *kv.Store, name string, f func(x *aDocum
 }
 
 // document is the place of a document in its namespace.
-func locate(s *kv.Schema, name, id string) (*aDocument, error) {
+func locate(s *kv.Schema, name, id string) (*location, error) {
 	key, err := s.KeyCodec.Encode(id)
 	if err != nil {
 		return nil, err
@@ -63,20 +63,20 @@ func locate(s *kv.Schema, name, id string) (*aDocument, error) {
 	if key, err = s.StoredKey(kv.SpaceKeys, key); err != nil {
 		return nil, err
 	}
-	return &aDocument{s, id, key, s.CompanyOf(key), name}, nil
+	return &location{s, id, key, s.CompanyOf(key), name}, nil
 }
 
 // Document reads a document, and its version. Missing means that it is not there. NAMESPACE/ID is its name.
 //
 // This and the other methods for documents are a part of a transaction if ctx is its Tx, and read a snapshot after WithPast.
 func (dc *DocumentClient) Document(ctx context.Context, name string) (d *document.Document, rev uint64, err error) {
-	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		k, s, err := load(ctx, dc.store, x)
 		if err != nil {
 			return err
 		}
 		if s == nil {
-			return x.missing()
+			return x.missingError()
 		}
 		d, rev = &s.Document, k.Version
 		return nil
@@ -85,7 +85,7 @@ func (dc *DocumentClient) Document(ctx context.Context, name string) (d *documen
 }
 
 // load reads a document with what it remembers, nil if it is not there.
-func load(ctx context.Context, st *kv.Store, x *aDocument) (k kv.Value, s *document.Stored, err error) {
+func load(ctx context.Context, st *kv.Store, x *location) (k kv.Value, s *document.Stored, err error) {
 	k, err = st.Get(ctx, x.Schema, x.key)
 	if err == nil && (k.Version != 0 || k.Pending) {
 		s, err = document.ParseStored(k.Data)
@@ -93,28 +93,28 @@ func load(ctx context.Context, st *kv.Store, x *aDocument) (k kv.Value, s *docum
 	return k, s, err
 }
 
-func (x *aDocument) missing() error {
+func (x *location) missingError() error {
 	return message.Errorf(message.Missing, "there is no document %s; doc ls %s lists those of the namespace", message.Quote(x.name), x.Name)
 }
 
-// conflict says what a condition has found.
-func (x *aDocument) conflict(is, when uint64) error {
+// conflictError says what a condition has found.
+func (x *location) conflictError(actual, when uint64) error {
 	switch {
 	case when == kv.ExistingVersion:
 		return message.Errorf(message.Conflict, "the document %s does not exist, and the change requires that it does; nothing was done", message.Quote(x.name))
-	case is == kv.NoVersion:
+	case actual == kv.NoVersion:
 		return message.Errorf(message.Conflict, "the document %s is not there, and version %d was expected; nothing was done", message.Quote(x.name), when)
 	case when == kv.NoVersion:
-		return message.Errorf(message.Conflict, "the document %s is there already, at version %d; nothing was done, edit it or choose another id", message.Quote(x.name), is)
+		return message.Errorf(message.Conflict, "the document %s is there already, at version %d; nothing was done, edit it or choose another id", message.Quote(x.name), actual)
 	}
-	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), is, when)
+	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), actual, when)
 }
 
 // PutDocument replaces a document, or makes it, if it has the version when: AnyVersion, NoVersion, ExistingVersion, or one that was read.
 // Entries without an id or a sig get one, and so do those whose body has changed under the old sig. A document that is as it should
 // be keeps its version.
 func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (e Edited, err error) {
-	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		if d.ID != "" && d.ID != x.id {
 			return message.Errorf(message.InvalidArgument, "the document has the _id %s, and is to be put as %s; leave _id out, or change one of them", message.Quote(d.ID), message.Quote(name))
 		}
@@ -126,7 +126,7 @@ func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *docum
 		}
 		for {
 			e, err = replace(ctx, dc.store, x, d, when)
-			retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrOvertaken)
+			retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
 			if !retry || dc.store.InTx(ctx) {
 				return err
 			}
@@ -138,14 +138,14 @@ func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *docum
 	return e, err
 }
 
-func replace(ctx context.Context, st *kv.Store, x *aDocument, d *document.Document, when uint64) (Edited, error) {
+func replace(ctx context.Context, st *kv.Store, x *location, d *document.Document, when uint64) (Edited, error) {
 	k, was, err := load(ctx, st, x)
 	if err != nil {
 		return Edited{}, err
 	}
-	again := st.MayRepeat(ctx)
-	if !k.Meets(when) && !again {
-		return Edited{Rev: k.Version}, x.conflict(k.Version, when)
+	mayRepeat := st.MayRepeat(ctx)
+	if !k.Meets(when) && !mayRepeat {
+		return Edited{Rev: k.Version}, x.conflictError(k.Version, when)
 	}
 	var old *document.Document
 	if was != nil {
@@ -155,11 +155,11 @@ func replace(ctx context.Context, st *kv.Store, x *aDocument, d *document.Docume
 	}
 	next := d.Copy()
 	next.ID = x.id
-	draw := NewDocumentID
-	if again {
-		draw = idsOfKey(st)
+	newID := NewDocumentID
+	if mayRepeat {
+		newID = idsForKeyedRequest(st)
 	}
-	next = document.Sign(next, old, draw)
+	next = document.Sign(next, old, newID)
 	if err := next.Check(); err != nil {
 		return Edited{}, err
 	}
@@ -168,7 +168,7 @@ func replace(ctx context.Context, st *kv.Store, x *aDocument, d *document.Docume
 		return Edited{}, err
 	}
 	e := Edited{Rev: k.Version, Hash: document.Hash(next)}
-	if was != nil && bytes.Equal(value, k.Data) && !again {
+	if was != nil && bytes.Equal(value, k.Data) && !mayRepeat {
 		return e, nil
 	}
 	switch {
@@ -178,14 +178,14 @@ func replace(ctx context.Context, st *kv.Store, x *aDocument, d *document.Docume
 		when = k.Version
 	}
 	if when == kv.ExistingVersion { // value keeps the edit history of the version that was read
-		e.Rev, _, err = st.SwapExisting(ctx, x.in, x.Schema, k.Version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
+		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, k.Version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
 	} else {
 		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, 1, when)
 	}
-	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrOvertaken) {
-		err = x.conflict(e.Rev, when)
+	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
+		err = x.conflictError(e.Rev, when)
 	}
-	if err == nil && was != nil && again && e.Rev <= k.Version { // it was done before it was read
+	if err == nil && was != nil && mayRepeat && e.Rev <= k.Version { // it was done before it was read
 		if e.Repeated = true; e.Rev == k.Version {
 			e.Hash = document.Hash(old)
 		}
@@ -201,11 +201,11 @@ func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *docu
 		named := *e
 		named.ID, named.Fresh = NewDocumentID(), true
 		if dc.store.MayRepeat(ctx) { // a repetition finds the first report under this id
-			named.ID = idsOfKey(dc.store)()
+			named.ID = idsForKeyedRequest(dc.store)()
 		}
 		e = &named
 	}
-	err = onDocument(ctx, dc.store, name, func(x *aDocument) error {
+	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		if kv.SnapshotOf(ctx) != nil {
 			return kv.ErrSnapshot
 		}
@@ -218,11 +218,11 @@ func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *docu
 	return done, err
 }
 
-func (dc *DocumentClient) applyEdit(ctx context.Context, x *aDocument, asked *document.Edit, when uint64) (Edited, error) {
+func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
 	st, e := dc.store, *asked
 	e.Of = x.id
 	var old *document.Document
-	if unsigned(e.Changes) {
+	if mayHaveStaleSigs(e.Changes) {
 		_, was, err := load(ctx, st, x)
 		if err != nil {
 			return Edited{}, err
@@ -231,7 +231,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *aDocument, asked *do
 			old = &was.Document
 		}
 	}
-	e.Changes = document.SignChanges(e.Changes, old, idsOfEdit(&e))
+	e.Changes = document.SignChanges(e.Changes, old, idsForEdit(&e))
 	if err := e.Check(); err != nil {
 		return Edited{}, err
 	}
@@ -239,14 +239,14 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *aDocument, asked *do
 	if tx := st.Tx(ctx); tx != nil {
 		return editInTx(ctx, st, tx, x, &e, edit, when)
 	}
-	version, said, err := st.ChangeKey(ctx, x.in, x.Schema, when, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
+	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, when, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
 	if message.CodeOf(err) == message.Conflict && when != kv.AnyVersion && version != when {
-		err = x.conflict(version, when)
+		err = x.conflictError(version, when)
 	}
 	if err != nil {
 		return Edited{Rev: version}, err
 	}
-	if len(said) == 0 { // it was asked for before, and the document has forgotten what became of it
+	if len(report) == 0 { // it was asked for before, and the document has forgotten what became of it
 		d, rev, err := dc.Document(ctx, x.name)
 		if message.CodeOf(err) == message.Missing { // it was removed since, which does not undo the edit's success
 			return Edited{Rev: version, Repeated: true}, nil
@@ -257,12 +257,12 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *aDocument, asked *do
 		return Edited{Rev: rev, Hash: document.Hash(d), Repeated: true}, nil
 	}
 	if isLiveNamespace(x.Schema) {
-		dc.watched.acked(x, version)
+		dc.feed.recordAck(x, version)
 	}
-	return edited(version, said, &e)
+	return parseEditReport(version, report, &e)
 }
 
-func edited(version uint64, report []byte, e *document.Edit) (Edited, error) {
+func parseEditReport(version uint64, report []byte, e *document.Edit) (Edited, error) {
 	r, err := document.ParseReport(report, e)
 	if err != nil {
 		return Edited{}, err
@@ -270,33 +270,33 @@ func edited(version uint64, report []byte, e *document.Edit) (Edited, error) {
 	return Edited{Rev: version, Hash: r.Hash, Met: r.Met, Dropped: r.Dropped, Repeated: r.Repeated}, nil
 }
 
-// unsigned says whether changes may have the sig of the entry that they replace, as when people edit JSON by hand.
-func unsigned(changes []document.Change) bool {
+// mayHaveStaleSigs says whether changes may have the sig of the entry that they replace, as when people edit JSON by hand.
+func mayHaveStaleSigs(changes []document.Change) bool {
 	return slices.ContainsFunc(changes, func(c document.Change) bool {
 		return c.Kind == document.Modify && c.Entry.Sig != "" && (c.Was == "" || c.Was == c.Entry.Sig)
 	})
 }
 
 // edit merges an edit in this transaction.
-func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *aDocument, e *document.Edit, edit []byte, when uint64) (Edited, error) {
+func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, when uint64) (Edited, error) {
 	k, err := st.Get(ctx, x.Schema, x.key)
 	if err != nil {
 		return Edited{}, err
 	}
 	if !k.Meets(when) {
-		return Edited{Rev: k.Version}, x.conflict(k.Version, when)
+		return Edited{Rev: k.Version}, x.conflictError(k.Version, when)
 	}
 	if k.Version == 0 && !k.Pending {
 		k.Data = nil
 	}
-	next, report, err := document.Merge(k.Data, tx.ReadVersion(x.in, x.key), edit)
+	next, report, err := document.Merge(k.Data, tx.ReadVersion(x.company, x.key), edit)
 	if err != nil {
 		return Edited{}, err
 	}
 	if next != nil {
-		tx.SetKey(x.in, x.key, next, 1)
+		tx.SetKey(x.company, x.key, next, 1)
 	}
-	return edited(0, report, e)
+	return parseEditReport(0, report, e)
 }
 
 // DropDocument removes a document, if it has the version when. Missing means that it is not there.
@@ -304,33 +304,33 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when ui
 	if when == kv.ExistingVersion { // a removal always requires that
 		when = kv.AnyVersion
 	}
-	return onDocument(ctx, dc.store, name, func(x *aDocument) error {
+	return withDocument(ctx, dc.store, name, func(x *location) error {
 		if err := x.CheckWritable(); err != nil {
 			return err
 		}
 		if dc.store.MayRepeat(ctx) && kv.SnapshotOf(ctx) == nil {
-			_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missing())
+			_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missingError())
 			return err
 		}
 		for {
 			k, err := dc.store.Get(ctx, x.Schema, x.key)
-			gone, is := k.Version == 0 && !k.Pending, k.Version
+			gone, expected := k.Version == 0 && !k.Pending, k.Version
 			switch {
 			case err != nil:
 				return err
 			case gone:
-				return x.missing()
+				return x.missingError()
 			case when != kv.AnyVersion && (k.Version != when || k.Pending):
-				return x.conflict(k.Version, when)
+				return x.conflictError(k.Version, when)
 			case k.Pending:
-				is = kv.AnyVersion
+				expected = kv.AnyVersion
 			}
-			_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, is)
+			_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected)
 			switch {
 			case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
 				return err
 			case when != kv.AnyVersion:
-				return x.conflict(k.Version, when)
+				return x.conflictError(k.Version, when)
 			}
 		}
 	})
@@ -338,9 +338,9 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when ui
 
 // Documents lists documents of a namespace in the order of their ids, from one on or from where it would be. next is the id after the last
 // one, empty at the end. The page shows the namespace as it was at one instant.
-func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, most int) (rows []DocumentRow, next string, err error) {
-	if most < 1 || most > kv.MaxPage {
-		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", kv.MaxPage, most)
+func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit int) (rows []DocumentRow, next string, err error) {
+	if limit < 1 || limit > kv.MaxPage {
+		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", kv.MaxPage, limit)
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		begin, err := s.KeyCodec.From(from)
@@ -350,7 +350,7 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, most i
 		if begin, err = s.StoredKey(kv.SpaceKeys, begin); err != nil {
 			return err
 		}
-		all, after, err := dc.store.ListPage(ctx, s, begin, most)
+		all, after, err := dc.store.ListPage(ctx, s, begin, limit)
 		if err != nil {
 			return err
 		}

@@ -16,197 +16,197 @@ import (
 )
 
 const (
-	feedWait   = time.Second            // that an owner keeps a question open
-	feedGrace  = time.Second            // that its answer may take longer: a majority has to confirm that there is no news
-	feedLook   = 200 * time.Millisecond // after which it is asked for a sign of life
-	feedSilent = 700 * time.Millisecond // without one, after which the next owner is asked
-	feedLost   = 3 * time.Second        // without an answer of any, after which watchers are told: an election takes less
-	feedRepeat = 50 * time.Millisecond  // before an owner is asked again, growing up to feedWait
-	feedReads  = 4                      // questions for documents of a company that are open at once
-	feedMost   = 512                    // documents that one of them asks for
-	feedChecks = message.MaxItems       // documents that are checked at once
+	pollWait           = time.Second            // that an owner keeps a question open
+	pollGrace          = time.Second            // that its answer may take longer: a majority has to confirm that there is no news
+	pingInterval       = 200 * time.Millisecond // after which it is asked for a sign of life
+	silenceTimeout     = 700 * time.Millisecond // without one, after which the next owner is asked
+	unreachableTimeout = 3 * time.Second        // without an answer of any, after which watchers are told: an election takes less
+	minBackoff         = 50 * time.Millisecond  // before an owner is asked again, growing up to feedWait
+	maxReadsInFlight   = 4                      // questions for documents of a company that are open at once
+	maxReadBatch       = 512                    // documents that one of them asks for
+	maxCheckBatch      = message.MaxItems       // documents that are checked at once
 )
 
-// watching follows the documents that are watched through a Heap. Package watch decides; here is what waits.
+// changeFeed follows the documents that are watched through a Heap. Package watch decides; here is what waits.
 //
 //	followed, one for each company ─▶ FEED to one owner after another ─▶ Board ─▶ DocumentWatch.Next
 //	   └─ reads and checks ─▶ GET, REFRESH to the leader ─────────────────┘
 //
 // While nobody watches there are no goroutines and no questions.
-type watching struct {
+type changeFeed struct {
 	store *kv.Store
 	cfg   Config
 
-	mu       sync.Mutex // guards what follows
-	board    watch.Board
-	watchers map[*watch.Watcher]bool
-	followed map[message.CompanyID]*followed
-	ending   []*followed
-	looked   *message.Directory // that was compared with spaces last
-	spaces   map[string]string  // which namespaces documents are watched in, or were, by name: see shelf.watched
-	pagers   hearing
+	mu               sync.Mutex // guards what follows
+	board            watch.Board
+	watchers         map[*watch.Watcher]bool
+	pollers          map[message.CompanyID]*poller
+	stopping         []*poller
+	checkedDirectory *message.Directory // that was compared with spaces last
+	namespaces       map[string]string  // which namespaces documents are watched in, or were, by name: see shelf.watched
+	pagers           pagerNotifier
 }
 
-// followed is a company with documents that are watched.
-type followed struct {
-	all      *watching
-	id       message.CompanyID
-	ctx      context.Context
-	end      context.CancelFunc
-	tasks    sync.WaitGroup
-	term     atomic.Uint64 // of the leader that has told changes last, for what is live
-	lost     *time.Timer   // runs out when no owner has answered for long
-	reading  int           // guarded by watching.mu, as what follows
-	checking bool
-	sought   [][]byte  // keys of documents that the leader is to look for
-	heard    time.Time // the last answer
+// poller is a company with documents that are watched.
+type poller struct {
+	feed             *changeFeed
+	id               message.CompanyID
+	ctx              context.Context
+	cancel           context.CancelFunc
+	tasks            sync.WaitGroup
+	term             atomic.Uint64 // of the leader that has told changes last, for what is live
+	unreachableTimer *time.Timer   // runs out when no owner has answered for long
+	readsInFlight    int           // guarded by watching.mu, as what follows
+	checking         bool
+	seekKeys         [][]byte  // keys of documents that the leader is to look for
+	lastReply        time.Time // the last answer
 }
 
-func newWatching(st *kv.Store, cfg Config) *watching {
-	a := &watching{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, spaces: map[string]string{}, followed: map[message.CompanyID]*followed{}}
-	a.pagers = hearing{[]DocumentPager{seeker{a}}, map[string]int{}}
+func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
+	cf := &changeFeed{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, namespaces: map[string]string{}, pollers: map[message.CompanyID]*poller{}}
+	cf.pagers = pagerNotifier{[]DocumentPager{mirrorPager{cf}}, map[string]int{}}
 	if cfg.Pager != nil {
-		a.pagers.all = append(a.pagers.all, cfg.Pager)
+		cf.pagers.pagers = append(cf.pagers.pagers, cfg.Pager)
 	}
-	return a
+	return cf
 }
 
-func (a *watching) join(w *DocumentWatch, seen []watch.Seen, spaces map[string]string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.watchers) == 0 {
-		clear(a.spaces)
+func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces map[string]string) {
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	if len(cf.watchers) == 0 {
+		clear(cf.namespaces)
 	}
-	for name, id := range spaces {
-		if was, ok := a.spaces[name]; !ok || was == id {
-			a.spaces[name] = id
+	for name, id := range namespaces {
+		if was, ok := cf.namespaces[name]; !ok || was == id {
+			cf.namespaces[name] = id
 		} else { // all who watch it have to turn to the new one
-			a.looked = nil
+			cf.checkedDirectory = nil
 		}
 	}
-	a.watchers[&w.w] = true
-	a.board.Join(&w.w, seen)
-	a.followAll()
+	cf.watchers[&w.watcher] = true
+	cf.board.Join(&w.watcher, seen)
+	cf.startPollers()
 	for _, s := range w.seen {
-		a.pagers.join(s)
+		cf.pagers.addWatcher(s)
 	}
-	a.move()
+	cf.dispatch()
 }
 
-// acked notes which version an edit of a live document has made: its leader may die before that is told.
-func (a *watching) acked(x *aDocument, rev uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.watchers) > 0 {
-		a.board.Acked(x.feed(), string(x.key), rev)
-		a.move()
+// recordAck notes which version an edit of a live document has made: its leader may die before that is told.
+func (cf *changeFeed) recordAck(x *location, rev uint64) {
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	if len(cf.watchers) > 0 {
+		cf.board.Acked(x.feedID(), string(x.key), rev)
+		cf.dispatch()
 	}
 }
 
-func (a *watching) leave(w *DocumentWatch) {
-	a.mu.Lock()
-	delete(a.watchers, &w.w)
-	a.board.Leave(&w.w)
+func (cf *changeFeed) unsubscribe(w *DocumentWatch) {
+	cf.mu.Lock()
+	delete(cf.watchers, &w.watcher)
+	cf.board.Leave(&w.watcher)
 	for _, s := range w.seen {
-		a.pagers.leave(s.Name)
+		cf.pagers.removeWatcher(s.Name)
 	}
 	w.seen = nil
-	a.rest()
-	ending := a.ending
-	a.ending = nil
-	a.mu.Unlock()
-	for _, f := range ending {
-		f.tasks.Wait()
+	cf.stopIdlePollers()
+	stopping := cf.stopping
+	cf.stopping = nil
+	cf.mu.Unlock()
+	for _, p := range stopping {
+		p.tasks.Wait()
 	}
 }
 
-// followAll asks for the changes of all companies with documents that are watched. a.mu is held.
-func (a *watching) followAll() {
-	for _, id := range a.board.Companies() {
-		if a.followed[id] != nil {
+// startPollers asks for the changes of all companies with documents that are watched. a.mu is held.
+func (cf *changeFeed) startPollers() {
+	for _, id := range cf.board.Companies() {
+		if cf.pollers[id] != nil {
 			continue
 		}
-		f := &followed{all: a, id: id, heard: time.Now()}
-		f.ctx, f.end = context.WithCancel(context.Background())
-		f.lost = time.AfterFunc(feedLost, f.silent)
-		a.followed[id] = f
-		f.tasks.Go(f.run)
+		p := &poller{feed: cf, id: id, lastReply: time.Now()}
+		p.ctx, p.cancel = context.WithCancel(context.Background())
+		p.unreachableTimer = time.AfterFunc(unreachableTimeout, p.reportUnreachable)
+		cf.pollers[id] = p
+		p.tasks.Go(p.run)
 	}
 }
 
-// rest ends what follows companies that nobody watches any more. a.mu is held. Whoever leaves next waits for the tasks.
-func (a *watching) rest() {
-	for id, f := range a.followed {
-		if a.board.Watched(id) > 0 {
+// stopIdlePollers ends what follows companies that nobody watches any more. a.mu is held. Whoever leaves next waits for the tasks.
+func (cf *changeFeed) stopIdlePollers() {
+	for id, p := range cf.pollers {
+		if cf.board.Watched(id) > 0 {
 			continue
 		}
-		f.end()
-		f.lost.Stop()
-		delete(a.followed, id)
-		a.board.Silent(id, false, 0)
-		a.board.End(id)
-		a.ending = append(a.ending, f)
+		p.cancel()
+		p.unreachableTimer.Stop()
+		delete(cf.pollers, id)
+		cf.board.Silent(id, false, 0)
+		cf.board.End(id)
+		cf.stopping = append(cf.stopping, p)
 	}
 }
 
-// move has asked what the Board wants to know, and wakes those for whom there is something. a.mu is held.
-func (a *watching) move() {
-	for id, f := range a.followed {
-		if keys := f.sought; len(keys) > 0 {
-			f.sought = nil
-			f.tasks.Go(func() { f.seek(keys) })
+// dispatch has asked what the Board wants to know, and wakes those for whom there is something. a.mu is held.
+func (cf *changeFeed) dispatch() {
+	for id, p := range cf.pollers {
+		if keys := p.seekKeys; len(keys) > 0 {
+			p.seekKeys = nil
+			p.tasks.Go(func() { p.seek(keys) })
 		}
-		for f.reading < feedReads {
-			all := a.board.Reads(id, feedMost)
+		for p.readsInFlight < maxReadsInFlight {
+			all := cf.board.Reads(id, maxReadBatch)
 			if len(all) == 0 {
 				break
 			}
-			f.reading++
-			f.tasks.Go(func() { f.read(all) })
+			p.readsInFlight++
+			p.tasks.Go(func() { p.read(all) })
 		}
-		if !f.checking {
-			if all := a.board.Checks(id, feedChecks); len(all) > 0 {
-				f.checking = true
-				f.tasks.Go(func() { f.check(all) })
+		if !p.checking {
+			if all := cf.board.Checks(id, maxCheckBatch); len(all) > 0 {
+				p.checking = true
+				p.tasks.Go(func() { p.revalidate(all) })
 			}
 		}
 	}
-	for _, w := range a.board.Woken() {
+	for _, w := range cf.board.Woken() {
 		wait.Signal(w.Wake.(chan struct{}))
 	}
 }
 
-// change has f change the Board, unless the company is not followed any more.
-func (f *followed) change(do func(b *watch.Board)) {
-	a := f.all
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.followed[f.id] == f {
-		do(&a.board)
-		a.move()
+// updateBoard has f change the Board, unless the company is not followed any more.
+func (p *poller) updateBoard(do func(b *watch.Board)) {
+	cf := p.feed
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	if cf.pollers[p.id] == p {
+		do(&cf.board)
+		cf.dispatch()
 	}
 }
 
-// silent tells watchers that no owner answers.
-func (f *followed) silent() {
-	f.change(func(b *watch.Board) { b.Silent(f.id, true, f.heard.UnixMilli()) })
+// reportUnreachable tells watchers that no owner answers.
+func (p *poller) reportUnreachable() {
+	p.updateBoard(func(b *watch.Board) { b.Silent(p.id, true, p.lastReply.UnixMilli()) })
 }
 
 // run asks one owner after another for changes, until nobody watches.
-func (f *followed) run() {
-	st, cursor := f.all.store, uint64(0)
-	for failed := 0; f.ctx.Err() == nil; {
-		to, ok := f.all.ownerFor(f.id, failed)
+func (p *poller) run() {
+	st, cursor := p.feed.store, uint64(0)
+	for failed := 0; p.ctx.Err() == nil; {
+		to, ok := p.feed.pickOwner(p.id, failed)
 		if !ok {
-			st.Refresh(f.ctx)
-			wait.Sleep(f.ctx, feedWait)
+			st.Refresh(p.ctx)
+			wait.Sleep(p.ctx, pollWait)
 			continue
 		}
-		delay := feedWait
+		delay := pollWait
 		if failed > 0 { // to know soon whether this one is any better
 			delay = 0
 		}
-		a, err := f.ask(to, cursor, delay)
+		a, err := p.poll(to, cursor, delay)
 		if err == nil {
 			err = a.Err()
 		}
@@ -215,46 +215,46 @@ func (f *followed) run() {
 			rows, err = message.ParseFeedRows(a.Data)
 		}
 		if message.CodeOf(err) == message.NotLeader && a.Final != message.NoNode {
-			f.all.cfg.Leaders.Learn(companyOf(f.id), a.Final, a.Term)
+			p.feed.cfg.Leaders.Learn(companyOf(p.id), a.Final, a.Term)
 			failed = 0
-			wait.Sleep(f.ctx, feedRepeat/5) // two may name each other for a moment
+			wait.Sleep(p.ctx, minBackoff/5) // two may name each other for a moment
 			continue
 		}
 		if err != nil {
 			if message.CodeOf(err) == message.Stale || failed%4 == 3 {
-				st.Refresh(f.ctx)
+				st.Refresh(p.ctx)
 			}
 			failed++
-			if n := len(f.all.ownersOf(f.id)); failed >= n { // all were asked
-				wait.Sleep(f.ctx, min(feedRepeat<<min(failed/max(n, 1), 4), feedWait))
+			if n := len(p.feed.ownersOf(p.id)); failed >= n { // all were asked
+				wait.Sleep(p.ctx, min(minBackoff<<min(failed/max(n, 1), 4), pollWait))
 			}
 			continue
 		}
 		failed = 0
-		f.lost.Reset(feedLost)
-		f.change(func(b *watch.Board) {
-			f.heard = time.Now()
-			if b.Silent(f.id, false, 0); cursor == 0 || a.Length == 1 {
-				b.Begin(f.id, a.Value)
-				b.Renewed(f.id, rows)
+		p.unreachableTimer.Reset(unreachableTimeout)
+		p.updateBoard(func(b *watch.Board) {
+			p.lastReply = time.Now()
+			if b.Silent(p.id, false, 0); cursor == 0 || a.Length == 1 {
+				b.Begin(p.id, a.Value)
+				b.Renewed(p.id, rows)
 			} else {
-				b.Heard(f.id, rows, a.Value)
+				b.Heard(p.id, rows, a.Value)
 			}
-			f.term.Store(a.Term)
+			p.term.Store(a.Term)
 		})
 		cursor = a.Value
 		if a.Epoch > st.Directory().Epoch {
-			st.SetDirectory(rpc.FetchDirectory(f.ctx, st, to))
+			st.SetDirectory(rpc.FetchDirectory(p.ctx, st, to))
 		}
-		f.all.redirect()
+		p.feed.rebindNamespaces()
 	}
 }
 
-// ask has an owner tell changes. One that gives no sign of life is given up long before the answer is due.
-func (f *followed) ask(to message.NodeID, cursor uint64, wait time.Duration) (*message.Message, error) {
-	transport := f.all.cfg.Transport
+// poll has an owner tell changes. One that gives no sign of life is given up long before the answer is due.
+func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*message.Message, error) {
+	transport := p.feed.cfg.Transport
 	m := message.New(message.FEED)
-	if m.Company = companyOf(f.id); f.live() {
+	if m.Company = companyOf(p.id); p.live() {
 		m.Length = 1
 	}
 	m.Value, m.Size, m.Target, m.Final = cursor, uint64(wait.Milliseconds()), to, to
@@ -265,58 +265,58 @@ func (f *followed) ask(to message.NodeID, cursor uint64, wait time.Duration) (*m
 	done := make(chan outcome, 1)
 	begin := time.Now()
 	defer transport.SendAsync(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
-	look := time.NewTicker(feedLook)
-	defer look.Stop()
+	ping := time.NewTicker(pingInterval)
+	defer ping.Stop()
 	for {
 		select {
 		case o := <-done:
 			return o.m, o.err
-		case <-look.C:
+		case <-ping.C:
 			heard := transport.LastHeard(to)
 			if heard.Before(begin) {
 				heard = begin
 			}
 			switch quiet := time.Since(heard); {
-			case quiet > feedSilent+transport.NodeTimeout(to), time.Since(begin) > feedWait+feedGrace+transport.NodeTimeout(to):
+			case quiet > silenceTimeout+transport.NodeTimeout(to), time.Since(begin) > pollWait+pollGrace+transport.NodeTimeout(to):
 				return nil, rpc.ErrSilent
-			case quiet > feedLook:
+			case quiet > pingInterval:
 				alive := message.New(message.TEST)
 				alive.Target, alive.Final = to, to
 				defer transport.SendAsync(to, alive, func(*message.Message, error) {})()
 			}
-		case <-f.ctx.Done():
-			return nil, f.ctx.Err()
+		case <-p.ctx.Done():
+			return nil, p.ctx.Err()
 		}
 	}
 }
 
-// feedOfLive is added to a company for what is live in it: only its leader tells that, with cursors of its own. For package watch it is
+// liveFeedFlag is added to a company for what is live in it: only its leader tells that, with cursors of its own. For package watch it is
 // another company.
-const feedOfLive message.CompanyID = 1 << 31
+const liveFeedFlag message.CompanyID = 1 << 31
 
-func companyOf(id message.CompanyID) message.CompanyID { return id &^ feedOfLive }
+func companyOf(id message.CompanyID) message.CompanyID { return id &^ liveFeedFlag }
 
-func (f *followed) live() bool { return f.id != companyOf(f.id) }
+func (p *poller) live() bool { return p.id != companyOf(p.id) }
 
-// isLive says whether the index of an answer to GET is one of what is live.
-func isLive(a *message.Message) bool { return a.Token == 1 }
+// isLiveReply says whether the index of an answer to GET is one of what is live.
+func isLiveReply(a *message.Message) bool { return a.Token == 1 }
 
-// fits says whether what was read is of the same leader as the changes. Another one may have lost what the last one had told: the changes say
+// matchesFeed says whether what was read is of the same leader as the changes. Another one may have lost what the last one had told: the changes say
 // that, and have to be heard before.
-func (f *followed) fits(a *message.Message) bool {
-	return isLive(a) == f.live() && (!f.live() || a.Term == f.term.Load())
+func (p *poller) matchesFeed(a *message.Message) bool {
+	return isLiveReply(a) == p.live() && (!p.live() || a.Term == p.term.Load())
 }
 
-// errMoved is that the leader knows of another pager than this client, or the other way round, or is another one. One of them will soon hear
+// errStaleFeed is that the leader knows of another pager than this client, or the other way round, or is another one. One of them will soon hear
 // of it.
-var errMoved = message.Errorf(message.Stale, "the namespace has another pager, or the company another leader")
+var errStaleFeed = message.Errorf(message.Stale, "the namespace has another pager, or the company another leader")
 
-// feed is where changes of the document are told.
-func (x *aDocument) feed() message.CompanyID {
+// feedID is where changes of the document are told.
+func (x *location) feedID() message.CompanyID {
 	if isLiveNamespace(x.Schema) {
-		return x.in | feedOfLive
+		return x.company | liveFeedFlag
 	}
-	return x.in
+	return x.company
 }
 
 func isLiveNamespace(s *kv.Schema) bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
@@ -330,8 +330,8 @@ func incarnation(s *kv.Schema) string {
 }
 
 // ownersOf are the nodes that have a company.
-func (a *watching) ownersOf(id message.CompanyID) (all []message.NodeID) {
-	if c := a.store.Directory().Company(companyOf(id)); c != nil {
+func (cf *changeFeed) ownersOf(id message.CompanyID) (all []message.NodeID) {
+	if c := cf.store.Directory().Company(companyOf(id)); c != nil {
 		for _, o := range c.Owners {
 			if !o.Joining {
 				all = append(all, o.Node)
@@ -341,9 +341,9 @@ func (a *watching) ownersOf(id message.CompanyID) (all []message.NodeID) {
 	return all
 }
 
-// ownerFor is the owner to ask after so many have failed: this very process first, if it is one, then the leader.
-func (a *watching) ownerFor(id message.CompanyID, failed int) (message.NodeID, bool) {
-	all := a.ownersOf(id)
+// pickOwner is the owner to ask after so many have failed: this very process first, if it is one, then the leader.
+func (cf *changeFeed) pickOwner(id message.CompanyID, failed int) (message.NodeID, bool) {
+	all := cf.ownersOf(id)
 	if len(all) == 0 {
 		return 0, false
 	}
@@ -353,38 +353,38 @@ func (a *watching) ownerFor(id message.CompanyID, failed int) (message.NodeID, b
 			all[0] = n
 		}
 	}
-	if l, ok := a.cfg.Leaders.Get(companyOf(id)); ok {
+	if l, ok := cf.cfg.Leaders.Get(companyOf(id)); ok {
 		first(l.Node)
 	}
-	if a.cfg.HomeFirst && companyOf(id) == id {
-		first(a.cfg.Home)
+	if cf.cfg.HomeFirst && companyOf(id) == id {
+		first(cf.cfg.Home)
 	}
 	return all[failed%len(all)], true
 }
 
 // read asks what documents are.
-func (f *followed) read(all []*watch.Copy) {
+func (p *poller) read(all []*watch.Copy) {
 	got, index := make([]*watch.State, len(all)), make([]uint64, len(all))
-	var alone []*watch.Copy
+	var individually []*watch.Copy
 	var err error
 	if len(all) == 1 {
-		got[0], index[0], err = f.readOne(all[0])
+		got[0], index[0], err = p.readOne(all[0])
 	} else {
-		alone, err = f.readAll(all, got, index)
+		individually, err = p.readBatch(all, got, index)
 	}
 	if err != nil {
-		wait.Sleep(f.ctx, feedRepeat)
+		wait.Sleep(p.ctx, minBackoff)
 	}
-	f.change(func(b *watch.Board) {
-		f.reading--
+	p.updateBoard(func(b *watch.Board) {
+		p.readsInFlight--
 		for i, c := range all {
 			switch {
-			case c.Company != f.id: // its changes are told elsewhere now
+			case c.Company != p.id: // its changes are told elsewhere now
 			case got[i] != nil:
 				b.Got(c, index[i], got[i])
-			case slices.Contains(alone, c):
-				f.reading++
-				f.tasks.Go(func() { f.read([]*watch.Copy{c}) })
+			case slices.Contains(individually, c):
+				p.readsInFlight++
+				p.tasks.Go(func() { p.read([]*watch.Copy{c}) })
 			default:
 				b.Failed(c)
 			}
@@ -392,21 +392,21 @@ func (f *followed) read(all []*watch.Copy) {
 	})
 }
 
-func (f *followed) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
-	st := f.all.store
-	ctx, cancel := context.WithTimeout(f.ctx, feedWait+feedLost)
+func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
+	st := p.feed.store
+	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
-	a, err := st.Do(ctx, companyOf(f.id), m)
+	a, err := st.Do(ctx, companyOf(p.id), m)
 	if err == nil {
 		err = a.Err()
 	}
 	switch {
 	case err != nil:
 		return nil, 0, err
-	case !f.fits(a):
-		return nil, 0, errMoved
+	case !p.matchesFeed(a):
+		return nil, 0, errStaleFeed
 	case a.Length == 0:
 		return watch.Missing(a.Index, a.Value), a.Index, nil
 	}
@@ -414,14 +414,14 @@ func (f *followed) readOne(c *watch.Copy) (s *watch.State, index uint64, err err
 	return s, a.Index, err
 }
 
-// readAll reads as many documents as fit into an answer. Those that do not fit are nil, and asked for again. Those
+// readBatch reads as many documents as fit into an answer. Those that do not fit are nil, and asked for again. Those
 // that a transaction is about to change have to be asked for alone: that may take a while.
-func (f *followed) readAll(all []*watch.Copy, got []*watch.State, index []uint64) (alone []*watch.Copy, err error) {
+func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64) (individually []*watch.Copy, err error) {
 	items := make([]message.Item, len(all))
 	for i, c := range all {
 		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther}
 	}
-	a, rows, err := f.refresh(items, message.MaxData)
+	a, rows, err := p.refresh(items, message.MaxData)
 	if err != nil {
 		return nil, err
 	}
@@ -429,22 +429,22 @@ func (f *followed) readAll(all []*watch.Copy, got []*watch.State, index []uint64
 		i := r.Item
 		switch index[i] = a.Index; {
 		case r.Alone:
-			alone = append(alone, all[i])
+			individually = append(individually, all[i])
 		case r.Version == 0:
 			got[i] = watch.Missing(a.Index, a.Length)
 		default:
 			got[i], err = watch.Read(r.Version, r.Value)
 		}
 		if err != nil {
-			return alone, err
+			return individually, err
 		}
 	}
-	return alone, nil
+	return individually, nil
 }
 
 // refresh asks which keys have other versions than items say.
-func (f *followed) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
-	ctx, cancel := context.WithTimeout(f.ctx, feedWait+feedLost)
+func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
+	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size
@@ -453,35 +453,35 @@ func (f *followed) refresh(items []message.Item, size uint64) (a *message.Messag
 			break
 		}
 	}
-	a, err = f.all.store.Do(ctx, companyOf(f.id), m)
+	a, err = p.feed.store.Do(ctx, companyOf(p.id), m)
 	if err == nil {
 		err = a.Err()
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if !f.fits(a) {
-		return nil, nil, errMoved
+	if !p.matchesFeed(a) {
+		return nil, nil, errStaleFeed
 	}
 	rows, err = message.ParseRefreshRows(a.Data, min(a.Value, uint64(len(items))))
 	return a, rows, err
 }
 
-// check asks which documents have changed, without reading them.
-func (f *followed) check(all []watch.Check) {
+// revalidate asks which documents have changed, without reading them.
+func (p *poller) revalidate(all []watch.Check) {
 	items := make([]message.Item, len(all))
 	for i, k := range all {
 		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(k.Copy.Key), Value: k.Rev}
 	}
-	a, rows, err := f.refresh(items, 0)
+	a, rows, err := p.refresh(items, 0)
 	if err != nil {
-		wait.Sleep(f.ctx, feedRepeat)
+		wait.Sleep(p.ctx, minBackoff)
 	}
-	f.change(func(b *watch.Board) {
-		f.checking = false
+	p.updateBoard(func(b *watch.Board) {
+		p.checking = false
 		for i, k := range all {
 			if err != nil || uint64(i) >= a.Value {
-				if k.Copy.Company == f.id {
+				if k.Copy.Company == p.id {
 					b.Unchecked(k)
 				}
 				continue
@@ -490,35 +490,35 @@ func (f *followed) check(all []watch.Check) {
 			if changed {
 				rows = rows[1:]
 			}
-			if k.Copy.Company == f.id {
+			if k.Copy.Company == p.id {
 				b.Checked(k, a.Index, !changed)
 			}
 		}
 	})
 }
 
-// redirect has documents watched where they are now, if a namespace was removed and made anew.
-func (a *watching) redirect() {
-	d := a.store.Directory()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if d == a.looked {
+// rebindNamespaces has documents watched where they are now, if a namespace was removed and made anew.
+func (cf *changeFeed) rebindNamespaces() {
+	d := cf.store.Directory()
+	cf.mu.Lock()
+	defer cf.mu.Unlock()
+	if d == cf.checkedDirectory {
 		return
 	}
-	a.looked = d
-	anew := false
-	for name, id := range a.spaces {
-		if now, err := a.store.FindNamespace(d, name); err == nil && incarnation(now) != id {
-			anew, a.spaces[name] = true, incarnation(now)
+	cf.checkedDirectory = d
+	recreated := false
+	for name, id := range cf.namespaces {
+		if now, err := cf.store.FindNamespace(d, name); err == nil && incarnation(now) != id {
+			recreated, cf.namespaces[name] = true, incarnation(now)
 		}
 	}
-	if !anew {
+	if !recreated {
 		return
 	}
-	for w := range a.watchers {
-		a.board.Rename(w, func(name string) (message.CompanyID, string) {
+	for w := range cf.watchers {
+		cf.board.Rename(w, func(name string) (message.CompanyID, string) {
 			ns, id, _ := strings.Cut(name, "/")
-			s, err := a.store.FindNamespace(d, ns)
+			s, err := cf.store.FindNamespace(d, ns)
 			if err != nil {
 				return 0, ""
 			}
@@ -526,10 +526,10 @@ func (a *watching) redirect() {
 			if err != nil {
 				return 0, ""
 			}
-			return x.feed(), string(x.key)
+			return x.feedID(), string(x.key)
 		})
 	}
-	a.followAll()
-	a.rest()
-	a.move()
+	cf.startPollers()
+	cf.stopIdlePollers()
+	cf.dispatch()
 }

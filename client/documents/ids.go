@@ -3,14 +3,14 @@ package documents
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	dice "math/rand/v2"
+	"math/rand/v2"
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/document"
 )
 
-// documentID encodes the low 60 bits of n.
-func documentID(n uint64) string {
+// encodeID encodes the low 60 bits of n.
+func encodeID(n uint64) string {
 	const letters = "abcdefghijklmnopqrstuvwxyz234567"
 	var b [12]byte
 	for i := range b {
@@ -29,22 +29,22 @@ func derivedIDs(seed func() []byte) func() string {
 		}
 		sum := sha256.Sum256(state)
 		state = sum[:]
-		return documentID(binary.LittleEndian.Uint64(state))
+		return encodeID(binary.LittleEndian.Uint64(state))
 	}
 }
 
-// idsOfEdit generates the ids and sigs that an edit lacks. An edit that is repeated after the document has forgotten it then
+// idsForEdit generates the ids and sigs that an edit lacks. An edit that is repeated after the document has forgotten it then
 // finds its entries there, and does not insert them again.
-func idsOfEdit(e *document.Edit) func() string {
+func idsForEdit(e *document.Edit) func() string {
 	return derivedIDs(func() []byte { return document.AppendEdit(nil, e) })
 }
 
-// idsOfKey generates the ids for the next change of a keyed request. They differ from those of its other changes, and a repetition
+// idsForKeyedRequest generates the ids for the next change of a keyed request. They differ from those of its other changes, and a repetition
 // of the same calls gets the same ones.
-func idsOfKey(st *kv.Store) func() string {
+func idsForKeyedRequest(st *kv.Store) func() string {
 	seed := st.UniqueSeed()
 	return derivedIDs(func() []byte { return seed })
 }
 
 // NewDocumentID draws an id for a document, an entry or an edit, and also what an entry has as its sig: 60 random bits. It is no secret.
-func NewDocumentID() string { return documentID(dice.Uint64()) }
+func NewDocumentID() string { return encodeID(rand.Uint64()) }

@@ -32,10 +32,10 @@ const (
 // Mirror has f decide what becomes of a document of a namespace with the pager remote, and of the note about it: both change at one instant,
 // or nothing does. f gets nil for what is not there, and returns nil for what shall go. pending says that the other service does not have everything.
 // f may run several times.
-func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.Document, note []byte) (next *document.Document, noted []byte, pending bool, err error)) error {
+func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.Document, note []byte) (next *document.Document, nextNote []byte, pending bool, err error)) error {
 	return st.Atomically(ctx, func(ctx context.Context) error {
 		tx := st.Tx(ctx)
-		return onDocument(ctx, st, name, func(x *aDocument) error {
+		return withDocument(ctx, st, name, func(x *location) error {
 			k, s, err := load(ctx, st, x)
 			if err != nil {
 				return err
@@ -47,39 +47,39 @@ func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.
 				k.Data = nil
 			}
 			key := noteKey(x)
-			note, err := tx.ReadKey(x.in, key)
+			note, err := tx.ReadKey(x.company, key)
 			if err != nil {
 				return err
 			}
-			next, noted, pending, err := do(d, note.Data)
+			next, nextNote, pending, err := do(d, note.Data)
 			if err != nil {
 				return err
 			}
 			switch {
 			case next == nil && d != nil:
-				tx.DropKey(x.in, x.key)
+				tx.DropKey(x.company, x.key)
 			case next != nil && next != d:
 				value, err := document.Put(k.Data, next)
 				if err != nil {
 					return err
 				}
-				tx.SetKey(x.in, x.key, value, 1)
+				tx.SetKey(x.company, x.key, value, 1)
 			}
 			kind := uint64(noteSynced)
 			if pending {
 				kind = notePending
 			}
-			if noted == nil && note.Version != 0 {
-				tx.DropKey(x.in, key)
-			} else if noted != nil && (kind != note.Kind || !bytes.Equal(noted, note.Data)) {
-				tx.SetKey(x.in, key, noted, kind)
+			if nextNote == nil && note.Version != 0 {
+				tx.DropKey(x.company, key)
+			} else if nextNote != nil && (kind != note.Kind || !bytes.Equal(nextNote, note.Data)) {
+				tx.SetKey(x.company, key, nextNote, kind)
 			}
 			return nil
 		})
 	})
 }
 
-func noteKey(x *aDocument) []byte {
+func noteKey(x *location) []byte {
 	key := bytes.Clone(x.key)
 	key[len(x.Schema.Prefix)] = kv.SpaceNotes
 	return key
@@ -100,7 +100,7 @@ func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID)
 				return err
 			}
 			for _, r := range rows {
-				id, err := idOf(s, r.Key)
+				id, err := idOfKey(s, r.Key)
 				if err != nil {
 					return err
 				}
@@ -127,7 +127,7 @@ func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.Compan
 			if err != nil {
 				return err
 			}
-			id, err := idOf(s, key)
+			id, err := idOfKey(s, key)
 			if err != nil {
 				return err
 			}
@@ -139,8 +139,8 @@ func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.Compan
 	})
 }
 
-// idOf is the id of the document that a key or a note belongs to.
-func idOf(s *kv.Schema, key []byte) (string, error) {
+// idOfKey is the id of the document that a key or a note belongs to.
+func idOfKey(s *kv.Schema, key []byte) (string, error) {
 	if len(key) == len(s.Prefix)+1 {
 		return "", nil
 	}
@@ -149,8 +149,8 @@ func idOf(s *kv.Schema, key []byte) (string, error) {
 
 // MirrorPlace is the company that has a document and the note about it.
 func MirrorPlace(ctx context.Context, st *kv.Store, name string) (c message.CompanyID, err error) {
-	err = onDocument(ctx, st, name, func(x *aDocument) error {
-		c = x.in
+	err = withDocument(ctx, st, name, func(x *location) error {
+		c = x.company
 		return nil
 	})
 	return c, err
@@ -162,7 +162,7 @@ func MirrorName(st *kv.Store, ns string, key []byte) string {
 	if err != nil || len(key) < len(s.Prefix)+2 || string(key[:len(s.Prefix)]) != s.Prefix || key[len(s.Prefix)] != kv.SpaceKeys {
 		return ""
 	}
-	id, err := idOf(s, key)
+	id, err := idOfKey(s, key)
 	if err != nil {
 		return ""
 	}
@@ -175,7 +175,7 @@ func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyI
 		return err
 	}
 	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		_, err := st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.MarkKey()},
+		_, err := st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.MarkerKey()},
 			message.Item{Kind: message.SetKey, Key: append([]byte(s.Prefix), kv.SpaceNotes), Value: noteSynced, Data: note})
 		return err
 	})
@@ -223,7 +223,7 @@ type Simulated struct {
 const maxSimDelay = 4 * time.Second
 
 // ParseSimulated reads the options of the namespace ns, which has the pager sim. loss is between 0 and 1.
-func ParseSimulated(ns string, options []byte) (far string, delay time.Duration, loss float64, err error) {
+func ParseSimulated(ns string, options []byte) (peer string, delay time.Duration, loss float64, err error) {
 	var s Simulated
 	if len(options) > 0 {
 		d := json.NewDecoder(bytes.NewReader(options))
@@ -232,9 +232,9 @@ func ParseSimulated(ns string, options []byte) (far string, delay time.Duration,
 			return "", 0, 0, message.Errorf(message.InvalidArgument, `the pager sim takes options such as {"delay":"200ms","loss":"10%%"}, and can have a namespace beside them; this is %s`, message.Quote(string(options)))
 		}
 	}
-	far = cmp.Or(s.Namespace, ns+"-far")
-	if !message.IsName(far) || far == ns {
-		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the other side of %s; name another namespace in the options, such as {"namespace":"far"}`, message.Quote(far), ns)
+	peer = cmp.Or(s.Namespace, ns+"-far")
+	if !message.IsName(peer) || peer == ns {
+		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the other side of %s; name another namespace in the options, such as {"namespace":"far"}`, message.Quote(peer), ns)
 	}
 	if s.Delay != "" {
 		if delay, err = time.ParseDuration(s.Delay); err != nil || delay < 0 || delay > maxSimDelay {
@@ -248,12 +248,12 @@ func ParseSimulated(ns string, options []byte) (far string, delay time.Duration,
 			return "", 0, 0, message.Errorf(message.InvalidArgument, "%s is no share of messages: use a percentage, such as 10%%", message.Quote(s.Loss))
 		}
 	}
-	return far, delay, loss / 100, nil
+	return peer, delay, loss / 100, nil
 }
 
-// makeFar makes the other side of a namespace with the pager sim, if it is not there.
-func makeFar(ctx context.Context, st *kv.Store, ns string, p *message.Pager) error {
-	far, _, _, err := ParseSimulated(ns, p.Options)
+// ensureSimPeer makes the other side of a namespace with the pager sim, if it is not there.
+func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Pager) error {
+	peer, _, _, err := ParseSimulated(ns, p.Options)
 	if err != nil {
 		return err
 	}
@@ -261,8 +261,8 @@ func makeFar(ctx context.Context, st *kv.Store, ns string, p *message.Pager) err
 	if err != nil {
 		return err
 	}
-	if _, err = st.FindNamespace(d, far); message.CodeOf(err) == message.Missing {
-		_, err = defineNamespace(ctx, st, far, message.Pager{})
+	if _, err = st.FindNamespace(d, peer); message.CodeOf(err) == message.Missing {
+		_, err = defineNamespace(ctx, st, peer, message.Pager{})
 	}
 	return err
 }

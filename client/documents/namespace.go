@@ -39,7 +39,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 			return message.Table{}, err
 		}
 	case pagerSim:
-		if err := makeFar(ctx, st, name, &p); err != nil {
+		if err := ensureSimPeer(ctx, st, name, &p); err != nil {
 			return message.Table{}, err
 		}
 	}

@@ -17,59 +17,59 @@ type DocumentPager interface {
 	Unwatch(name string)
 }
 
-// hearing says how many watch a document, and tells those who want to know when the first one comes and when the last one has left.
-type hearing struct {
-	all      []DocumentPager
+// pagerNotifier says how many watch a document, and tells those who want to know when the first one comes and when the last one has left.
+type pagerNotifier struct {
+	pagers   []DocumentPager
 	watchers map[string]int // by document
 }
 
-func (p *hearing) join(s Seen) {
+func (p *pagerNotifier) addWatcher(s Seen) {
 	if p.watchers[s.Name]++; p.watchers[s.Name] == 1 {
-		for _, x := range p.all {
+		for _, x := range p.pagers {
 			x.Watch(s.Name, s)
 		}
 	}
 }
 
-func (p *hearing) leave(name string) {
+func (p *pagerNotifier) removeWatcher(name string) {
 	if p.watchers[name]--; p.watchers[name] == 0 {
 		delete(p.watchers, name)
-		for _, x := range p.all {
+		for _, x := range p.pagers {
 			x.Unwatch(name)
 		}
 	}
 }
 
-// seeker is the DocumentPager of namespaces that mirror those of another service. It has the leader of a document's company ask for the document
+// mirrorPager is the DocumentPager of namespaces that mirror those of another service. It has the leader of a document's company ask for the document
 // over there as soon as somebody watches it here, and not when the namespace is listed next.
-type seeker struct{ a *watching }
+type mirrorPager struct{ feed *changeFeed }
 
-func (s seeker) Watch(name string, _ Seen) {
-	st := s.a.store
+func (s mirrorPager) Watch(name string, _ Seen) {
+	st := s.feed.store
 	ns, id, _ := strings.Cut(name, "/")
 	in, err := st.FindNamespace(st.Directory(), ns)
 	if err != nil || !in.Pager.Mirrors() {
 		return
 	}
 	if x, err := locate(in, name, id); err == nil {
-		if f := s.a.followed[x.feed()]; f != nil {
-			f.sought = append(f.sought, x.key)
+		if p := s.feed.pollers[x.feedID()]; p != nil {
+			p.seekKeys = append(p.seekKeys, x.key)
 		}
 	}
 }
 
-func (s seeker) Unwatch(string) {} // the leader forgets by itself what nobody has made
+func (s mirrorPager) Unwatch(string) {} // the leader forgets by itself what nobody has made
 
 // seek has the leader look for documents. If it does not answer, they are found when the namespace is listed next.
-func (f *followed) seek(keys [][]byte) {
-	ctx, cancel := context.WithTimeout(f.ctx, feedWait+feedLost)
+func (p *poller) seek(keys [][]byte) {
+	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
 	defer cancel()
-	for some := range slices.Chunk(keys, feedMost) {
+	for some := range slices.Chunk(keys, maxReadBatch) {
 		m := message.New(message.SEEK)
 		for _, key := range some {
 			m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: key})
 		}
-		if _, err := f.all.store.Do(ctx, companyOf(f.id), m); err != nil {
+		if _, err := p.feed.store.Do(ctx, companyOf(p.id), m); err != nil {
 			return
 		}
 	}

@@ -52,7 +52,7 @@ type DocumentEvent struct {
 	Fresh    bool  // it is the newest. Otherwise it may be old, and an event follows when that is known
 	SinceMS  int64 // for how long the owners could not be reached
 
-	told *toldDocument
+	shared *sharedEvent
 }
 
 // WatchDocuments tells f what has become of documents until ctx ends or f fails. First it says of each what it is, or that what you have is
@@ -83,10 +83,10 @@ func (dc *DocumentClient) WatchDocuments(ctx context.Context, seen []Seen, f fun
 
 // DocumentWatch returns the news of documents one at a time, where WatchDocuments would call a function. Only one goroutine may use it at a time.
 type DocumentWatch struct {
-	all  *watching
-	w    watch.Watcher
-	seen []Seen // each document once
-	news chan struct{}
+	feed    *changeFeed
+	watcher watch.Watcher
+	seen    []Seen // each document once
+	wake    chan struct{}
 }
 
 // OpenDocuments begins to watch documents. Close has to be called.
@@ -97,46 +97,46 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	if len(seen) == 0 || len(seen) > MaxWatched {
 		return nil, message.Errorf(message.InvalidArgument, "one watch has 1 to %d documents, not %d", MaxWatched, len(seen))
 	}
-	w := &DocumentWatch{all: dc.watched, seen: make([]Seen, 0, len(seen)), news: make(chan struct{}, 1)}
-	places := make([]watch.Seen, 0, len(seen))
-	names, spaces := make(map[string]bool, len(seen)), map[string]string{}
+	w := &DocumentWatch{feed: dc.feed, seen: make([]Seen, 0, len(seen)), wake: make(chan struct{}, 1)}
+	locations := make([]watch.Seen, 0, len(seen))
+	names, namespaces := make(map[string]bool, len(seen)), map[string]string{}
 	for _, s := range seen {
 		if names[s.Name] { // V12: watching twice is watching once
 			continue
 		}
 		names[s.Name] = true
 		w.seen = append(w.seen, s)
-		err := onDocument(ctx, dc.store, s.Name, func(x *aDocument) error {
-			spaces[x.Name] = incarnation(x.Schema)
-			places = append(places, watch.Seen{Company: x.feed(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: s.Sync})
+		err := withDocument(ctx, dc.store, s.Name, func(x *location) error {
+			namespaces[x.Name] = incarnation(x.Schema)
+			locations = append(locations, watch.Seen{Company: x.feedID(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: s.Sync})
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	w.w.Wake = w.news
-	w.all.join(w, places, spaces)
+	w.watcher.Wake = w.wake
+	w.feed.subscribe(w, locations, namespaces)
 	return w, nil
 }
 
 // News has something when Next may have, too.
-func (w *DocumentWatch) News() <-chan struct{} { return w.news }
+func (w *DocumentWatch) News() <-chan struct{} { return w.wake }
 
 // Next is the next event, if there is one now.
 func (w *DocumentWatch) Next() (DocumentEvent, bool) {
-	a := w.all
-	a.mu.Lock()
-	e, ok := a.board.Next(&w.w)
-	memo, _ := e.Memo.(*toldState)
+	cf := w.feed
+	cf.mu.Lock()
+	e, ok := cf.board.Next(&w.watcher)
+	memo, _ := e.Memo.(*eventCache)
 	if ok && e.State != nil && memo == nil {
-		memo = &toldState{}
-		a.board.Keep(&e, memo)
+		memo = &eventCache{}
+		cf.board.Keep(&e, memo)
 	}
-	if a.board.Asks() {
-		a.move()
+	if cf.board.Asks() {
+		cf.dispatch()
 	}
-	a.mu.Unlock()
+	cf.mu.Unlock()
 	if !ok {
 		return DocumentEvent{}, false
 	}
@@ -144,59 +144,59 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 }
 
 // Close ends the watch. When the last watcher of a company has left, its owners are not asked any more.
-func (w *DocumentWatch) Close() { w.all.leave(w) }
+func (w *DocumentWatch) Close() { w.feed.unsubscribe(w) }
 
-// toldState is what is made of a state once for all who are told of it.
-type toldState struct {
+// eventCache is what is made of a state once for all who are told of it.
+type eventCache struct {
 	mu     sync.Mutex
-	events map[toldKey]*toldDocument
+	events map[eventKey]*sharedEvent
 }
 
-type toldKey struct {
+type eventKey struct {
 	kind  watch.Kind
 	from  uint64
 	name  string
 	fresh bool
 }
 
-// toldDocument is an event that many watchers get.
-type toldDocument struct {
-	made    sync.Once
-	e       DocumentEvent
-	written sync.Once
-	text    []byte
+// sharedEvent is an event that many watchers get.
+type sharedEvent struct {
+	buildOnce  sync.Once
+	event      DocumentEvent
+	encodeOnce sync.Once
+	encoded    []byte
 }
 
-func (s *toldState) event(e *watch.Event) DocumentEvent {
+func (s *eventCache) event(e *watch.Event) DocumentEvent {
 	if e.Kind == watch.Reach {
-		x := DocumentEvent{Kind: DocumentState, Fresh: e.Fresh, told: &toldDocument{}}
+		x := DocumentEvent{Kind: DocumentState, Fresh: e.Fresh, shared: &sharedEvent{}}
 		if !e.Fresh {
 			x.SinceMS = time.Now().UnixMilli() - e.Since
 		}
 		return x
 	}
 	if e.Kind == watch.Fell {
-		return DocumentEvent{Kind: DocumentFell, Name: e.Name, From: e.Before, Rev: e.After, told: &toldDocument{}}
+		return DocumentEvent{Kind: DocumentFell, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
 	}
-	key := toldKey{e.Kind, e.FromRev, e.Name, e.Fresh}
+	key := eventKey{e.Kind, e.FromRev, e.Name, e.Fresh}
 	s.mu.Lock()
 	t := s.events[key]
 	if t == nil {
-		t = &toldDocument{}
+		t = &sharedEvent{}
 		if s.events == nil {
-			s.events = map[toldKey]*toldDocument{}
+			s.events = map[eventKey]*sharedEvent{}
 		}
 		s.events[key] = t
 	}
 	s.mu.Unlock()
-	t.made.Do(func() { t.e = documentEvent(e) })
-	x := t.e
-	x.told = t
+	t.buildOnce.Do(func() { t.event = buildEvent(e) })
+	x := t.event
+	x.shared = t
 	return x
 }
 
-// documentEvent makes an event that people and programs understand.
-func documentEvent(e *watch.Event) DocumentEvent {
+// buildEvent makes an event that people and programs understand.
+func buildEvent(e *watch.Event) DocumentEvent {
 	x := DocumentEvent{Name: e.Name, Rev: e.State.Rev, Hash: e.Hash, Fresh: e.Fresh}
 	switch e.Kind {
 	case watch.Current:
@@ -232,12 +232,12 @@ func documentEvent(e *watch.Event) DocumentEvent {
 // MarshalJSON writes the event without its kind, as streams over HTTP have it. All who are told the same get the same bytes: do not change
 // them.
 func (e DocumentEvent) MarshalJSON() ([]byte, error) {
-	t := e.told
+	t := e.shared
 	if t == nil {
 		return escapeSeparators(e.appendJSON(nil)), nil
 	}
-	t.written.Do(func() { t.text = escapeSeparators(e.appendJSON(nil)) })
-	return t.text, nil
+	t.encodeOnce.Do(func() { t.encoded = escapeSeparators(e.appendJSON(nil)) })
+	return t.encoded, nil
 }
 
 // escapeSeparators escapes U+2028 and U+2029, as encoding/json does. Older copies of client.js take them for line ends.
@@ -283,10 +283,10 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 
 // Watched lists the documents that are watched through this client, by name.
 func (dc *DocumentClient) Watched() []message.Watched {
-	a := dc.watched
-	a.mu.Lock()
-	rows := a.board.Rows()
-	a.mu.Unlock()
+	cf := dc.feed
+	cf.mu.Lock()
+	rows := cf.board.Rows()
+	cf.mu.Unlock()
 	all := make([]message.Watched, len(rows))
 	for i, r := range rows {
 		all[i] = message.Watched{Name: r.Name, Company: companyOf(r.Company), Watchers: r.Watchers, Rev: r.Rev, Fresh: r.Fresh}
@@ -309,7 +309,7 @@ func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []Do
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if err := onDocument(ctx, dc.store, name, func(*aDocument) error { return nil }); err != nil {
+	if err := withDocument(ctx, dc.store, name, func(*location) error { return nil }); err != nil {
 		return nil, err
 	}
 	query := fmt.Sprintf("SELECT watchers, ifnull(rev, 0), fresh FROM watches WHERE name = CAST(x'%x' AS TEXT)", name)
@@ -332,7 +332,7 @@ func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []Do
 	}
 	wg.Wait()
 	slices.SortFunc(all, func(a, b DocumentWatchers) int { return int(*a.Node) - int(*b.Node) })
-	if !dc.watched.cfg.InNode { // a node's own client is among them
+	if !dc.feed.cfg.InNode { // a node's own client is among them
 		for _, w := range dc.Watched() {
 			if w.Name == name {
 				all = append(all, DocumentWatchers{nil, w.Watchers, w.Rev, w.Fresh})

@@ -27,48 +27,48 @@ import (
 //
 // An upload is one client's, so what is removed has all its pieces to itself. Of one that broke off only pieces stay: see TableTidy.
 const (
-	inPieces   = 1 << 16 // in the type of such a value
-	uploadSize = 16      // its beginning in milliseconds since 1970, and 8 random bytes
-	// abandoned is how old the pieces are, without a value that they belong to, that TableTidy removes.
-	abandoned = time.Hour
+	chunkedFlag  = 1 << 16 // in the type of such a value
+	uploadIDSize = 16      // its beginning in milliseconds since 1970, and 8 random bytes
+	// abandonedUploadAge is how old the pieces are, without a value that they belong to, that TableTidy removes.
+	abandonedUploadAge = time.Hour
 )
 
 // manifest is what is stored of a value in pieces: upload, size, and each piece's SHA-256.
 type manifest struct {
-	upload [uploadSize]byte
-	size   uint64
-	sums   []table.Digest
+	uploadID    [uploadIDSize]byte
+	size        uint64
+	chunkHashes []table.Digest
 }
 
 func (m *manifest) encode() []byte {
-	b := binary.BigEndian.AppendUint64(m.upload[:], m.size)
-	for _, s := range m.sums {
+	b := binary.BigEndian.AppendUint64(m.uploadID[:], m.size)
+	for _, s := range m.chunkHashes {
 		b = append(b, s[:]...)
 	}
 	return b
 }
 
 func parseManifest(b []byte) (m manifest, err error) {
-	if len(b) < uploadSize+8 || (len(b)-uploadSize-8)%sha256.Size != 0 {
+	if len(b) < uploadIDSize+8 || (len(b)-uploadIDSize-8)%sha256.Size != 0 {
 		return m, message.Errorf(message.Corrupt, "the list of a value's pieces is damaged")
 	}
-	b = b[copy(m.upload[:], b):]
+	b = b[copy(m.uploadID[:], b):]
 	m.size, b = binary.BigEndian.Uint64(b), b[8:]
 	for ; len(b) > 0; b = b[sha256.Size:] {
-		m.sums = append(m.sums, table.Digest(b[:sha256.Size]))
+		m.chunkHashes = append(m.chunkHashes, table.Digest(b[:sha256.Size]))
 	}
 	return m, nil
 }
 
 func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
-	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.upload[:]...), uint32(i))
+	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.uploadID[:]...), uint32(i))
 }
 
-// mostPieces is how many fit into a manifest.
-const mostPieces = (message.MaxValue - uploadSize - 8) / sha256.Size
+// maxChunks is how many fit into a manifest.
+const maxChunks = (message.MaxValue - uploadIDSize - 8) / sha256.Size
 
 // MaxContentSize is the size limit of a value of type bytes in a table with keys by content.
-const MaxContentSize = mostPieces * message.MaxValue
+const MaxContentSize = maxChunks * message.MaxValue
 
 var errContentSize = message.Errorf(message.InvalidArgument, "the value has more than %s, which is the limit; nothing was stored; split it", message.SizeText(MaxContentSize))
 
@@ -124,7 +124,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 				return message.Errorf(message.Conflict, "the table %s has changed while the value was read; send it again", name)
 			}
 			begun = true
-			row, err = upload(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
+			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
 			return err
 		}
 		row, err = putValue(ctx, st, s, key, first, kind, when)
@@ -133,62 +133,62 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 	return row, err
 }
 
-// upload stores a value in pieces.
-func upload(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
+// putChunked stores a value in pieces.
+func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
 	if st.InTx(ctx) {
 		return row, message.Errorf(message.InvalidArgument, "a value of more than %d bytes cannot be stored in a transaction; store it before, and its key in the transaction", message.MaxValue)
 	}
 	var m manifest
-	binary.BigEndian.PutUint64(m.upload[:], uint64(time.Now().UnixMilli()))
-	if _, err := rand.Read(m.upload[8:]); err != nil {
+	binary.BigEndian.PutUint64(m.uploadID[:], uint64(time.Now().UnixMilli()))
+	if _, err := rand.Read(m.uploadID[8:]); err != nil {
 		return row, err
 	}
-	var full []byte // the key, once the whole value is read
-	var refused error
+	var stored []byte // the key, once the whole value is read
+	var chunkErr error
 	defer func() {
-		again, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
 		switch { // TableTidy removes what stays
-		case full == nil:
-			_ = dropUpload(again, st, s, &m)
+		case stored == nil:
+			_ = deleteChunks(cleanup, st, s, &m)
 		case err == nil:
-			_ = dropUnusedUpload(ctx, st, s, full, &m)
+			_ = deleteUnreferencedChunks(ctx, st, s, stored, &m)
 		case idempotency.IsFinal(err): // otherwise the manifest may still be committed
-			_ = dropUnusedUpload(again, st, s, full, &m)
+			_ = deleteUnreferencedChunks(cleanup, st, s, stored, &m)
 		}
 	}()
-	whole, piece := sha256.New(), make([]byte, message.MaxValue)
+	whole, chunk := sha256.New(), make([]byte, message.MaxValue)
 	for more := true; more; {
-		n, err := io.ReadFull(from, piece)
+		n, err := io.ReadFull(from, chunk)
 		if more = err == nil; err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return row, fmt.Errorf("read the value: %w", err)
 		}
 		if n == 0 {
 			break
 		}
-		if len(m.sums) == mostPieces {
+		if len(m.chunkHashes) == maxChunks {
 			return row, errContentSize
 		}
-		whole.Write(piece[:n])
+		whole.Write(chunk[:n])
 		m.size += uint64(n)
-		if refused != nil { // only the value's hash tells whether this is a repetition
+		if chunkErr != nil { // only the value's hash tells whether this is a repetition
 			continue
 		}
-		m.sums = append(m.sums, sha256.Sum256(piece[:n]))
-		_, refused = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.sums)-1), piece[:n], kind, kv.AnyVersion)
-		if message.CodeOf(refused) == message.OutOfMemory { // the refusal names a piece, whose key the user has never seen
-			refused = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
+		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
+		_, chunkErr = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind, kv.AnyVersion)
+		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a piece, whose key the user has never seen
+			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
 				"free space, or store a smaller value; `companies` shows their usage", message.RoughSize(m.size-uint64(n)))
 		}
-		if refused != nil && (!idempotency.CanPin(st) || !idempotency.IsFinal(refused)) {
-			return row, refused
+		if chunkErr != nil && (!idempotency.CanPin(st) || !idempotency.IsFinal(chunkErr)) {
+			return row, chunkErr
 		}
 	}
 	sum := table.Digest(whole.Sum(nil))
 	if key != "" && key != sum.String() {
-		return row, wrongDigest(sum.String(), key)
+		return row, digestMismatchError(sum.String(), key)
 	}
-	if full, err = s.StoredKey(kv.SpaceKeys, sum[:]); err != nil {
+	if stored, err = s.StoredKey(kv.SpaceKeys, sum[:]); err != nil {
 		return row, err
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
@@ -199,35 +199,35 @@ func upload(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io
 		}
 	}
 	row.Version, err = idempotency.Pin(ctx, k, idempotency.ResultLabel, func() (uint64, error) {
-		if refused != nil {
-			return 0, refused
+		if chunkErr != nil {
+			return 0, chunkErr
 		}
 		if when != kv.AnyVersion {
-			return putPiecesIf(ctx, k, s, full, &m, kind, when)
+			return putManifestIf(ctx, k, s, stored, &m, kind, when)
 		}
-		return putContent(ctx, k, s, full, m.encode(), kind|inPieces)
+		return putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag)
 	})
 	return row, err
 }
 
-// putPiecesIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its pieces.
-func putPiecesIf(ctx context.Context, st *kv.Store, s *kv.Schema, full []byte, m *manifest, kind, when uint64) (uint64, error) {
+// putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its pieces.
+func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, kind, when uint64) (uint64, error) {
 	if when == kv.NoVersion {
-		return st.Put(ctx, s, full, m.encode(), kind|inPieces, kv.NoVersion)
+		return st.Put(ctx, s, stored, m.encode(), kind|chunkedFlag, kv.NoVersion)
 	}
-	k, err := st.Get(ctx, s, full)
+	k, err := st.Get(ctx, s, stored)
 	if err == nil && !k.Meets(when) {
 		err = kv.VersionConflict(k.Version, when)
 	}
 	return k.Version, err
 }
 
-func wrongDigest(is, key string) error {
+func digestMismatchError(is, key string) error {
 	return message.Errorf(message.InvalidArgument, "the value has the key %s, not %s; in a table with keys by content leave the key out", is, message.Quote(key))
 }
 
-func dropUpload(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
-	for i := range m.sums {
+func deleteChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
+	for i := range m.chunkHashes {
 		if _, err := idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, m, i), nil, 0, kv.AnyVersion); err != nil {
 			return err
 		}
@@ -248,7 +248,7 @@ func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin fu
 	var in *kv.Schema
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		in = s
-		k, found, err := lookUp(ctx, tc.store, s, key)
+		k, found, err := getRow(ctx, tc.store, s, key)
 		if err != nil {
 			return err
 		}
@@ -265,8 +265,8 @@ func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin fu
 		row.Bytes = []byte{}
 	}
 	begin(row)
-	if row.parts != nil {
-		return row, savePieces(ctx, tc.store, in, row.parts, w)
+	if row.manifest != nil {
+		return row, copyChunks(ctx, tc.store, in, row.manifest, w)
 	}
 	if !t.IsBytes() {
 		if value, err = t.ToJSON(value); err != nil {
@@ -278,8 +278,8 @@ func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin fu
 	return row, err
 }
 
-func savePieces(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w io.Writer) error {
-	for i, sum := range m.sums {
+func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w io.Writer) error {
+	for i, sum := range m.chunkHashes {
 		k, err := st.Get(ctx, s, chunkKey(s, m, i))
 		switch {
 		case err != nil:
@@ -297,10 +297,10 @@ func savePieces(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 }
 
 // TableTidy removes what uploads have left in a table that broke off more than an hour ago, and says how many pieces that were.
-func (tc *TableClient) TableTidy(ctx context.Context, name string) (gone int, err error) {
+func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		used := map[[uploadSize]byte]bool{}
-		old := uint64(time.Now().Add(-abandoned).UnixMilli())
+		used := map[[uploadIDSize]byte]bool{}
+		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
 		rows, err := tc.store.ScanSpace(ctx, s, kv.SpaceChunks)
 		if err != nil || len(rows) == 0 {
 			return err
@@ -310,7 +310,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (gone int, er
 			return err
 		}
 		for _, r := range keys {
-			if r.Kind&inPieces == 0 {
+			if r.Kind&chunkedFlag == 0 {
 				continue
 			}
 			k, err := tc.store.Get(ctx, s, r.Key)
@@ -318,32 +318,32 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (gone int, er
 				return err
 			}
 			if m, err := parseManifest(k.Data); err == nil {
-				used[m.upload] = true
+				used[m.uploadID] = true
 			}
 		}
 		for _, r := range rows {
-			upload := [uploadSize]byte(r.Key[len(s.Prefix)+1:])
+			upload := [uploadIDSize]byte(r.Key[len(s.Prefix)+1:])
 			if used[upload] || binary.BigEndian.Uint64(upload[:]) > old {
 				continue
 			}
 			if _, err := tc.store.Put(ctx, s, r.Key, nil, 0, kv.AnyVersion); err != nil {
 				return err
 			}
-			gone++
+			removed++
 		}
 		return nil
 	})
-	return gone, err
+	return removed, err
 }
 
-// dropUnusedUpload removes the pieces of an upload, unless the key refers to them. A remembered answer does not tell: it may be
+// deleteUnreferencedChunks removes the pieces of an upload, unless the key refers to them. A remembered answer does not tell: it may be
 // about the upload of another attempt.
-func dropUnusedUpload(ctx context.Context, st *kv.Store, s *kv.Schema, full []byte, m *manifest) error {
-	k, err := st.ReadKey(ctx, s.CompanyOf(full), full)
+func deleteUnreferencedChunks(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
+	k, err := st.ReadKey(ctx, s.CompanyOf(stored), stored)
 	if err != nil || k.Version != 0 && string(k.Data) == string(m.encode()) {
 		return err
 	}
-	if err := dropUpload(ctx, st, s, m); message.CodeOf(err) != message.Missing { // otherwise they go with the table
+	if err := deleteChunks(ctx, st, s, m); message.CodeOf(err) != message.Missing { // otherwise they go with the table
 		return err
 	}
 	return nil

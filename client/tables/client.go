@@ -37,7 +37,7 @@ func (tc *TableClient) DropTable(ctx context.Context, name string) error {
 	return tc.store.Drop(ctx, name, tc.store.FindTable)
 }
 
-// errNoKey is that a key is not there.
-func errNoKey(name, key string) error {
+// missingKeyError is that a key is not there.
+func missingKeyError(name, key string) error {
 	return message.Errorf(message.Missing, "%s has no key %s; kv ls %s lists its keys", name, message.Quote(key), name)
 }

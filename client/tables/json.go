@@ -19,8 +19,8 @@ type TableRow struct {
 	Type    uint64          `json:"type"`            // of the value, by its number in the table
 	Size    uint64          `json:"size"`            // bytes of the value, as it is stored
 
-	Bytes []byte    `json:"-"` // of the value, if it has the type bytes; in JSON it is base64
-	parts *manifest // of a value in pieces
+	Bytes    []byte    `json:"-"` // of the value, if it has the type bytes; in JSON it is base64
+	manifest *manifest // of a value in pieces
 }
 
 // TableGet reads a key. Missing means that it is not there, or that there is no such table.
@@ -28,11 +28,11 @@ type TableRow struct {
 // This and the other methods for tables are a part of a transaction if ctx is its Tx.
 func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		k, found, err := lookUp(ctx, tc.store, s, key)
+		k, found, err := getRow(ctx, tc.store, s, key)
 		if err != nil {
 			return err
 		}
-		if row = found; row.parts != nil {
+		if row = found; row.manifest != nil {
 			return message.Errorf(message.InvalidArgument, "the value has %s, too much to show; read it into a file", message.SizeText(row.Size))
 		}
 		t, err := s.TypeOf(k.Kind)
@@ -40,7 +40,7 @@ func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row Tabl
 			return err
 		}
 		if t.IsBytes() {
-			row.Bytes = value(k.Data)
+			row.Bytes = nonNil(k.Data)
 		}
 		row.Value, err = t.ToJSON(k.Data)
 		return err
@@ -48,30 +48,30 @@ func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row Tabl
 	return row, err
 }
 
-// lookUp finds a key, and says of it what a row has, but for the value.
-func lookUp(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
+// getRow finds a key, and says of it what a row has, but for the value.
+func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
 	b, err := s.KeyCodec.Parse(key)
 	if err != nil {
 		return k, row, err
 	}
-	full, err := s.StoredKey(kv.SpaceKeys, b)
+	stored, err := s.StoredKey(kv.SpaceKeys, b)
 	if err != nil {
 		return k, row, err
 	}
-	if k, err = st.Get(ctx, s, full); err != nil {
+	if k, err = st.Get(ctx, s, stored); err != nil {
 		return k, row, err
 	}
 	if k.Version == 0 && !k.Pending {
-		return k, row, errNoKey(s.Name, key)
+		return k, row, missingKeyError(s.Name, key)
 	}
 	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data))}
-	if k.Kind&inPieces != 0 {
+	if k.Kind&chunkedFlag != 0 {
 		m, err := parseManifest(k.Data)
 		if err != nil {
 			return k, row, err
 		}
-		k.Kind &^= inPieces
-		row.Type, row.Size, row.parts = k.Kind, m.size, &m
+		k.Kind &^= chunkedFlag
+		row.Type, row.Size, row.manifest = k.Kind, m.size, &m
 	}
 	return k, row, nil
 }
@@ -94,14 +94,14 @@ func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []b
 	return row, err
 }
 
-func tooMuch(size int) error {
+func valueTooLargeError(size int) error {
 	return message.Errorf(message.InvalidArgument, "the value has %d bytes, and at most %d are possible", size, message.MaxValue)
 }
 
 // putValue puts a value that is encoded.
 func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64) (row TableRow, err error) {
 	if len(v) > message.MaxValue {
-		return row, tooMuch(len(v))
+		return row, valueTooLargeError(len(v))
 	}
 	if key == "" && !s.KeyCodec.Content {
 		return row, message.Errorf(message.InvalidArgument, "a key is missing: those of the table %s are %s", s.Name, s.Key)
@@ -109,7 +109,7 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 	if s.KeyCodec.Content {
 		sum := table.Digest(sha256.Sum256(v)).String()
 		if key != "" && key != sum {
-			return row, wrongDigest(sum, key)
+			return row, digestMismatchError(sum, key)
 		}
 		key = sum
 	}
@@ -117,23 +117,23 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 	if err != nil {
 		return row, err
 	}
-	full, err := s.StoredKey(kv.SpaceKeys, b)
+	stored, err := s.StoredKey(kv.SpaceKeys, b)
 	if err != nil {
 		return row, err
 	}
 	row = TableRow{Key: key, Type: kind, Size: uint64(len(v))}
-	v = value(v)
+	v = nonNil(v)
 	if s.KeyCodec.Content && when == kv.AnyVersion { // equal values are stored once
-		row.Version, err = putContent(ctx, st, s, full, v, kind)
+		row.Version, err = putContent(ctx, st, s, stored, v, kind)
 		return row, err
 	}
-	row.Version, err = st.Put(ctx, s, full, v, kind, when)
+	row.Version, err = st.Put(ctx, s, stored, v, kind, when)
 	return row, err
 }
 
 // putContent sets a key that is derived from its value, unless it exists, and returns its version.
-func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, full, value []byte, kind uint64) (uint64, error) {
-	version, err := st.Put(ctx, s, full, value, kind, kv.NoVersion)
+func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind uint64) (uint64, error) {
+	version, err := st.Put(ctx, s, stored, value, kind, kv.NoVersion)
 	switch {
 	case message.CodeOf(err) != message.Conflict:
 		return version, err
@@ -158,27 +158,27 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 			return err
 		}
 		if tc.store.MayRepeat(ctx) {
-			return removeRowOnce(ctx, tc.store, s, key, when)
+			return removeRowIdempotent(ctx, tc.store, s, key, when)
 		}
 		for {
-			k, row, err := lookUp(ctx, tc.store, s, key)
+			k, row, err := getRow(ctx, tc.store, s, key)
 			if err != nil {
 				return err
 			}
 			b, _ := s.KeyCodec.Parse(key) // lookUp has found it
-			full, _ := s.StoredKey(kv.SpaceKeys, b)
+			stored, _ := s.StoredKey(kv.SpaceKeys, b)
 			if when != kv.AnyVersion && k.Version != when {
 				return kv.VersionConflict(k.Version, when)
 			}
 			if k.Pending {
-				_, err = tc.store.Put(ctx, s, full, nil, 0, kv.AnyVersion)
+				_, err = tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)
 				return err
 			}
-			if row.parts != nil && tc.store.InTx(ctx) {
+			if row.manifest != nil && tc.store.InTx(ctx) {
 				return message.Errorf(message.InvalidArgument, "a value of %s cannot be removed in a transaction; remove it after that", message.SizeText(row.Size))
 			}
-			if _, err = tc.store.Put(ctx, s, full, nil, 0, k.Version); err == nil && row.parts != nil {
-				return dropUpload(ctx, tc.store, s, row.parts)
+			if _, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version); err == nil && row.manifest != nil {
+				return deleteChunks(ctx, tc.store, s, row.manifest)
 			}
 			if message.CodeOf(err) != message.Conflict || when != kv.AnyVersion {
 				return err
@@ -192,9 +192,9 @@ const MaxTableList = kv.MaxPage
 
 // TableList lists keys in their order, from one on or from where it would be; "" is the first. The keys have no values. next is the
 // key after the last one, empty at the end. The page shows the table as it was at one instant.
-func (tc *TableClient) TableList(ctx context.Context, name, from string, most int) (rows []TableRow, next string, err error) {
-	if most < 1 || most > MaxTableList {
-		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, most)
+func (tc *TableClient) TableList(ctx context.Context, name, from string, limit int) (rows []TableRow, next string, err error) {
+	if limit < 1 || limit > MaxTableList {
+		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, limit)
 	}
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		b, err := s.KeyCodec.From(from)
@@ -205,7 +205,7 @@ func (tc *TableClient) TableList(ctx context.Context, name, from string, most in
 		if err != nil {
 			return err
 		}
-		all, after, err := listSized(ctx, tc.store, s, begin, most)
+		all, after, err := listWithSizes(ctx, tc.store, s, begin, limit)
 		if err != nil {
 			return err
 		}
@@ -232,44 +232,44 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 		if err != nil {
 			return err
 		}
-		full, err := s.StoredKey(kv.SpaceKeys, b)
-		c = s.CompanyOf(full)
+		stored, err := s.StoredKey(kv.SpaceKeys, b)
+		c = s.CompanyOf(stored)
 		return err
 	})
 	return c, err
 }
 
-// removeRowOnce is TableRemove for a keyed request.
-func removeRowOnce(ctx context.Context, st *kv.Store, s *kv.Schema, key string, when uint64) error {
+// removeRowIdempotent is TableRemove for a keyed request.
+func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key string, when uint64) error {
 	b, err := s.KeyCodec.Parse(key)
 	if err != nil {
 		return err
 	}
-	full, err := s.StoredKey(kv.SpaceKeys, b)
+	stored, err := s.StoredKey(kv.SpaceKeys, b)
 	if err != nil {
 		return err
 	}
-	k, err := st.RemoveIdempotent(ctx, s, full, when, errNoKey(s.Name, key))
-	if err != nil || k.Version == 0 || k.Kind&inPieces == 0 {
+	k, err := st.RemoveIdempotent(ctx, s, stored, when, missingKeyError(s.Name, key))
+	if err != nil || k.Version == 0 || k.Kind&chunkedFlag == 0 {
 		return err
 	}
 	m, err := parseManifest(k.Data)
 	if err != nil {
 		return err
 	}
-	return dropUnusedUpload(ctx, st, s, full, &m)
+	return deleteUnreferencedChunks(ctx, st, s, stored, &m)
 }
 
-// listSized is listPage with the full size and the plain type of each value that is stored in pieces.
-func listSized(ctx context.Context, st *kv.Store, s *kv.Schema, from []byte, most int) (rows []message.Row, next []byte, err error) {
+// listWithSizes is listPage with the full size and the plain type of each value that is stored in pieces.
+func listWithSizes(ctx context.Context, st *kv.Store, s *kv.Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
 page:
 	for {
-		if rows, next, err = st.ListPage(ctx, s, from, most); err != nil {
+		if rows, next, err = st.ListPage(ctx, s, from, pageSize); err != nil {
 			return nil, nil, err
 		}
 		for i := range rows {
 			r := &rows[i]
-			if r.Kind&inPieces == 0 {
+			if r.Kind&chunkedFlag == 0 {
 				continue
 			}
 			k, err := st.Get(ctx, s, r.Key) // the key is the value's hash, so every version has the same size
@@ -283,7 +283,7 @@ page:
 			if err != nil {
 				return nil, nil, err
 			}
-			r.Kind, r.Size = r.Kind&^inPieces, m.size
+			r.Kind, r.Size = r.Kind&^chunkedFlag, m.size
 		}
 		return rows, next, nil
 	}

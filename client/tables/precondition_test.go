@@ -101,7 +101,7 @@ func TestIfMatchAnyIsAtomic(t *testing.T) {
 	}
 }
 
-func TestConditionsOfValuesInPieces(t *testing.T) {
+func TestConditionsOnChunkedValues(t *testing.T) {
 	t.Parallel()
 	a := testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(3))
 	value := strings.Repeat("x", message.MaxValue+1)

@@ -9,23 +9,23 @@ import (
 )
 
 // fill puts an object into a shard as a load does.
-func fill(s *refShard[[4]int], key table.Digest, size, most int64) *refBox[[4]int] {
-	e, mine := s.entry(key)
+func fill(s *cacheShard[[4]int], key table.Digest, size, most int64) *cachedObject[[4]int] {
+	e, mine := s.startLoad(key)
 	if !mine {
 		panic("somebody has it")
 	}
-	b := &refBox[[4]int]{size: size}
-	s.done(key, e, b, most)
+	b := &cachedObject[[4]int]{size: size}
+	s.finishLoad(key, e, b, most)
 	return b
 }
 
 // What is kept stays in bounds, and what was used stays longer (A1).
-func TestRefBounds(t *testing.T) {
-	var s refShard[[4]int]
+func TestRefCacheIsBounded(t *testing.T) {
+	var s cacheShard[[4]int]
 	first := table.Digest{255}
 	fill(&s, first, 10, 100)
 	for i := range 200 {
-		if s.find(first) == nil {
+		if s.get(first) == nil {
 			t.Fatalf("what is used all the time is gone after %d others", i)
 		}
 		fill(&s, table.Digest{1, byte(i)}, 10, 100)
@@ -41,22 +41,22 @@ func TestRefBounds(t *testing.T) {
 
 // An object that was collected goes, and takes nothing with it that has come in its place (A1).
 func TestRefSuccessor(t *testing.T) {
-	var s refShard[[4]int]
+	var s cacheShard[[4]int]
 	key := table.Digest{7}
-	old, _ := s.entry(key)
-	s.done(key, old, nil, 0) // given up
+	old, _ := s.startLoad(key)
+	s.finishLoad(key, old, nil, 0) // given up
 	b := fill(&s, key, 1, 0)
-	s.forget(key, old) // late
-	if s.find(key) != b {
+	s.removeCollected(key, old) // late
+	if s.get(key) != b {
 		t.Error("the object is there, and is not found")
 	}
 	runtime.KeepAlive(b)
 }
 
 func BenchmarkRefGet(b *testing.B) {
-	c := &Content[[4]int]{most: 1 << 20}
+	c := &Content[[4]int]{shardLimit: 1 << 20}
 	key := table.Digest{7}
-	fill(&c.shards[7], key, 10, c.most)
+	fill(&c.shards[7], key, 10, c.shardLimit)
 	r := Ref[[4]int]{key, c}
 	ctx := b.Context()
 	b.Run("ref", func(b *testing.B) {

@@ -35,8 +35,8 @@ func (r *Ref[V]) UnmarshalText(b []byte) error {
 }
 
 var (
-	cborNull = []byte{0xf6}
-	cborKey  = []byte{0x58, sha256.Size} // before as many bytes
+	cborNull      = []byte{0xf6}
+	cborKeyPrefix = []byte{0x58, sha256.Size} // before as many bytes
 )
 
 // MarshalCBOR is how a reference is stored in a value.
@@ -44,7 +44,7 @@ func (r Ref[V]) MarshalCBOR() ([]byte, error) {
 	if r.IsZero() {
 		return cborNull, nil
 	}
-	return append(bytes.Clone(cborKey), r.key[:]...), nil
+	return append(bytes.Clone(cborKeyPrefix), r.key[:]...), nil
 }
 
 // UnmarshalCBOR reads what MarshalCBOR wrote.
@@ -53,50 +53,50 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 		r.key = [sha256.Size]byte{}
 		return nil
 	}
-	if !bytes.HasPrefix(b, cborKey) || len(b) != len(cborKey)+sha256.Size {
+	if !bytes.HasPrefix(b, cborKeyPrefix) || len(b) != len(cborKeyPrefix)+sha256.Size {
 		return message.Errorf(message.InvalidArgument, "a stored reference has another form")
 	}
-	copy(r.key[:], b[len(cborKey):])
+	copy(r.key[:], b[len(cborKeyPrefix):])
 	return nil
 }
 
-// bound is a *Ref of any type.
-type bound interface{ bindTo(tc *TableClient) }
+// refBinder is a *Ref of any type.
+type refBinder interface{ bindTo(tc *TableClient) }
 
 func (r *Ref[V]) bindTo(tc *TableClient) {
 	if c, ok := tc.contents.Load(reflect.TypeFor[V]()); ok {
-		r.in = c.(*Content[V])
+		r.content = c.(*Content[V])
 	}
 }
 
-var boundType = reflect.TypeFor[bound]()
+var refBinderType = reflect.TypeFor[refBinder]()
 
-// refTypes knows of types whether there are references in their values.
-var refTypes sync.Map
+// hasRefsCache knows of types whether there are references in their values.
+var hasRefsCache sync.Map
 
 func hasRefs(t reflect.Type) bool {
-	if known, ok := refTypes.Load(t); ok {
+	if known, ok := hasRefsCache.Load(t); ok {
 		return known.(bool)
 	}
-	has := looksForRefs(t, map[reflect.Type]bool{})
-	refTypes.Store(t, has)
+	has := searchForRefs(t, map[reflect.Type]bool{})
+	hasRefsCache.Store(t, has)
 	return has
 }
 
-func looksForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
+func searchForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
 	}
 	seen[t] = true
-	if reflect.PointerTo(t).Implements(boundType) {
+	if reflect.PointerTo(t).Implements(refBinderType) {
 		return true
 	}
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return looksForRefs(t.Elem(), seen)
+		return searchForRefs(t.Elem(), seen)
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if t.Field(i).IsExported() && looksForRefs(t.Field(i).Type, seen) {
+			if t.Field(i).IsExported() && searchForRefs(t.Field(i).Type, seen) {
 				return true
 			}
 		}
@@ -109,7 +109,7 @@ func (tc *TableClient) bindRefs(v reflect.Value) {
 	if !hasRefs(v.Type()) {
 		return
 	}
-	if r, ok := v.Addr().Interface().(bound); ok {
+	if r, ok := v.Addr().Interface().(refBinder); ok {
 		r.bindTo(tc)
 		return
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // A snapshot has the tables as they were, also those that are gone since, and values in pieces.
-func TestTablesOfASnapshot(t *testing.T) {
+func TestTablesInSnapshot(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -32,17 +32,17 @@ func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
 // GetVersion is Get, with the version for PutIf.
 func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		full, err := fullKey(s, key)
+		stored, err := storedKey(s, key)
 		if err != nil {
 			return err
 		}
-		k, err := t.tc.store.Get(ctx, s, full)
+		k, err := t.tc.store.Get(ctx, s, stored)
 		if err != nil {
 			return err
 		}
 		if k.Version == 0 && !k.Pending {
-			text, _ := s.KeyCodec.Text(full[len(s.Prefix)+1:])
-			return errNoKey(s.Name, text)
+			text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+			return missingKeyError(s.Name, text)
 		}
 		x, err := s.TypeOf(k.Kind)
 		if err != nil {
@@ -68,7 +68,7 @@ func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 // another. In a transaction there is no new one until the commit.
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		full, err := fullKey(s, key)
+		stored, err := storedKey(s, key)
 		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
 			return err
 		}
@@ -78,9 +78,9 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 			return err
 		}
 		if len(b) > message.MaxValue {
-			return tooMuch(len(b))
+			return valueTooLargeError(len(b))
 		}
-		version, err = t.tc.store.Put(ctx, s, full, value(b), kind, when)
+		version, err = t.tc.store.Put(ctx, s, stored, nonNil(b), kind, when)
 		return err
 	})
 	return version, err
@@ -89,9 +89,9 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 // Remove removes a key, if it is there.
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	return t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		full, err := fullKey(s, key)
+		stored, err := storedKey(s, key)
 		if err = cmp.Or(err, s.RefuseNamespace()); err == nil {
-			_, err = t.tc.store.Put(ctx, s, full, nil, 0, kv.AnyVersion)
+			_, err = t.tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)
 		}
 		return err
 	})
@@ -101,16 +101,16 @@ func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		listed := false
-		var broken error // after the first key nothing is begun anew
+		var iterErr error // after the first key nothing is begun anew
 		err := t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-			begin, err := fullKey(s, from)
+			begin, err := storedKey(s, from)
 			if err != nil {
 				return err
 			}
 			for {
 				rows, next, err := t.tc.store.ListPage(ctx, s, begin, MaxTableList)
 				if err != nil && listed {
-					broken = err
+					iterErr = err
 					return nil
 				}
 				if err != nil {
@@ -123,7 +123,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 					}
 					key, fits := keyOf[K](columns)
 					if !fits {
-						broken = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.DescribeKey(r.Key), key)
+						iterErr = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.DescribeKey(r.Key), key)
 						return nil
 					}
 					if listed = true; !yield(key, nil) {
@@ -136,22 +136,22 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 				begin = append(bytes.Clone(rows[len(rows)-1].Key), 0)
 			}
 		})
-		if err = cmp.Or(broken, err); err != nil {
+		if err = cmp.Or(iterErr, err); err != nil {
 			var none K
 			yield(none, err)
 		}
 	}
 }
 
-// value is never nil, which removes a key.
-func value(b []byte) []byte {
+// nonNil is never nil, which removes a key.
+func nonNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}
 	}
 	return b
 }
 
-func fullKey[K any](s *kv.Schema, key K) ([]byte, error) {
+func storedKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	columns, err := columnsOf(key)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func columnsOf(key any) ([]any, error) {
 	if v.Kind() != reflect.Struct {
 		x, ok := columnOf(v)
 		if !ok {
-			return nil, badKey(v.Type())
+			return nil, keyTypeError(v.Type())
 		}
 		return []any{x}, nil
 	}
@@ -185,13 +185,13 @@ func columnsOf(key any) ([]any, error) {
 	for i := range all {
 		var ok bool
 		if all[i], ok = columnOf(v.Field(i)); !ok || !v.Type().Field(i).IsExported() {
-			return nil, badKey(v.Type())
+			return nil, keyTypeError(v.Type())
 		}
 	}
 	return all, nil
 }
 
-func badKey(t reflect.Type) error {
+func keyTypeError(t reflect.Type) error {
 	return message.Errorf(message.InvalidArgument, "%s cannot be a key; use a string, a whole number of up to 64 bits with a sign, []byte, or a struct of those with exported fields", t)
 }
 

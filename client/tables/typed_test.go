@@ -26,7 +26,7 @@ type link struct {
 }
 
 // Go's types go into tables and come back, in transactions, too. References lead from one object to the next.
-func TestTablesOfGo(t *testing.T) {
+func TestTypedTables(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

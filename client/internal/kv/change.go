@@ -3,7 +3,7 @@ package kv
 import (
 	"context"
 	"errors"
-	dice "math/rand/v2"
+	"math/rand/v2"
 	"time"
 
 	"dmalloc/internal/sys/wait"
@@ -25,13 +25,13 @@ func (k Value) Meets(when uint64) bool {
 }
 
 var (
-	ErrOvertaken = message.Errorf(message.Conflict, "the key was changed after it was read; nothing was done")
-	errAbsent    = message.Errorf(message.Conflict, "the key does not exist, and the change requires that it does; nothing was done")
+	ErrConcurrentChange = message.Errorf(message.Conflict, "the key was changed after it was read; nothing was done")
+	errAbsent           = message.Errorf(message.Conflict, "the key does not exist, and the change requires that it does; nothing was done")
 )
 
 // changeExisting changes a key if it exists. From format 6 on the company checks that, so concurrent writers do not conflict.
 // Older formats can only compare versions, and need a compare-and-swap loop.
-func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Schema, change message.Item) (version uint64, said []byte, err error) {
+func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Schema, change message.Item) (version uint64, report []byte, err error) {
 	for {
 		k := Value{Version: ExistingVersion}
 		if st.Directory().Format() < 6 {
@@ -39,8 +39,8 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 				return 0, nil, err
 			}
 		}
-		if version, said, err = st.SwapExisting(ctx, c, s, k.Version, change); !errors.Is(err, ErrOvertaken) {
-			return version, said, err
+		if version, report, err = st.SwapExisting(ctx, c, s, k.Version, change); !errors.Is(err, ErrConcurrentChange) {
+			return version, report, err
 		}
 	}
 }
@@ -48,39 +48,39 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 // SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
 // errOvertaken or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
 // the remembered refusal, takes the same path as the first attempt (see keyed.go).
-func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, said []byte, err error) {
-	mark := message.Item{Kind: message.CheckKey, Key: s.MarkKey(), Value: s.mark}
-	items := []message.Item{mark, {Kind: message.CheckKey, Key: change.Key, Value: read}}
+func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
+	marker := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
+	items := []message.Item{marker, {Kind: message.CheckKey, Key: change.Key, Value: read}}
 	switch read {
 	case NoVersion:
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
 	case ExistingVersion:
-		items = []message.Item{mark, mark, items[1]} // absence is always check 3, also across an upgrade
+		items = []message.Item{marker, marker, items[1]} // absence is always check 3, also across an upgrade
 	}
-	a, failed, err := st.changeKeyed(ctx, c, s, append(items, change))
+	a, failed, err := st.changeChecked(ctx, c, s, append(items, change))
 	switch {
 	case err == nil:
 		return a.Length, a.Data, nil
 	case failed == 2:
-		return 0, nil, ErrOvertaken
+		return 0, nil, ErrConcurrentChange
 	case failed == 3:
 		return 0, nil, errAbsent
 	}
-	return 0, nil, s.explainFull(err, a, c, change.Key)
+	return 0, nil, s.explainOutOfMemory(err, a, c, change.Key)
 }
 
 // ChangeKey makes a change of one key if that has the version when, and returns the new one with what the company said of it.
-func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, when uint64, change message.Item) (version uint64, said []byte, err error) {
+func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, when uint64, change message.Item) (version uint64, report []byte, err error) {
 	if when == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
 	}
-	items := []message.Item{{Kind: message.CheckKey, Key: s.MarkKey(), Value: s.mark}}
+	items := []message.Item{{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}}
 	if when != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
 	}
 	items = append(items, change)
 	if st.MayRepeat(ctx) {
-		return st.changeKeyOnce(ctx, c, s, when, items)
+		return st.changeKeyIdempotent(ctx, c, s, when, items)
 	}
 	for {
 		a, err := st.ChangeKeys(ctx, c, items...)
@@ -88,29 +88,29 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			return a.Length, a.Data, nil
 		}
 		if message.CodeOf(err) != message.Conflict {
-			return 0, nil, s.explainFull(err, a, c, change.Key)
+			return 0, nil, s.explainOutOfMemory(err, a, c, change.Key)
 		}
 		for _, x := range items[:len(items)-1] {
-			k, lost := st.ReadKey(ctx, c, x.Key)
+			k, readErr := st.ReadKey(ctx, c, x.Key)
 			switch {
-			case lost != nil:
-				return 0, nil, lost
+			case readErr != nil:
+				return 0, nil, readErr
 			case k.Version != x.Value && string(x.Key) == string(change.Key):
 				return k.Version, nil, VersionConflict(k.Version, when)
-			case k.Version != x.Value && k.Kind == markReadonly:
-				return 0, nil, s.readonly()
+			case k.Version != x.Value && k.Kind == markerReadOnly:
+				return 0, nil, s.readOnlyError()
 			case k.Version != x.Value:
-				return 0, nil, s.removed()
+				return 0, nil, s.droppedError()
 			}
 		}
-		if !wait.Sleep(ctx, dice.N(conflictBackoff)) { // a transaction has it, and will soon be over
+		if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a transaction has it, and will soon be over
 			return 0, nil, err
 		}
 	}
 }
 
-// explainFull rewords a refusal for lack of space, because a key cannot move to another company. Other errors pass unchanged.
-func (s *Schema) explainFull(err error, a *message.Message, c message.CompanyID, key []byte) error {
+// explainOutOfMemory rewords a refusal for lack of space, because a key cannot move to another company. Other errors pass unchanged.
+func (s *Schema) explainOutOfMemory(err error, a *message.Message, c message.CompanyID, key []byte) error {
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
@@ -118,14 +118,14 @@ func (s *Schema) explainFull(err error, a *message.Message, c message.CompanyID,
 		s.DescribeKey(key), c, message.SizeText(a.Value), c)
 }
 
-func VersionConflict(is, when uint64) error {
+func VersionConflict(actual, when uint64) error {
 	switch {
 	case when == ExistingVersion:
 		return errAbsent
-	case is == NoVersion:
+	case actual == NoVersion:
 		return message.Errorf(message.Conflict, "the key is not there, and version %d was expected; nothing was done", when)
 	case when == NoVersion:
-		return message.Errorf(message.Conflict, "the key is there already, at version %d; nothing was done", is)
+		return message.Errorf(message.Conflict, "the key is there already, at version %d; nothing was done", actual)
 	}
-	return message.Errorf(message.Conflict, "the key is at version %d, not %d; nothing was done", is, when)
+	return message.Errorf(message.Conflict, "the key is at version %d, not %d; nothing was done", actual, when)
 }

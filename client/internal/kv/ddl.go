@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"math"
-	dice "math/rand/v2"
+	mathrand "math/rand/v2"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
@@ -41,7 +41,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 	if err != nil {
 		return t, err
 	}
-	s, err := st.shelved(d, t.Name)
+	s, err := st.findSchema(d, t.Name)
 	if err != nil {
 		return t, err
 	}
@@ -68,17 +68,17 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		if err := s.CheckWritable(); err != nil {
 			return err
 		}
-		if err := wait.Each(s.all(), func(c message.CompanyID) error { return st.emptyTable(ctx, c, s) }); err != nil {
+		if err := wait.Each(s.companyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) }); err != nil {
 			return err
 		}
 		return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
 	})
 }
 
-// emptyTable removes the keys of a table from a company, once nobody can set any more.
-func (st *Store) emptyTable(ctx context.Context, c message.CompanyID, s *Schema) error {
-	gone := message.Item{Kind: message.SetKey, Key: s.MarkKey(), Value: markGone}
-	if err := st.insist(ctx, c, gone); err != nil {
+// deleteAllKeys removes the keys of a table from a company, once nobody can set any more.
+func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema) error {
+	marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped}
+	if err := st.changeWithRetry(ctx, c, marker); err != nil {
 		return err
 	}
 	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
@@ -91,17 +91,17 @@ func (st *Store) emptyTable(ctx context.Context, c message.CompanyID, s *Schema)
 		for i, r := range rows {
 			items[i] = message.Item{Kind: message.DropKey, Key: r.Key}
 		}
-		if err := st.insist(ctx, c, items...); err != nil {
+		if err := st.changeWithRetry(ctx, c, items...); err != nil {
 			return err
 		}
 	}
 }
 
-// insist changes keys, and waits for transactions that have them.
-func (st *Store) insist(ctx context.Context, c message.CompanyID, items ...message.Item) error {
+// changeWithRetry changes keys, and waits for transactions that have them.
+func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items ...message.Item) error {
 	for {
 		_, err := st.ChangeKeys(ctx, c, items...)
-		if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, dice.N(conflictBackoff)) {
+		if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, mathrand.N(conflictBackoff)) {
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 		if err != nil || d.Table(t.Name) == nil { // it may have been removed since
 			return t, err
 		}
-		s, err := st.shelved(d, t.Name)
+		s, err := st.findSchema(d, t.Name)
 		if err != nil {
 			return t, err
 		}

@@ -17,11 +17,11 @@ import (
 // impossibleVersion is a version that no key has. A check for it always fails, unless the company remembers another answer.
 const impossibleVersion = math.MaxUint64 - 1
 
-// pinnedTable returns the table as it was at the request's first attempt. A table that is dropped and created again places its
+// pinnedSchema returns the table as it was at the request's first attempt. A table that is dropped and created again places its
 // keys in other companies, which would not recognise a repetition.
-func (st *Store) pinnedTable(ctx context.Context, name string) (*Schema, error) {
+func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error) {
 	if d, ok := st.Key().Tables.Load(name); ok {
-		return st.shelved(d.(*message.Directory), name)
+		return st.findSchema(d.(*message.Directory), name)
 	}
 	d := new(message.Directory)
 	if message.IsName(name) {
@@ -38,30 +38,30 @@ func (st *Store) pinnedTable(ctx context.Context, name string) (*Schema, error) 
 		}
 	}
 	st.Key().Tables.Store(name, d)
-	return st.shelved(d, name)
+	return st.findSchema(d, name)
 }
 
-// markRefusal is a company's refusal to change a table that is being removed, or a namespace that is read-only.
-type markRefusal struct{ error }
+// markerError is a company's refusal to change a table that is being removed, or a namespace that is read-only.
+type markerError struct{ error }
 
-func (r markRefusal) Unwrap() error { return r.error }
+func (r markerError) Unwrap() error { return r.error }
 
-// onKeyedShelf is onShelf for a keyed request whose table is not pinned. A namespace needs no pin, because a document's company
+// withSchemaIdempotent is onShelf for a keyed request whose table is not pinned. A namespace needs no pin, because a document's company
 // follows from its name. Each message that f sends has a number, so f runs again only for reasons that a repetition shares.
-func (st *Store) onKeyedShelf(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	d, fresh, refusals := st.Directory(), false, 0
 	for {
 		before := st.RequestsIssued()
 		s, err := find(d, name)
-		if former := st.formerNamespace(d, name); fresh && former != nil {
-			if failed := f(former); message.CodeOf(failed) != message.Missing || errors.As(failed, new(markRefusal)) {
+		if dropped := st.droppedNamespace(d, name); fresh && dropped != nil {
+			if failed := f(dropped); message.CodeOf(failed) != message.Missing || errors.As(failed, new(markerError)) {
 				err = failed
 			}
 		} else if err == nil {
 			err = f(s)
 		}
 		switch code := message.CodeOf(err); {
-		case errors.As(err, new(markRefusal)):
+		case errors.As(err, new(markerError)):
 			if refusals++; refusals > 1 {
 				return err
 			}
@@ -75,37 +75,37 @@ func (st *Store) onKeyedShelf(ctx context.Context, name string, find func(*messa
 	}
 }
 
-// formerNamespace returns a stand-in for a namespace that was removed, or nil. It leads a repetition to the company that
+// droppedNamespace returns a stand-in for a namespace that was removed, or nil. It leads a repetition to the company that
 // remembers the first attempt. That company refuses every new change of it.
-func (st *Store) formerNamespace(d *message.Directory, name string) *Schema {
+func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
 	for _, x := range d.Former {
 		if x.Name != name || d.Table(name) != nil {
 			continue
 		}
-		s, err := st.shelved(&message.Directory{Tables: []message.Table{{Name: name, ID: strings.Repeat("0", 16), Key: "text", Companies: x.Companies,
+		s, err := st.findSchema(&message.Directory{Tables: []message.Table{{Name: name, ID: strings.Repeat("0", 16), Key: "text", Companies: x.Companies,
 			Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &message.Pager{Kind: message.PagerKinds()[0]}}}}, name)
 		if err == nil {
-			standIn := *s
-			standIn.mark = impossibleVersion
-			return &standIn
+			placeholder := *s
+			placeholder.markerVersion = impossibleVersion
+			return &placeholder
 		}
 	}
 	return nil
 }
 
-// changeKeyed sends a CHANGE whose first item checks the table's mark, and waits for transactions that lock its keys. failed is
+// changeChecked sends a CHANGE whose first item checks the table's mark, and waits for transactions that lock its keys. failed is
 // the number, from 1, of another check that does not hold, or 0.
-func (st *Store) changeKeyed(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
+func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
 	for {
 		a, err = st.ChangeKeys(ctx, c, items...)
 		switch {
 		case message.CodeOf(err) != message.Conflict:
 			return a, 0, err
 		case a.Txn.IsZero() && a.Value == 1:
-			if k, lost := st.ReadKey(ctx, c, s.MarkKey()); lost == nil && k.Version != 0 && k.Kind == markReadonly {
-				return a, 0, markRefusal{s.readonly()}
+			if k, readErr := st.ReadKey(ctx, c, s.MarkerKey()); readErr == nil && k.Version != 0 && k.Kind == markerReadOnly {
+				return a, 0, markerError{s.readOnlyError()}
 			}
-			return a, 0, markRefusal{s.removed()}
+			return a, 0, markerError{s.droppedError()}
 		case a.Txn.IsZero():
 			return a, a.Value, err
 		case !st.AwaitTx(ctx, c, a.Txn):
@@ -114,52 +114,52 @@ func (st *Store) changeKeyed(ctx context.Context, c message.CompanyID, s *Schema
 	}
 }
 
-// changeKeyOnce is changeKey for a keyed request.
-func (st *Store) changeKeyOnce(ctx context.Context, c message.CompanyID, s *Schema, when uint64, items []message.Item) (version uint64, said []byte, err error) {
+// changeKeyIdempotent is changeKey for a keyed request.
+func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, when uint64, items []message.Item) (version uint64, report []byte, err error) {
 	key := items[len(items)-1].Key
-	a, failed, err := st.changeKeyed(ctx, c, s, items)
+	a, failed, err := st.changeChecked(ctx, c, s, items)
 	switch {
 	case err == nil:
 		return a.Length, a.Data, nil
 	case failed == 0:
-		return 0, nil, s.explainFull(err, a, c, key)
+		return 0, nil, s.explainOutOfMemory(err, a, c, key)
 	}
 	k, err := st.ReadKey(ctx, c, key)
 	switch {
 	case err != nil:
 		return 0, nil, err
 	case k.Version == when:
-		return k.Version, nil, errChangedSince
+		return k.Version, nil, errFirstAttemptConflict
 	}
 	return k.Version, nil, VersionConflict(k.Version, when)
 }
 
-var errChangedSince = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was done; to try again, use a new key")
+var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was done; to try again, use a new key")
 
 // RemoveIdempotent removes a key for a keyed request, if it has the version when. It returns what it last read of the key, and
 // absent if the key did not exist.
-func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, full []byte, when uint64, absent error) (Value, error) {
-	c := s.CompanyOf(full)
+func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte, when uint64, absent error) (Value, error) {
+	c := s.CompanyOf(stored)
 	for {
-		k, err := st.ReadKey(ctx, c, full)
+		k, err := st.ReadKey(ctx, c, stored)
 		if err != nil {
 			return k, err
 		}
-		items := []message.Item{{Kind: message.CheckKey, Key: s.MarkKey(), Value: s.mark}, {Kind: message.CheckKey, Key: full, Value: k.Version}}
+		items := []message.Item{{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}, {Kind: message.CheckKey, Key: stored, Value: k.Version}}
 		switch {
 		case k.Version == 0: // perhaps removed by the first attempt; otherwise check 3 fails, and the company remembers that
-			items = append(items, message.Item{Kind: message.CheckKey, Key: full, Value: impossibleVersion})
+			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
 		case when != AnyVersion:
 			items[1].Value = when
 		}
-		_, failed, err := st.changeKeyed(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: full}))
+		_, failed, err := st.changeChecked(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: stored}))
 		switch {
 		case failed == 0:
 			return k, err
 		case failed == 3:
 			return k, absent
 		case when == k.Version:
-			return k, errChangedSince
+			return k, errFirstAttemptConflict
 		case when != AnyVersion:
 			return k, VersionConflict(k.Version, when)
 		}

@@ -32,9 +32,9 @@ func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (
 }
 
 // scanKeys lists the keys from one on and before another, most of them at most. more says that it stopped before the end.
-func (st *Store) scanKeys(ctx context.Context, c message.CompanyID, from, before []byte, most uint64) (rows []message.Row, more bool, err error) {
+func (st *Store) scanKeys(ctx context.Context, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
 	m := message.New(message.SCAN)
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: from, Last: before, Size: most, Data: make([]byte, sha256.Size)})
+	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)})
 	a, err := st.Do(ctx, c, m)
 	if err == nil {
 		err = a.Err()

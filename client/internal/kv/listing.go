@@ -36,43 +36,43 @@ func (r keyRange) check(rows []message.Row, limit int) []byte {
 }
 
 // ListPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
-func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, most int) (rows []message.Row, next []byte, err error) {
+func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
 	r := keyRange{from, append([]byte(s.Prefix), from[len(s.Prefix)]+1)} // to the end of the key space of from
 	if scope.Active(ctx) {                                               // a snapshot does not change, and a transaction validates what it has read when it commits
-		rows, err = st.scan(ctx, s, r.from, r.before, most+1)
+		rows, err = st.scanMerged(ctx, s, r.from, r.before, pageSize+1)
 	} else {
-		rows, most, err = st.scanAtomic(ctx, s, r, most)
+		rows, pageSize, err = st.scanAtomic(ctx, s, r, pageSize)
 	}
-	if err != nil || len(rows) <= most {
+	if err != nil || len(rows) <= pageSize {
 		return rows, nil, err
 	}
-	return rows[:most], rows[most].Key, nil
+	return rows[:pageSize], rows[pageSize].Key, nil
 }
 
 // scanAtomic returns the first most+1 rows of a range as of one instant. size is how many of them make up the page. It is less
 // than most only for a busy page that exceeds one message, in a cluster with a single company.
-func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, most int) (rows []message.Row, size int, err error) {
-	companies := s.all()
+func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, pageSize int) (rows []message.Row, size int, err error) {
+	companies := s.companyIDs()
 	if len(companies) == 1 { // one reply is atomic
 		var more bool
-		if rows, more, err = st.scanKeys(ctx, companies[0], r.from, r.before, uint64(most+1)); err != nil || !more || len(rows) > most {
-			return rows, most, err
+		if rows, more, err = st.scanKeys(ctx, companies[0], r.from, r.before, uint64(pageSize+1)); err != nil || !more || len(rows) > pageSize {
+			return rows, pageSize, err
 		}
 	}
-	page, ok, err := st.scanOptimistic(ctx, s, r, most+1)
+	page, ok, err := st.scanOptimistic(ctx, s, r, pageSize+1)
 	if !ok && err == nil && len(companies) == 1 { // a lock needs a second company as its home
 		return rows, len(rows) - 1, nil
 	}
 	for !ok && err == nil {
-		page, ok, err = st.scanLocked(ctx, s, r, most+1)
+		page, ok, err = st.scanLocked(ctx, s, r, pageSize+1)
 	}
-	return page, most, err
+	return page, pageSize, err
 }
 
 // scanOptimistic scans without locks. ok is false if the rows may never have existed together.
 func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
-	parts := make([][]message.Row, len(s.all()))
-	err = wait.Each(s.all(), func(c message.CompanyID) (err error) {
+	parts := make([][]message.Row, len(s.companyIDs()))
+	err = wait.Each(s.companyIDs(), func(c message.CompanyID) (err error) {
 		parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
 		return err
 	})
@@ -80,7 +80,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 		return nil, false, err
 	}
 	checks := map[message.CompanyID][]byte{}
-	rows = firstRows(parts, limit)
+	rows = mergeRows(parts, limit)
 	for i, part := range parts {
 		covered := r
 		if len(rows) == limit && len(rows[limit-1].Key) < message.MaxKey { // changes after the page do not matter
@@ -89,7 +89,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 		}
 		checks[message.CompanyID(i+1)] = covered.check(part, limit)
 	}
-	ok, err = st.ValidateReads(ctx, s.all(), checks)
+	ok, err = st.ValidateReads(ctx, s.companyIDs(), checks)
 	if message.CodeOf(err) == message.Conflict {
 		err = nil
 	}
@@ -101,7 +101,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
 	st = idempotency.Unkeyed(st)
 	ctx = st.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
-	companies := s.all()
+	companies := s.companyIDs()
 	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
 	for i := range locks {
 		locks[i] = st.NewTxn()
@@ -125,7 +125,7 @@ func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit in
 		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c-1]) })
 	}
 	if err == nil {
-		return firstRows(parts, limit), true, nil
+		return mergeRows(parts, limit), true, nil
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
@@ -166,8 +166,8 @@ func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock mess
 	return a.Err()
 }
 
-// firstRows merges the rows of several companies and returns the first limit of them.
-func firstRows(parts [][]message.Row, limit int) []message.Row {
+// mergeRows merges the rows of several companies and returns the first limit of them.
+func mergeRows(parts [][]message.Row, limit int) []message.Row {
 	all := slices.Concat(parts...)
 	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
 	return all[:min(len(all), limit)]

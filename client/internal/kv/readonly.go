@@ -14,23 +14,23 @@ import (
 // PagerReadOnly is the kind of such a pager.
 const PagerReadOnly = "readonly"
 
-// readonly refuses a change, and says how to make it possible.
-func (s *Schema) readonly() error {
+// readOnlyError refuses a change, and says how to make it possible.
+func (s *Schema) readOnlyError() error {
 	return message.Errorf(message.Forbidden, "the namespace %s is read-only, and nothing was changed; ns add %s cluster makes it one that can be changed", s.Name, s.Name)
 }
 
 // CheckWritable refuses to change a namespace that is only read.
 func (s *Schema) CheckWritable() error {
 	if s.Pager != nil && s.Pager.Kind == PagerReadOnly {
-		return s.readonly()
+		return s.readOnlyError()
 	}
 	return nil
 }
 
 // SetReadOnly marks a namespace as one that is only read.
 func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
-	return st.remark(ctx, s, func(k Value) (message.Item, bool) {
-		return message.Item{Kind: message.SetKey, Key: s.MarkKey(), Value: markReadonly}, k.Version == 0
+	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
+		return message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerReadOnly}, k.Version == 0
 	})
 }
 
@@ -45,27 +45,27 @@ func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 	if err != nil || s.CheckWritable() == nil {
 		return nil // there is none to take away
 	}
-	return st.remark(ctx, s, func(k Value) (message.Item, bool) {
-		return message.Item{Kind: message.DropKey, Key: s.MarkKey()}, k.Kind == markReadonly && k.Version != 0
+	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
+		return message.Item{Kind: message.DropKey, Key: s.MarkerKey()}, k.Kind == markerReadOnly && k.Version != 0
 	})
 }
 
-// remark changes the mark in all companies of a namespace where change says so.
-func (st *Store) remark(ctx context.Context, s *Schema, change func(is Value) (message.Item, bool)) error {
-	return wait.Each(s.all(), func(c message.CompanyID) error {
+// updateMarkers changes the mark in all companies of a namespace where change says so.
+func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool)) error {
+	return wait.Each(s.companyIDs(), func(c message.CompanyID) error {
 		for {
-			is, err := st.ReadKey(ctx, c, s.MarkKey())
+			marker, err := st.ReadKey(ctx, c, s.MarkerKey())
 			if err != nil {
 				return err
 			}
-			if is.Version != 0 && is.Kind == markGone {
-				return s.removed()
+			if marker.Version != 0 && marker.Kind == markerDropped {
+				return s.droppedError()
 			}
-			x, needed := change(is)
+			x, needed := change(marker)
 			if !needed {
 				return nil
 			}
-			_, err = st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: is.Version}, x)
+			_, err = st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: marker.Version}, x)
 			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a transaction relies on it
 				return err
 			}

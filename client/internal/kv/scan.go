@@ -12,15 +12,15 @@ import (
 // MaxPage is the largest number of keys on one page of a listing.
 const MaxPage = 4096
 
-// scan lists keys of all companies, in order and most of them at most.
-func (st *Store) scan(ctx context.Context, s *Schema, from, before []byte, most int) ([]message.Row, error) {
+// scanMerged lists keys of all companies, in order and most of them at most.
+func (st *Store) scanMerged(ctx context.Context, s *Schema, from, before []byte, limit int) ([]message.Row, error) {
 	companies := make([]message.CompanyID, s.Companies-1)
 	for i := range companies {
 		companies[i] = message.CompanyID(i + 1)
 	}
 	parts := make([][]message.Row, len(companies))
 	one := func(c message.CompanyID) (err error) {
-		parts[c-1], err = st.ScanCompany(ctx, s, c, from, before, most)
+		parts[c-1], err = st.ScanCompany(ctx, s, c, from, before, limit)
 		return err
 	}
 	var err error
@@ -36,15 +36,15 @@ func (st *Store) scan(ctx context.Context, s *Schema, from, before []byte, most 
 	if err != nil {
 		return nil, err
 	}
-	return firstRows(parts, most), nil
+	return mergeRows(parts, limit), nil
 }
 
 // ScanCompany lists the keys of one company.
-func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, most int) (all []message.Row, err error) {
+func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) (all []message.Row, err error) {
 	v := st.viewOf(ctx)
 	for {
-		rows, more, err := v.scan(ctx, s, c, from, before, uint64(most-len(all)))
-		if all = append(all, rows...); err != nil || !more || len(all) >= most || len(rows) == 0 {
+		rows, more, err := v.scan(ctx, s, c, from, before, uint64(limit-len(all)))
+		if all = append(all, rows...); err != nil || !more || len(all) >= limit || len(rows) == 0 {
 			return all, err
 		}
 		from = append(slices.Clone(rows[len(rows)-1].Key), 0)
@@ -55,7 +55,7 @@ func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID
 func (st *Store) ScanSpace(ctx context.Context, s *Schema, space byte) (all []message.Row, err error) {
 	from, before := append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)
 	for {
-		rows, err := st.scan(ctx, s, from, before, MaxPage)
+		rows, err := st.scanMerged(ctx, s, from, before, MaxPage)
 		if all = append(all, rows...); err != nil || len(rows) < MaxPage {
 			return all, err
 		}

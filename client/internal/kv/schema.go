@@ -17,15 +17,15 @@ const (
 // Schema is a table as the directory has it, with all that is read from its texts.
 type Schema struct {
 	message.Table
-	Prefix   string
-	KeyCodec table.Key
-	types    []*table.Type
-	mark     uint64 // the version that a change expects of the mark: 0, except in formerNamespace
+	Prefix        string
+	KeyCodec      table.Key
+	types         []*table.Type
+	markerVersion uint64 // the version that a change expects of the mark: 0, except in formerNamespace
 }
 
 // A company has a table's keys behind its id and one of these bytes.
 const (
-	spaceGone   = 0 // one key, the mark: while it is there, no other key of the table is changed
+	spaceMarker = 0 // one key, the mark: while it is there, no other key of the table is changed
 	SpaceKeys   = message.TableKeys
 	SpaceChunks = 2 // of values by content that are too large for one
 	SpaceNotes  = 3 // about documents: see mirror.go
@@ -33,13 +33,13 @@ const (
 
 // What the mark says by the type of its value.
 const (
-	markGone     = 1 // the table is being removed
-	markReadonly = 2 // it is a namespace that is only read
+	markerDropped  = 1 // the table is being removed
+	markerReadOnly = 2 // it is a namespace that is only read
 )
 
-// removed is that a table was removed, and perhaps made again under another id.
-func (s *Schema) removed() error {
-	if s.mark != 0 {
+// droppedError is that a table was removed, and perhaps made again under another id.
+func (s *Schema) droppedError() error {
+	if s.markerVersion != 0 {
 		return message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(s.Name))
 	}
 	if s.Pager != nil {
@@ -64,15 +64,15 @@ func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 
 // CompanyOf is the company that has a key. A document's follows from its name, not from the table's id. So it is the same in a namespace that was
 // removed and made again, and its versions go on growing (DIRECTORY16).
-func (s *Schema) CompanyOf(full []byte) message.CompanyID {
+func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	if s.Pager != nil {
-		full = append([]byte(s.Name), full[len(s.Prefix):]...)
+		stored = append([]byte(s.Name), stored[len(s.Prefix):]...)
 	}
-	return table.Place(full, s.Companies)
+	return table.Place(stored, s.Companies)
 }
 
-// all are the companies that may have keys of the table.
-func (s *Schema) all() []message.CompanyID {
+// companyIDs are the companies that may have keys of the table.
+func (s *Schema) companyIDs() []message.CompanyID {
 	all := make([]message.CompanyID, 0, s.Companies)
 	for c := 1; c < s.Companies; c++ {
 		all = append(all, message.CompanyID(c))
@@ -80,11 +80,11 @@ func (s *Schema) all() []message.CompanyID {
 	return all
 }
 
-func (s *Schema) MarkKey() []byte { return append([]byte(s.Prefix), spaceGone) }
+func (s *Schema) MarkerKey() []byte { return append([]byte(s.Prefix), spaceMarker) }
 
 // DescribeKey is a key, with its table, as people write it.
-func (s *Schema) DescribeKey(full []byte) string {
-	key, err := s.KeyCodec.Text(full[len(s.Prefix)+1:])
+func (s *Schema) DescribeKey(stored []byte) string {
+	key, err := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
 	if err != nil {
 		return s.Name
 	}

@@ -75,8 +75,8 @@ func (st *Store) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller 
 	return st.Host.WithCommitPoint(p).(Host).Store()
 }
 
-// shelved is a table of a directory, nil if it has none of that name.
-func (st *Store) shelved(d *message.Directory, name string) (*Schema, error) {
+// findSchema is a table of a directory, nil if it has none of that name.
+func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) {
 	t := d.Table(name)
 	if t == nil {
 		return nil, message.Errorf(message.Missing, "there is no table %s; kv tables lists them", message.Quote(name))
@@ -109,32 +109,32 @@ func (st *Store) shelved(d *message.Directory, name string) (*Schema, error) {
 // WithTable has f work with a table as this client knows it. If that does not work out, and the table has changed since, f does it again.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
 	if !idempotency.CanPin(st) || SnapshotOf(ctx) != nil {
-		return st.onShelf(ctx, name, st.shelved, f)
+		return st.withSchema(ctx, name, st.findSchema, f)
 	}
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
 			return err
 		}
 	}
-	s, err := st.pinnedTable(ctx, name)
+	s, err := st.pinnedSchema(ctx, name)
 	if err != nil {
 		return err
 	}
 	return f(s)
 }
 
-// onShelf is inTable for tables that find finds in a directory.
-func (st *Store) onShelf(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+// withSchema is inTable for tables that find finds in a directory.
+func (st *Store) withSchema(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
 			return err
 		}
 	}
 	if p := SnapshotOf(ctx); p != nil {
-		return inPast(p, name, find, f)
+		return withSnapshotSchema(p, name, find, f)
 	}
 	if st.MayRepeat(ctx) {
-		return st.onKeyedShelf(ctx, name, find, f)
+		return st.withSchemaIdempotent(ctx, name, find, f)
 	}
 	s, err := find(st.Directory(), name)
 	if err == nil {
@@ -143,28 +143,28 @@ func (st *Store) onShelf(ctx context.Context, name string, find func(*message.Di
 	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing && c != message.Forbidden {
 		return err
 	}
-	d, lost := st.Decided(scope.Without(ctx))
-	if lost != nil {
-		return cmp.Or(lost, err)
+	d, refreshErr := st.Decided(scope.Without(ctx))
+	if refreshErr != nil {
+		return cmp.Or(refreshErr, err)
 	}
-	now, gone := find(d, name)
-	if gone != nil || now == s {
-		return cmp.Or(gone, err)
+	now, findErr := find(d, name)
+	if findErr != nil || now == s {
+		return cmp.Or(findErr, err)
 	}
 	return f(now)
 }
 
 // FindTable is a table that is no namespace.
 func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
-	s, err := st.shelved(d, name)
+	s, err := st.findSchema(d, name)
 	if err == nil && s.Pager != nil {
 		return nil, message.Errorf(message.InvalidArgument, "%s is a namespace of documents; ns rm %s removes it", name, name)
 	}
 	return s, err
 }
 
-// inPast has f work with a table as a snapshot has it.
-func inPast(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+// withSnapshotSchema has f work with a table as a snapshot has it.
+func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
 	if message.CodeOf(err) == message.Missing {
 		return message.Errorf(message.Missing, "the snapshot has no table %s", message.Quote(name))
@@ -183,7 +183,7 @@ func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, erro
 	case t.Pager == nil:
 		return nil, message.Errorf(message.InvalidArgument, "%s is a table with other values than documents; use kv for it", name)
 	}
-	return st.shelved(d, name)
+	return st.findSchema(d, name)
 }
 
 // samePager compares what two copies of the directory say.
@@ -193,5 +193,5 @@ func samePager(a, b *message.Pager) bool {
 
 // WithNamespace is WithTable for a namespace of documents.
 func (st *Store) WithNamespace(ctx context.Context, name string, f func(s *Schema) error) error {
-	return st.onShelf(ctx, name, st.FindNamespace, f)
+	return st.withSchema(ctx, name, st.FindNamespace, f)
 }

@@ -42,13 +42,13 @@ func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
 
 func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	c := s.CompanyOf(key)
-	tx.inUse(c, s)
+	tx.checkMarker(c, s)
 	return tx.ReadKey(c, key)
 }
 
 func (tx *Tx) put(_ context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
 	c := s.CompanyOf(key)
-	tx.inUse(c, s)
+	tx.checkMarker(c, s)
 	if when != AnyVersion {
 		k, err := tx.ReadKey(c, key)
 		if err != nil {
@@ -67,12 +67,12 @@ func (tx *Tx) put(_ context.Context, s *Schema, key, value []byte, kind, when ui
 }
 
 func (tx *Tx) scan(_ context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
-	tx.inUse(c, s)
+	tx.checkMarker(c, s)
 	return tx.scanKeys(c, from, before, limit)
 }
 
-// own finds the last change of this transaction to a key.
-func (tx *Tx) own(c message.CompanyID, key []byte) (message.Item, bool) {
+// lastWrite finds the last change of this transaction to a key.
+func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 	for i := tx.log.Len() - 1; i >= 0; i-- {
 		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && company == c && string(x.Key) == string(key) {
 			return *x, true
@@ -83,7 +83,7 @@ func (tx *Tx) own(c message.CompanyID, key []byte) (message.Item, bool) {
 
 // ReadKey reads the value of a key, with what this transaction has changed.
 func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
-	if x, ok := tx.own(c, key); ok {
+	if x, ok := tx.lastWrite(c, key); ok {
 		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey}, nil
 	}
 	k, err := tx.store.ReadKey(tx.log.Context(), c, key)
@@ -95,26 +95,26 @@ func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
 
 // CheckKey has the transaction fail with Conflict unless a key has this version when it commits; 0: there is none.
 func (tx *Tx) CheckKey(c message.CompanyID, key []byte, version uint64) {
-	tx.key(c, message.Item{Kind: message.CheckKey, Key: key, Value: version})
+	tx.add(c, message.Item{Kind: message.CheckKey, Key: key, Value: version})
 }
 
 func (tx *Tx) SetKey(c message.CompanyID, key, value []byte, kind uint64) {
-	tx.key(c, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value})
+	tx.add(c, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value})
 }
 
 func (tx *Tx) DropKey(c message.CompanyID, key []byte) {
-	tx.key(c, message.Item{Kind: message.DropKey, Key: key})
+	tx.add(c, message.Item{Kind: message.DropKey, Key: key})
 }
 
-func (tx *Tx) key(c message.CompanyID, x message.Item) {
+func (tx *Tx) add(c message.CompanyID, x message.Item) {
 	x.Key, x.Data = slices.Clone(x.Key), slices.Clone(x.Data)
 	tx.log.Append(c, x)
 }
 
 // scanKeys lists keys as Heap.scanKeys does, with what this transaction has changed. Of a key that it has set, the row has the
 // version 0. Nobody can add a key among them, or remove one, before the transaction commits.
-func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, most uint64) ([]message.Row, bool, error) {
-	rows, more, err := tx.store.scanKeys(tx.log.Context(), c, from, before, most)
+func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
+	rows, more, err := tx.store.scanKeys(tx.log.Context(), c, from, before, limit)
 	if err != nil {
 		return nil, false, err
 	}
@@ -129,40 +129,40 @@ func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, most uint64) ([
 	}
 	earlier := tx.log.Len()
 	if x.Size > 0 {
-		tx.key(c, x)
+		tx.add(c, x)
 	}
 	for i := range earlier {
 		company, y := tx.log.At(i)
 		if (y.Kind != message.SetKey && y.Kind != message.DropKey) || company != c || string(y.Key) < string(from) || string(y.Key) >= string(end) {
 			continue
 		}
-		at, is := slices.BinarySearchFunc(rows, string(y.Key), func(r message.Row, key string) int { return strings.Compare(string(r.Key), key) })
+		at, found := slices.BinarySearchFunc(rows, string(y.Key), func(r message.Row, key string) int { return strings.Compare(string(r.Key), key) })
 		switch r := (message.Row{Key: y.Key, Kind: y.Value, Size: uint64(len(y.Data))}); {
-		case y.Kind == message.DropKey && is:
+		case y.Kind == message.DropKey && found:
 			rows = slices.Delete(rows, at, at+1)
 		case y.Kind == message.DropKey:
-		case is:
+		case found:
 			rows[at] = r
 		default:
 			rows = slices.Insert(rows, at, r)
 		}
 	}
 	if len(rows) == 0 && more { // the transaction has removed all of them, and an empty result would end the listing
-		return tx.scanKeys(c, end, before, most)
+		return tx.scanKeys(c, end, before, limit)
 	}
 	return rows, more, nil
 }
 
-// inUse has the transaction fail if a table that it uses is removed.
-func (tx *Tx) inUse(c message.CompanyID, s *Schema) {
-	mark := s.MarkKey()
+// checkMarker has the transaction fail if a table that it uses is removed.
+func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
+	marker := s.MarkerKey()
 	switch {
-	case tx.touches(c, mark):
+	case tx.touches(c, marker):
 	case s.CheckWritable() == nil:
-		tx.CheckKey(c, mark, 0)
+		tx.CheckKey(c, marker, 0)
 	default: // it has one, and the namespace cannot be removed while it has
-		if _, err := tx.ReadKey(c, mark); err != nil {
-			tx.CheckKey(c, mark, 0)
+		if _, err := tx.ReadKey(c, marker); err != nil {
+			tx.CheckKey(c, marker, 0)
 		}
 	}
 }
@@ -191,18 +191,18 @@ func (tx *Tx) touches(c message.CompanyID, key []byte) bool {
 func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x message.Item, err error) error {
 	d := st.Directory()
 	for _, t := range d.Tables {
-		s, lost := st.shelved(d, t.Name)
-		if lost != nil || !strings.HasPrefix(string(x.Key), s.Prefix) {
+		s, failed := st.findSchema(d, t.Name)
+		if failed != nil || !strings.HasPrefix(string(x.Key), s.Prefix) {
 			continue
 		}
-		if string(x.Key) == string(s.MarkKey()) {
-			if k, lost := st.ReadKey(ctx, c, x.Key); lost == nil && k.Kind == markReadonly {
-				return s.readonly()
+		if string(x.Key) == string(s.MarkerKey()) {
+			if k, failed := st.ReadKey(ctx, c, x.Key); failed == nil && k.Kind == markerReadOnly {
+				return s.readOnlyError()
 			}
 			return message.Errorf(message.Conflict, "the table %s is being removed; nothing was done", t.Name)
 		}
-		key, lost := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
-		if x.Kind == message.CheckKeys || lost != nil {
+		key, failed := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
+		if x.Kind == message.CheckKeys || failed != nil {
 			return message.Errorf(message.Conflict, "the table %s has changed since the transaction read it; nothing was done", t.Name)
 		}
 		return message.Errorf(message.Conflict, "%s/%s has changed since the transaction read it; nothing was done", t.Name, key)

@@ -47,9 +47,9 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	if err != nil || k.Version != 0 {
 		return k, err
 	}
-	mark, err := v.st.ReadKey(ctx, c, s.MarkKey())
-	if err == nil && mark.Version != 0 && mark.Kind != markReadonly {
-		err = s.removed()
+	marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
+	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
+		err = s.droppedError()
 	}
 	return k, err
 }
