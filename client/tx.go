@@ -272,7 +272,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
 	var everyOwner atomic.Bool // must have done it
-	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.EndLate(h.directory(), all))
+	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
 	err := wait.Each(others, func(c message.CompanyID) error {
 		p := message.New(message.PLEDGE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]

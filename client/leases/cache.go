@@ -21,8 +21,8 @@ type Held struct {
 
 func (l Held) end() message.Addr { return l.Address + message.Addr(l.Size) }
 
-// maxHeld bounds the leases that a client remembers; beyond it the one that ends first is forgotten.
-const maxHeld = 1024
+// maxCached bounds the leases that a client remembers; beyond it the one that ends first is forgotten.
+const maxCached = 1024
 
 // leases are what a client took, by address. No two overlap. Readers take the list as it is, without a lock:
 // each read of the heap looks here.
@@ -31,7 +31,7 @@ type Cache struct {
 	all atomic.Pointer[[]Held]
 }
 
-func (l *Cache) list() []Held {
+func (l *Cache) snapshot() []Held {
 	if all := l.all.Load(); all != nil {
 		return *all
 	}
@@ -40,7 +40,7 @@ func (l *Cache) list() []Held {
 
 // Covering finds the lease that covers n bytes at a, and allows to change them if write is set.
 func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (Held, bool) {
-	all := l.list()
+	all := l.snapshot()
 	i := sort.Search(len(all), func(i int) bool { return all[i].Address > a }) - 1
 	if i < 0 {
 		return Held{}, false
@@ -57,7 +57,7 @@ func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (H
 func (l *Cache) Update(f func([]Held) []Held) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := f(slices.Clone(l.list()))
+	all := f(slices.Clone(l.snapshot()))
 	l.all.Store(&all)
 }
 
@@ -67,7 +67,7 @@ func (l *Cache) Add(x Held, now time.Time) {
 		all = slices.DeleteFunc(all, func(y Held) bool {
 			return !now.Before(y.Until) || y.Address < x.end() && x.Address < y.end()
 		})
-		if len(all) >= maxHeld {
+		if len(all) >= maxCached {
 			first := 0
 			for i := range all {
 				if all[i].Until.Before(all[first].Until) {

@@ -10,7 +10,7 @@ import (
 )
 
 // The list of leases answers as one that is searched from end to end would.
-func TestHeldLeases(t *testing.T) {
+func TestCacheMatchesModel(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
 		var l Cache
@@ -60,13 +60,13 @@ func TestHeldLeases(t *testing.T) {
 	})
 }
 
-func TestHeldIsBounded(t *testing.T) {
+func TestCacheIsBounded(t *testing.T) {
 	var l Cache
 	now := time.Now()
-	for i := range maxHeld + 5 {
-		l.Add(Held{Lease: message.Lease{Address: message.Addr(i * message.PageSize), Size: message.PageSize}, Until: now.Add(time.Duration(maxHeld*2-i) * time.Second)}, now)
+	for i := range maxCached + 5 {
+		l.Add(Held{Lease: message.Lease{Address: message.Addr(i * message.PageSize), Size: message.PageSize}, Until: now.Add(time.Duration(maxCached*2-i) * time.Second)}, now)
 	}
-	if n := len(l.list()); n != maxHeld {
+	if n := len(l.snapshot()); n != maxCached {
 		t.Errorf("%d are remembered", n)
 	}
 	if _, ok := l.Covering(0, 1, false, now); !ok {

@@ -112,7 +112,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
 		// Where the address is of a part in another company, the lease is there.
-		if q, ok := lc.resolve(ctx, a); ok && q.Behind != p.Behind {
+		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Behind != p.Behind {
 			answer, err = lc.release(ctx, holder, q)
 		}
 	}
@@ -120,7 +120,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	case err != nil:
 		return message.Lease{}, err
 	case answer.Status == message.Fenced && answer.Token == 0:
-		return message.Lease{}, noLease(holder, a, answer)
+		return message.Lease{}, errNoLease(holder, a, answer)
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
 	}
@@ -130,7 +130,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	}
 	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
-		return l, message.Errorf(message.Fenced, "the lease is given back, but these bytes are lost, because it had ended before they were written back: %s", lost(answer))
+		return l, message.Errorf(message.Fenced, "the lease is given back, but these bytes are lost, because it had ended before they were written back: %s", lostRanges(answer))
 	}
 	return l, nil
 }
@@ -141,14 +141,14 @@ func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span
 	return lc.b.AskHolder(ctx, holder, p.Company, m)
 }
 
-// noLease says which leases the node has instead.
-func noLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
+// errNoLease says which leases the node has instead.
+func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
 	text := fmt.Sprintf("node %s has no lease on the page at %s", holder, a)
 	if has := DecodeList(answer.Data); len(has) > 0 {
-		text += "; it has " + leaseList(has)
+		text += "; it has " + formatLeases(has)
 	}
 	if len(answer.Blocks) > 0 {
-		text += "; bytes written under an earlier one are lost: " + lost(answer)
+		text += "; bytes written under an earlier one are lost: " + lostRanges(answer)
 	}
 	return message.Errorf(message.Fenced, "%s; `leases` shows those of all nodes", text)
 }
@@ -184,13 +184,13 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		return 0, err
 	}
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "%s written back, but these are lost, because their lease had ended: %s", message.SizeText(answer.Value), lost(answer))
+		return answer.Value, message.Errorf(message.Fenced, "%s written back, but these are lost, because their lease had ended: %s", message.SizeText(answer.Value), lostRanges(answer))
 	}
 	return answer.Value, answer.Err()
 }
 
-// lost lists the ranges that an answer names.
-func lost(answer *message.Message) string {
+// lostRanges lists the ranges that an answer names.
+func lostRanges(answer *message.Message) string {
 	if len(answer.Blocks) == 0 {
 		return answer.Text
 	}
@@ -201,8 +201,8 @@ func lost(answer *message.Message) string {
 	return strings.Join(words, ", ")
 }
 
-// resolve asks where the bytes at a lie, where that is not known.
-func (lc LeaseClient) resolve(ctx context.Context, a message.Addr) (span.Place, bool) {
+// lookUpPlace asks where the bytes at a lie, where that is not known.
+func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Place, bool) {
 	x, err := lc.b.Lookup(ctx, a)
 	if err != nil {
 		return span.Place{}, false
@@ -226,8 +226,8 @@ func blockOf(x message.Allocation, a message.Addr) (message.CompanyID, message.A
 	return c, x.Address, x.Size
 }
 
-// leasePage is how many leases are asked for at once.
-const leasePage = 1000
+// listPageSize is how many leases are asked for at once.
+const listPageSize = 1000
 
 // Leases lists the leases of all nodes in the order of their addresses. If a company does not answer, its error comes with the
 // leases of the others.
@@ -247,7 +247,7 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			some, err := lc.leasesOf(ctx, c.ID)
+			some, err := lc.listCompany(ctx, c.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, some...)
@@ -257,11 +257,11 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(all, byAddress)
+	slices.SortFunc(all, compareLeases)
 	return all, first
 }
 
-func byAddress(a, b message.Lease) int {
+func compareLeases(a, b message.Lease) int {
 	switch {
 	case a.Address < b.Address || a.Address == b.Address && a.Token < b.Token:
 		return -1
@@ -271,13 +271,13 @@ func byAddress(a, b message.Lease) int {
 	return 1
 }
 
-// leasesOf lists one company's leases, page by page. A page ends at an address, at which further shared leases
+// listCompany lists one company's leases, page by page. A page ends at an address, at which further shared leases
 // may begin: those come twice.
-func (lc LeaseClient) leasesOf(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
+func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
 	seen := map[uint64]bool{}
 	for from := c.Base(); ; {
 		m := message.New(message.LEASES)
-		m.Address, m.Value = from, leasePage
+		m.Address, m.Value = from, listPageSize
 		answer, err := rpc.Ask(ctx, lc.b, c, m)
 		if err != nil {
 			return all, err
@@ -317,8 +317,8 @@ func DecodeList(data []byte) (all []message.Lease) {
 	return all
 }
 
-// leaseList shows a few leases.
-func leaseList(all []message.Lease) string {
+// formatLeases shows a few leases.
+func formatLeases(all []message.Lease) string {
 	const most = 4
 	var words []string
 	for i, l := range all {

@@ -1,10 +1,8 @@
 package mapped
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"slices"
 	"sync"
 	"time"
 
@@ -44,16 +42,16 @@ func (mc MapClient) Map(ctx context.Context, name string, size uint64) (message.
 }
 
 // MapWith is Map that, with only, refuses a name that is taken. With only, the name may be empty.
-func MapWith(ctx context.Context, mc MapClient, name string, size uint64, only bool) (m message.Mapped, err error) {
+func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclusive bool) (m message.Mapped, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Mapped{}, err
 	}
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
 	}
-	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, name == "" && only) // an allocation that spans companies cannot be mapped
-	made := err == nil
-	if message.CodeOf(err) == message.Taken && !only {
+	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, name == "" && exclusive) // an allocation that spans companies cannot be mapped
+	created := err == nil
+	if message.CodeOf(err) == message.Taken && !exclusive {
 		if x.Address, err = mc.b.Named(ctx, name); err == nil {
 			x, err = mc.b.Lookup(ctx, x.Address)
 		}
@@ -65,7 +63,7 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, only b
 		return m, err
 	}
 	m, err = mc.MapAt(ctx, x.Address)
-	if c := message.CodeOf(err); made && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
+	if c := message.CodeOf(err); created && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
 		_ = mc.b.Free(ctx, x.Address) // the refusal is what the caller has to hear of
 	}
 	return m, err
@@ -77,10 +75,10 @@ func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, 
 	if err != nil {
 		return message.Mapped{}, err
 	}
-	return mc.shownMapping(x), nil
+	return mc.describeMapping(x), nil
 }
 
-func (mc MapClient) shownMapping(x *message.Mapping) message.Mapped {
+func (mc MapClient) describeMapping(x *message.Mapping) message.Mapped {
 	return message.Mapped{Name: mc.b.Directory().NameOf(x.Address), Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
 		Unlinked: x.Unlinked, Programs: []message.Program{}}
 }
@@ -134,8 +132,8 @@ func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.
 	return a, a.Err()
 }
 
-// mappings lists those of a company.
-func (mc MapClient) mappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
+// listMappings lists those of a company.
+func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
 	for from := c.Base(); from != 0; {
 		m := message.New(message.MAPS)
 		m.Address = from
@@ -157,7 +155,7 @@ func (mc MapClient) mappings(ctx context.Context, c message.CompanyID) (all []*m
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
 		list, cancel := context.WithTimeout(ctx, time.Second)
-		all, err := mc.mappings(list, c.ID)
+		all, err := mc.listMappings(list, c.ID)
 		if cancel(); err != nil {
 			return false
 		}
@@ -188,26 +186,26 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 	return r, err
 }
 
-// mapds asks all nodes. One that does not answer has an empty report.
-func (mc MapClient) mapds(ctx context.Context, page message.Addr) []message.MapdReport {
+// queryDaemons asks all nodes. One that does not answer has an empty report.
+func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	nodes := mc.b.Directory().Nodes
 	all := make([]message.MapdReport, len(nodes))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, n := range nodes {
 		if !n.Gone {
-			asking.Go(func() { all[i], _ = Mapd(ctx, mc, n.ID, false, page) })
+			wg.Go(func() { all[i], _ = Mapd(ctx, mc, n.ID, false, page) })
 		}
 	}
-	asking.Wait()
+	wg.Wait()
 	return all
 }
 
 // Mapds is what the mapd of each node has. It lacks the nodes that have none running, or do not answer.
 func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdReport {
 	all := map[message.NodeID]message.MapdReport{}
-	for i, r := range mc.mapds(ctx, 0) {
+	for i, r := range mc.queryDaemons(ctx, 0) {
 		if r.Pid != 0 {
 			all[mc.b.Directory().Nodes[i].ID] = r
 		}
@@ -219,19 +217,19 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all, at := []message.Mapped{}, map[message.Addr]int{}
 	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {
-		some, err := mc.mappings(ctx, c.ID)
+		some, err := mc.listMappings(ctx, c.ID)
 		if err != nil {
 			return nil, err
 		}
 		for _, x := range some {
-			m := mc.shownMapping(x)
+			m := mc.describeMapping(x)
 			if !x.Attended() {
 				m.Lost = uint64(min(len(grant.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
 			}
 			at[x.Address], all = len(all), append(all, m)
 		}
 	}
-	for _, r := range mc.mapds(ctx, 0) {
+	for _, r := range mc.queryDaemons(ctx, 0) {
 		for _, x := range r.Memories {
 			if i, known := at[x.Address]; x.Kind == message.PrivateMemory {
 				all = append(all, x)
@@ -242,95 +240,4 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 		}
 	}
 	return all, nil
-}
-
-// SharedPage is what the nodes have seen of a page of a shared memory.
-type SharedPage struct {
-	Address message.Addr      `json:"address"`
-	Memory  string            `json:"memory"`
-	Home    message.NodeID    `json:"home"`
-	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if it was seen nowhere
-	Holders []message.NodeID  `json:"holders"`
-	Version uint64            `json:"version"`
-	Faults  uint64            `json:"faults"`
-	Rate    uint64            `json:"handovers_per_second"`
-	WaitUS  int64             `json:"wait_p50_us"` // at the node that waits longest
-	Uses    []message.PageUse `json:"nodes"`
-}
-
-func (mc MapClient) sharedPage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
-	p := SharedPage{Address: a, Memory: mc.b.Directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
-	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
-		p.State = "lost"
-	}
-	for _, u := range uses {
-		p.Faults, p.Rate, p.WaitUS = p.Faults+u.Faults, p.Rate+u.Rate, max(p.WaitUS, u.WaitUS)
-		switch { // the nodes have not answered at the same moment
-		case u.State == "lost":
-			p.State = u.State
-		case u.State == "shared" && p.State == "shared":
-			p.Holders = append(p.Holders, u.Node)
-		case u.State != "absent" && (len(p.Holders) == 0 || u.Version > p.Version):
-			p.State, p.Holders = u.State, []message.NodeID{u.Node}
-		}
-		p.Version = max(p.Version, u.Version)
-	}
-	if p.State == "logged" && p.Rate > 1 {
-		p.State = "moving"
-	}
-	return p
-}
-
-// sharedPages describes pages, of which uses has what the nodes say. It leaves out those that are not mapped.
-func (mc MapClient) sharedPages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
-	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
-	rpc.CurrentDirectory(ctx, mc.b) // for the names
-	for a, u := range uses {
-		c, err := mc.b.CompanyOf(ctx, a)
-		if err == nil && known[c] == nil {
-			known[c], err = mc.mappings(ctx, c)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
-			all = append(all, mc.sharedPage(known[c][i], u, a))
-		}
-	}
-	return all, nil
-}
-
-func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
-	uses := map[message.Addr][]message.PageUse{}
-	for _, r := range mc.mapds(ctx, page) {
-		for _, u := range r.Pages {
-			uses[u.Address] = append(uses[u.Address], u)
-		}
-	}
-	return uses
-}
-
-// Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
-func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return SharedPage{}, err
-	}
-	page := a &^ (message.PageSize - 1)
-	all, err := mc.sharedPages(ctx, map[message.Addr][]message.PageUse{page: mc.pageUses(ctx, page)[page]})
-	if err != nil || len(all) == 0 {
-		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is in no shared memory; maps lists them", a)))
-	}
-	return all[0], nil
-}
-
-// Hot lists the shared pages that have changed hands most often in the last second, ten at most.
-func (mc MapClient) Hot(ctx context.Context) ([]SharedPage, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	all, err := mc.sharedPages(ctx, mc.pageUses(ctx, 0))
-	slices.SortFunc(all, func(a, b SharedPage) int {
-		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Address, b.Address))
-	})
-	return all[:min(len(all), 10)], err
 }

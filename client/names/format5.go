@@ -13,8 +13,8 @@ import (
 
 // A cluster of format 5 ignores the name in a MALLOC, so the client names the allocation in a second step.
 
-// undoTime limits the time for freeing an allocation that could not get its name.
-const undoTime = 2 * time.Second
+// rollbackTimeout limits the time for freeing an allocation that could not get its name.
+const rollbackTimeout = 2 * time.Second
 
 // nameAfterwards gives a new allocation its name, or frees it if the directory refuses.
 func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
@@ -32,7 +32,7 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 	if refusal == nil {
 		return x, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 	if err := nc.b.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
 		return x, fmt.Errorf("%w; %s may still be allocated", refusal, x.Address)
@@ -67,9 +67,9 @@ func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f fu
 	}
 }
 
-// EndLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
+// RemovedLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
 // only when it learns of the commit, so the client must wait for all participants before it returns.
-func EndLate(d *message.Directory, parts map[message.CompanyID][]byte) bool {
+func RemovedLate(d *message.Directory, parts map[message.CompanyID][]byte) bool {
 	if directory.HasTags(d) {
 		return false
 	}

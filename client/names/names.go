@@ -58,21 +58,21 @@ func (nc NameClient) Unname(ctx context.Context, name string) error {
 
 // Set adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With away, Set
 // removes the name, provided that it has the given address or that address is 0.
-func Set(ctx context.Context, nc NameClient, n message.Name, away bool) error {
+func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error {
 	m := message.New(message.NAME)
 	m.Data = message.JSON(n)
-	if away {
+	if remove {
 		m.Value = message.NameRemove
 	}
 	if err := nc.b.Commit(ctx, m); err != nil {
 		return err
 	}
-	nc.learnNames(ctx)
+	nc.refreshNames(ctx)
 	return nil
 }
 
-// learnNames updates the cached directory after a name has changed. FREE carries its epoch, which tells the company's leader of the name.
-func (nc NameClient) learnNames(ctx context.Context) {
+// refreshNames updates the cached directory after a name has changed. FREE carries its epoch, which tells the company's leader of the name.
+func (nc NameClient) refreshNames(ctx context.Context) {
 	rpc.CurrentDirectory(ctx, idempotency.Unkeyed(nc.b))
 }
 
@@ -98,8 +98,8 @@ func (nc NameClient) Names(ctx context.Context) ([]message.Name, error) {
 	return names, err
 }
 
-// listWait is how long Names waits for a company.
-const listWait = 2 * time.Second
+// listTimeout is how long Names waits for a company.
+const listTimeout = 2 * time.Second
 
 // liveNames returns the selected names whose allocations exist, and the directory that has them. If lenient, it also returns
 // those that it cannot check.
@@ -112,11 +112,11 @@ func (nc NameClient) liveNames(ctx context.Context, selected func(message.Name) 
 		names := slices.DeleteFunc(append([]message.Name{}, d.Names...), func(n message.Name) bool { return !selected(n) })
 		check, cancel := ctx, func() {}
 		if lenient {
-			check, cancel = context.WithTimeout(ctx, listWait)
+			check, cancel = context.WithTimeout(ctx, listTimeout)
 		}
 		ended, err := Ended(scope.Without(check), nc, d, names)
 		cancel()
-		if message.CodeOf(err) == message.Stale && wait.Sleep(ctx, undecidedPause) {
+		if message.CodeOf(err) == message.Stale && wait.Sleep(ctx, maxPollInterval) {
 			continue
 		}
 		if err != nil && !lenient {
@@ -142,7 +142,7 @@ func Finish(ctx context.Context, nc NameClient, x message.Allocation, name strin
 	switch {
 	case name == "":
 	case answer.Token != 0:
-		nc.learnNames(ctx)
+		nc.refreshNames(ctx)
 	default:
 		x, err := nc.nameAfterwards(ctx, x, name)
 		if err != nil {

@@ -14,8 +14,8 @@ import (
 
 // An entry of the directory counts only while its company has the entry's tag: see section 23 of package message.
 
-// undecidedPause is the longest interval at which an undecided tag is polled.
-const undecidedPause = 50 * time.Millisecond
+// maxPollInterval is the longest interval at which an undecided tag is polled.
+const maxPollInterval = 50 * time.Millisecond
 
 // Ended returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
 // error, the result covers only the companies that answered. Stale means that a company was restored or recovered after d was read.
@@ -23,7 +23,7 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	for delay := time.Millisecond; ; delay = min(2*delay, undecidedPause) {
+	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
 		more, undecided, err := nc.tagStates(ctx, d, names)
 		if ended, names = append(ended, more...), undecided; err != nil || len(names) == 0 {
 			return ended, err

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/mod/sumdb/tlog"
-
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/chain"
@@ -16,16 +14,16 @@ import (
 )
 
 // ProofClient holds the receipt methods of client.Heap.
-type ProofClient struct{ b rpc.Caller }
+type ProofClient struct{ caller rpc.Caller }
 
 // New returns a ProofClient that sends through c.
 func New(c rpc.Caller) ProofClient { return ProofClient{c} }
 
 const (
-	signWait  = 2 * time.Second        // for an owner to apply what it is to sign, and to sign it
-	signGrace = 100 * time.Millisecond // for more signatures than a majority
-	signPause = 50 * time.Millisecond  // before the owners are asked again
-	proveWait = 2 * time.Second        // for an owner to read hashes from its disk
+	signTimeout   = 2 * time.Second        // for an owner to apply what it is to sign, and to sign it
+	signGrace     = 100 * time.Millisecond // for more signatures than a majority
+	retryInterval = 50 * time.Millisecond  // before the owners are asked again
+	proveTimeout  = 2 * time.Second        // for an owner to read hashes from its disk
 )
 
 // Keys returns the public keys with which the nodes sign receipts, as a file for `dmalloc verify --keys`. Nodes that have left are in it,
@@ -34,15 +32,15 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	pc.b.Refresh(ctx)
-	k, err := keysOf(pc.b.Directory())
+	pc.caller.Refresh(ctx)
+	k, err := clusterKeys(pc.caller.Directory())
 	if err != nil {
 		return nil, err
 	}
 	return k.Text(), ctx.Err()
 }
 
-func keysOf(d *message.Directory) (*chain.Keys, error) {
+func clusterKeys(d *message.Directory) (*chain.Keys, error) {
 	k := &chain.Keys{Cluster: d.Settings.Cluster, Majority: d.Settings.Replicas/2 + 1, Of: map[message.CompanyID]int{}}
 	for i := range d.Nodes {
 		if s := d.Nodes[i].Signs; s != "" {
@@ -85,8 +83,8 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 // checkpoint is Checkpoint of a tree that has what entry index of the company's log has added.
 func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *chain.Signed, error) {
 	for {
-		pc.b.Refresh(ctx)
-		d := pc.b.Directory()
+		pc.caller.Refresh(ctx)
+		d := pc.caller.Directory()
 		c := d.Company(id)
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", id)
@@ -94,23 +92,23 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 		if id == 0 {
 			return nil, nil, message.Errorf(message.Missing, "the directory has no receipts; companies 1 to %d have those of the heap", len(d.Companies)-1)
 		}
-		keys, err := keysOf(d)
+		keys, err := clusterKeys(d)
 		if err != nil {
 			return nil, nil, err
 		}
-		signed, s, err := pc.gather(ctx, c, keys, index)
-		if err == nil || message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, signPause) {
+		signed, s, err := pc.cosignCheckpoint(ctx, c, keys, index)
+		if err == nil || message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, retryInterval) {
 			return signed, s, err
 		}
 	}
 }
 
-// gather has the owners sign: first the tree as each of them has it, then the newest one those that were behind.
-func (pc ProofClient) gather(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
+// cosignCheckpoint has the owners sign: first the tree as each of them has it, then the newest one those that were behind.
+func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
 	need := keys.Needs(c.ID)
 	m := message.New(message.SIGN)
 	m.Company, m.Index = c.ID, index
-	all, err := pc.sign(ctx, voters(c), m, keys, need)
+	all, err := pc.collectSignatures(ctx, voters(c), m, keys, need)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,13 +116,13 @@ func (pc ProofClient) gather(ctx context.Context, c *message.Company, keys *chai
 		return cmp.Or(cmp.Compare(a.Origin.Generation, b.Origin.Generation), cmp.Compare(a.Size, b.Size))
 	})
 	all = slices.DeleteFunc(all, func(s signature) bool { return s.Checkpoint != newest.Checkpoint })
-	behind := slices.DeleteFunc(voters(c), func(n message.NodeID) bool {
+	lagging := slices.DeleteFunc(voters(c), func(n message.NodeID) bool {
 		return slices.ContainsFunc(all, func(s signature) bool { return s.node == n })
 	})
-	if len(behind) > 0 {
+	if len(lagging) > 0 {
 		m = message.New(message.SIGN)
 		m.Company, m.Token, m.Size, m.Index = c.ID, newest.Origin.Generation, uint64(newest.Size), newest.index
-		more, err := pc.sign(ctx, behind, m, keys, need-len(all))
+		more, err := pc.collectSignatures(ctx, lagging, m, keys, need-len(all))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -150,21 +148,21 @@ type signature struct {
 	index uint64
 }
 
-// sign asks owners at once, and waits until so many have signed, and a little for the others. Signatures that are wrong do not count.
-func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
+// collectSignatures asks owners at once, and waits until so many have signed, and a little for the others. Signatures that are wrong do not count.
+func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
 		signature
 		err error
 	}
-	one := *keys
-	one.Majority, one.Of = 1, nil
+	single := *keys
+	single.Majority, single.Of = 1, nil
 	answers := make(chan answer, len(owners)) // has room for those that nobody waits for
 	for _, n := range owners {
 		go func() {
-			ask := *m
-			a, err := pc.b.Call(ctx, n, &ask, signWait)
+			request := *m
+			a, err := pc.caller.Call(ctx, n, &request, signTimeout)
 			if err == nil {
 				err = a.Err()
 			}
@@ -172,7 +170,7 @@ func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *mess
 				answers <- answer{err: err}
 				return
 			}
-			s, err := one.Check(a.Data)
+			s, err := single.Check(a.Data)
 			if err != nil {
 				answers <- answer{err: message.Errorf(message.Unavailable, "node %s: %v", n, err)}
 				return
@@ -180,11 +178,11 @@ func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *mess
 			answers <- answer{signature: signature{s.Checkpoint, n, a.Data, a.Index}}
 		}()
 	}
-	var late <-chan time.Time
+	var grace <-chan time.Time
 	var missing int
 	for range owners {
-		if len(all) >= need && late == nil {
-			late = time.After(signGrace)
+		if len(all) >= need && grace == nil {
+			grace = time.After(signGrace)
 		}
 		select {
 		case a := <-answers:
@@ -193,7 +191,7 @@ func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *mess
 			} else if err = a.err; message.CodeOf(err) == message.Missing {
 				missing++
 			}
-		case <-late:
+		case <-grace:
 			return all, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -206,65 +204,4 @@ func (pc ProofClient) sign(ctx context.Context, owners []message.NodeID, m *mess
 		return nil, message.Errorf(message.Missing, "company %s has no receipts; ask for some with a change: `set receipts on` in the shell", m.Company)
 	}
 	return nil, message.Errorf(message.Unavailable, "%d of %d owners of company %s have signed, and a majority has to; `companies` shows which nodes are missing (%v)", len(all), len(owners), m.Company, err)
-}
-
-// Leaf returns the text of a leaf among the first size ones of a company's tree of receipts, and the proof that it is there.
-func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, nil, err
-	}
-	m := message.New(message.PROVE)
-	m.Company, m.Token, m.Size, m.Value = c, generation, uint64(size), uint64(index)
-	path, text, err := pc.prove(ctx, m)
-	return text, path, err
-}
-
-// Continues returns the proof that the first size leaves of a company's tree of receipts begin with the first old ones.
-func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	m := message.New(message.PROVE)
-	m.Company, m.Token, m.Size, m.Length = c, generation, uint64(size), uint64(old)
-	path, _, err := pc.prove(ctx, m)
-	return path, err
-}
-
-// prove asks one owner after the other: one that came later may lack what is old.
-func (pc ProofClient) prove(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
-	for {
-		pc.b.Refresh(ctx)
-		c := pc.b.Directory().Company(m.Company)
-		if c == nil {
-			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", m.Company)
-		}
-		missing := 0
-		for _, n := range voters(c) {
-			ask := *m
-			var a *message.Message
-			if a, err = pc.b.Call(ctx, n, &ask, proveWait); err == nil {
-				err = a.Err()
-			}
-			if err == nil {
-				return proofIn(a)
-			}
-			if message.CodeOf(err) == message.Missing {
-				missing++
-			}
-		}
-		if missing == len(voters(c)) || !wait.Sleep(ctx, signPause) {
-			return nil, nil, err
-		}
-	}
-}
-
-// proofIn are the hashes in an answer to PROVE, and the leaf behind them.
-func proofIn(a *message.Message) (path []tlog.Hash, text []byte, err error) {
-	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
-		return nil, nil, message.Errorf(message.Corrupt, "a proof of company %s has %d bytes of hashes, and %d in all", a.Company, a.Size, len(a.Data))
-	}
-	for h := range slices.Chunk(a.Data[:a.Size], tlog.HashSize) {
-		path = append(path, tlog.Hash(h))
-	}
-	return path, a.Data[a.Size:], nil
 }

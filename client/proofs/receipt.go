@@ -15,8 +15,8 @@ import (
 
 // Receipts collects what the calls with one context have done that can be proved. Many goroutines may use it at once.
 type Receipts struct {
-	mu  sync.Mutex
-	all []LeafID
+	mu     sync.Mutex
+	leaves []LeafID
 }
 
 type ContextKey struct{}
@@ -32,7 +32,7 @@ func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
 func (r *Receipts) Leaves() []LeafID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Clone(r.all)
+	return slices.Clone(r.leaves)
 }
 
 // LeafID names a change that can be proved, as a leaf of a company's tree.
@@ -84,7 +84,7 @@ func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.all = append(r.all, LeafID{company, message.GenerationOf(a.Index), a.Low - 1})
+	r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), a.Low - 1})
 }
 
 // Receipt proves a change to anybody who has the cluster's keys ([Heap.Keys]).
@@ -103,13 +103,13 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Receipt{}, err
 	}
-	pc.b.Refresh(ctx)
-	d := pc.b.Directory()
+	pc.caller.Refresh(ctx)
+	d := pc.caller.Directory()
 	c := d.Company(of.Company)
 	if c == nil || of.Company == 0 {
 		return Receipt{}, message.Errorf(message.Missing, "there is no receipt %s: the heap has companies 1 to %d", of, len(d.Companies)-1)
 	}
-	keys, err := keysOf(d)
+	keys, err := clusterKeys(d)
 	if err != nil {
 		return Receipt{}, err
 	}
@@ -117,9 +117,9 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	m.Company, m.Token, m.Size = of.Company, of.Generation, of.Number+1
 	var signed []byte
 	// Right after a change, followers are about to hear that it is committed: they are asked again soon.
-	for delay := time.Millisecond; ; delay = min(2*delay, signPause) {
+	for delay := time.Millisecond; ; delay = min(2*delay, retryInterval) {
 		var all []signature
-		if all, err = pc.sign(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
+		if all, err = pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
 			texts := make([][]byte, len(all))
 			for i, s := range all {
 				texts[i] = s.text

@@ -8,7 +8,7 @@ import (
 )
 
 // Of what many learn at once the greatest term stays, and who is forgotten is who was believed to lead.
-func TestLeadersKeepTheGreatestTerm(t *testing.T) {
+func TestLeaderCacheKeepsTheGreatestTerm(t *testing.T) {
 	var all LeaderCache
 	var wg sync.WaitGroup
 	for g := range uint64(4) {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-func TestTrip(t *testing.T) {
+func TestTimeout(t *testing.T) {
 	const ms = time.Millisecond
 	many := func(n int, d time.Duration) []time.Duration {
 		out := make([]time.Duration, n)
@@ -46,7 +46,7 @@ func TestTrip(t *testing.T) {
 	}
 }
 
-func TestTripsForgetWhatIsNoTrip(t *testing.T) {
+func TestTableIgnoresInvalidSamples(t *testing.T) {
 	var all Table
 	all.Add(1, 40*time.Millisecond)
 	all.Add(1, 5*time.Second)
@@ -63,7 +63,7 @@ func TestTripsForgetWhatIsNoTrip(t *testing.T) {
 }
 
 // What is kept of a Estimate in one word is all of it, at its least and at its most.
-func TestTripIsOneWord(t *testing.T) {
+func TestPackRoundTrips(t *testing.T) {
 	for _, x := range []Estimate{{}, {known: true}, {1, 0, true}, {0, 1, true}, {Max, Max, true}, {Max, 0, true}} {
 		if got := unpack(x.pack()); got != x {
 			t.Errorf("%+v became %+v", x, got)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -38,13 +36,11 @@ func New(b Backend) JobClient { return JobClient{b} }
 
 // A module lies in registers of JobSpace, a piece in each, at addresses that follow from its digest and its
 // generation: what was read is known to be what was added, and no other module has a share in it.
-const jobPiece = 512 << 10 // bytes
+const pieceSize = 512 << 10 // bytes
 
-const jobWait = 40 * time.Second // longer than any job may take
+func pieceCount(size uint64) int { return int((size + pieceSize - 1) / pieceSize) }
 
-func jobPieces(size uint64) int { return int((size + jobPiece - 1) / jobPiece) }
-
-func jobRegister(sum [sha256.Size]byte, generation uint64, piece int) message.RegisterID {
+func pieceRegister(sum [sha256.Size]byte, generation uint64, piece int) message.RegisterID {
 	b := binary.LittleEndian.AppendUint64(sum[:], generation)
 	h := sha256.Sum256(binary.LittleEndian.AppendUint32(b, uint32(piece)))
 	return message.RegisterID{Space: message.JobSpace, Address: binary.LittleEndian.Uint64(h[:])}
@@ -70,23 +66,23 @@ func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (mes
 func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	sum := sha256.Sum256(module)
 	job := message.Job{Name: name, Size: uint64(len(module)), SHA256: hex.EncodeToString(sum[:]), Generation: rand.Uint64()}
-	for i := range jobPieces(job.Size) {
-		piece := module[i*jobPiece : min((i+1)*jobPiece, len(module))]
-		if err := jc.b.WriteModulePiece(ctx, jobRegister(sum, job.Generation, i), piece); err != nil {
+	for i := range pieceCount(job.Size) {
+		piece := module[i*pieceSize : min((i+1)*pieceSize, len(module))]
+		if err := jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), piece); err != nil {
 			return message.Job{}, fmt.Errorf("the job %s was not added: %w", name, err)
 		}
 	}
 	jc.b.Refresh(ctx)
-	old := jc.findJob(name)
+	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
 		if message.CodeOf(err) == message.Aborted { // another attempt with the same key has stored its own copy
-			jc.dropPieces(ctx, job)
+			jc.deletePieces(ctx, job)
 		}
 		return message.Job{}, err
 	}
 	jc.b.Refresh(ctx)
 	if old != nil {
-		jc.dropPieces(ctx, *old)
+		jc.deletePieces(ctx, *old)
 	}
 	return job, nil
 }
@@ -98,7 +94,7 @@ func (jc JobClient) DropJob(ctx context.Context, name string) error {
 
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	jc.b.Refresh(ctx)
-	old := jc.findJob(name)
+	old := jc.cachedJob(name)
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)
 	if err := jc.b.Commit(ctx, m); err != nil {
@@ -106,20 +102,20 @@ func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	}
 	jc.b.Refresh(ctx)
 	if old != nil {
-		jc.dropPieces(ctx, *old)
+		jc.deletePieces(ctx, *old)
 	}
 	return nil
 }
 
-// dropPieces empties the registers of a module that no name has any more. What cannot be emptied now only
+// deletePieces empties the registers of a module that no name has any more. What cannot be emptied now only
 // takes room.
-func (jc JobClient) dropPieces(ctx context.Context, job message.Job) {
-	sum, err := jobSum(job)
+func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
+	sum, err := moduleDigest(job)
 	if err != nil {
 		return
 	}
-	for i := range jobPieces(job.Size) {
-		_ = jc.b.WriteModulePiece(ctx, jobRegister(sum, job.Generation, i), nil)
+	for i := range pieceCount(job.Size) {
+		_ = jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), nil)
 	}
 }
 
@@ -138,13 +134,13 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 		return message.Job{}, err
 	}
 	rpc.CurrentDirectory(ctx, jc.b) // a cached directory may still have a module that was replaced or removed
-	if j := jc.findJob(name); j != nil {
+	if j := jc.cachedJob(name); j != nil {
 		return *j, nil
 	}
 	return message.Job{}, message.Errorf(message.NoSuchJob, "no job is called %s; job ls lists the jobs, and job add adds one", message.Quote(name))
 }
 
-func (jc JobClient) findJob(name string) *message.Job {
+func (jc JobClient) cachedJob(name string) *message.Job {
 	jobs := jc.b.Directory().Jobs
 	for i := range jobs {
 		if jobs[i].Name == name {
@@ -154,7 +150,7 @@ func (jc JobClient) findJob(name string) *message.Job {
 	return nil
 }
 
-func jobSum(job message.Job) (sum [sha256.Size]byte, err error) {
+func moduleDigest(job message.Job) (sum [sha256.Size]byte, err error) {
 	b, err := hex.DecodeString(job.SHA256)
 	if err != nil || len(b) != len(sum) || job.Size > message.MaxJobModule {
 		return sum, message.Errorf(message.Internal, "the directory has no valid description of the job %s", message.Quote(job.Name))
@@ -167,13 +163,13 @@ func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) 
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	sum, err := jobSum(job)
+	sum, err := moduleDigest(job)
 	if err != nil {
 		return nil, err
 	}
 	module := make([]byte, 0, job.Size)
-	for i := range jobPieces(job.Size) {
-		piece, err := jc.b.ReadModulePiece(ctx, jobRegister(sum, job.Generation, i))
+	for i := range pieceCount(job.Size) {
+		piece, err := jc.b.ReadModulePiece(ctx, pieceRegister(sum, job.Generation, i))
 		if err != nil {
 			return nil, fmt.Errorf("cannot load the module of the job %s: %w", job.Name, err)
 		}
@@ -183,99 +179,4 @@ func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) 
 		return nil, message.Errorf(message.NoSuchJob, "the stored module of the job %s is damaged; add it again", job.Name)
 	}
 	return module, nil
-}
-
-// RunJob runs a job on the node that holds most of its addresses, and returns the job's answer.
-//
-// NoSuchJob means that no job has the name, and JobFailed that the job itself has failed. If a node dies before the job has
-// written anything, the job is run again on another one. If one dies afterwards, the call ends with Unavailable, and some of
-// what the job wrote may be there; so it may after Timeout.
-func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return message.JobResult{}, err
-	}
-	var out message.JobResult
-	if len(q.Addresses) > message.MaxJobAddresses {
-		return out, message.Errorf(message.InvalidArgument, "a job has at most %d addresses, not %d", message.MaxJobAddresses, len(q.Addresses))
-	}
-	if len(q.Args) > message.MaxJobArgs {
-		return out, message.Errorf(message.InvalidArgument, "a job's arguments have at most %d bytes, not %d", message.MaxJobArgs, len(q.Args))
-	}
-	d := jc.b.Directory()
-	var last error
-	lost, order := 0, d.From(jc.b.FirstNode())
-	nodes := len(order)
-	for i := 0; i < len(order); i++ {
-		n := order[i].ID
-		if time.Since(jc.b.LastHeard(n)) > time.Second { // a dead one would cost the job's whole time
-			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
-				last = err
-				continue
-			}
-		}
-		m := message.New(message.JOB)
-		m.Flags, m.Data = message.AskFirst, message.JSON(q)
-		if deadline, ok := ctx.Deadline(); ok {
-			m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
-		}
-		a, err := jc.callJob(ctx, n, m)
-		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
-		if writes { // it has stopped before its first write, and waits for this
-			n, m = a.Final, message.New(message.JOB)
-			m.Token = a.Token
-			a, err = jc.callJob(ctx, n, m)
-		}
-		var link interface{ MaybeSent() bool }
-		sent := !errors.As(err, &link) || link.MaybeSent()
-		switch {
-		case err == nil && a.Status != message.Done && a.Value == message.JobLeft:
-			if last = a.Err(); i < nodes {
-				order = append(order, order[i]) // it may have stood still only: it is asked once more if nobody else can
-			}
-			continue
-		case err == nil && a.Status != message.Done:
-			return out, a.Err()
-		case err == nil:
-			err = json.Unmarshal(a.Data, &out)
-			return out, err
-		case ctx.Err() != nil && writes:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, rpc.AllowMoreTime)
-		case ctx.Err() != nil:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, rpc.AllowMoreTime)
-		case writes && sent:
-			return out, message.Errorf(message.Unavailable, "node %s stopped answering while the job %s was writing (%v); some of what it wrote may be there", n, q.Job, err)
-		}
-		last = err
-		if sent {
-			lost++
-		}
-		if lost == message.MaxJobLost {
-			return out, message.Errorf(message.Unavailable, "%d nodes stopped answering while they had the job %s (%v); it has written nothing", lost, q.Job, err)
-		}
-	}
-	return out, message.Errorf(message.Unavailable, "no node answers: %v", last)
-}
-
-// jobGrace is how long callJob waits for an answer after its caller's deadline.
-const jobGrace = 500 * time.Millisecond
-
-// callJob sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether the job was
-// waiting for unavailable data. callJob therefore waits a little longer for that answer, and ignores any other that is late.
-func (jc JobClient) callJob(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			wait.Sleep(longer, jobGrace)
-		}
-		cancel()
-	})()
-	a, err := jc.b.Call(longer, to, m, jobWait)
-	if ctx.Err() != nil && (err != nil || a.Status != message.Unavailable) {
-		return nil, ctx.Err()
-	}
-	return a, err
 }

@@ -1,0 +1,110 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const runTimeout = 40 * time.Second // longer than any job may take
+
+// RunJob runs a job on the node that holds most of its addresses, and returns the job's answer.
+//
+// NoSuchJob means that no job has the name, and JobFailed that the job itself has failed. If a node dies before the job has
+// written anything, the job is run again on another one. If one dies afterwards, the call ends with Unavailable, and some of
+// what the job wrote may be there; so it may after Timeout.
+func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return message.JobResult{}, err
+	}
+	var out message.JobResult
+	if len(q.Addresses) > message.MaxJobAddresses {
+		return out, message.Errorf(message.InvalidArgument, "a job has at most %d addresses, not %d", message.MaxJobAddresses, len(q.Addresses))
+	}
+	if len(q.Args) > message.MaxJobArgs {
+		return out, message.Errorf(message.InvalidArgument, "a job's arguments have at most %d bytes, not %d", message.MaxJobArgs, len(q.Args))
+	}
+	d := jc.b.Directory()
+	var last error
+	lost, order := 0, d.From(jc.b.FirstNode())
+	nodes := len(order)
+	for i := 0; i < len(order); i++ {
+		n := order[i].ID
+		if time.Since(jc.b.LastHeard(n)) > time.Second { // a dead one would cost the job's whole time
+			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
+				last = err
+				continue
+			}
+		}
+		m := message.New(message.JOB)
+		m.Flags, m.Data = message.AskFirst, message.JSON(q)
+		if deadline, ok := ctx.Deadline(); ok {
+			m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
+		}
+		a, err := jc.callWithGrace(ctx, n, m)
+		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
+		if writes { // it has stopped before its first write, and waits for this
+			n, m = a.Final, message.New(message.JOB)
+			m.Token = a.Token
+			a, err = jc.callWithGrace(ctx, n, m)
+		}
+		var link interface{ MaybeSent() bool }
+		sent := !errors.As(err, &link) || link.MaybeSent()
+		switch {
+		case err == nil && a.Status != message.Done && a.Value == message.JobLeft:
+			if last = a.Err(); i < nodes {
+				order = append(order, order[i]) // it may have stood still only: it is asked once more if nobody else can
+			}
+			continue
+		case err == nil && a.Status != message.Done:
+			return out, a.Err()
+		case err == nil:
+			err = json.Unmarshal(a.Data, &out)
+			return out, err
+		case ctx.Err() != nil && writes:
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, rpc.AllowMoreTime)
+		case ctx.Err() != nil:
+			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, rpc.AllowMoreTime)
+		case writes && sent:
+			return out, message.Errorf(message.Unavailable, "node %s stopped answering while the job %s was writing (%v); some of what it wrote may be there", n, q.Job, err)
+		}
+		last = err
+		if sent {
+			lost++
+		}
+		if lost == message.MaxJobLost {
+			return out, message.Errorf(message.Unavailable, "%d nodes stopped answering while they had the job %s (%v); it has written nothing", lost, q.Job, err)
+		}
+	}
+	return out, message.Errorf(message.Unavailable, "no node answers: %v", last)
+}
+
+// deadlineGrace is how long callJob waits for an answer after its caller's deadline.
+const deadlineGrace = 500 * time.Millisecond
+
+// callWithGrace sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether the job was
+// waiting for unavailable data. callJob therefore waits a little longer for that answer, and ignores any other that is late.
+func (jc JobClient) callWithGrace(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			wait.Sleep(longer, deadlineGrace)
+		}
+		cancel()
+	})()
+	a, err := jc.b.Call(longer, to, m, runTimeout)
+	if ctx.Err() != nil && (err != nil || a.Status != message.Unavailable) {
+		return nil, ctx.Err()
+	}
+	return a, err
+}

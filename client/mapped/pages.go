@@ -1,0 +1,102 @@
+package mapped
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/message"
+)
+
+// SharedPage is what the nodes have seen of a page of a shared memory.
+type SharedPage struct {
+	Address message.Addr      `json:"address"`
+	Memory  string            `json:"memory"`
+	Home    message.NodeID    `json:"home"`
+	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if it was seen nowhere
+	Holders []message.NodeID  `json:"holders"`
+	Version uint64            `json:"version"`
+	Faults  uint64            `json:"faults"`
+	Rate    uint64            `json:"handovers_per_second"`
+	WaitUS  int64             `json:"wait_p50_us"` // at the node that waits longest
+	Uses    []message.PageUse `json:"nodes"`
+}
+
+func (mc MapClient) describePage(x *message.Mapping, uses []message.PageUse, a message.Addr) SharedPage {
+	p := SharedPage{Address: a, Memory: mc.b.Directory().NameOf(x.Address), Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
+	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
+		p.State = "lost"
+	}
+	for _, u := range uses {
+		p.Faults, p.Rate, p.WaitUS = p.Faults+u.Faults, p.Rate+u.Rate, max(p.WaitUS, u.WaitUS)
+		switch { // the nodes have not answered at the same moment
+		case u.State == "lost":
+			p.State = u.State
+		case u.State == "shared" && p.State == "shared":
+			p.Holders = append(p.Holders, u.Node)
+		case u.State != "absent" && (len(p.Holders) == 0 || u.Version > p.Version):
+			p.State, p.Holders = u.State, []message.NodeID{u.Node}
+		}
+		p.Version = max(p.Version, u.Version)
+	}
+	if p.State == "logged" && p.Rate > 1 {
+		p.State = "moving"
+	}
+	return p
+}
+
+// describePages describes pages, of which uses has what the nodes say. It leaves out those that are not mapped.
+func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
+	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
+	rpc.CurrentDirectory(ctx, mc.b) // for the names
+	for a, u := range uses {
+		c, err := mc.b.CompanyOf(ctx, a)
+		if err == nil && known[c] == nil {
+			known[c], err = mc.listMappings(ctx, c)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
+			all = append(all, mc.describePage(known[c][i], u, a))
+		}
+	}
+	return all, nil
+}
+
+func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
+	uses := map[message.Addr][]message.PageUse{}
+	for _, r := range mc.queryDaemons(ctx, page) {
+		for _, u := range r.Pages {
+			uses[u.Address] = append(uses[u.Address], u)
+		}
+	}
+	return uses
+}
+
+// Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
+func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return SharedPage{}, err
+	}
+	page := a &^ (message.PageSize - 1)
+	all, err := mc.describePages(ctx, map[message.Addr][]message.PageUse{page: mc.pageUses(ctx, page)[page]})
+	if err != nil || len(all) == 0 {
+		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is in no shared memory; maps lists them", a)))
+	}
+	return all[0], nil
+}
+
+// Hot lists the shared pages that have changed hands most often in the last second, ten at most.
+func (mc MapClient) Hot(ctx context.Context) ([]SharedPage, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	all, err := mc.describePages(ctx, mc.pageUses(ctx, 0))
+	slices.SortFunc(all, func(a, b SharedPage) int {
+		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Address, b.Address))
+	})
+	return all[:min(len(all), 10)], err
+}

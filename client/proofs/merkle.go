@@ -1,0 +1,73 @@
+package proofs
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/mod/sumdb/tlog"
+
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Leaf returns the text of a leaf among the first size ones of a company's tree of receipts, and the proof that it is there.
+func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, nil, err
+	}
+	m := message.New(message.PROVE)
+	m.Company, m.Token, m.Size, m.Value = c, generation, uint64(size), uint64(index)
+	path, text, err := pc.fetchProof(ctx, m)
+	return text, path, err
+}
+
+// Continues returns the proof that the first size leaves of a company's tree of receipts begin with the first old ones.
+func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	m := message.New(message.PROVE)
+	m.Company, m.Token, m.Size, m.Length = c, generation, uint64(size), uint64(old)
+	path, _, err := pc.fetchProof(ctx, m)
+	return path, err
+}
+
+// fetchProof asks one owner after the other: one that came later may lack what is old.
+func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
+	for {
+		pc.caller.Refresh(ctx)
+		c := pc.caller.Directory().Company(m.Company)
+		if c == nil {
+			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", m.Company)
+		}
+		missing := 0
+		for _, n := range voters(c) {
+			request := *m
+			var a *message.Message
+			if a, err = pc.caller.Call(ctx, n, &request, proveTimeout); err == nil {
+				err = a.Err()
+			}
+			if err == nil {
+				return decodeProof(a)
+			}
+			if message.CodeOf(err) == message.Missing {
+				missing++
+			}
+		}
+		if missing == len(voters(c)) || !wait.Sleep(ctx, retryInterval) {
+			return nil, nil, err
+		}
+	}
+}
+
+// decodeProof are the hashes in an answer to PROVE, and the leaf behind them.
+func decodeProof(a *message.Message) (path []tlog.Hash, text []byte, err error) {
+	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
+		return nil, nil, message.Errorf(message.Corrupt, "a proof of company %s has %d bytes of hashes, and %d in all", a.Company, a.Size, len(a.Data))
+	}
+	for h := range slices.Chunk(a.Data[:a.Size], tlog.HashSize) {
+		path = append(path, tlog.Hash(h))
+	}
+	return path, a.Data[a.Size:], nil
+}
