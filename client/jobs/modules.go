@@ -34,20 +34,21 @@ type JobClient struct{ b Backend }
 // New returns a JobClient that sends through b.
 func New(b Backend) JobClient { return JobClient{b} }
 
-// A module lies in registers of JobSpace, a piece in each, at addresses that follow from its digest and its
-// generation: what was read is known to be what was added, and no other module has a share in it.
+// pieceSize is how many bytes of a module one register of message.JobSpace holds.
 const pieceSize = 512 << 10 // bytes
 
 func pieceCount(size uint64) int { return int((size + pieceSize - 1) / pieceSize) }
 
+// pieceRegister returns the register that holds one piece of a module. Clusters store modules at these addresses, so the
+// derivation must not change.
 func pieceRegister(sum [sha256.Size]byte, generation uint64, piece int) message.RegisterID {
 	b := binary.LittleEndian.AppendUint64(sum[:], generation)
 	h := sha256.Sum256(binary.LittleEndian.AppendUint32(b, uint32(piece)))
 	return message.RegisterID{Space: message.JobSpace, Address: binary.LittleEndian.Uint64(h[:])}
 }
 
-// AddJob stores a module of WebAssembly under a name, in place of the module that had the name. Package job describes
-// modules. InvalidArgument means that the name or the length is not allowed.
+// AddJob stores a WebAssembly module under a name, replacing any module of that name. InvalidArgument means that the name or
+// the size is not allowed.
 func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	if err := message.CheckJobName(name); err != nil {
 		return message.Job{}, err
@@ -107,8 +108,8 @@ func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	return nil
 }
 
-// deletePieces empties the registers of a module that no name has any more. What cannot be emptied now only
-// takes room.
+// deletePieces empties the registers of a module that the directory no longer lists. It ignores errors, because a leftover
+// piece only wastes space.
 func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
 	sum, err := moduleDigest(job)
 	if err != nil {
@@ -119,7 +120,7 @@ func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
 	}
 }
 
-// Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum are always there and not listed.
+// Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum always exist and are not listed.
 func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
 	d, err := jc.b.Decided(ctx) // a node that was cut off may still list a job that has been removed
 	if err != nil {
@@ -128,7 +129,7 @@ func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
 	return append([]message.Job{}, d.Jobs...), nil
 }
 
-// Find is the module of a name; NoSuchJob if there is none.
+// Find returns the directory's entry for a module. NoSuchJob means that there is none.
 func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Job{}, err
@@ -158,7 +159,7 @@ func moduleDigest(job message.Job) (sum [sha256.Size]byte, err error) {
 	return [sha256.Size]byte(b), nil
 }
 
-// Module reads the bytes of a module and checks their SHA-256. NoSuchJob means that they are not what was added.
+// Module reads the bytes of a module and verifies their SHA-256. NoSuchJob means that they differ from what was added.
 func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

@@ -12,13 +12,13 @@ import (
 	"dmalloc/message"
 )
 
-const runTimeout = 40 * time.Second // longer than any job may take
+const runTimeout = 40 * time.Second // longer than any job may run
 
-// RunJob runs a job on the node that holds most of its addresses, and returns the job's answer.
+// RunJob runs a job on the node that stores most of its addresses, and returns the job's result.
 //
-// NoSuchJob means that no job has the name, and JobFailed that the job itself has failed. If a node dies before the job has
-// written anything, the job is run again on another one. If one dies afterwards, the call ends with Unavailable, and some of
-// what the job wrote may be there; so it may after Timeout.
+// NoSuchJob means that no job has the name, and JobFailed that the job itself failed. If a node dies before the job has
+// written anything, the job runs again on another node. If it dies later, RunJob returns Unavailable, and some of the job's
+// writes may have happened. The same is true after Timeout.
 func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.JobResult{}, err
@@ -36,7 +36,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	nodes := len(order)
 	for i := 0; i < len(order); i++ {
 		n := order[i].ID
-		if time.Since(jc.b.LastHeard(n)) > time.Second { // a dead one would cost the job's whole time
+		if time.Since(jc.b.LastHeard(n)) > time.Second { // probe first: a dead node would use up the job's whole timeout
 			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
 				last = err
 				continue
@@ -49,7 +49,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		}
 		a, err := jc.callWithGrace(ctx, n, m)
 		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
-		if writes { // it has stopped before its first write, and waits for this
+		if writes { // the job has stopped before its first write, and waits for permission
 			n, m = a.Final, message.New(message.JOB)
 			m.Token = a.Token
 			a, err = jc.callWithGrace(ctx, n, m)
@@ -59,7 +59,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		switch {
 		case err == nil && a.Status != message.Done && a.Value == message.JobLeft:
 			if last = a.Err(); i < nodes {
-				order = append(order, order[i]) // it may have stood still only: it is asked once more if nobody else can
+				order = append(order, order[i]) // the node may only have stalled, so try it once more after all others
 			}
 			continue
 		case err == nil && a.Status != message.Done:
@@ -85,11 +85,12 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	return out, message.Errorf(message.Unavailable, "no node answers: %v", last)
 }
 
-// deadlineGrace is how long callJob waits for an answer after its caller's deadline.
+// deadlineGrace is how long callWithGrace waits for a reply after its caller's deadline.
 const deadlineGrace = 500 * time.Millisecond
 
-// callWithGrace sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether the job was
-// waiting for unavailable data. callJob therefore waits a little longer for that answer, and ignores any other that is late.
+// callWithGrace sends a request about a job. The node stops the job at the caller's deadline, and only the node knows whether
+// the job was waiting for unavailable data. callWithGrace therefore waits a little longer for that reply, and ignores any
+// other late one.
 func (jc JobClient) callWithGrace(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

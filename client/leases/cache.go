@@ -10,24 +10,23 @@ import (
 	"dmalloc/message"
 )
 
-// Held is a lease that this client took. What lies inside it goes to its holder first. This is a guess that
-// costs a redirect where it is wrong: who may answer is the holder's and the leader's to know.
+// Held is a lease that this client has taken.
 type Held struct {
 	message.Lease
-	Node      message.NodeID // that holds it
-	Until     time.Time      // by this client's clock, from before it was asked for
-	SkipUntil time.Time      // until then the holder is passed over: it gave no sign of life
+	Node      message.NodeID // the holder
+	Until     time.Time      // by this client's clock, counted from before the request
+	SkipUntil time.Time      // set when the holder did not respond
 }
 
 func (l Held) end() message.Addr { return l.Address + message.Addr(l.Size) }
 
-// maxCached bounds the leases that a client remembers; beyond it the one that ends first is forgotten.
+// maxCached limits the size of a Cache. When it is full, the lease that expires first is evicted.
 const maxCached = 1024
 
-// leases are what a client took, by address. No two overlap. Readers take the list as it is, without a lock:
-// each read of the heap looks here.
+// Cache holds a client's leases, sorted by address and without overlaps. Every read of the heap consults it, so it is
+// copy-on-write and readers take no lock. The zero value is empty.
 type Cache struct {
-	mu  sync.Mutex // of who changes the list
+	mu  sync.Mutex // serializes writers
 	all atomic.Pointer[[]Held]
 }
 
@@ -38,7 +37,8 @@ func (l *Cache) snapshot() []Held {
 	return nil
 }
 
-// Covering finds the lease that covers n bytes at a, and allows to change them if write is set.
+// Covering returns the unexpired lease that covers n bytes at a and, if write is set, allows writing. It ignores a lease whose
+// holder is being skipped.
 func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (Held, bool) {
 	all := l.snapshot()
 	i := sort.Search(len(all), func(i int) bool { return all[i].Address > a }) - 1
@@ -53,7 +53,7 @@ func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (H
 	return x, true
 }
 
-// Update replaces the list by what f makes of a copy of it.
+// Update replaces the entries by the result of f, which gets a copy and must keep it sorted and free of overlaps.
 func (l *Cache) Update(f func([]Held) []Held) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +61,7 @@ func (l *Cache) Update(f func([]Held) []Held) {
 	l.all.Store(&all)
 }
 
-// Add remembers a lease, in place of those that it overlaps.
+// Add caches a lease, and evicts those that overlap it or have expired.
 func (l *Cache) Add(x Held, now time.Time) {
 	l.Update(func(all []Held) []Held {
 		all = slices.DeleteFunc(all, func(y Held) bool {
@@ -81,14 +81,14 @@ func (l *Cache) Add(x Held, now time.Time) {
 	})
 }
 
-// Remove drops the lease with a token on a page.
+// Remove drops the lease with the address and token of x.
 func (l *Cache) Remove(x Held) {
 	l.Update(func(all []Held) []Held {
 		return slices.DeleteFunc(all, func(y Held) bool { return y.Address == x.Address && y.Token == x.Token })
 	})
 }
 
-// Skip passes a lease's holder over for a time.
+// Skip makes requests bypass the holder of x until the given time.
 func (l *Cache) Skip(x Held, until time.Time) {
 	l.Update(func(all []Held) []Held {
 		for i := range all {

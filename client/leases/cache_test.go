@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// The list of leases answers as one that is searched from end to end would.
+// The cache's binary search gives the same answers as a linear search of a simple model.
 func TestCacheMatchesModel(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {

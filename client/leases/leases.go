@@ -42,15 +42,15 @@ type LeaseClient struct{ b Backend }
 // New returns a LeaseClient that sends through b.
 func New(b Backend) LeaseClient { return LeaseClient{b} }
 
-// Lease makes the user's node lease the pages of the block that holds a. The node then answers reads of these pages from its
-// own memory, and this client sends what it does there to that node first.
+// Lease makes the user's node lease the pages of the block that contains a. The node then serves reads of these pages from its
+// own memory, and this client sends its requests for them to that node first.
 //
-// Mode "r" is for reading, and other nodes may have such leases on the same pages. Mode "w" is for reading and writing, and no
-// other node has a lease there. The lease lasts for length: at most 30 s (message.MaxLease), and 10 s if length is 0. It ends
-// earlier if somebody else writes there. It is not renewed by itself, but another call replaces it by a new one.
+// Mode "r" is a shared lease for reading. Mode "w" is an exclusive lease for reading and writing. The lease lasts for length:
+// at most 30 s (message.MaxLease), and 10 s if length is 0. It ends earlier if another client writes to the pages. It is not
+// renewed automatically; calling Lease again replaces it.
 //
-// Leased means that another node has a lease in the way and did not give it back before ctx ended. InvalidArgument means
-// that the mode or the length is not allowed.
+// Leased means that another node has a conflicting lease and did not release it before ctx ended. InvalidArgument means that
+// the mode or the length is not allowed.
 func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Lease{}, err
@@ -83,7 +83,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	return l, nil
 }
 
-// checkLease refuses what no node would grant.
+// checkLease rejects arguments that every node would refuse.
 func checkLease(mode string, length time.Duration) error {
 	if mode != "r" && mode != "w" {
 		return message.Errorf(message.InvalidArgument, "a lease has mode r, to read, or w, to write as well; %s is neither", message.Quote(mode))
@@ -94,24 +94,23 @@ func checkLease(mode string, length time.Duration) error {
 	return nil
 }
 
-// Release makes the user's node give back its lease on the page at a, after it has written back what it kept to itself. It
-// returns the lease that was given back.
+// Release makes the user's node write back its buffered writes and release its lease on the page at a. It returns that lease.
 //
-// Fenced means that the node has no lease there, or that the lease was over. If a lease is returned beside that error, it was
-// given back, but some of the bytes written under it are lost; the text says which.
+// Fenced means that the node has no lease there, or that the lease had expired. If a lease is returned with that error, it was
+// released, but some of the bytes written under it are lost; the error lists them.
 func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Lease{}, err
 	}
 	holder := lc.b.Holder()
-	lc.b.ForgetBlocks(a) // a holder does not notice that a block list is old
+	lc.b.ForgetBlocks(a) // a holder cannot detect a stale block list
 	p, err := lc.b.Locate(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
 	}
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
-		// Where the address is of a part in another company, the lease is there.
+		// If a is in a block that another company stores, the lease is in that company.
 		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Behind != p.Behind {
 			answer, err = lc.release(ctx, holder, q)
 		}
@@ -141,7 +140,7 @@ func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span
 	return lc.b.AskHolder(ctx, holder, p.Company, m)
 }
 
-// errNoLease says which leases the node has instead.
+// errNoLease is the error of a Release that found no lease. It lists the leases that the node does have.
 func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
 	text := fmt.Sprintf("node %s has no lease on the page at %s", holder, a)
 	if has := DecodeList(answer.Data); len(has) > 0 {
@@ -153,9 +152,9 @@ func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) 
 	return message.Errorf(message.Fenced, "%s; `leases` shows those of all nodes", text)
 }
 
-// Sync makes the user's node write back the bytes that it has kept to itself under leases: those of the block that holds a,
-// or all if a is 0. It returns how many bytes were written back. Fenced means that some are lost, because their lease had
-// ended; the text says which.
+// Sync makes the user's node write back the writes that it has buffered under leases: those in the block that contains a, or
+// all if a is 0. It returns the number of bytes written back. Fenced means that some are lost because their lease had expired;
+// the error lists them.
 func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return 0, err
@@ -163,7 +162,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
-		lc.b.ForgetBlocks(a) // a holder does not notice that a block list is old
+		lc.b.ForgetBlocks(a) // a holder cannot detect a stale block list
 		p, err := lc.b.Locate(ctx, a)
 		if err != nil {
 			return 0, err
@@ -189,7 +188,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	return answer.Value, answer.Err()
 }
 
-// lostRanges lists the ranges that an answer names.
+// lostRanges formats the ranges that a Fenced reply reports as lost.
 func lostRanges(answer *message.Message) string {
 	if len(answer.Blocks) == 0 {
 		return answer.Text
@@ -201,7 +200,7 @@ func lostRanges(answer *message.Message) string {
 	return strings.Join(words, ", ")
 }
 
-// lookUpPlace asks where the bytes at a lie, where that is not known.
+// lookUpPlace asks the cluster where the bytes at a are stored, without using the cached block lists.
 func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Place, bool) {
 	x, err := lc.b.Lookup(ctx, a)
 	if err != nil {
@@ -215,7 +214,7 @@ func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Pla
 	return span.Place{}, false
 }
 
-// blockOf is the place and the size of the block that holds a.
+// blockOf returns the company, the address in that company, and the size of the block of x that contains a.
 func blockOf(x message.Allocation, a message.Addr) (message.CompanyID, message.Addr, uint64) {
 	for _, b := range x.Blocks {
 		if a >= b.Address && uint64(a-b.Address) < b.Size && b.Behind != 0 {
@@ -226,11 +225,11 @@ func blockOf(x message.Allocation, a message.Addr) (message.CompanyID, message.A
 	return c, x.Address, x.Size
 }
 
-// listPageSize is how many leases are asked for at once.
+// listPageSize is how many leases one LEASES request asks for.
 const listPageSize = 1000
 
-// Leases lists the leases of all nodes in the order of their addresses. If a company does not answer, its error comes with the
-// leases of the others.
+// Leases lists the leases of all nodes by address. If a company does not answer, Leases returns its error together with the
+// leases of the other companies.
 func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -271,8 +270,8 @@ func compareLeases(a, b message.Lease) int {
 	return 1
 }
 
-// listCompany lists one company's leases, page by page. A page ends at an address, at which further shared leases
-// may begin: those come twice.
+// listCompany lists one company's leases page by page. Several shared leases can start at the address where a page ends, so
+// consecutive pages may overlap.
 func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
 	seen := map[uint64]bool{}
 	for from := c.Base(); ; {
@@ -309,7 +308,7 @@ func decodeLease(data []byte) (l message.Lease, err error) {
 	return l, nil
 }
 
-// DecodeList reads the leases that a refusal names, if it does.
+// DecodeList returns the leases that the data of a refusal lists, or nil if it lists none.
 func DecodeList(data []byte) (all []message.Lease) {
 	if len(data) > 0 && json.Unmarshal(data, &all) != nil {
 		return nil
@@ -317,7 +316,7 @@ func DecodeList(data []byte) (all []message.Lease) {
 	return all
 }
 
-// formatLeases shows a few leases.
+// formatLeases formats the first few leases for an error text.
 func formatLeases(all []message.Lease) string {
 	const most = 4
 	var words []string

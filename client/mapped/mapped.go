@@ -35,13 +35,13 @@ type MapClient struct{ b Backend }
 // New returns a MapClient that sends through b.
 func New(b Backend) MapClient { return MapClient{b} }
 
-// Map makes the shared memory with a name, which programs then open: see package mem. It has at least a page. If the name stands
-// for an allocation that is large enough, that is mapped.
+// Map creates a named shared memory of at least one page, which programs then open with package mem. If the name already
+// refers to an allocation that is large enough, Map maps that allocation.
 func (mc MapClient) Map(ctx context.Context, name string, size uint64) (message.Mapped, error) {
 	return MapWith(ctx, mc, name, size, false)
 }
 
-// MapWith is Map that, with only, refuses a name that is taken. With only, the name may be empty.
+// MapWith is [MapClient.Map]. If exclusive, it refuses a name that is taken, and the name may be empty.
 func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclusive bool) (m message.Mapped, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Mapped{}, err
@@ -64,12 +64,12 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 	}
 	m, err = mc.MapAt(ctx, x.Address)
 	if c := message.CodeOf(err); created && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
-		_ = mc.b.Free(ctx, x.Address) // the refusal is what the caller has to hear of
+		_ = mc.b.Free(ctx, x.Address) // the refusal matters more to the caller than this error
 	}
 	return m, err
 }
 
-// MapAt maps the allocation that holds an address.
+// MapAt maps the allocation that contains an address.
 func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
 	x, err := MapStep(ctx, mc, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: message.Mapper{Node: mc.b.Holder()}})
 	if err != nil {
@@ -83,18 +83,18 @@ func (mc MapClient) describeMapping(x *message.Mapping) message.Mapped {
 		Unlinked: x.Unlinked, Programs: []message.Program{}}
 }
 
-// Unmap brings what programs have written to the log, and ends the mapping. The allocation stays. InUse means that programs still
-// have it mapped, and Lost that pages are lost: see AcceptLoss.
+// Unmap writes the pages that programs have changed to the log, and ends the mapping. The allocation remains. InUse means that
+// programs still have it mapped, and Lost that pages were lost: see [MapClient.AcceptLoss].
 func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
 	return mc.mapStepIfMapped(ctx, a, message.MapClose)
 }
 
-// AcceptLoss lets the lost pages of a shared memory go on with the newest bytes that are left of them.
+// AcceptLoss makes the lost pages of a shared memory usable again, with their newest surviving contents.
 func (mc MapClient) AcceptLoss(ctx context.Context, a message.Addr) error {
 	return mc.mapStepIfMapped(ctx, a, message.MapAccept)
 }
 
-// mapStepIfMapped does a step that an allocation without a mapping does not need. Mappings end by themselves at any time.
+// mapStepIfMapped logs a step, and succeeds if the allocation is not mapped, because a mapping can end by itself at any time.
 func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
 	if _, err := mc.b.Lookup(ctx, a); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	return nil
 }
 
-// MapStep has the log do a step of MAP. What it returns has neither members nor units.
+// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	m := message.New(message.MAP)
 	m.Address, m.Token, m.Length, m.Value, m.Data = x.Address, x.Token, x.Epoch, step, message.JSON(s)
@@ -116,7 +116,7 @@ func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64,
 	return &message.Mapping{Address: a.Address, Size: a.Size, Token: a.Token, Epoch: a.Length, Home: message.NodeID(a.Value)}, nil
 }
 
-// AtAddress has the leader of the company answer in whose window the message's address lies.
+// AtAddress sends m to the leader of the company whose window contains m.Address. It returns a refusal as an error.
 func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.
 	return a, a.Err()
 }
 
-// listMappings lists those of a company.
+// listMappings returns all mappings of a company.
 func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
 	for from := c.Base(); from != 0; {
 		m := message.New(message.MAPS)
@@ -150,8 +150,8 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 	return all, nil
 }
 
-// Save brings to the log what programs have written, where that takes longer than a snapshot waits. It says whether the
-// companies have mappings, and all of them were saved.
+// Save writes the dirty pages of the companies' mappings to the log. A snapshot calls it when that takes longer than the
+// snapshot may wait. Save reports whether there were mappings and all of them were saved.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
 		list, cancel := context.WithTimeout(ctx, time.Second)
@@ -160,7 +160,7 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 			return false
 		}
 		for _, x := range all {
-			for _, unit := range grant.Unsaved(x) { // a read recalls it
+			for _, unit := range grant.Unsaved(x) { // a read recalls the unit from its holder
 				read, cancel := context.WithTimeout(ctx, 5*time.Second)
 				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
 				if cancel(); err != nil {
@@ -173,7 +173,8 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 	return saved
 }
 
-// Mapd is what the mapd of a node has, with the page at an address or, for 0, the busiest. With start it is started if it does not run.
+// Mapd returns the report of a node's mapd daemon, which covers the page at an address or, for 0, the busiest pages. With
+// start, the node starts the daemon if it is not running.
 func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
 	m := message.New(message.MAPD)
 	if m.Address = page; start {
@@ -186,7 +187,7 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 	return r, err
 }
 
-// queryDaemons asks all nodes. One that does not answer has an empty report.
+// queryDaemons returns the report of each node in directory order. It is empty for a node that does not answer.
 func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -202,7 +203,7 @@ func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []messa
 	return all
 }
 
-// Mapds is what the mapd of each node has. It lacks the nodes that have none running, or do not answer.
+// Mapds returns the report of each reachable node that runs a mapd.
 func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdReport {
 	all := map[message.NodeID]message.MapdReport{}
 	for i, r := range mc.queryDaemons(ctx, 0) {
@@ -213,7 +214,7 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 	return all
 }
 
-// Maps lists the shared memories by address, and then the private heaps. It lacks the programs of nodes that do not answer.
+// Maps lists the shared memories by address, followed by the private heaps. It omits the programs on unreachable nodes.
 func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all, at := []message.Mapped{}, map[message.Addr]int{}
 	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {

@@ -10,12 +10,12 @@ import (
 	"dmalloc/message"
 )
 
-// SharedPage is what the nodes have seen of a page of a shared memory.
+// SharedPage combines the nodes' reports on one page of a shared memory.
 type SharedPage struct {
 	Address message.Addr      `json:"address"`
 	Memory  string            `json:"memory"`
 	Home    message.NodeID    `json:"home"`
-	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if it was seen nowhere
+	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if no node had it when asked
 	Holders []message.NodeID  `json:"holders"`
 	Version uint64            `json:"version"`
 	Faults  uint64            `json:"faults"`
@@ -31,7 +31,7 @@ func (mc MapClient) describePage(x *message.Mapping, uses []message.PageUse, a m
 	}
 	for _, u := range uses {
 		p.Faults, p.Rate, p.WaitUS = p.Faults+u.Faults, p.Rate+u.Rate, max(p.WaitUS, u.WaitUS)
-		switch { // the nodes have not answered at the same moment
+		switch { // the reports are from different moments, so they may conflict
 		case u.State == "lost":
 			p.State = u.State
 		case u.State == "shared" && p.State == "shared":
@@ -47,7 +47,7 @@ func (mc MapClient) describePage(x *message.Mapping, uses []message.PageUse, a m
 	return p
 }
 
-// describePages describes pages, of which uses has what the nodes say. It leaves out those that are not mapped.
+// describePages combines the nodes' reports on each page in uses. It omits pages that are not mapped.
 func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
 	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
 	rpc.CurrentDirectory(ctx, mc.b) // for the names
@@ -76,7 +76,7 @@ func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message
 	return uses
 }
 
-// Page describes the page of a shared memory that holds an address. Missing means that it is not mapped.
+// Page describes the page of a shared memory that contains an address. Missing means that it is not mapped.
 func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return SharedPage{}, err
@@ -89,7 +89,7 @@ func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error
 	return all[0], nil
 }
 
-// Hot lists the shared pages that have changed hands most often in the last second, ten at most.
+// Hot lists up to ten shared pages that moved between nodes most often in the last second.
 func (mc MapClient) Hot(ctx context.Context) ([]SharedPage, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

@@ -33,8 +33,8 @@ type NameClient struct{ b Backend }
 // New returns a NameClient that sends through b.
 func New(b Backend) NameClient { return NameClient{b} }
 
-// Name gives the allocation that starts at a a name, which the cluster keeps until the allocation is freed. Taken means that
-// the name or the allocation has another one, and Unsupported that the cluster keeps a format without names: see Upgrade.
+// Name names the allocation that starts at a. The cluster keeps the name until the allocation is freed. Taken means that the
+// name is in use or the allocation has another name. Unsupported means that the cluster's format has no names and needs an upgrade.
 func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) error {
 	if err := message.CheckName(name); err != nil {
 		return err
@@ -51,13 +51,13 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	return Set(ctx, nc, message.Name{Name: name, Address: a}, false)
 }
 
-// Unname takes a name away; the allocation stays. NotAllocated means that nothing has this name.
+// Unname removes a name, but not its allocation. NotAllocated means that nothing has this name.
 func (nc NameClient) Unname(ctx context.Context, name string) error {
 	return Set(ctx, nc, message.Name{Name: name}, true)
 }
 
-// Set adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With away, Set
-// removes the name, provided that it has the given address or that address is 0.
+// Set adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With remove, Set removes
+// the name instead, provided that it refers to n.Address or n.Address is 0.
 func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error {
 	m := message.New(message.NAME)
 	m.Data = message.JSON(n)
@@ -71,14 +71,15 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 	return nil
 }
 
-// refreshNames updates the cached directory after a name has changed. FREE carries its epoch, which tells the company's leader of the name.
+// refreshNames updates the cached directory after a name has changed. A FREE carries the cached epoch, and so tells the
+// company's leader of the name.
 func (nc NameClient) refreshNames(ctx context.Context) {
 	rpc.CurrentDirectory(ctx, idempotency.Unkeyed(nc.b))
 }
 
-// Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could belong to
-// somebody else. NotAllocated means that nothing has this name. On a Heap from Idempotent, repetitions get the first result,
-// or TooOld if the allocation's company has been restored or recovered since.
+// Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could
+// belong to another allocation. NotAllocated means that nothing has this name. Under an idempotency key, retries get the first
+// result, or TooOld if the allocation's company has been restored or recovered since.
 func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, error) {
 	return idempotency.PinLookup(ctx, nc.b, "name "+name, func() (message.Addr, *message.Company, error) {
 		found, d, err := nc.liveNames(ctx, func(n message.Name) bool { return n.Name == name }, false)
@@ -130,14 +131,16 @@ func (nc NameClient) liveNames(ctx context.Context, selected func(message.Name) 
 	}
 }
 
-// Refusal marks the directory's refusal of a name. Trying another company would not help, even if its code is OutOfMemory.
+// Refusal wraps the directory's refusal of a name. Trying another company would not help, even if the code is OutOfMemory.
 type Refusal struct{ Err error }
 
 func (r Refusal) Error() string { return r.Err.Error() }
+
+// Unwrap returns the refusal, so that message.CodeOf finds its code.
 func (r Refusal) Unwrap() error { return r.Err }
 
-// Finish is called with each new allocation and the answer that created it. The answer has a tag if the company has dealt
-// with the name.
+// Finish completes the naming of a new allocation, given the reply that created it. The reply has a tag if the company has
+// already registered the name. An empty name needs nothing.
 func Finish(ctx context.Context, nc NameClient, x message.Allocation, name string, answer *message.Message) (message.Allocation, error) {
 	switch {
 	case name == "":

@@ -20,14 +20,14 @@ type ProofClient struct{ caller rpc.Caller }
 func New(c rpc.Caller) ProofClient { return ProofClient{c} }
 
 const (
-	signTimeout   = 2 * time.Second        // for an owner to apply what it is to sign, and to sign it
-	signGrace     = 100 * time.Millisecond // for more signatures than a majority
+	signTimeout   = 2 * time.Second        // for an owner to catch up and sign
+	signGrace     = 100 * time.Millisecond // for further signatures after a majority
 	retryInterval = 50 * time.Millisecond  // before the owners are asked again
 	proveTimeout  = 2 * time.Second        // for an owner to read hashes from its disk
 )
 
-// Keys returns the public keys with which the nodes sign receipts, as a file for `dmalloc verify --keys`. Nodes that have left are in it,
-// for what they have signed.
+// Keys returns the public keys with which the nodes sign receipts, as a file for `dmalloc verify --keys`. It includes nodes
+// that have left, so that their signatures can still be verified.
 func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func clusterKeys(d *message.Directory) (*chain.Keys, error) {
 	return k, nil
 }
 
-// voters are the nodes of a company's owners that vote.
+// voters returns the nodes of a company's voting owners.
 func voters(c *message.Company) (nodes []message.NodeID) {
 	for _, o := range c.Owners {
 		if !o.Joining {
@@ -68,10 +68,10 @@ func voters(c *message.Company) (nodes []message.NodeID) {
 	return nodes
 }
 
-// Checkpoint returns the newest tree of a company's receipts, signed by a majority of its owners at least. The text has the format
-// c2sp.org/tlog-checkpoint.
+// Checkpoint returns the newest tree head of a company's receipts, signed by at least a majority of its owners, in the
+// format c2sp.org/tlog-checkpoint.
 //
-// Missing: the company has no receipts. Unsupported: the nodes have no keys.
+// Missing means that the company has no receipts, and Unsupported that the nodes have no keys.
 func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 	return signed, err
 }
 
-// checkpoint is Checkpoint of a tree that has what entry index of the company's log has added.
+// checkpoint returns a signed tree head that covers the company's log up to entry index. It retries while too few owners answer.
 func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *chain.Signed, error) {
 	for {
 		pc.caller.Refresh(ctx)
@@ -103,7 +103,8 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 	}
 }
 
-// cosignCheckpoint has the owners sign: first the tree as each of them has it, then the newest one those that were behind.
+// cosignCheckpoint collects signatures in two rounds. Each owner first signs the tree that it has. Those that lag are then
+// asked to sign the newest of these trees.
 func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
 	need := keys.Needs(c.ID)
 	m := message.New(message.SIGN)
@@ -140,7 +141,7 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 	return signed, s, err
 }
 
-// signature is what an owner has signed, after it had applied an entry.
+// signature is a checkpoint that one owner has signed, with the index of the last log entry that it had applied.
 type signature struct {
 	chain.Checkpoint
 	node  message.NodeID
@@ -148,7 +149,7 @@ type signature struct {
 	index uint64
 }
 
-// collectSignatures asks owners at once, and waits until so many have signed, and a little for the others. Signatures that are wrong do not count.
+// collectSignatures asks the owners in parallel. It waits for need valid signatures, and then briefly for the remaining ones.
 func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -158,7 +159,7 @@ func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.No
 	}
 	single := *keys
 	single.Majority, single.Of = 1, nil
-	answers := make(chan answer, len(owners)) // has room for those that nobody waits for
+	answers := make(chan answer, len(owners)) // buffered, so that late replies do not block
 	for _, n := range owners {
 		go func() {
 			request := *m

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Leaf returns the text of a leaf among the first size ones of a company's tree of receipts, and the proof that it is there.
+// Leaf returns the text of a leaf and its inclusion proof in the tree of a company's first size receipts.
 func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, nil, err
@@ -22,7 +22,7 @@ func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation 
 	return text, path, err
 }
 
-// Continues returns the proof that the first size leaves of a company's tree of receipts begin with the first old ones.
+// Continues returns the consistency proof that the tree of a company's first size receipts extends that of the first old ones.
 func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, genera
 	return path, err
 }
 
-// fetchProof asks one owner after the other: one that came later may lack what is old.
+// fetchProof tries each owner in turn, because one that joined later may lack the old leaves.
 func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
 	for {
 		pc.caller.Refresh(ctx)
@@ -61,7 +61,7 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 	}
 }
 
-// decodeProof are the hashes in an answer to PROVE, and the leaf behind them.
+// decodeProof splits a reply to PROVE into the proof's hashes and the leaf that follows them.
 func decodeProof(a *message.Message) (path []tlog.Hash, text []byte, err error) {
 	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
 		return nil, nil, message.Errorf(message.Corrupt, "a proof of company %s has %d bytes of hashes, and %d in all", a.Company, a.Size, len(a.Data))

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// Receipts collects what the calls with one context have done that can be proved. Many goroutines may use it at once.
+// Receipts collects the IDs of the provable changes that were made with one context. It is safe for concurrent use.
 type Receipts struct {
 	mu     sync.Mutex
 	leaves []LeafID
@@ -21,40 +21,41 @@ type Receipts struct {
 
 type ContextKey struct{}
 
-// WithReceipts has the changes of all calls with the returned context be provable for ever: [Heap.Receipt] gives the proofs. This
-// costs them a little time, and 64 bytes and a text on the disks of their company's owners.
+// WithReceipts returns a context whose changes can be proved at any later time with [ProofClient.Receipt]. Each change takes
+// slightly longer, and uses 64 bytes and a line of text on the disks of its company's owners.
 func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
 	r := new(Receipts)
 	return context.WithValue(ctx, ContextKey{}, r), r
 }
 
-// Leaves lists the changes so far. A write of more than 1 MiB has several. A transaction has one: where it was decided.
+// Leaves lists the changes so far. A write of more than 1 MiB has several leaves. A transaction has one, in the company that
+// decided it.
 func (r *Receipts) Leaves() []LeafID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.leaves)
 }
 
-// LeafID names a change that can be proved, as a leaf of a company's tree.
+// LeafID identifies a provable change as a leaf of a company's Merkle tree.
 type LeafID struct {
 	Company    message.CompanyID
 	Generation uint64 // of the company
 	Number     uint64 // from 0
 }
 
-// String is what ParseLeafID reads: 1-0-17.
+// String formats the ID as company-generation-number, such as 1-0-17.
 func (l LeafID) String() string { return fmt.Sprintf("%d-%d-%d", l.Company, l.Generation, l.Number) }
 
-// MarshalText makes it a word in JSON.
+// MarshalText encodes the ID as String does.
 func (l LeafID) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// UnmarshalText reads the word.
+// UnmarshalText decodes the ID as [ParseLeafID] does.
 func (l *LeafID) UnmarshalText(b []byte) (err error) {
 	*l, err = ParseLeafID(string(b))
 	return err
 }
 
-// ParseLeafID reads what String writes.
+// ParseLeafID parses the result of [LeafID.String].
 func ParseLeafID(s string) (l LeafID, err error) {
 	if _, err := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number); err != nil || l.String() != s || l.Number >= 1<<62 {
 		return LeafID{}, message.Errorf(message.InvalidArgument, "%s names no receipt; it is written like 1-0-17: company, its generation, and a number", message.Quote(s))
@@ -62,7 +63,8 @@ func ParseLeafID(s string) (l LeafID, err error) {
 	return l, nil
 }
 
-// Request is where the leaf of a message is to be noted; nil if nobody has asked for one.
+// Request flags m as needing a receipt if ctx asks for receipts and m's operation can have one. It returns the collector for
+// [Collect], or nil if it did not flag m.
 func Request(ctx context.Context, m *message.Message) *Receipts {
 	if !m.Op.Spec().Receipt {
 		return nil
@@ -74,10 +76,10 @@ func Request(ctx context.Context, m *message.Message) *Receipts {
 	return r
 }
 
-// Requested says whether the changes of a call are to be provable.
+// Requested reports whether ctx asks for receipts.
 func Requested(ctx context.Context) bool { return ctx.Value(ContextKey{}) != nil }
 
-// Collect takes in the leaf of an answer.
+// Collect adds the leaf that the reply a names to r. Both r and a may be nil.
 func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	if r == nil || a == nil || a.Status != message.Done || a.Low == 0 {
 		return
@@ -87,18 +89,18 @@ func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), a.Low - 1})
 }
 
-// Receipt proves a change to anybody who has the cluster's keys ([Heap.Keys]).
+// Receipt proves a change to anybody who has the cluster's public keys ([ProofClient.Keys]).
 type Receipt struct {
 	ID   LeafID           `json:"id"`
-	Says string           `json:"says"`      // what it proves, for people
+	Says string           `json:"says"`      // a readable description of the change
 	By   []message.NodeID `json:"signed_by"` // the owners that have signed it
 	File []byte           `json:"file"`      // in the format c2sp.org/tlog-proof: `dmalloc verify` checks it
 }
 
-// Receipt returns the proof of a change that was made with [WithReceipts]. It can be asked for at any time, and again.
+// Receipt returns the proof of a change that was made with [WithReceipts]. It may be called at any time, and repeatedly.
 //
-// Missing means that there is no such change. Unavailable means that too few of the company's owners answer: the change stands, and
-// the receipt can be had later.
+// Missing means that there is no such change. Unavailable means that too few of the company's owners answer: the change
+// remains in effect, and its receipt can be fetched later.
 func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Receipt{}, err
@@ -116,7 +118,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	m := message.New(message.SIGN)
 	m.Company, m.Token, m.Size = of.Company, of.Generation, of.Number+1
 	var signed []byte
-	// Right after a change, followers are about to hear that it is committed: they are asked again soon.
+	// Right after a change, followers may not know yet that it is committed, so the first retries come quickly.
 	for delay := time.Millisecond; ; delay = min(2*delay, retryInterval) {
 		var all []signature
 		if all, err = pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {

@@ -20,12 +20,12 @@ type CommitPoint struct {
 	attempt uint64 // random; the answer has that of the attempt that was applied
 }
 
-// Matches says whether m commits the change. A RESTORE with value 1 only cancels earlier plans.
+// Matches reports whether m commits the change. A RESTORE with value 1 only cancels earlier plans. p may be nil.
 func (p *CommitPoint) Matches(m *message.Message) bool {
 	return p != nil && m.Op == p.op && (m.Op != message.RESTORE || m.Value == 0)
 }
 
-// Send fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.
+// Send sends m under the key. It fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.
 func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) error {
 	m.Client, m.Seq, m.Low, m.Token = p.client, 1, 1, p.attempt
 	a, err := c.DoNumbered(ctx, m)

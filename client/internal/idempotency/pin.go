@@ -62,8 +62,8 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	return decodePinned[T](a)
 }
 
-// PinLookup is [Pin] for a lookup in the heap. f also returns the company that it has found something in, from a directory that
-// was read before the company answered. That is nil for a snapshot, which cannot change.
+// PinLookup is [Pin] for a lookup in the heap. f also returns the company in which it found the result, taken from a directory
+// that was read before the company answered. The company is nil for a snapshot, which cannot change.
 func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, *message.Company, error)) (T, error) {
 	v, company, err := f()
 	if err != nil || company == nil || !CanPin(c) {

@@ -6,16 +6,16 @@ import (
 	"dmalloc/message"
 )
 
-// leaders are who is believed to lead each company. Each request looks here, and nearly none of them changes anything:
-// so there is no lock.
+// LeaderCache holds the last known leader of each company. Every request reads it and few change it, so it is lock-free.
 type LeaderCache [message.MaxCompany + 1]atomic.Pointer[Leader]
 
+// Leader is a node and the Raft term in which it led.
 type Leader struct {
 	Node message.NodeID
 	Term uint64
 }
 
-// get is who leads a company, if that is known.
+// Get returns the cached leader of a company, if there is one.
 func (l *LeaderCache) Get(c message.CompanyID) (Leader, bool) {
 	if int(c) < len(l) {
 		if x := l[c].Load(); x != nil {
@@ -25,7 +25,7 @@ func (l *LeaderCache) Get(c message.CompanyID) (Leader, bool) {
 	return Leader{}, false
 }
 
-// learn keeps the leader of the greatest term.
+// Learn caches a leader, unless one of a later term is known.
 func (l *LeaderCache) Learn(c message.CompanyID, n message.NodeID, term uint64) {
 	if int(c) >= len(l) {
 		return
@@ -38,7 +38,7 @@ func (l *LeaderCache) Learn(c message.CompanyID, n message.NodeID, term uint64) 
 	}
 }
 
-// forget drops a node that is believed to lead.
+// Forget drops the cached leader of a company if it is n.
 func (l *LeaderCache) Forget(c message.CompanyID, n message.NodeID) {
 	if int(c) >= len(l) {
 		return

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Of what many learn at once the greatest term stays, and who is forgotten is who was believed to lead.
+// Of concurrent updates the one with the greatest term wins, and Forget drops only the node that it names.
 func TestLeaderCacheKeepsTheGreatestTerm(t *testing.T) {
 	var all LeaderCache
 	var wg sync.WaitGroup

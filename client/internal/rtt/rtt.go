@@ -7,17 +7,16 @@ import (
 	"dmalloc/message"
 )
 
-// Estimate estimates how long something takes that is done again and again, as RFC 6298 does for TCP: a mean and a
-// mean deviation, in which new times have an eighth and a quarter of the weight. The zero value knows nothing.
+// Estimate is a smoothed mean and mean deviation, in which a new sample has a weight of 1/8 and 1/4. The zero value has no samples.
 type Estimate struct {
 	mean, deviation time.Duration
 	known           bool
 }
 
-// after is the estimate once it took d.
+// Add returns the estimate after the sample d.
 //
-// A time under half of the mean begins anew: the way has become short, or a node was frozen and is back. To
-// believe that too soon costs one message more, to believe it too late costs the user's time.
+// A sample below half the mean restarts the estimate, because the path has become faster or a frozen node has resumed.
+// Believing that too early costs one extra message, while believing it too late costs the user's time.
 func (t Estimate) Add(d time.Duration) Estimate {
 	if !t.known || d < t.mean/2 {
 		return Estimate{mean: d, deviation: d / 2, known: true}
@@ -28,20 +27,19 @@ func (t Estimate) Add(d time.Duration) Estimate {
 	return t
 }
 
-// patience is how long to wait before it is taken for late: the mean and four deviations, within bounds.
+// Timeout returns the mean plus four deviations, clamped to the bounds. If they conflict, least wins.
 func (t Estimate) Timeout(least, most time.Duration) time.Duration {
 	return min(max(least, t.mean+4*t.deviation), max(least, most))
 }
 
-// least is what it takes at least as a rule: nothing, as long as the times differ much.
+// Min returns the mean minus four deviations, a likely lower bound. It is 0 while the samples vary widely.
 func (t Estimate) Min() time.Duration { return max(0, t.mean-4*t.deviation) }
 
-// Max bounds all patience, and what counts: a longer time says that a node was frozen or a link cut,
-// not how long the way is.
+// Max limits timeouts and samples. A longer time indicates a frozen node or a cut link, not the latency of the path.
 const Max = 2 * time.Second
 
-// Table are estimates by node. Every request reads some and changes some: so there is no lock, and an estimate is one
-// word, for which Max is short enough.
+// Table holds an estimate for each node. Every request reads and updates it, so it is lock-free: Max is small enough for an
+// estimate to fit into one word.
 type Table [message.MaxNodes]atomic.Uint64
 
 const (
@@ -62,6 +60,7 @@ func unpack(w uint64) Estimate {
 	return Estimate{mean: time.Duration(w >> fieldBits & fieldMask), deviation: time.Duration(w & fieldMask), known: w != 0}
 }
 
+// Get returns the estimate for a node.
 func (t *Table) Get(n message.NodeID) Estimate {
 	if int(n) >= len(t) {
 		return Estimate{}
@@ -69,6 +68,7 @@ func (t *Table) Get(n message.NodeID) Estimate {
 	return unpack(t[n].Load())
 }
 
+// Add records a sample for a node. It ignores samples above [Max].
 func (t *Table) Add(n message.NodeID, d time.Duration) {
 	if d < 0 || d > Max || int(n) >= len(t) {
 		return

@@ -62,7 +62,7 @@ func TestTableIgnoresInvalidSamples(t *testing.T) {
 	}
 }
 
-// What is kept of a Estimate in one word is all of it, at its least and at its most.
+// Packing an estimate into one word loses nothing, even at the extremes.
 func TestPackRoundTrips(t *testing.T) {
 	for _, x := range []Estimate{{}, {known: true}, {1, 0, true}, {0, 1, true}, {Max, Max, true}, {Max, 0, true}} {
 		if got := unpack(x.pack()); got != x {

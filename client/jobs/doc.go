@@ -1,0 +1,11 @@
+// Package jobs is the client of server-side functions: WebAssembly modules that run on the node that stores their data.
+// Programs call the methods of [JobClient] on a client.Heap. Package internal/server/job describes what a module can do.
+//
+// The directory lists each module's name, size and SHA-256. The bytes are stored in registers, 512 KiB in each, at addresses
+// derived from the digest and a random generation, so no two modules share a register. AddJob writes the registers first and
+// then commits the directory entry, so a listed module is always complete. A reader verifies the digest.
+//
+// RunJob retries on another node only while that is safe. A job stops before its first write and waits for the client's
+// permission. If its node fails before that, the job has changed nothing and runs again elsewhere. If the node fails later,
+// RunJob reports that the outcome is unknown.
+package jobs
