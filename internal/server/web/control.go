@@ -23,6 +23,23 @@ type downed struct {
 	client.Failover
 }
 
+var nodeCodes = []message.Code{message.NoSuchNode, message.AlreadyDead, message.AlreadyAlive, message.Unsupported}
+
+func controlRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and say which nodes lead now what it led",
+			body:   []field{backAfter, byPower},
+			status: http.StatusOK, answer: downed{}, codes: nodeCodes, handle: (*call).kill},
+		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, unkeyed: launcherState, about: "start a dead node, and wait until it has caught up",
+			status: http.StatusOK, answer: ordered{}, codes: nodeCodes, patience: maxTimeout, handle: (*call).revive},
+		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, unkeyed: launcherState, about: "freeze a node's process with SIGSTOP, and say which nodes lead now what it led",
+			body:   []field{backAfter},
+			status: http.StatusOK, answer: downed{}, codes: nodeCodes, handle: (*call).pause},
+		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, unkeyed: launcherState, about: "continue a frozen process with SIGCONT",
+			status: http.StatusOK, answer: ordered{}, codes: nodeCodes, handle: (*call).resume},
+	}
+}
+
 // node is the node in the path.
 func (c *call) node() (message.NodeID, error) {
 	n, err := strconv.ParseUint(c.vars[0], 10, 32)

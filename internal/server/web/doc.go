@@ -9,7 +9,8 @@
 //	WEB2  Every wait ends: for headers, for a body that makes no progress, for a reader that takes nothing, and for
 //	    the heap.
 //	WEB3  Everything that is kept has a limit: connections, open requests, large buffers, headers, bodies.
-//	WEB4  One table of routes (routes.go) feeds dispatch, the index, the OpenAPI description and the metrics.
+//	WEB4  One table of routes feeds dispatch, the index, the OpenAPI description and the metrics. Each feature keeps its
+//	    rows in its own file, and routes.go joins them.
 //	WEB5  A page of another site cannot reach the heap through a visitor's browser: Host and Origin are checked before
 //	    anything else. Pages of Config.Origins may use documents, and nothing else. Pages of Config.PublicURLs are the cluster's own.
 //	WEB6  No input makes a handler panic. If one does panic, the answer is 500 without a stack, and it is counted.

@@ -28,6 +28,13 @@ type toolAnswer struct {
 	Document json.RawMessage `json:"document,omitempty"`
 }
 
+func documentToolRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, unkeyed: changesNothing, about: "hash, compare or change documents that you send: tool is hash, index, diff, annotate, replay, commit, rebase or synced. Nothing is stored", most: maxWrite,
+			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: (*call).documentTool},
+	}
+}
+
 func toolNames() (names []string) {
 	for _, t := range document.Tools() {
 		names = append(names, t.Name)

@@ -71,6 +71,35 @@ type created struct {
 	client.Edited
 }
 
+var documentCodes = []message.Code{message.Missing, message.Conflict, message.OutOfMemory}
+
+func documentRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the namespaces, which documents are in",
+			status: http.StatusOK, answer: namespaceList{}, handle: (*call).namespaces},
+		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "make a namespace, or give one another pager",
+			body:   []field{{"pager", text, may, "what reading and writing a document mean; cluster by default"}, {"options", anything, may, "an object for the pager"}},
+			status: http.StatusOK, answer: namespace{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).makeNamespace},
+		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "remove a namespace with all its documents",
+			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: (*call).dropNamespace},
+		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents of a namespace, ordered by id, one page at a time",
+			query:  []param{{"from", "the first id to list, or how it begins"}, {"limit", "the most to list, 1 to 1000; 100 by default"}},
+			status: http.StatusOK, answer: documentPage{}, codes: documentCodes[:1], handle: (*call).listDocuments},
+		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "make a document under an id that the node draws; the answer and its header Location have it", keyed: true, most: mostDocument,
+			body: documentFields, status: http.StatusCreated, answer: created{}, codes: documentCodes, handle: (*call).postDocument},
+		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. Its ETag consists of its hash and its version; the header Rev has the version alone", versioned: true,
+			status: http.StatusOK, answer: client.Document{}, codes: documentCodes[:2], handle: (*call).getDocument},
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "make or replace a document. Entries without _id or _sig get them", versioned: true, keyed: true, most: mostDocument,
+			body: documentFields, status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).putDocument},
+		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document, which is made if there is none and rev is missing. met in the answer has what they came upon that their writer had not seen, and dropped the changes that could not be made", versioned: true, keyed: true, most: mostDocument,
+			body: []field{{"changes", anything, must, "a list of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", word, may, "the version on which they were made"},
+				{"changes_id", text, may, "a random word of up to 64 bytes. If you repeat the request with the same one, it is done only once"}},
+			status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).patchDocument},
+		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "remove a document", versioned: true, keyed: true,
+			status: http.StatusNoContent, codes: documentCodes[:2], handle: (*call).dropDocument},
+	}
+}
+
 func namespaceOf(t message.Table) namespace {
 	n := namespace{Name: t.Name}
 	if t.Pager != nil {

@@ -34,6 +34,17 @@ var (
 	errEndOfWatch = errors.New("the watch ends")
 )
 
+func documentWatchRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, about: "watch a document as server-sent events: first a document, and then changes whenever it changes, or gone. The data of an event is a JSON object with the document's rev and hash. With a timeout, the stream ends after that time",
+			query:  []param{{"rev", "the version that you have; if it is the newest, the first event is current"}, {"hash", "the hash of the document that you have"}, {"sync", "true: nothing that may be old is told, and if there is no document the answer is 404"}},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocument},
+		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, unkeyed: changesNothing, about: "watch many documents in one stream, whose events are those of GET /v1/documents/{ns}/{id}/watch. Each has the name of its document", most: mostWatched,
+			query: []param{{"sync", "true: nothing that may be old is told"}}, body: []field{watchedField},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocuments},
+	}
+}
+
 // wantsNow says whether nothing old may be told.
 func (c *call) wantsNow() (bool, error) {
 	switch v := c.query.Get("sync"); v {

@@ -24,6 +24,25 @@ type damaged struct {
 	Flips []client.Flip  `json:"flips"`
 }
 
+var faultCodes = []message.Code{message.Unsupported}
+
+func faultRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, unkeyed: launcherState, about: "flip bits in the files of a dead node",
+			body:   []field{{"seed", word, may, "the same seed flips the same bits of the same files; random by default"}},
+			status: http.StatusOK, answer: damaged{}, codes: nodeCodes, handle: (*call).corrupt},
+		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, about: "list the active faults",
+			status: http.StatusOK, answer: faultList{}, codes: faultCodes, handle: (*call).faults},
+		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, unkeyed: launcherState, about: "start a fault, and wait until the nodes apply it",
+			body:   []field{{"fault", text, must, "a fault as the shell takes it, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists them"}, {"for", text, may, "end the fault after this time, such as 5s"}},
+			status: http.StatusCreated, answer: client.Fault{}, codes: append(faultCodes, message.NoSuchNode), handle: (*call).beginFault},
+		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, unkeyed: launcherState, about: "end all faults",
+			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
+		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, unkeyed: launcherState, about: "end one fault",
+			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
+	}
+}
+
 func (c *call) faults() error {
 	if err := c.launched(); err != nil {
 		return err

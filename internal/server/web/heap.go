@@ -14,10 +14,6 @@ import (
 type Heap interface {
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
-	ReadAt(ctx context.Context, p []byte, a message.Addr) error                  // all of p or an error
-	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) // does not keep p
-	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
-	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
 	// InDoubt numbers the last allocation, add or compare-and-swap of which nobody knows whether it happened; 0: there is none.
 	InDoubt() uint64
 	// The names of allocations. Named answers NotAllocated if nothing has the name.
@@ -71,6 +67,7 @@ type Heap interface {
 	AddJob(ctx context.Context, name string, module []byte) (message.Job, error) // in place of one of that name
 	DropJob(ctx context.Context, name string) error
 	Jobs(ctx context.Context) ([]message.Job, error) // those that were added
+	Memory
 	Snapshots
 	SnapshotFiles
 	Keys

@@ -32,6 +32,22 @@ type jobList struct {
 	Jobs []jobRow `json:"jobs"`
 }
 
+var jobCodes = []message.Code{message.NoSuchJob}
+
+func jobRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, about: "list the jobs: the built-in ones and the modules",
+			status: http.StatusOK, answer: jobList{}, handle: (*call).listJobs},
+		{method: "POST", path: "/v1/jobs", name: "runJob", scope: full, unkeyed: jobRun, about: "run a job on the node that holds most of its input", most: maxJob,
+			body:   []field{{"job", text, must, "a job that GET /v1/jobs lists"}, {"addresses", addresses, must, "the job's input: registers, heap addresses and names of allocations. It can use no others"}, {"args", anything, may, "arguments for the job, up to 64 KiB; their meaning is up to the job"}},
+			status: http.StatusOK, answer: message.JobResult{}, codes: append(jobCodes, message.JobFailed), patience: jobTime, handle: (*call).runJob},
+		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: full, keyed: true, catalog: true, about: "add or replace a job; the body is a WebAssembly module", bytes: true, most: message.MaxJobModule,
+			status: http.StatusOK, answer: message.Job{}, patience: maxTimeout, handle: (*call).addJob},
+		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, keyed: true, catalog: true, about: "remove a job that was added",
+			status: http.StatusNoContent, codes: jobCodes, handle: (*call).dropJob},
+	}
+}
+
 func (c *call) listJobs() error {
 	ctx, cancel := c.context()
 	defer cancel()

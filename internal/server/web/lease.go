@@ -17,6 +17,21 @@ type synced struct {
 	Bytes uint64 `json:"bytes"`
 }
 
+func leaseRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, about: "list the leases of all nodes, ordered by address",
+			status: http.StatusOK, answer: leaseList{}, handle: (*call).leases},
+		{method: "POST", path: "/v1/leases", name: "lease", scope: full, unkeyed: nodeLeases, about: "let this node cache the block that holds an address: r to read it, as other nodes still may; w to write it, exclusively",
+			body:   []field{{"address", spot, must, "an address in the heap, or the name of an allocation"}, {"mode", text, must, "r or w"}, {"length_ms", count, may, "how long the lease lasts, in milliseconds: up to 30000; 10000 by default"}},
+			status: http.StatusCreated, answer: message.Lease{}, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: (*call).lease},
+		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, unkeyed: nodeLeases, about: "give back this node's lease on the page at the address",
+			status: http.StatusOK, answer: message.Lease{}, codes: []message.Code{message.Fenced}, handle: (*call).release},
+		{method: "POST", path: "/v1/sync", name: "sync", scope: full, unkeyed: nodeLeases, about: "write back what this node has cached under its leases",
+			body:   []field{{"address", spot, may, "write back only the block that holds this address, which may be the name of an allocation"}},
+			status: http.StatusOK, answer: synced{}, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: (*call).sync},
+	}
+}
+
 func (c *call) leases() error {
 	ctx, cancel := c.context()
 	defer cancel()

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"dmalloc/client"
 	"dmalloc/message"
 )
 
@@ -11,6 +12,19 @@ import (
 type leading struct {
 	Company message.CompanyID `json:"company"`
 	Node    message.NodeID    `json:"node"`
+}
+
+func masterRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, unkeyed: leadership, about: "make a node the leader of a company that it owns",
+			body:   []field{{"node", count, must, "the id of the node"}},
+			status: http.StatusOK, answer: leading{}, codes: memberCodes[:1], handle: (*call).lead},
+		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, keyed: true, catalog: true, about: "choose a master: it leads all companies that it owns, and does so again whenever it is back",
+			body:   []field{{"node", count, must, "the id of the node"}},
+			status: http.StatusOK, answer: client.Mastery{}, codes: memberCodes, handle: (*call).setMaster},
+		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, keyed: true, catalog: true, about: "end the choice of a master; leaders stay until an election",
+			status: http.StatusNoContent, codes: memberCodes[1:], handle: (*call).dropMaster},
+	}
 }
 
 // company is the company in the path.

@@ -4,11 +4,24 @@ import (
 	"net/http"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/message"
 )
 
 // memberTime is for nodes that come and go: what they hold is copied.
 const memberTime = 2 * time.Minute
+
+var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
+
+func memberRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Companies move to it afterwards",
+			body:   []field{{"host", text, may, "the host to start it on; by default, one with a free slot"}},
+			status: http.StatusCreated, answer: client.Node{}, codes: memberCodes, patience: memberTime, handle: (*call).addNode},
+		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, unkeyed: launcherState, about: "move the data of a node to the others, end the node, and wait for that. If the request ends early, the node still leaves",
+			status: http.StatusOK, answer: client.Removal{}, codes: memberCodes, patience: memberTime, handle: (*call).removeNode},
+	}
+}
 
 func (c *call) addNode() error {
 	host, err := c.hostAsked()

@@ -34,6 +34,32 @@ type added struct {
 	Old     uint64       `json:"old,string"`
 }
 
+// Memory is the part of Heap that reads and changes bytes.
+type Memory interface {
+	ReadAt(ctx context.Context, p []byte, a message.Addr) error                  // all of p or an error
+	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) // does not keep p
+	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
+	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
+}
+
+var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost}
+
+func memoryRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, about: "read bytes; each piece of 1 MiB is linearizable. With Range, the answer is 206 and that part", ranged: true,
+			query:  []param{{"size", "the number of bytes: 100, 4k, 1MiB; by default, up to the end of the allocation"}},
+			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: (*call).read},
+		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, provable: true, about: "write the bytes of the body; each piece of 1 MiB is linearizable. A body over 1 MiB needs a Content-Length. With Content-Range, the bytes go that far behind the address", keyed: true, ranged: true,
+			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: (*call).write},
+		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, provable: true, about: "compare and swap: set 8 bytes to new if they are old. They are one little-endian number, at an address that is a multiple of 8", keyed: true,
+			body:   []field{{"old", word, must, "the value that must be there now"}, {"new", word, must, "the value to write"}},
+			status: http.StatusOK, answer: swapped{}, codes: memoryCodes, handle: (*call).compareAndSwap},
+		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, provable: true, about: "add a number to 8 bytes, atomically. They are one little-endian number, which wraps around, at an address that is a multiple of 8", keyed: true,
+			body:   []field{{"delta", delta, must, "the number to add; it may be negative"}},
+			status: http.StatusOK, answer: added{}, codes: memoryCodes, handle: (*call).fetchAdd},
+	}
+}
+
 // allocation is what holds an address.
 func (c *call) allocation(a message.Addr) (message.Allocation, error) {
 	ctx, cancel := c.context()

@@ -12,6 +12,19 @@ type monkeys interface {
 	Monkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error)
 }
 
+func monkeyRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/monkey", name: "monkey", scope: full, about: "say what the monkey does, or did last, with a script that does the same again",
+			status: http.StatusOK, answer: message.Monkey{}, codes: faultCodes, handle: (*call).monkey},
+		{method: "POST", path: "/v1/monkey", name: "startMonkey", scope: full, unkeyed: launcherState, about: "start the monkey: it breaks nodes and links at irregular moments while people work, heals each fault, and never takes a majority",
+			body: []field{{"every", text, may, "the mean time between the beginnings of faults, such as 30s, which is the default"}, {"faults", text, may, "kinds of faults with commas: kill, pause, partition, oneway, slow, drop, disk-slow; all but the last by default"},
+				{"at", text, may, "leaders or backups: break only nodes that lead companies, or only others"}, {"seed", count, may, "the seed of the faults; random by default"}, {"for", text, may, "stop after this time; by default, it goes on until it is stopped"}},
+			status: http.StatusCreated, answer: message.Monkey{}, codes: faultCodes, handle: (*call).startMonkey},
+		{method: "DELETE", path: "/v1/monkey", name: "stopMonkey", scope: full, unkeyed: launcherState, about: "stop the monkey, and wait until it has healed what it broke and compared the owners",
+			status: http.StatusOK, answer: message.Monkey{}, codes: faultCodes, patience: memberTime, handle: (*call).stopMonkey},
+	}
+}
+
 func (c *call) monkey() error { return c.askMonkey(http.StatusOK, message.MonkeyRequest{}) }
 
 func (c *call) stopMonkey() error {

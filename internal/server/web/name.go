@@ -11,6 +11,18 @@ type nameList struct {
 	Names []message.Name `json:"names"`
 }
 
+func nameRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list the names of allocations",
+			status: http.StatusOK, answer: nameList{}, handle: (*call).names},
+		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name ends with the allocation",
+			body:   []field{{"address", spot, must, "the allocation's first address, or its present name"}},
+			status: http.StatusOK, answer: message.Name{}, codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, handle: (*call).setName},
+		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, keyed: true, catalog: true, about: "take a name away; the allocation stays",
+			status: http.StatusNoContent, codes: memoryCodes[:1], handle: (*call).dropName},
+	}
+}
+
 // address is what the path names: an address in the heap, or an allocation's name.
 func (c *call) address() (message.Addr, error) { return c.named(c.vars[0]) }
 

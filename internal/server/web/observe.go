@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
 
@@ -47,6 +48,48 @@ type indexRow struct {
 	Method string `json:"method"`
 	Path   string `json:"path"`
 	About  string `json:"about"`
+}
+
+func statusRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, about: "list the nodes, and whether they are alive",
+			status: http.StatusOK, answer: nodeList{}, handle: (*call).nodes},
+		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, about: "say whether the cluster is healthy, what is missing, and which nodes would restore it. This needs no quorum",
+			status: http.StatusOK, answer: health.Report{}, always: true, handle: (*call).clusterStatus},
+		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "show all that is drawn of the cluster, at one moment: verdict, nodes, companies, links, faults and the last events. This needs no quorum",
+			status: http.StatusOK, answer: client.Picture{}, always: true, handle: (*call).picture},
+		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the picture as server-sent events: first a state, which is the answer of GET /v1/picture, then a change whenever something changes. A change is a JSON merge patch (RFC 7386), but nodes, companies and events change by id. After a gap comes another state. With a timeout, the stream ends after that time",
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: (*call).viewPicture},
+	}
+}
+
+func companyRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, about: "list the companies: addresses, owners, leader, term, use",
+			status: http.StatusOK, answer: companyList{}, handle: (*call).companies},
+	}
+}
+
+func historyRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, about: "list the elections so far: who led which company, and when",
+			status: http.StatusOK, answer: leaderList{}, handle: (*call).leaders},
+		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, about: "draw the heap or the cluster in the DOT language",
+			query:  []param{{"what", "allocations (the default), cluster or elections"}},
+			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: (*call).graph},
+	}
+}
+
+func serverRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all paths", status: http.StatusOK, answer: index{}, handle: (*call).index},
+		{method: "GET", path: "/metrics", name: "metrics", scope: full, about: "this node's metrics in the Prometheus text format",
+			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: (*call).metrics},
+		{method: "GET", path: openPath, name: "healthz", scope: public, about: "say that the process is alive", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).healthz},
+		{method: "GET", path: "/status/", name: "status", scope: full, about: "say that the process is alive, in one word", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: (*call).pong},
+		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "say whether each company of this node has a leader; the status is 503 if not. Companies with too few live owners are named, but still count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
+		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "this description of the API", status: http.StatusOK, kind: "application/json", always: true, handle: (*call).openapi},
+	}
 }
 
 // list makes an absent list an empty one.

@@ -43,6 +43,18 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 	return files
 })
 
+func pageRoutes() []route {
+	return []route{
+		{method: "GET", path: "/", name: "page", scope: public, about: "the page that shows the cluster in a browser, and breaks it", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "the page's style", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "the page's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "a JavaScript module with which a page uses documents, also offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list", name: "list", scope: public, about: "a shared list: an example of what /client.js does", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "the example's style", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "what opens the example without a connection", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+	}
+}
+
 func source(name string) []byte { return embedded(pageSource, "page/"+name) }
 
 func embedded(from embed.FS, name string) []byte {

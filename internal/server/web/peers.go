@@ -29,6 +29,12 @@ type peers struct {
 	read      time.Time
 }
 
+func originRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the addresses of the nodes as a page finds them, which goes on at another if its own dies", status: http.StatusOK, answer: nodeOrigins{}, always: true, handle: (*call).origins},
+	}
+}
+
 func (s *Server) peersNow(ctx context.Context) *message.Directory {
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()

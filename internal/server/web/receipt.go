@@ -21,6 +21,15 @@ const receiptHeader = "Receipt"
 // mostProven is how many bytes one request can change with receipts: each MiB has one, and the answer names them all.
 const mostProven = 64 * message.MaxData
 
+func receiptRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, about: "prove a change to anybody: a file in the format c2sp.org/tlog-proof, which `dmalloc verify` checks without the cluster. A change that is asked for with Receipt: yes names its receipt in the header Receipt",
+			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Missing}, handle: (*call).receipt},
+		{method: "GET", path: "/v1/keys", name: "keys", scope: full, about: "get the public keys with which nodes sign receipts, as a file for `dmalloc verify --keys`",
+			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Unsupported}, handle: (*call).keys},
+	}
+}
+
 // prove has what the request changes have receipts, if it asks for that, and the answer name them.
 func (c *call) prove() error {
 	v := c.r.Header.Get(receiptHeader)

@@ -3,7 +3,17 @@ package web
 import (
 	"net/http"
 	"strconv"
+
+	"dmalloc/client"
 )
+
+func recoveryRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/companies/{id}/recover", name: "recover", scope: full, unkeyed: recovery, about: "restore a company that has lost the majority of its owners for good, from what survives. Without yes, the request is refused, and the message says what may be lost",
+			body:   []field{{"yes", flag, may, "accept the loss that the refusal names"}},
+			status: http.StatusOK, answer: client.Recovery{}, codes: faultCodes, patience: maxTimeout, handle: (*call).recover},
+	}
+}
 
 // recover has a company begin anew, if the body says yes.
 func (c *call) recover() error {

@@ -65,6 +65,30 @@ type spread struct {
 	MS    int64            `json:"ms"` // how long it took
 }
 
+var registerCodes = []message.Code{message.NotWritten}
+
+func registerRoutes() []route {
+	return []route{
+		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, about: "read a register's value and tag. If the value is not UTF-8, it is in data, as base64",
+			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).readRegister},
+		{method: "POST", path: "/write", name: "writeRegister", scope: full, keyed: true, catalog: true, about: "write a register; this is linearizable", most: maxWrite,
+			body:   []field{{"addr", word, must, "the register's number"}, {"value", text, may, "the value: text in UTF-8, up to 1 MiB"}, {"data", coded, may, "use this instead of value for bytes that are not text"}},
+			status: http.StatusOK, answer: tagged{}, handle: (*call).writeRegister},
+		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, about: "show what this node itself stores of a register",
+			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).storedRegister},
+		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, about: "list the registers that one node stores, ordered by number, one page at a time",
+			query:  []param{{"from", "the first register to list"}, {"limit", "the most to list, 1 to 1000; 100 by default"}, {"node", "the node to ask about; by default, the one that gets the request"}},
+			status: http.StatusOK, answer: registerPage{}, codes: []message.Code{message.NoSuchNode}, handle: (*call).listRegisters},
+		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, about: "show which nodes keep a register",
+			status: http.StatusOK, answer: registerPlace{}, handle: (*call).registerPlace},
+		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, about: "list the nodes that keep registers",
+			status: http.StatusOK, answer: message.Registers{}, handle: (*call).registerMembers},
+		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until they are there",
+			body:   []field{{"nodes", nodeIDs, must, "the nodes that are to keep the registers"}},
+			status: http.StatusOK, answer: spread{}, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: (*call).spreadRegisters},
+	}
+}
+
 // registerAddress is the register in the path.
 func (c *call) registerAddress() (uint64, error) {
 	a, err := message.ParseAddr(c.vars[0])

@@ -50,6 +50,35 @@ type restored struct {
 	WaitedMS int64  `json:"waited_ms"`
 }
 
+var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message.Lost, message.InUse}
+
+func snapshotRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, about: "list the snapshots of the heap, the oldest first, and how many copies there are of each",
+			status: http.StatusOK, answer: snapshotList{}, handle: (*call).snapshots},
+		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, keyed: true, catalog: true, about: "take a snapshot: the whole heap as it is at one instant",
+			body:   []field{{"note", text, may, "what it is for: up to 200 bytes"}},
+			status: http.StatusCreated, answer: snapped{}, codes: snapshotCodes[1:], patience: snapTime, handle: (*call).snap},
+		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "have the cluster take snapshots by itself, and remove the oldest of those",
+			body:   []field{{"every_ms", count, must, "the time between two of them, in milliseconds; 0 takes no more"}, {"keep", count, must, "how many of them to keep"}},
+			status: http.StatusOK, answer: message.Schedule{}, handle: (*call).schedule},
+		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, about: "show one snapshot",
+			status: http.StatusOK, answer: client.KeptSnapshot{}, codes: snapshotCodes[:1], handle: (*call).snapshot},
+		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "remove a snapshot",
+			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: (*call).dropSnapshot},
+		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, about: "read the bytes that were at an address. With Range, the answer is 206 and that part", ranged: true,
+			query:  []param{{"size", "the number of bytes: 100, 4k, 1MiB; by default, up to the end of the allocation"}},
+			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: (*call).readSnapshot},
+		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, about: "get a snapshot as a file, which another cluster can load",
+			query:  []param{{"since", "leave out what this snapshot has; the file can only be loaded where that is"}},
+			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: (*call).saveSnapshot},
+		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, keyed: true, catalog: true, about: "put a snapshot on the list that comes as a file", bytes: true, most: mostFile,
+			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: (*call).loadSnapshot},
+		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, keyed: true, catalog: true, about: "make the whole heap what it was then. What it is until now becomes a snapshot, which undoes this",
+			status: http.StatusOK, answer: restored{}, codes: snapshotCodes, patience: snapTime, handle: (*call).restore},
+	}
+}
+
 func milliseconds(us int64) int64 { return (us + 999) / 1000 }
 
 func (c *call) snapshots() error {

@@ -37,6 +37,33 @@ type tablePage struct {
 	Next string            `json:"next"`
 }
 
+var tableCodes = []message.Code{message.Missing, message.Unsupported}
+
+var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOfMemory}
+
+func tableRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, about: "list the tables of keys with values",
+			status: http.StatusOK, answer: tableList{}, handle: (*call).tables},
+		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "make a table, or give the values of one a newer type, which may only add fields that may be absent",
+			body:   []field{{"keys", text, must, "the kind of the keys: text, int, bytes, several such as name:text,revision:int, or content, the SHA-256 of the value"}, {"type", anything, must, "the type of the values, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
+			status: http.StatusOK, answer: message.Table{}, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: (*call).makeTable},
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in their order, one page at a time",
+			query:  []param{{"from", "the first key to list, or how it begins"}, {"limit", "the most to list, 1 to 1000; 100 by default"}},
+			status: http.StatusOK, answer: tablePage{}, codes: tableCodes[:1], handle: (*call).listKeys},
+		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a table with keys by content; the answer has its key. The body is bytes if that is the type of the table's values, otherwise JSON", bytes: true,
+			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},
+		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "remove a table with all its keys",
+			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: (*call).dropTable},
+		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: bytes if that is the type of the table's values, otherwise JSON. The ETag is its version", versioned: true,
+			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: (*call).getValue},
+		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match: ETAG it is done only if the key still has that version, and with If-None-Match: * only if it is not there", versioned: true, bytes: true,
+			status: http.StatusOK, answer: client.TableRow{}, codes: valueCodes, handle: (*call).putValue},
+		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "remove a key; with If-Match, only if it still has that version", versioned: true,
+			status: http.StatusNoContent, codes: valueCodes[:2], handle: (*call).removeKey},
+	}
+}
+
 func (c *call) tables() error {
 	ctx, cancel := c.context()
 	defer cancel()

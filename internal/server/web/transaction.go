@@ -49,6 +49,14 @@ type transacted struct {
 	Done      []client.TxResult   `json:"done"` // one for each change
 }
 
+func transactionRoutes() []route {
+	return []route{
+		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "make several changes at one instant, in all companies, if all checks hold then; otherwise none. Up to 4096 pieces and 1 MiB in each company", keyed: true, most: maxWrite,
+			body:   []field{{"if", several, may, "what has to hold: each element names bytes, or a key and its version"}, {"do", several, may, "what to change, in this order: each element has one member"}},
+			status: http.StatusOK, answer: transacted{}, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: (*call).transact},
+	}
+}
+
 // transact is POST /v1/transactions.
 func (c *call) transact() error {
 	got, release, err := c.members()
