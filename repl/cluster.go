@@ -12,13 +12,10 @@ import (
 // Heap is what the shell needs of a cluster's heap. client.Heap has it. Every method returns when its
 // context ends; errors are *message.Error where a class is known.
 type Heap interface {
+	Memory
 	Mapper
 	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
-	ReadAt(ctx context.Context, p []byte, a message.Addr) error
-	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error)
-	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
-	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
 	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) // the allocation that holds a
 	// MallocWith allocates with a name or acks. Nothing stays allocated where the name cannot be given.
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)

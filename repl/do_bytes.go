@@ -15,6 +15,28 @@ import (
 	"dmalloc/message"
 )
 
+func writeVerb() verb {
+	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, long: true,
+		does: "writes text or a file into the heap",
+		each: []string{
+			"writes the first SIZE bytes of DATA",
+			"writes a file, or its first SIZE bytes",
+		},
+		more:     "A write is refused before it starts if the allocation is too small, or if there are fewer than SIZE bytes to write. If the second word is a number, it is a size: write ./123 for a file named 123. In -c, a ';' outside quotes ends DATA. \"(write-back)\" in the answer means that only the node with the lease has the data so far; `sync` writes it back.",
+		examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with blanks" 4k`}}
+}
+
+func readVerb() verb {
+	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, long: true,
+		does: "reads from the heap, to the screen or into a file",
+		each: []string{
+			"prints SIZE bytes: text as text, other data in hex",
+			"reads into a file, up to SIZE or the allocation's end",
+		},
+		more:     "More than 4 MiB are always printed as a hex dump. An existing file is replaced only when all bytes have arrived.",
+		examples: []string{"r 0x500000001000 5", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
+}
+
 // write is `w ADDRESS SIZE DATA` and `w ADDRESS FILE [SIZE]`.
 func (s *Shell) write(c *call) (result, error) {
 	a, err := s.parseAddress(c, c.args[0])

@@ -14,6 +14,47 @@ import (
 	"dmalloc/message"
 )
 
+func clusterVerbs() []verb {
+	return []verb{
+		{name: "kill", forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, long: true,
+			does: "kills a node's process with SIGKILL",
+			each: []string{
+				"kills a node's process, or cuts its power",
+				"cuts the power of all nodes at once, and restarts them",
+			},
+			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up. To stop the cluster, use `exit`.",
+			examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
+		{name: "revive", forms: []string{"ID [--wipe] [--yes]"}, run: (*Shell).revive, long: true,
+			does:     "starts a dead node; returns when it has caught up",
+			more:     "--wipe first deletes what the node keeps on its disk; an interactive shell asks before that.",
+			examples: []string{"revive 2", "revive 2 --wipe --yes"}},
+		{name: "pause", forms: []string{"ID [--for DURATION] [--machine] [--yes]"}, run: (*Shell).pause,
+			does:     "freezes a node's process (SIGSTOP)",
+			more:     "If a company would lose its majority, an interactive shell asks first.",
+			examples: []string{"pause 1", "pause 1 --for 5s"}},
+		{name: "resume", forms: []string{"ID"}, run: (*Shell).resume,
+			does:     "continues a frozen process (SIGCONT)",
+			examples: []string{"resume 1"}},
+		{name: "nodes", forms: []string{""}, run: (*Shell).nodes,
+			does:     "lists the nodes, and says which are alive",
+			more:     "Each row has the process id, addresses and memory of the node. leads lists the companies that a node leads, and owns those that it has a replica of. detector is what the other nodes think of it, and for how long they have thought so.",
+			examples: []string{"nodes"}},
+		memoryVerb(),
+		statusVerb(),
+		topVerb(),
+		{name: "companies", forms: []string{""}, run: (*Shell).companies,
+			does:     "lists the companies: addresses, owners, leader, use",
+			more:     "A company is a shard of the heap: it holds the addresses from base to limit, and its owners are the nodes with its replicas.",
+			examples: []string{"companies", "comp"}},
+		{name: "leaders", forms: []string{""}, run: (*Shell).leaders,
+			does:     "lists the elections: who led which company, and when",
+			more:     "gap_ms is how long the company had no leader before that.",
+			examples: []string{"leaders"}},
+		leadVerb(),
+		graphVerb(),
+	}
+}
+
 // noControl is the answer where nobody can act on processes.
 func noControl(what string) error {
 	return message.Errorf(message.Unsupported, "this shell cannot %s a node, because it has no launcher; use the shell of `dmalloc up`", what)

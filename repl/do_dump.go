@@ -11,6 +11,17 @@ import (
 	"dmalloc/message"
 )
 
+func dumpVerb() verb {
+	return verb{name: "d", aliases: []string{"dump"}, forms: []string{"ADDRESS [FILE]", "net"}, run: (*Shell).dump, long: true,
+		does: "dumps allocations in hex and text",
+		each: []string{
+			"dumps the allocation that holds ADDRESS",
+			"dumps all allocations",
+		},
+		more:     "A * stands for repeated lines. With FILE, the dump goes into that file.",
+		examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"}}
+}
+
 // dump is `d ADDRESS [FILE]` and `d net`.
 func (s *Shell) dump(c *call) (result, error) {
 	if c.args[0].text == "net" && !c.args[0].quoted {

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,6 +10,47 @@ import (
 	"dmalloc/client"
 	"dmalloc/message"
 )
+
+// Memory is the part of Heap that reads and changes bytes. begun overrides each method, for use in a transaction.
+type Memory interface {
+	ReadAt(ctx context.Context, p []byte, a message.Addr) error
+	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error)
+	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
+	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
+}
+
+func heapVerbs() []verb {
+	return []verb{
+		{name: "t", aliases: []string{"table"}, forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, run: (*Shell).table, long: true,
+			does:     "lists the allocations: address, size, blocks, state",
+			more:     "Each block shows its company and the nodes that own it. With ADDRESS, the list starts there. A single number that is too small for an address is a COUNT. If there are leases, the list shows who holds them. A long list is printed as it arrives.",
+			examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
+		{name: "m", aliases: []string{"malloc"}, forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--acks majority|all]"}, run: (*Shell).malloc,
+			does:     "allocates SIZE bytes and prints the address",
+			each:     []string{"allocates SIZE bytes and prints the address", "does the same, and gives the allocation a name"},
+			more:     "New memory reads as zero. With a name, the allocation can be called by it wherever an ADDRESS can stand, in every shell; see `name`. With `--acks all`, each change of this allocation is acknowledged only when every owner has it; with `--acks majority`, when most have it, also in a cluster that was started with `--acks all`.",
+			examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
+		{name: "f", aliases: []string{"free"}, forms: []string{"ADDRESS"}, run: (*Shell).free,
+			does:     "frees the allocation that starts at ADDRESS",
+			more:     "If it is free already, the shell prints a warning, changes nothing, and counts the command as failed.",
+			examples: []string{"f 0x500000001000", "f _"}},
+		writeVerb(),
+		readVerb(),
+		dumpVerb(),
+		{name: "cas", forms: []string{"ADDRESS OLD NEW"}, run: (*Shell).compareAndSwap,
+			does:     "sets 8 bytes to NEW if they are OLD, atomically",
+			more:     "ADDRESS must be a multiple of 8. The 8 bytes are one little-endian number. If they are not OLD, nothing changes, and the shell prints what they are.",
+			examples: []string{"cas 0x500000001000 0 1", "cas _ 1 0xff"}},
+		{name: "add", forms: []string{"ADDRESS DELTA"}, run: (*Shell).fetchAdd,
+			does:     "adds DELTA to 8 bytes atomically; prints the old value",
+			more:     "ADDRESS must be a multiple of 8. The 8 bytes are one little-endian number, which wraps around.",
+			examples: []string{"add 0x500000001000 1", "add _+8 -5"}},
+		{name: "who", forms: []string{"ADDRESS"}, run: (*Shell).who,
+			does:     "shows the company, owners and leader of an address",
+			more:     "It also shows the allocation that holds the address, with its size and state.",
+			examples: []string{"who 0x500000001000", "who _"}},
+	}
+}
 
 // printed remembers the address that `_` stands for.
 func (s *Shell) printed(a message.Addr) { s.last, s.hasLast = a, true }

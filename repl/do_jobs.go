@@ -17,6 +17,20 @@ type builtIn struct {
 	does string
 }
 
+func jobVerb() verb {
+	return verb{name: "job", run: (*Shell).jobs, long: true,
+		forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
+		does:  "jobs: programs that run where their data is",
+		each: []string{
+			"runs a job on the node that has most of its inputs",
+			"adds a job of your own: a WebAssembly module",
+			"removes a job that was added",
+			"lists the jobs: the built-in ones and the modules",
+		},
+		more:     "A job must end within the time of a command (`set timeout`). A module cannot be named add, rm or ls. To add one named words: job add words words.wasm",
+		examples: []string{"job sum 1 2", "job count 7", "job sha256 7 8", `job grep 7 --args {"pattern":"l+"}`, "job ls"}}
+}
+
 func builtIns() []builtIn {
 	return []builtIn{
 		{"sum", `adds up numbers: text in registers, 8-byte words in the heap; {"as":"text"|"u64"|"i64"|"f64"} chooses`},

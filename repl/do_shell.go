@@ -19,6 +19,32 @@ type setting struct {
 // Words that say what happens after a command failed.
 var afterErrors = []string{"go-on", "stop"}
 
+func shellVerbs() []verb {
+	return []verb{
+		{name: "set", forms: []string{"[NAME] [VALUE]"}, run: (*Shell).settings,
+			does:     "shows or changes a setting of this shell",
+			more:     "output: how results are printed. timeout: how long a command may take. color: auto uses colors on a terminal, on always, off never. errors: go-on runs the next command after an error, stop does not. yes: on answers yes to all questions. timing: on says after each command how long it took. pager: on shows what is longer than the screen in the program of $PAGER, which is less by default. An interactive shell begins with the settings of its start-up file, ~/.config/dmalloc/rc.",
+			examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
+		{name: "history", forms: []string{"[COUNT]"}, run: (*Shell).history,
+			does:     "lists the last lines that you typed",
+			more:     "An interactive shell keeps them between runs in DMALLOC_HISTORY or $XDG_STATE_HOME/dmalloc/history.",
+			examples: []string{"history", "history 10"}},
+		watchVerb(),
+		{name: "clear", whole: true, forms: []string{""}, run: (*Shell).clear,
+			does:     "clears the screen of a terminal",
+			examples: []string{"clear"}},
+		{name: "sleep", forms: []string{"SECONDS"}, run: (*Shell).sleep, long: true,
+			does:     "waits; for scripts",
+			examples: []string{"sleep 0.1"}},
+		{name: "echo", forms: []string{"TEXT"}, run: (*Shell).echo,
+			does:     "prints TEXT; for scripts",
+			examples: []string{"echo the heap before the kill"}},
+		{name: "exit", aliases: []string{"quit", `\q`}, forms: []string{""}, run: (*Shell).exit,
+			does:     "leaves the shell; so does Ctrl-D",
+			examples: []string{"exit"}},
+	}
+}
+
 func allSettings() []setting {
 	switches := []string{"on", "off"}
 	return []setting{

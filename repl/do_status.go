@@ -11,6 +11,13 @@ import (
 	"dmalloc/message"
 )
 
+func statusVerb() verb {
+	return verb{name: "status", forms: []string{""}, run: (*Shell).clusterStatus,
+		does:     "says whether the cluster is healthy, or what to revive",
+		more:     "The first line is the verdict; then comes what is missing. The shell asks every node directly, so it needs no majority, and takes at most a second.",
+		examples: []string{"status"}}
+}
+
 // clusterStatus is `status`: what can be used, and who would restore the rest. The command succeeds however the cluster is.
 func (s *Shell) clusterStatus(c *call) (result, error) {
 	r, err := s.heap.Status(c.ctx)

@@ -12,6 +12,28 @@ import (
 	"dmalloc/message"
 )
 
+func viewVerbs() []verb {
+	return []verb{
+		{name: "sql", forms: []string{"QUERY"}, run: (*Shell).sql,
+			does:     "queries this node's page table, read-only",
+			more:     "The page table shows what is or was on this node; `t` shows everything. It has the tables allocations, blocks, leases and log, and what select * from sqlite_master lists.",
+			examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
+		{name: "log", forms: []string{"[COMPANY] [COUNT]"}, run: (*Shell).log,
+			does:     "lists the last operations, of one company or of all",
+			more:     "Without COMPANY, it lists those of all companies that this node knows of. S1 means that node 1 led the company at the time. COUNT is 20 by default.",
+			examples: []string{"log", "log 1", "log 1 100"}},
+		{name: "trace", forms: []string{"[on|off]"}, run: (*Shell).trace,
+			does:     "`trace on` prints every message that a command causes",
+			more:     "Each line shows the time, the operation, source -> target, the final target, and the size.",
+			examples: []string{"trace on", "trace off"}},
+		sysdumpVerb(),
+		{name: "stats", forms: []string{""}, run: (*Shell).stats,
+			does:     "shows operations, latencies, and time by stage",
+			more:     "p50 is the median, and p99 is what 99 of 100 operations stay below, in microseconds.",
+			examples: []string{"stats"}},
+	}
+}
+
 // sql runs a query that it does not understand.
 func (s *Shell) sql(c *call) (result, error) {
 	if strings.TrimSpace(c.tail) == "" {
