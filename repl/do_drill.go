@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/probe"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -350,9 +351,7 @@ func (s *Shell) agree(ctx context.Context) error {
 		if err == nil && missing == "" {
 			return nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
 			if err == nil {
 				err = message.Errorf(message.Unavailable, "%s", missing)
 			}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -141,7 +142,7 @@ func (s *Shell) sleep(c *call) (result, error) {
 	if err != nil || !(seconds >= 0 && seconds <= longestSleep) {
 		return result{}, message.Errorf(message.InvalidArgument, "cannot sleep for %s; use a number of seconds from 0 to %d", message.Quote(c.args[0].text), longestSleep)
 	}
-	if !waited(c.ctx, time.Duration(seconds*float64(time.Second))) {
+	if !wait.Sleep(c.ctx, time.Duration(seconds*float64(time.Second))) {
 		return result{}, c.ctx.Err()
 	}
 	return result{fields: []field{{"seconds", seconds}}}, nil

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -100,7 +101,7 @@ func (s *Shell) watch(c *call) (result, error) {
 		round(c.ctx, w.line)
 		s.last, s.hasLast, s.leaving = inner.last, inner.hasLast, inner.leaving
 		s.proved, s.unproved = inner.proved, inner.unproved
-		if n == w.times || inner.over(c.ctx) || !waited(c.ctx, w.pace) {
+		if n == w.times || inner.over(c.ctx) || !wait.Sleep(c.ctx, w.pace) {
 			break
 		}
 	}
@@ -109,18 +110,6 @@ func (s *Shell) watch(c *call) (result, error) {
 		return result{}, err
 	}
 	return result{printed: true, apart: true}, nil
-}
-
-// waited is false if the context ended first.
-func waited(ctx context.Context, pace time.Duration) bool {
-	t := time.NewTimer(pace)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // redrawn shows the rounds in one place of a terminal.
