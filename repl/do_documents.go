@@ -30,54 +30,38 @@ type DocumentStore interface {
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }
 
-// docVerb is a row of `doc`: a form, what it does, and what does it.
-type docVerb struct {
-	form, does string
-	examples   []string // which work one after another, behind those of the rows before, as they stand after ./run.sh 5
-	run        func(*Shell, *call) (result, error)
-}
-
-// docVerbs are the subcommands of `doc`.
-func docVerbs() []docVerb {
-	return []docVerb{
-		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place",
-			[]string{`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`}, (*Shell).addEntry},
-		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", []string{"doc r todo/groceries", "doc r todo/groceries groceries.json"}, (*Shell).readDocument},
-		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", []string{`doc set todo/groceries @1 {"text":"oat milk"}`}, (*Shell).setEntry},
-		{"mv DOCUMENT ENTRY AT", "moves an entry", []string{"doc mv todo/groceries @1 0"}, (*Shell).moveEntry},
-		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", []string{"doc rm todo/groceries @0"}, (*Shell).removeEntry},
-		{"edit DOCUMENT", "opens a document in your editor", []string{"doc edit todo/groceries"}, (*Shell).editDocument},
-		{"w DOCUMENT JSON", "replaces a document, or makes it", []string{`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`}, (*Shell).writeDocument},
-		{"load DOCUMENT FILE", "does the same with a file", []string{"doc load todo/groceries groceries.json"}, (*Shell).loadDocument},
-		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", []string{"doc ls", "doc ls todo h 10"}, (*Shell).listDocuments},
-		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", []string{"doc link todo/groceries next hardware"}, (*Shell).linkDocument},
-		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", []string{"doc watch todo/groceries --for 1s"}, (*Shell).watchDocuments},
-		{"unwatch [DOCUMENT...]", "ends that", []string{"doc unwatch"}, (*Shell).unwatchDocuments},
-		{"who DOCUMENT", "shows how many watch a document, and through which nodes", []string{"doc who todo/groceries"}, (*Shell).whoWatches},
-		{"walk DOCUMENT", "prints a document and those that its list goes on with", []string{"doc walk todo/groceries", "doc rm todo/groceries"}, (*Shell).walkDocuments},
-		{"tool TOOL FILE...", "compares, changes or hashes documents in files", []string{"doc tool hash groceries.json", "doc tool index groceries.json"}, (*Shell).documentTool},
+func documentForms() []subcommand {
+	return []subcommand{
+		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", (*Shell).addEntry},
+		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", (*Shell).readDocument},
+		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", (*Shell).setEntry},
+		{"mv DOCUMENT ENTRY AT", "moves an entry", (*Shell).moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", (*Shell).removeEntry},
+		{"edit DOCUMENT", "opens a document in your editor", (*Shell).editDocument},
+		{"w DOCUMENT JSON", "replaces a document, or makes it", (*Shell).writeDocument},
+		{"load DOCUMENT FILE", "does the same with a file", (*Shell).loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", (*Shell).listDocuments},
+		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", (*Shell).linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", (*Shell).watchDocuments},
+		{"unwatch [DOCUMENT...]", "ends that", (*Shell).unwatchDocuments},
+		{"who DOCUMENT", "shows how many watch a document, and through which nodes", (*Shell).whoWatches},
+		{"walk DOCUMENT", "prints a document and those that its list goes on with", (*Shell).walkDocuments},
+		{"tool TOOL FILE...", "compares, changes or hashes documents in files", (*Shell).documentTool},
 	}
 }
 
 func documentVerbs() []verb {
-	v := verb{name: "doc", run: (*Shell).documents, whole: true, long: true,
+	v := verb{name: "doc", run: (*Shell).subcommand, whole: true, long: true,
 		does: "documents: lists that several people edit at once",
 		more: "A document is a list of entries, each a JSON object. The first `doc add` makes it. All edits go through the log of its company, so everybody sees the same. Of two who change one entry, the later wins, and is told what was there. `doc r` shows how each entry can be named. `doc edit` runs the program in VISUAL or EDITOR, and merges what you change there. " +
 			"With `begin`, several changes are made at one instant. `ns add` makes a namespace.",
-	}
-	for _, d := range docVerbs() {
-		v.forms, v.each, v.examples = append(v.forms, d.form), append(v.each, d.does), append(v.examples, d.examples...)
-	}
-	return []verb{namespaceVerb(), v}
-}
-
-func (s *Shell) documents(c *call) (result, error) {
-	for _, d := range docVerbs() {
-		if ownWord(d.form) == c.args[0].text {
-			return d.run(s, c)
-		}
-	}
-	return result{}, c.usage("doc does not take %s", message.Quote(c.args[0].text))
+		examples: []string{ // they work in this order after ./run.sh 5
+			`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`, "doc r todo/groceries", "doc r todo/groceries groceries.json",
+			`doc set todo/groceries @1 {"text":"oat milk"}`, "doc mv todo/groceries @1 0", "doc rm todo/groceries @0", "doc edit todo/groceries",
+			`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`, "doc load todo/groceries groceries.json", "doc ls", "doc ls todo h 10",
+			"doc link todo/groceries next hardware", "doc watch todo/groceries --for 1s", "doc unwatch", "doc who todo/groceries", "doc walk todo/groceries", "doc rm todo/groceries",
+			"doc tool hash groceries.json", "doc tool index groceries.json"}}
+	return []verb{namespaceVerb(), v.with(documentForms())}
 }
 
 // entry parses the JSON of an entry.

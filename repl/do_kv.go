@@ -27,14 +27,8 @@ type Keys interface {
 	TableTidy(ctx context.Context, table string) (gone int, err error)
 }
 
-// kvForm is a row of `kv`: a form, what it does, and what does it.
-type kvForm struct {
-	form, does string
-	run        func(*Shell, *call) (result, error)
-}
-
-func kvForms() []kvForm {
-	return []kvForm{
+func kvForms() []subcommand {
+	return []subcommand{
 		{"tables", "lists the tables", (*Shell).listTables},
 		{"put TABLE KEY [--if VERSION] JSON", "sets a key to a value", (*Shell).putKey},
 		{"get TABLE KEY", "prints a value", (*Shell).getKey},
@@ -51,28 +45,14 @@ func kvForms() []kvForm {
 }
 
 func kvVerb() verb {
-	v := verb{name: "kv", run: (*Shell).kv, whole: true, long: true,
+	v := verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
 		does: "tables of keys with values",
 		more: "The nodes keep tables as they keep the heap, in as many copies, and snapshots have them. Each value has the type that its table names. A put prints the key's new version; with --if it is done only if nobody has changed the key since. " +
 			"A value has up to 1000000 bytes. A table with keys by content and values of type bytes takes files of any size. " +
 			"A value in double quotes is a JSON string, unless it names an existing file and either has spaces or the table holds no strings. '\"text\"' is always a string, and 'name' in single quotes is a file if one has that name.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
 			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}
-	for _, f := range kvForms() {
-		v.forms, v.each = append(v.forms, f.form), append(v.each, f.does)
-	}
-	return v
-}
-
-func (s *Shell) kv(c *call) (result, error) {
-	for _, f := range kvForms() {
-		if ownWord(f.form) == c.args[0].text {
-			r, err := f.run(s, c)
-			r.fields = append([]field{{"do", c.args[0].text}}, r.fields...)
-			return r, err
-		}
-	}
-	return result{}, c.usage("kv does not take %s", message.Quote(c.args[0].text))
+	return v.with(kvForms())
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {

@@ -9,14 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// namespaceForm is a row of `ns`: a form, what it does, and what does it.
-type namespaceForm struct {
-	form, does string
-	run        func(*Shell, *call) (result, error)
-}
-
-func namespaceForms() []namespaceForm {
-	return []namespaceForm{
+func namespaceForms() []subcommand {
+	return []subcommand{
 		{"add LABEL [PAGER] [--options JSON]", "makes a namespace, or gives one another pager", (*Shell).makeNamespace},
 		{"ls", "lists the namespaces", (*Shell).listNamespaces},
 		{"add LABEL remote --url URL", "mirrors that of another cluster, also offline", (*Shell).makeNamespace},
@@ -25,23 +19,11 @@ func namespaceForms() []namespaceForm {
 }
 
 func namespaceVerb() verb {
-	v := verb{name: "ns", run: (*Shell).namespaces, whole: true, long: true,
+	v := verb{name: "ns", run: (*Shell).subcommand, whole: true, long: true,
 		does:     "namespaces, which documents are in",
 		more:     "The PAGER of a namespace says what changes of its documents mean. With `cluster`, which is the usual one, a change is acknowledged when a majority has it on disk. With `live` it is answered from memory, and on disks a second later: for cursors, presence and sensors. With `readonly` it is refused. `doc` works with documents.",
 		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}
-	for _, f := range namespaceForms() {
-		v.forms, v.each = append(v.forms, f.form), append(v.each, f.does)
-	}
-	return v
-}
-
-func (s *Shell) namespaces(c *call) (result, error) {
-	for _, f := range namespaceForms() {
-		if ownWord(f.form) == c.args[0].text {
-			return f.run(s, c)
-		}
-	}
-	return result{}, c.usage("ns does not take %s", message.Quote(c.args[0].text))
+	return v.with(namespaceForms())
 }
 
 // namespace is one as the shell answers with it.

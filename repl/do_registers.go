@@ -14,42 +14,30 @@ import (
 	"dmalloc/message"
 )
 
-func registerVerb() verb {
-	return verb{name: "reg", run: (*Shell).registers, long: true,
-		forms: []string{"r REGISTER [FILE]", "w REGISTER TEXT", "load REGISTER FILE", "ls [NODE]", "at NODE REGISTER",
-			"who REGISTER", "members", "spread NODE...", "evidence NODE FILE", "forgive NODE", "keys", "shut WRITER", "admit WRITER"},
-		does: "registers: numbered values that need no leader",
-		each: []string{
-			"prints a register's value, or reads it into a file",
-			"writes the rest of the line into a register",
-			"writes a file into a register",
-			"lists the registers that a node stores; by default this node",
-			"prints what one node stores of a register; it may be older than what `reg r` prints",
-			"shows where a register is kept: its shard, the epoch, its replicas, and the next replicas during a move; of a signed one also who has lied",
-			"lists the nodes that keep registers",
-			"moves all registers to exactly these nodes, and returns when they are there",
-			"saves the proof that a node has lied in signed registers; `dmalloc verify FILE` checks it",
-			"has the nodes drop their evidence against one",
-			"lists the keys that write signed registers",
-			"keeps a key from writing signed registers",
-			"lets a key write again",
-		},
-		more:     "A quorum of replicas answers each read and write. A value has up to 1 MiB, a signed one 1023 KiB; text is printed as text, other data as a hex dump. TEXT begins after one space and may contain spaces. Use a file for an empty or binary value. In -c, a ';' outside quotes ends TEXT. A tag is the value's version: the time stamp, the first digits of the writer's id, and the writer's operation number. JSON and CSV show it in full.",
-		examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}
+func registerForms() []subcommand {
+	return []subcommand{
+		{"r REGISTER [FILE]", "prints a register's value, or reads it into a file", (*Shell).readRegister},
+		{"w REGISTER TEXT", "writes the rest of the line into a register", (*Shell).writeRegister},
+		{"load REGISTER FILE", "writes a file into a register", (*Shell).loadRegister},
+		{"ls [NODE]", "lists the registers that a node stores; by default this node", (*Shell).listRegisters},
+		{"at NODE REGISTER", "prints what one node stores of a register; it may be older than what `reg r` prints", (*Shell).registerAt},
+		{"who REGISTER", "shows where a register is kept: its shard, the epoch, its replicas, and the next replicas during a move; of a signed one also who has lied", (*Shell).registerPlace},
+		{"members", "lists the nodes that keep registers", (*Shell).registerMembers},
+		{"spread NODE...", "moves all registers to exactly these nodes, and returns when they are there", (*Shell).spread},
+		{"evidence NODE FILE", "saves the proof that a node has lied in signed registers; `dmalloc verify FILE` checks it", (*Shell).evidence},
+		{"forgive NODE", "has the nodes drop their evidence against one", (*Shell).forgive},
+		{"keys", "lists the keys that write signed registers", (*Shell).writers},
+		{"shut WRITER", "keeps a key from writing signed registers", (*Shell).shutOut},
+		{"admit WRITER", "lets a key write again", (*Shell).admit},
+	}
 }
 
-// registers is `reg` with one of its words. Each has a command's time for each call that it makes, but for
-// spread, which takes what it needs.
-func (s *Shell) registers(c *call) (result, error) {
-	word := c.args[0].text
-	do := map[string]func(*Shell, *call) (result, error){
-		"r": (*Shell).readRegister, "w": (*Shell).writeRegister, "load": (*Shell).loadRegister, "ls": (*Shell).listRegisters,
-		"at": (*Shell).registerAt, "who": (*Shell).registerPlace, "members": (*Shell).registerMembers, "spread": (*Shell).spread,
-		"evidence": (*Shell).evidence, "forgive": (*Shell).forgive, "keys": (*Shell).writers, "shut": (*Shell).shutOut, "admit": (*Shell).admit,
-	}[word]
-	r, err := do(s, c)
-	r.fields = append([]field{{"do", word}}, r.fields...)
-	return r, err
+// registerVerb is long, because each call that it makes has a command's time, and spread takes the time that it needs.
+func registerVerb() verb {
+	return verb{name: "reg", run: (*Shell).labeledSubcommand, long: true,
+		does:     "registers: numbered values that need no leader",
+		more:     "A quorum of replicas answers each read and write. A value has up to 1 MiB, a signed one 1023 KiB; text is printed as text, other data as a hex dump. TEXT begins after one space and may contain spaces. Use a file for an empty or binary value. In -c, a ';' outside quotes ends TEXT. A tag is the value's version: the time stamp, the first digits of the writer's id, and the writer's operation number. JSON and CSV show it in full.",
+		examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}.with(registerForms())
 }
 
 // exact is a number of 64 bits in decimal digits, as a string: JavaScript and jq round a JSON number over 2^53. It

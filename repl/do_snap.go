@@ -26,14 +26,8 @@ type Snapshots interface {
 	CheckSnapshot(ctx context.Context, id string) (client.SnapshotCheck, error)
 }
 
-// snapForm is a row of `snap`: a form, what it does, and what does it. The first word of the form leads to it.
-type snapForm struct {
-	form, does string
-	run        func(*Shell, *call) (result, error)
-}
-
-func snapForms() []snapForm {
-	return []snapForm{
+func snapForms() []subcommand {
+	return []subcommand{
 		{"[NOTE...]", "takes a snapshot of the whole heap, with a note", (*Shell).takeSnapshot},
 		{"ls", "lists the snapshots, the oldest first", (*Shell).listSnapshots},
 		{"as TEXT", "takes one; the note may begin with any word", (*Shell).takeSnapshot},
@@ -61,21 +55,15 @@ func snapVerb() verb {
 			"`snap r` and `snap t` answer as `r` and `t` did then, also by the names of that time. In `snap ls`, copies are those of the part that has the fewest, and alone is what `snap rm` would free on a node. " +
 			"`snap restore` ends leases, and drops what was allocated since. Registers and jobs stay as they are. What the heap was until then becomes a snapshot, too. An interactive shell asks first.",
 		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}
-	for _, f := range snapForms() {
-		v.forms, v.each = append(v.forms, f.form), append(v.each, f.does)
-	}
-	return v
+	return v.with(snapForms())
 }
 
 // snap is `snap`, with one of its words or without.
 func (s *Shell) snap(c *call) (result, error) {
-	run := (*Shell).takeSnapshot
-	for _, f := range snapForms() {
-		if own := ownWord(f.form); own != "" && len(c.args) > 0 && own == c.args[0].text {
-			run = f.run
-		}
+	if len(c.args) > 0 && slices.Contains(snapSubcommands(), c.args[0].text) {
+		return s.subcommand(c)
 	}
-	return run(s, c)
+	return s.takeSnapshot(c)
 }
 
 // snapshot finds the snapshot that a word means. Every command that names one has it from here.

@@ -1,6 +1,10 @@
 package repl
 
-import "slices"
+import (
+	"slices"
+
+	"dmalloc/message"
+)
 
 // verb is one command of the shell: a row that dispatch, usage errors, help, completion, hints and the
 // manual are all made from.
@@ -22,6 +26,41 @@ type verb struct {
 	run      func(s *Shell, c *call) (result, error)
 	long     bool // takes the time it needs; its pieces have deadlines of their own
 	whole    bool // is only known by its whole name: what a shortened word means, it means for ever
+
+	subcommands []subcommand // set by with
+}
+
+// subcommand is a form that has a function of its own. The first word of the form selects it.
+type subcommand struct {
+	form, does string
+	run        func(*Shell, *call) (result, error)
+}
+
+// with returns v with the forms of these subcommands.
+func (v verb) with(all []subcommand) verb {
+	v.subcommands = all
+	for _, x := range all {
+		v.forms, v.each = append(v.forms, x.form), append(v.each, x.does)
+	}
+	return v
+}
+
+// subcommand runs the subcommand that the first argument names.
+func (s *Shell) subcommand(c *call) (result, error) {
+	for _, x := range c.verb.subcommands {
+		if ownWord(x.form) == c.args[0].text {
+			return x.run(s, c)
+		}
+	}
+	return result{}, c.usage("%s does not take %s", c.verb.name, message.Quote(c.args[0].text))
+}
+
+// labeledSubcommand also names the subcommand in the result, in the field "do".
+func (s *Shell) labeledSubcommand(c *call) (result, error) {
+	word := c.args[0].text
+	r, err := s.subcommand(c)
+	r.fields = append([]field{{"do", word}}, r.fields...)
+	return r, err
 }
 
 // values says what each token of a form may be.
