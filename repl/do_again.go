@@ -12,7 +12,7 @@ const againVerb = "again"
 
 func againVerbs() []verb {
 	return []verb{
-		{name: againVerb, forms: []string{""}, whole: true, run: (*Shell).again,
+		{name: againVerb, forms: []string{""}, whole: true, run: (*Shell).again, effects: []effect{provable},
 			does:     "asks again for a change with an unknown outcome",
 			more:     "This is for m, add, cas, and changes of documents. If a command fails and the error says that it cannot be known whether it happened, the same command would do it a second time. `again` repeats the request under its old number: if it was done, you get its answer; if not, it is done now.",
 			examples: []string{"again"}},

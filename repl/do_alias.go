@@ -11,7 +11,7 @@ import (
 // aliasVerbs are the commands about names for command lines.
 func aliasVerbs() []verb {
 	return []verb{
-		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias,
+		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias, effects: []effect{noChange},
 			does: "gives a command line a name of your own",
 			each: []string{
 				"lists the aliases",
@@ -19,7 +19,7 @@ func aliasVerbs() []verb {
 			},
 			more:     "A command and its short forms keep their meaning: such a word is refused. Aliases last until you leave; those in the start-up file are there each time.",
 			examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
-		{name: "unalias", whole: true, forms: []string{"WORD"}, run: (*Shell).unalias,
+		{name: "unalias", whole: true, forms: []string{"WORD"}, run: (*Shell).unalias, effects: []effect{noChange},
 			does:     "removes an alias",
 			examples: []string{"unalias big"}},
 	}

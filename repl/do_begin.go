@@ -12,16 +12,16 @@ import (
 
 func transactionVerbs() []verb {
 	return []verb{
-		{name: "begin", whole: true, forms: []string{""}, run: (*Shell).begin,
+		{name: "begin", whole: true, forms: []string{""}, run: (*Shell).begin, effects: []effect{noChange},
 			does: "begins a transaction: all until `commit`, or nothing",
 			more: "Until then, `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes, and nobody else does. `m` allocates at once, and `abort` frees that again. Nothing is locked meanwhile. " +
 				"Commands about the cluster work as always; what would stay after `abort`, as `reg w`, is refused. In one line: begin; add counter -5; add other 5; commit",
 			examples: []string{"begin"}},
-		{name: "commit", whole: true, forms: []string{""}, run: (*Shell).commit,
+		{name: "commit", whole: true, forms: []string{""}, run: (*Shell).commit, effects: []effect{provable},
 			does:     "makes all changes since `begin`, at one instant",
 			more:     "If others have changed what the transaction has read, or if a command of it failed in a script, nothing is done and commit fails. If it is not known whether it happened, `commit` again: it is done once.",
 			examples: []string{"commit"}},
-		{name: "abort", aliases: []string{"rollback"}, whole: true, forms: []string{""}, run: (*Shell).abort,
+		{name: "abort", aliases: []string{"rollback"}, whole: true, forms: []string{""}, run: (*Shell).abort, effects: []effect{noChange},
 			does:     "ends a transaction; nothing of it is done",
 			more:     "Leaving the shell does the same.",
 			examples: []string{"abort"}},

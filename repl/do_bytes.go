@@ -16,7 +16,7 @@ import (
 )
 
 func writeVerb() verb {
-	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, long: true,
+	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, effects: []effect{provable}, long: true,
 		does: "writes text or a file into the heap",
 		each: []string{
 			"writes the first SIZE bytes of DATA",
@@ -27,7 +27,7 @@ func writeVerb() verb {
 }
 
 func readVerb() verb {
-	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, long: true,
+	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, effects: []effect{noChange}, long: true,
 		does: "reads from the heap, to the screen or into a file",
 		each: []string{
 			"prints SIZE bytes: text as text, other data in hex",

@@ -32,21 +32,21 @@ type DocumentStore interface {
 
 func documentForms() []subcommand {
 	return []subcommand{
-		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", (*Shell).addEntry},
-		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", (*Shell).readDocument},
-		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", (*Shell).setEntry},
-		{"mv DOCUMENT ENTRY AT", "moves an entry", (*Shell).moveEntry},
-		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", (*Shell).removeEntry},
-		{"edit DOCUMENT", "opens a document in your editor", (*Shell).editDocument},
-		{"w DOCUMENT JSON", "replaces a document, or makes it", (*Shell).writeDocument},
-		{"load DOCUMENT FILE", "does the same with a file", (*Shell).loadDocument},
-		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", (*Shell).listDocuments},
-		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", (*Shell).linkDocument},
-		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", (*Shell).watchDocuments},
-		{"unwatch [DOCUMENT...]", "ends that", (*Shell).unwatchDocuments},
-		{"who DOCUMENT", "shows how many watch a document, and through which nodes", (*Shell).whoWatches},
-		{"walk DOCUMENT", "prints a document and those that its list goes on with", (*Shell).walkDocuments},
-		{"tool TOOL FILE...", "compares, changes or hashes documents in files", (*Shell).documentTool},
+		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", provable, (*Shell).addEntry},
+		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", noChange, (*Shell).readDocument},
+		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", provable, (*Shell).setEntry},
+		{"mv DOCUMENT ENTRY AT", "moves an entry", provable, (*Shell).moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", provable, (*Shell).removeEntry},
+		{"edit DOCUMENT", "opens a document in your editor", provable, (*Shell).editDocument},
+		{"w DOCUMENT JSON", "replaces a document, or makes it", provable, (*Shell).writeDocument},
+		{"load DOCUMENT FILE", "does the same with a file", provable, (*Shell).loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", noChange, (*Shell).listDocuments},
+		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", provable, (*Shell).linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", noChange, (*Shell).watchDocuments},
+		{"unwatch [DOCUMENT...]", "ends that", noChange, (*Shell).unwatchDocuments},
+		{"who DOCUMENT", "shows how many watch a document, and through which nodes", noChange, (*Shell).whoWatches},
+		{"walk DOCUMENT", "prints a document and those that its list goes on with", noChange, (*Shell).walkDocuments},
+		{"tool TOOL FILE...", "compares, changes or hashes documents in files", noChange, (*Shell).documentTool},
 	}
 }
 

@@ -74,12 +74,12 @@ func CheckDrill(line string) error {
 
 func drillVerbs() []verb {
 	return []verb{
-		{name: "drill", forms: []string{"[OPTION...]"}, run: (*Shell).drill, long: true,
+		{name: "drill", forms: []string{"[OPTION...]"}, run: (*Shell).drill, effects: []effect{noChange}, long: true,
 			does:     "breaks the cluster while clients use it, and judges it",
 			more:     "A seed decides which faults happen and when. Clients use the Go API and HTTP, and repeat keyed requests at other nodes. At the end all faults are healed, and the drill says whether dmalloc kept every promise. The kinds of faults are " + drillKinds() + "; by default, only those that every cluster must survive. The drill prints its faults as a script; `drill --replay FILE` runs it again, and so does `dmalloc up -f FILE`. Nobody else may use the heap during a drill. Ctrl-C ends it early: it heals the cluster and judges what happened so far.",
 			examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
 		monkeyVerb(),
-		{name: "verify", forms: []string{"[COMPANY]"}, run: (*Shell).verify, long: true,
+		{name: "verify", forms: []string{"[COMPANY]"}, run: (*Shell).verify, effects: []effect{noChange}, long: true,
 			does:     "checks that all owners of a company hold the same data",
 			more:     "It compares page by page, at the same index of the company's log. Owners that are down or too far behind are named, but not compared.",
 			examples: []string{"verify", "verify 1"}},

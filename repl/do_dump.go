@@ -12,7 +12,7 @@ import (
 )
 
 func dumpVerb() verb {
-	return verb{name: "d", aliases: []string{"dump"}, forms: []string{"ADDRESS [FILE]", "net"}, run: (*Shell).dump, long: true,
+	return verb{name: "d", aliases: []string{"dump"}, forms: []string{"ADDRESS [FILE]", "net"}, run: (*Shell).dump, effects: []effect{noChange}, long: true,
 		does: "dumps allocations in hex and text",
 		each: []string{
 			"dumps the allocation that holds ADDRESS",

@@ -13,7 +13,7 @@ import (
 const maxFollowed = 16
 
 func graphVerb() verb {
-	return verb{name: "graph", forms: []string{"FILE [" + graphKinds + "] [--follow]"}, run: (*Shell).graph,
+	return verb{name: "graph", forms: []string{"FILE [" + graphKinds + "] [--follow]"}, run: (*Shell).graph, effects: []effect{noChange},
 		does:     "draws the heap, cluster or elections into a DOT file",
 		more:     "xdot shows the file, and reloads it by itself. With --follow, the shell goes on, and writes the file anew whenever the picture changes, until the shell ends or the same FILE is drawn without --follow. Up to 30 allocations are boxes with an id each, such as block_0x500000001000; more are drawn in lines, one a company, with neighbours folded.",
 		examples: []string{"graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}

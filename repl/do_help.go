@@ -15,7 +15,7 @@ type topic struct {
 }
 
 func helpVerb() verb {
-	return verb{name: "h", aliases: []string{"help", "?"}, forms: []string{"[COMMAND]"}, run: (*Shell).help,
+	return verb{name: "h", aliases: []string{"help", "?"}, forms: []string{"[COMMAND]"}, run: (*Shell).help, effects: []effect{noChange},
 		does:     "lists the commands, or explains one",
 		more:     "`h errors` lists the error codes. `h CODE` explains one: what it means, whether anything was done, and what to do. The first letters of a long command are enough, if they fit no other. A ';' ends a command, and # begins a comment, unless the command takes the rest of the line as text.",
 		examples: []string{"h", "h w", "h errors", "h unavailable"}}

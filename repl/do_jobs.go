@@ -18,7 +18,7 @@ type builtIn struct {
 }
 
 func jobVerb() verb {
-	return verb{name: "job", run: (*Shell).jobs, long: true,
+	return verb{name: "job", run: (*Shell).jobs, effects: []effect{noChange, unprovable, unprovable, noChange}, long: true, // `receipt` ignores what a job writes
 		forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
 		does:  "jobs: programs that run where their data is",
 		each: []string{

@@ -29,30 +29,29 @@ type Keys interface {
 
 func kvForms() []subcommand {
 	return []subcommand{
-		{"tables", "lists the tables", (*Shell).listTables},
-		{"put TABLE KEY [--if VERSION] JSON", "sets a key to a value", (*Shell).putKey},
-		{"get TABLE KEY", "prints a value", (*Shell).getKey},
-		{"put TABLE KEY [--if VERSION] FILE", "sets it to what a file has: bytes, or JSON", (*Shell).putKey},
-		{"put TABLE JSON", "keeps a value, or a file, by its content", (*Shell).putKey},
-		{"table LABEL KEYS TYPE", "makes a table, or gives its values a newer type", (*Shell).makeTable},
-		{"get TABLE KEY FILE", "writes it into a file", (*Shell).getKey},
-		{"ls TABLE [FROM] [COUNT]", "lists keys in their order, 100 or COUNT of them", (*Shell).listKeys},
-		{"rm TABLE KEY [--if VERSION]", "removes a key", (*Shell).removeKey},
-		{"inspect TABLE KEY", "says where a key is, and what it has", (*Shell).inspectKey},
-		{"drop TABLE [--yes]", "removes a table with all its keys", (*Shell).dropTable},
-		{"gc TABLE", "removes what files have left that were not stored to their end", (*Shell).tidyTable},
+		{"tables", "lists the tables", noChange, (*Shell).listTables},
+		{"put TABLE KEY [--if VERSION] JSON", "sets a key to a value", provable, (*Shell).putKey},
+		{"get TABLE KEY", "prints a value", noChange, (*Shell).getKey},
+		{"put TABLE KEY [--if VERSION] FILE", "sets it to what a file has: bytes, or JSON", provable, (*Shell).putKey},
+		{"put TABLE JSON", "keeps a value, or a file, by its content", provable, (*Shell).putKey},
+		{"table LABEL KEYS TYPE", "makes a table, or gives its values a newer type", unprovable, (*Shell).makeTable},
+		{"get TABLE KEY FILE", "writes it into a file", noChange, (*Shell).getKey},
+		{"ls TABLE [FROM] [COUNT]", "lists keys in their order, 100 or COUNT of them", noChange, (*Shell).listKeys},
+		{"rm TABLE KEY [--if VERSION]", "removes a key", provable, (*Shell).removeKey},
+		{"inspect TABLE KEY", "says where a key is, and what it has", noChange, (*Shell).inspectKey},
+		{"drop TABLE [--yes]", "removes a table with all its keys", unprovable, (*Shell).dropTable},
+		{"gc TABLE", "removes what files have left that were not stored to their end", unprovable, (*Shell).tidyTable},
 	}
 }
 
 func kvVerb() verb {
-	v := verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
+	return verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
 		does: "tables of keys with values",
 		more: "The nodes keep tables as they keep the heap, in as many copies, and snapshots have them. Each value has the type that its table names. A put prints the key's new version; with --if it is done only if nobody has changed the key since. " +
 			"A value has up to 1000000 bytes. A table with keys by content and values of type bytes takes files of any size. " +
 			"A value in double quotes is a JSON string, unless it names an existing file and either has spaces or the table holds no strings. '\"text\"' is always a string, and 'name' in single quotes is a file if one has that name.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}
-	return v.with(kvForms())
+			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {

@@ -13,7 +13,7 @@ import (
 const nobody = "-"
 
 func leadVerb() verb {
-	return verb{name: "lead", forms: []string{"COMPANY NODE", "all NODE", "all " + nobody}, run: (*Shell).lead,
+	return verb{name: "lead", forms: []string{"COMPANY NODE", "all NODE", "all " + nobody}, run: (*Shell).lead, effects: []effect{noChange},
 		does: "chooses who leads a company, or all of them",
 		each: []string{
 			"makes a node the leader of a company that it owns",

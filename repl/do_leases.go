@@ -16,20 +16,20 @@ import (
 // leaseVerbs are the commands about leases. The holder is always the node that the shell is on.
 func leaseVerbs() []verb {
 	return []verb{
-		{name: "lease", forms: []string{"ADDRESS r|w [LENGTH]"}, run: (*Shell).lease,
+		{name: "lease", forms: []string{"ADDRESS r|w [LENGTH]"}, run: (*Shell).lease, effects: []effect{noChange},
 			does: "lets this node cache a block, to read or to write",
 			more: "With r, other nodes may read the block, too; with w, this node has it alone. While the lease lasts, this shell reads the block from the node's own memory. A request that conflicts with the lease waits until the lease is given back or expires. " +
 				"The lease covers whole pages, with everything else that lies in them. It is not renewed by itself; a new lease replaces the old one. LENGTH is 10s by default.",
 			examples: []string{"lease 0x500000001000 w", "lease _ r 30s", "lease _ w 500ms"}},
-		{name: "release", forms: []string{"ADDRESS"}, run: (*Shell).release,
+		{name: "release", forms: []string{"ADDRESS"}, run: (*Shell).release, effects: []effect{noChange},
 			does:     "gives back this node's lease on the page at ADDRESS",
 			more:     "If the node has cached writes there, it first writes them back.",
 			examples: []string{"release 0x500000001000", "release _"}},
-		{name: "leases", forms: []string{""}, run: (*Shell).leases,
+		{name: "leases", forms: []string{""}, run: (*Shell).leases, effects: []effect{noChange},
 			does:     "lists the leases: pages, mode, holder, time left",
 			more:     "It asks the leader of every company. ms_left is the most that can be left. If an allocation spans several companies, each part has a lease of its own, shown at the address that the part has in its company.",
 			examples: []string{"leases"}},
-		{name: "sync", forms: []string{"[ADDRESS]"}, run: (*Shell).syncBack,
+		{name: "sync", forms: []string{"[ADDRESS]"}, run: (*Shell).syncBack, effects: []effect{noChange},
 			does:     "writes back what this node has cached under its leases",
 			more:     "With ADDRESS, it writes back only the block that holds the address. Only a cluster with --write-back caches writes, and `w` says so when it does. Cached writes are lost if the node dies.",
 			examples: []string{"sync", "sync 0x500000001000"}},

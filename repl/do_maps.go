@@ -25,7 +25,7 @@ type Mapper interface {
 
 func mapVerbs() []verb {
 	return []verb{
-		{name: "map", forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, run: (*Shell).mapMemory, whole: true,
+		{name: "map", forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, run: (*Shell).mapMemory, effects: []effect{unprovable}, whole: true,
 			does: "makes memory that programs on all nodes share",
 			each: []string{
 				"makes a shared memory, and prints its address",
@@ -34,19 +34,19 @@ func mapVerbs() []verb {
 			},
 			more:     "Programs open it by its name: with dm_open in C, mem.Open in Go, or shm_open under `dmalloc run --shm`. It stays an allocation like any other: `r`, `w`, `add` and `cas` see what programs write, and programs see what these write. docs/programs.md explains it.",
 			examples: []string{"map counters 64KiB", "map 0x500000001000", "map accept 0x500000001000"}},
-		{name: "unmap", forms: []string{"ADDRESS"}, run: (*Shell).unmap, whole: true,
+		{name: "unmap", forms: []string{"ADDRESS"}, run: (*Shell).unmap, effects: []effect{unprovable}, whole: true,
 			does:     "writes a shared memory back and ends its mapping",
 			more:     "The allocation stays. It is refused while programs have the memory mapped. Ten seconds after the last one has left, this happens by itself.",
 			examples: []string{"unmap 0x500000001000"}},
-		{name: "maps", forms: []string{""}, run: (*Shell).maps, whole: true,
+		{name: "maps", forms: []string{""}, run: (*Shell).maps, effects: []effect{noChange}, whole: true,
 			does:     "lists shared memories and the heaps of programs",
 			more:     "home is the node that grants a shared memory's pages, or that a program runs on. here is what lies there, and elsewhere what other nodes have. lost counts pages whose newest bytes may be on a machine that is dead or cut off. Programs of a dead node run on, but are not listed.",
 			examples: []string{"maps"}},
-		{name: "page", forms: []string{"ADDRESS"}, run: (*Shell).sharedPage, whole: true,
+		{name: "page", forms: []string{"ADDRESS"}, run: (*Shell).sharedPage, effects: []effect{noChange}, whole: true,
 			does:     "shows which nodes have a page of a shared memory",
 			more:     "version grows whenever the page changes hands. faults counts how often programs had to wait for it.",
 			examples: []string{"page 0x500000001000"}},
-		{name: "hot", forms: []string{""}, run: (*Shell).hot, whole: true,
+		{name: "hot", forms: []string{""}, run: (*Shell).hot, effects: []effect{noChange}, whole: true,
 			does:     "finds the shared pages that nodes fight over",
 			more:     "It lists the ten pages that change hands most often. Each writer has its offset in the page, and its program, process and thread.",
 			examples: []string{"hot"}},

@@ -10,7 +10,7 @@ import (
 // memberVerbs are the commands by which nodes come and go.
 func memberVerbs() []verb {
 	return []verb{
-		{name: "node", forms: []string{"add [HOST]", "remove ID"}, run: (*Shell).member, long: true,
+		{name: "node", forms: []string{"add [HOST]", "remove ID"}, run: (*Shell).member, effects: []effect{noChange}, long: true,
 			does: "adds a node, or removes one",
 			each: []string{
 				"starts a new node; returns when it has joined",

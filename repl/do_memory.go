@@ -8,7 +8,7 @@ import (
 )
 
 func memoryVerb() verb {
-	return verb{name: "memory", forms: []string{""}, run: (*Shell).memory,
+	return verb{name: "memory", forms: []string{""}, run: (*Shell).memory, effects: []effect{noChange},
 		does:     "shows what each node uses its memory for",
 		more:     "resident is the memory that the operating system counts for the process, and limit is what it should stay below. pages are pages of the heap, up to heap_limit, which is what the node gives to the heap. cache has an upper limit, too: cache_limit. other is the rest: the program, buffers, and garbage that is not collected yet. mapped, where programs run, is what their pages take of the node's machine, outside its process.",
 		examples: []string{"memory"}}

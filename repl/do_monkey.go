@@ -15,7 +15,7 @@ type monkeys interface {
 }
 
 func monkeyVerb() verb {
-	return verb{name: "monkey", forms: []string{"", "start [HOW...]", "stop"}, run: (*Shell).monkey, long: true, whole: true,
+	return verb{name: "monkey", forms: []string{"", "start [HOW...]", "stop"}, run: (*Shell).monkey, effects: []effect{noChange}, long: true, whole: true,
 		does: "breaks the cluster now and then while people work",
 		each: []string{
 			"says what it did, with a script that does the same again",

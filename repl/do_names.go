@@ -9,7 +9,7 @@ import (
 )
 
 func nameVerb() verb {
-	return verb{name: "name", forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, run: (*Shell).name, whole: true,
+	return verb{name: "name", forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, run: (*Shell).name, effects: []effect{unprovable, noChange, unprovable}, whole: true,
 		does: "gives an allocation a name that the cluster keeps",
 		each: []string{
 			"names the allocation that starts at ADDRESS",
@@ -21,7 +21,7 @@ func nameVerb() verb {
 }
 
 func upgradeVerb() verb {
-	return verb{name: "upgrade", forms: []string{"[--yes]"}, run: (*Shell).upgrade, whole: true,
+	return verb{name: "upgrade", forms: []string{"[--yes]"}, run: (*Shell).upgrade, effects: []effect{noChange}, whole: true,
 		does:     "lets an older cluster keep what newer versions added",
 		more:     "A kept cluster opens with the format that it was made with, and lacks what came later, such as names. This raises the format. Older programs cannot open the cluster afterwards, so copy the data directory first if you may want to go back.",
 		examples: []string{"upgrade"}}

@@ -11,19 +11,18 @@ import (
 
 func namespaceForms() []subcommand {
 	return []subcommand{
-		{"add LABEL [PAGER] [--options JSON]", "makes a namespace, or gives one another pager", (*Shell).makeNamespace},
-		{"ls", "lists the namespaces", (*Shell).listNamespaces},
-		{"add LABEL remote --url URL", "mirrors that of another cluster, also offline", (*Shell).makeNamespace},
-		{"rm NAMESPACE [--yes]", "removes a namespace with all its documents", (*Shell).dropNamespace},
+		{"add LABEL [PAGER] [--options JSON]", "makes a namespace, or gives one another pager", unprovable, (*Shell).makeNamespace},
+		{"ls", "lists the namespaces", noChange, (*Shell).listNamespaces},
+		{"add LABEL remote --url URL", "mirrors that of another cluster, also offline", unprovable, (*Shell).makeNamespace},
+		{"rm NAMESPACE [--yes]", "removes a namespace with all its documents", unprovable, (*Shell).dropNamespace},
 	}
 }
 
 func namespaceVerb() verb {
-	v := verb{name: "ns", run: (*Shell).subcommand, whole: true, long: true,
+	return verb{name: "ns", run: (*Shell).subcommand, whole: true, long: true,
 		does:     "namespaces, which documents are in",
 		more:     "The PAGER of a namespace says what changes of its documents mean. With `cluster`, which is the usual one, a change is acknowledged when a majority has it on disk. With `live` it is answered from memory, and on disks a second later: for cursors, presence and sensors. With `readonly` it is refused. `doc` works with documents.",
-		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}
-	return v.with(namespaceForms())
+		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.with(namespaceForms())
 }
 
 // namespace is one as the shell answers with it.

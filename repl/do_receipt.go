@@ -21,11 +21,11 @@ const keysVerb = "keys"
 
 func receiptVerbs() []verb {
 	return []verb{
-		{name: "receipt", forms: []string{"[FILE]"}, whole: true, long: true, run: (*Shell).receipt,
+		{name: "receipt", forms: []string{"[FILE]"}, whole: true, long: true, run: (*Shell).receipt, effects: []effect{noChange},
 			does:     "proves the last change to anybody, for ever",
 			more:     "Type `set receipts on` first: changes made from then on have receipts. If the last change has none, as a write to a register never does, `receipt` fails and says why. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it without the cluster. `keys KEYS` writes the keys for that; do it once, at the beginning, and keep them elsewhere. A write of more than 1 MiB has a receipt for each piece: the second one goes to FILE.2. The people who run the cluster cannot deny, change or reorder what has a receipt without its being seen. They can refuse service, and show two histories to people who never compare what they were shown: `dmalloc witness` compares.",
 			examples: []string{"receipt", "receipt hello.tlog-proof"}},
-		{name: keysVerb, forms: []string{"[FILE]"}, whole: true, run: (*Shell).publicKeys,
+		{name: keysVerb, forms: []string{"[FILE]"}, whole: true, run: (*Shell).publicKeys, effects: []effect{noChange},
 			does:     "prints the keys that receipts are checked with",
 			more:     "With FILE, they are written to that file. `dmalloc verify` and `dmalloc witness` need it.",
 			examples: []string{keysVerb, "keys keys.txt"}},

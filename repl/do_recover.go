@@ -6,7 +6,7 @@ import (
 )
 
 func recoverVerb() verb {
-	return verb{name: "recover", forms: []string{"COMPANY [--yes]"}, run: (*Shell).recover, long: true,
+	return verb{name: "recover", forms: []string{"COMPANY [--yes]"}, run: (*Shell).recover, effects: []effect{noChange}, long: true,
 		does: "restores a company whose majority is lost for good",
 		more: "It first says what survives and what may be lost, and then asks; a script needs --yes. It is refused while a majority of the owners answers. " +
 			"If missing owners may still come back with their files, `revive` them instead: then nothing is lost. The company is usable at once, with one owner; others join by themselves. " +

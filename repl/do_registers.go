@@ -16,19 +16,19 @@ import (
 
 func registerForms() []subcommand {
 	return []subcommand{
-		{"r REGISTER [FILE]", "prints a register's value, or reads it into a file", (*Shell).readRegister},
-		{"w REGISTER TEXT", "writes the rest of the line into a register", (*Shell).writeRegister},
-		{"load REGISTER FILE", "writes a file into a register", (*Shell).loadRegister},
-		{"ls [NODE]", "lists the registers that a node stores; by default this node", (*Shell).listRegisters},
-		{"at NODE REGISTER", "prints what one node stores of a register; it may be older than what `reg r` prints", (*Shell).registerAt},
-		{"who REGISTER", "shows where a register is kept: its shard, the epoch, its replicas, and the next replicas during a move; of a signed one also who has lied", (*Shell).registerPlace},
-		{"members", "lists the nodes that keep registers", (*Shell).registerMembers},
-		{"spread NODE...", "moves all registers to exactly these nodes, and returns when they are there", (*Shell).spread},
-		{"evidence NODE FILE", "saves the proof that a node has lied in signed registers; `dmalloc verify FILE` checks it", (*Shell).evidence},
-		{"forgive NODE", "has the nodes drop their evidence against one", (*Shell).forgive},
-		{"keys", "lists the keys that write signed registers", (*Shell).writers},
-		{"shut WRITER", "keeps a key from writing signed registers", (*Shell).shutOut},
-		{"admit WRITER", "lets a key write again", (*Shell).admit},
+		{"r REGISTER [FILE]", "prints a register's value, or reads it into a file", noChange, (*Shell).readRegister},
+		{"w REGISTER TEXT", "writes the rest of the line into a register", unprovable, (*Shell).writeRegister},
+		{"load REGISTER FILE", "writes a file into a register", unprovable, (*Shell).loadRegister},
+		{"ls [NODE]", "lists the registers that a node stores; by default this node", noChange, (*Shell).listRegisters},
+		{"at NODE REGISTER", "prints what one node stores of a register; it may be older than what `reg r` prints", noChange, (*Shell).registerAt},
+		{"who REGISTER", "shows where a register is kept: its shard, the epoch, its replicas, and the next replicas during a move; of a signed one also who has lied", noChange, (*Shell).registerPlace},
+		{"members", "lists the nodes that keep registers", noChange, (*Shell).registerMembers},
+		{"spread NODE...", "moves all registers to exactly these nodes, and returns when they are there", noChange, (*Shell).spread},
+		{"evidence NODE FILE", "saves the proof that a node has lied in signed registers; `dmalloc verify FILE` checks it", noChange, (*Shell).evidence},
+		{"forgive NODE", "has the nodes drop their evidence against one", noChange, (*Shell).forgive},
+		{"keys", "lists the keys that write signed registers", noChange, (*Shell).writers},
+		{"shut WRITER", "keeps a key from writing signed registers", noChange, (*Shell).shutOut},
+		{"admit WRITER", "lets a key write again", noChange, (*Shell).admit},
 	}
 }
 

@@ -28,34 +28,33 @@ type Snapshots interface {
 
 func snapForms() []subcommand {
 	return []subcommand{
-		{"[NOTE...]", "takes a snapshot of the whole heap, with a note", (*Shell).takeSnapshot},
-		{"ls", "lists the snapshots, the oldest first", (*Shell).listSnapshots},
-		{"as TEXT", "takes one; the note may begin with any word", (*Shell).takeSnapshot},
-		{"--without COMPANIES [NOTE...]", "takes one of the rest of the heap, where companies have no majority", (*Shell).takeSnapshot},
-		{"r SNAPSHOT ADDRESS [SIZE]", "prints what was at an address", (*Shell).readSnapshot},
-		{"r SNAPSHOT ADDRESS FILE [SIZE]", "reads it into a file", (*Shell).readSnapshot},
-		{"t SNAPSHOT [ADDRESS] [COUNT]", "lists what was allocated", (*Shell).tableSnapshot},
-		{"kv SNAPSHOT TABLE [KEY] [FILE]", "prints what a key of a table was, or writes that into a file; without a key it lists the keys", (*Shell).keysSnapshot},
-		{"doc SNAPSHOT DOCUMENT [FILE]", "prints what a document was, or writes that into a file", (*Shell).documentSnapshot},
-		{"diff SNAPSHOT [SNAPSHOT]", "lists the allocations, names, tables, keys and documents that differ between two snapshots, or between one and the heap", (*Shell).diffSnapshots},
-		{"restore SNAPSHOT [--yes]", "makes the heap what it was then; this can be undone", (*Shell).restoreSnapshot},
-		{"every DURATION [--keep COUNT]", "has the cluster take one regularly, and keep the last 24 of them, or COUNT", (*Shell).scheduleSnapshots},
-		{"every off", "ends that", (*Shell).scheduleSnapshots},
-		{"check [SNAPSHOT]", "reads all copies of one snapshot, or of each, and mends them", (*Shell).checkSnapshots},
-		{"rm SNAPSHOT...", "removes snapshots", (*Shell).dropSnapshots},
-		{"save SNAPSHOT FILE [--since SNAPSHOT]", "writes one into a file, or only what another one lacks; - is standard output", (*Shell).saveSnapshot},
-		{"load FILE", "reads one from a file, of this cluster or another; - is standard input", (*Shell).loadSnapshot},
+		{"[NOTE...]", "takes a snapshot of the whole heap, with a note", noChange, (*Shell).takeSnapshot},
+		{"ls", "lists the snapshots, the oldest first", noChange, (*Shell).listSnapshots},
+		{"as TEXT", "takes one; the note may begin with any word", noChange, (*Shell).takeSnapshot},
+		{"--without COMPANIES [NOTE...]", "takes one of the rest of the heap, where companies have no majority", noChange, (*Shell).takeSnapshot},
+		{"r SNAPSHOT ADDRESS [SIZE]", "prints what was at an address", noChange, (*Shell).readSnapshot},
+		{"r SNAPSHOT ADDRESS FILE [SIZE]", "reads it into a file", noChange, (*Shell).readSnapshot},
+		{"t SNAPSHOT [ADDRESS] [COUNT]", "lists what was allocated", noChange, (*Shell).tableSnapshot},
+		{"kv SNAPSHOT TABLE [KEY] [FILE]", "prints what a key of a table was, or writes that into a file; without a key it lists the keys", noChange, (*Shell).keysSnapshot},
+		{"doc SNAPSHOT DOCUMENT [FILE]", "prints what a document was, or writes that into a file", noChange, (*Shell).documentSnapshot},
+		{"diff SNAPSHOT [SNAPSHOT]", "lists the allocations, names, tables, keys and documents that differ between two snapshots, or between one and the heap", noChange, (*Shell).diffSnapshots},
+		{"restore SNAPSHOT [--yes]", "makes the heap what it was then; this can be undone", unprovable, (*Shell).restoreSnapshot},
+		{"every DURATION [--keep COUNT]", "has the cluster take one regularly, and keep the last 24 of them, or COUNT", noChange, (*Shell).scheduleSnapshots},
+		{"every off", "ends that", noChange, (*Shell).scheduleSnapshots},
+		{"check [SNAPSHOT]", "reads all copies of one snapshot, or of each, and mends them", noChange, (*Shell).checkSnapshots},
+		{"rm SNAPSHOT...", "removes snapshots", noChange, (*Shell).dropSnapshots},
+		{"save SNAPSHOT FILE [--since SNAPSHOT]", "writes one into a file, or only what another one lacks; - is standard output", noChange, (*Shell).saveSnapshot},
+		{"load FILE", "reads one from a file, of this cluster or another; - is standard input", noChange, (*Shell).loadSnapshot},
 	}
 }
 
 func snapVerb() verb {
-	v := verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
+	return verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
 		does: "keeps the whole heap as it is at one instant",
 		more: "Writers wait for a few milliseconds, readers do not. A snapshot takes only the room of what has changed since the one before. The nodes keep it on their disks, in as many copies as the heap has; without --data it goes with the cluster. " +
 			"`snap r` and `snap t` answer as `r` and `t` did then, also by the names of that time. In `snap ls`, copies are those of the part that has the fewest, and alone is what `snap rm` would free on a node. " +
 			"`snap restore` ends leases, and drops what was allocated since. Registers and jobs stay as they are. What the heap was until then becomes a snapshot, too. An interactive shell asks first.",
-		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}
-	return v.with(snapForms())
+		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.with(snapForms())
 }
 
 // snap is `snap`, with one of its words or without.

@@ -12,7 +12,7 @@ import (
 )
 
 func statusVerb() verb {
-	return verb{name: "status", forms: []string{""}, run: (*Shell).clusterStatus,
+	return verb{name: "status", forms: []string{""}, run: (*Shell).clusterStatus, effects: []effect{noChange},
 		does:     "says whether the cluster is healthy, or what to revive",
 		more:     "The first line is the verdict; then comes what is missing. The shell asks every node directly, so it needs no majority, and takes at most a second.",
 		examples: []string{"status"}}

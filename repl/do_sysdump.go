@@ -9,7 +9,7 @@ import (
 )
 
 func sysdumpVerb() verb {
-	return verb{name: "sysdump", forms: []string{"FILE"}, run: (*Shell).sysdump, long: true,
+	return verb{name: "sysdump", forms: []string{"FILE"}, run: (*Shell).sysdump, effects: []effect{noChange}, long: true,
 		does:     "collects diagnostics of all nodes into one archive",
 		more:     "The archive (.tar.gz) holds each node's status, logs, tables, metrics and goroutines, but no heap data and no secrets. It needs no majority. All nodes are asked at once, and each has 5 s to answer. problems.txt in the archive lists what could not be collected.",
 		examples: []string{"sysdump cluster.tar.gz"}}

@@ -17,7 +17,7 @@ import (
 )
 
 func topVerb() verb {
-	return verb{name: "top", whole: true, forms: []string{"[--once]"}, run: (*Shell).top, long: true,
+	return verb{name: "top", whole: true, forms: []string{"[--once]"}, run: (*Shell).top, effects: []effect{noChange}, long: true,
 		does:     "shows the cluster live, on the full screen",
 		more:     "It shows the verdict with what to do, nodes, companies with their elections, and what happened. The last line of the screen lists the keys, and ? explains them; q leaves. Some keys kill, freeze and cut off nodes: b switches them on, and such a fault ends by itself after 30 s. The last ten minutes can be wound back. --once prints one picture and ends, and so does top in a script or with output json or csv.",
 		examples: []string{"top --once"}}

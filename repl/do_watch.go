@@ -26,7 +26,7 @@ type rounds struct {
 }
 
 func watchVerb() verb {
-	return verb{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, long: true,
+	return verb{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, effects: []effect{noChange}, long: true,
 		does:     "repeats a command and shows what changed",
 		more:     "It runs every 2 seconds, or every DURATION, until Ctrl-C. In a script it needs --times. Only a terminal shows the answers in one place with the changes marked; elsewhere they follow one another, with -o json one object for each.",
 		examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}

@@ -9,16 +9,23 @@ import (
 	"dmalloc/message"
 )
 
-// `receipt` proves the last change. A change without a receipt must therefore displace the receipt of the one before it.
+// effect says whether a command changes the data that users store. `receipt` proves the last change, so a change without a
+// receipt must displace the receipt of the one before it. The zero value is invalid.
+type effect uint8
 
-var (
-	// provableChanges are the commands that change data and can have a receipt.
-	provableChanges = []string{"m", "f", "w", "cas", "add", "commit", againVerb, "kv put", "kv rm",
-		"doc add", "doc set", "doc mv", "doc rm", "doc edit", "doc w", "doc load", "doc link"}
-	// unprovableChanges are the commands that change data outside the logs that receipts cover.
-	unprovableChanges = []string{"reg w", "reg load", "name", "name rm", "snap restore", "kv table", "kv drop", "kv gc",
-		"ns add", "ns rm", "job add", "job rm", "map", "map accept", "unmap"}
+const (
+	noChange   effect = iota + 1 // it reads, or acts on the cluster, the list of snapshots or the shell
+	provable                     // it changes data and can have a receipt
+	unprovable                   // it changes data outside the logs that receipts cover
 )
+
+// effect is that of the first form that fits c. Forms that begin with the same word have the same effect.
+func (c *command) effect() effect {
+	if forms := c.verb.fitting(c.args); len(c.verb.effects) > 1 && len(forms) > 0 {
+		return c.verb.effects[slices.Index(c.verb.forms, forms[0])]
+	}
+	return c.verb.effects[0]
+}
 
 // withReceipts requests receipts for the changes of a command if that is set. leaves returns those that were issued.
 func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, leaves func() []client.LeafID) {
@@ -35,20 +42,16 @@ func (s *Shell) recordChange(c *call, leaves []client.LeafID, r result, err erro
 		s.proved, s.unproved = leaves, ""
 		return
 	}
-	name := c.fullName()
-	provable := slices.Contains(provableChanges, name)
-	if !provable && !slices.Contains(unprovableChanges, name) {
-		return
-	}
+	name, effect := c.fullName(), c.effect()
 	var why string
 	switch {
-	case provable && s.begun != nil && name != "commit": // it takes effect only with the commit
+	case effect == noChange, effect == provable && s.begun != nil && name != "commit": // the latter takes effect only with the commit
 		return
 	case err != nil && !outcomeUnknown(c.ctx, err), err == nil && r.changedNothing():
 		return
 	case err != nil:
 		why = "may or may not have been made, and has no receipt"
-	case provable && !s.proving:
+	case effect == provable && !s.proving:
 		why = "was made while receipts were off; type `set receipts on` before the change that you want to prove"
 	default:
 		why = "has no receipt: receipts cover only allocations, frees, and changes of bytes, keys and documents that go through a company's log"

@@ -24,8 +24,9 @@ type verb struct {
 	more     string   // what else help says, and the manual
 	examples []string
 	run      func(s *Shell, c *call) (result, error)
-	long     bool // takes the time it needs; its pieces have deadlines of their own
-	whole    bool // is only known by its whole name: what a shortened word means, it means for ever
+	effects  []effect // what it changes: one element for each form, or one for all
+	long     bool     // takes the time it needs; its pieces have deadlines of their own
+	whole    bool     // is only known by its whole name: what a shortened word means, it means for ever
 
 	subcommands []subcommand // set by with
 }
@@ -33,6 +34,7 @@ type verb struct {
 // subcommand is a form that has a function of its own. The first word of the form selects it.
 type subcommand struct {
 	form, does string
+	effect     effect
 	run        func(*Shell, *call) (result, error)
 }
 
@@ -40,7 +42,7 @@ type subcommand struct {
 func (v verb) with(all []subcommand) verb {
 	v.subcommands = all
 	for _, x := range all {
-		v.forms, v.each = append(v.forms, x.form), append(v.each, x.does)
+		v.forms, v.each, v.effects = append(v.forms, x.form), append(v.each, x.does), append(v.effects, x.effect)
 	}
 	return v
 }
@@ -158,14 +160,11 @@ var values = map[string]string{
 	"COMPANIES": "numbers of companies with commas, as in 3,4",
 }
 
-// acksWords are what can be chosen for an allocation.
-const acksWords = "majority|all"
-
-// diskKinds are the faults of disks.
-const diskKinds = "full|slow"
-
-// graphKinds are the pictures that a Grapher draws.
-const graphKinds = "allocations|cluster|elections"
+const (
+	acksWords  = "majority|all"                  // what can be chosen for an allocation
+	diskKinds  = "full|slow"                     // the faults of disks
+	graphKinds = "allocations|cluster|elections" // the pictures that a Grapher draws
+)
 
 // verbs joins the rows of all features, in the order of the help. Each feature keeps its rows in its own do_*.go file.
 // It is a function, because help walks the table that holds it.
