@@ -1,15 +1,16 @@
-// Package repl is the shell. It turns a line into a command, the command into a call on a heap, and the answer into a
-// table, a line of JSON, or rows of CSV.
+// Package repl is the shell (a read-eval-print loop). It parses a line into a command, runs the command against a heap, and
+// prints the result as a table, a line of JSON, or rows of CSV.
 //
-//	terminal (readline) ─┐                                         ┌─▶ Heap     (client.Heap)
-//	pipe, -f             ├─▶ LineReader ─▶ parse ─▶ verbs() ─▶ run ─┼─▶ Control  (the launcher)
-//	-c                   ┘      ▲             one table            └─▶ Grapher  (DOT)
+//	terminal (readline) ─┐                                         ┌─▶ Heap             (client.Heap)
+//	pipe, -f             ├─▶ LineReader ─▶ parse ─▶ verbs() ─▶ run ─┼─▶ client.Launcher  (starts and breaks nodes)
+//	-c                   ┘      ▲             one table            └─▶ Grapher          (DOT)
 //	                            │                                        │
 //	   prompt, notices, trace ──┴── console ◀── table | json | csv ◀── result
 //
-// The package knows nothing of Raft or SQL, only the three small interfaces of cluster.go. The table in verbs.go feeds
-// dispatch, usage errors, help, completion, the grey hints and the manual, so they always agree. arguments.go parses the
-// options of all commands from it.
+// The shell knows nothing of Raft or SQL. It reaches the heap through the interface Heap in cluster.go, which embeds the
+// interfaces that features declare, such as Memory and Snapshots. Each do_*.go file holds a feature's commands and their
+// rows. verbs.go joins the rows into one table, which feeds dispatch, argument parsing, usage errors, help, completion,
+// hints and the manual, so they always agree. Between `begin` and `commit`, begun.go wraps the Heap in a transaction.
 //
 //	REPL1  With JSON output, each command prints exactly one object on one line to standard output, also if it cannot
 //	    be parsed. Everything else goes to standard error.
@@ -22,10 +23,11 @@
 //	REPL7  A panic in a command is an error of that command. It ends neither the shell nor the cluster, and a transaction in
 //	    which it happened cannot be committed.
 //
-// Goroutines: one draws the progress of a running command (progress.go). An interactive shell has three more: for
-// interrupts (interrupt.go), for the terminal's other signals (terminal.go), and for the watch on companies without a
-// leader (watch.go). Run waits for all of them. The readline library has goroutines of its own. One of them stays blocked
-// after Close; it holds no resources.
+// Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
+// An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and
+// for reporting companies without a leader (watch.go). `doc watch` and `graph --follow` each leave one running between
+// commands. Run waits for all of these. The readline library has goroutines of its own. One of them stays blocked after
+// Close; it holds no resources.
 //
 // Next: package client, which has the Heap.
 package repl

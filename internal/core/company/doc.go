@@ -9,7 +9,7 @@
 //	                     clients            records ties space pages leases
 //	                  (what was answered)   (who)  (txn) (free) (bytes) (copies)
 //
-//	READ … LEASES ────▶ Read         changes nothing; Reads may run beside each other
+//	READ, GET, … ─────▶ Read         changes nothing; Reads may run beside each other
 //	Snapshot ─▶ WriteTo … Load        the state at one moment; WriteTo may run beside Apply
 //
 // # States of an extent

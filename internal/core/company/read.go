@@ -9,7 +9,7 @@ import (
 // MaxTable is how many allocations one TABLE lists.
 const MaxTable = 1000
 
-// Read answers what changes nothing.
+// Read answers a request that changes nothing: one whose row in operations has a read function.
 func (c *Company) Read(m *message.Message) *message.Message {
 	if wrong := c.cfg.arguments(m); wrong != nil {
 		return wrong.Answer(m)
@@ -59,9 +59,9 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	return x.Answer(m)
 }
 
-// table lists the allocations whose home is here, from Address on, at most Value of them (0 and more than
-// MaxTable mean MaxTable). Fewer come when they would not fit into a message; then, and whenever more
-// follow, Value of the answer is where to go on, and otherwise 0.
+// table lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than
+// MaxTable mean MaxTable), and fewer if they do not fit into a message. Value in the answer is the address at which the
+// list continues, or 0 at its end.
 func (c *Company) table(m *message.Message) *message.Message {
 	limit := m.Value
 	if limit == 0 || limit > MaxTable {
