@@ -17,7 +17,7 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	if read := operations[m.Op].read; read != nil {
 		return read(c, m)
 	}
-	r := refuse(message.Unsupported, "a company does not read %s; it reads READ, DUMP, TABLE and LEASES", m.Op)
+	r := refuse(message.Unsupported, "%s is not an operation that a company can read", m.Op)
 	return r.Answer(m)
 }
 
