@@ -1,10 +1,7 @@
 package documents
 
 import (
-	"context"
-	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -13,28 +10,27 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
 const (
-	feedSlots   = 1024             // open questions; beyond them Busy
-	feedMost    = 10 * time.Second // that a question stays open
-	feedRests   = 15 * time.Second // after the last question, until this node notes no more changes of a company
-	feedBytes   = 8 << 20          // of changes that are kept of a company; the oldest go first
-	feedEdit    = 64 << 10         // bytes of an edit that is kept; who wants to know of a longer one reads the value
-	feedRow     = 64               // what a change takes beside its bytes
-	feedConfirm = 700 * time.Millisecond
+	maxPolls        = 1024             // open questions; beyond them Busy
+	maxPollWait     = 10 * time.Second // that a question stays open
+	feedIdleTimeout = 15 * time.Second // after the last question, until this node notes no more changes of a company
+	maxFeedBytes    = 8 << 20          // of changes that are kept of a company; the oldest go first
+	maxFeedEdit     = 64 << 10         // bytes of an edit that is kept; who wants to know of a longer one reads the value
+	feedRowOverhead = 64               // what a change takes beside its bytes
+	confirmTimeout  = 700 * time.Millisecond
 )
 
-// feeds answers FEED: it keeps the newest changes of keys for those who watch them.
+// feedTable answers FEED: it keeps the newest changes of keys for those who watch them.
 //
 //	Applied ──▶ feed: a ring of changes, by entry ──▶ the questions that wait
 //
 // Of a company that nobody asks about it keeps nothing, and an entry costs a look at a pointer.
-type feeds struct {
-	slots chan struct{}
-	open  atomic.Pointer[map[message.CompanyID]*feed] // never changed, but replaced; nil: there are none
+type feedTable struct {
+	slots     chan struct{}
+	byCompany atomic.Pointer[map[message.CompanyID]*feed] // never changed, but replaced; nil: there are none
 
 	mu sync.Mutex // one at a time replaces open
 }
@@ -45,16 +41,16 @@ type feed struct {
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
 
-	mu    sync.Mutex // guards what follows
-	begin uint64     // changes behind this entry are all here
-	last  uint64     // entry that was applied last
-	rows  []feedChange
-	bytes int
-	asked time.Time
-	next  chan struct{} // closed by the next change; nil while nobody waits
-	over  bool          // another one has taken its place, or none
+	mu         sync.Mutex // guards what follows
+	begin      uint64     // changes behind this entry are all here
+	last       uint64     // entry that was applied last
+	rows       []feedChange
+	bytes      int
+	lastPolled time.Time
+	changed    chan struct{} // closed by the next change; nil while nobody waits
+	closed     bool          // another one has taken its place, or none
 
-	renewed []byte // of live documents: which versions they had when this leader began
+	renewals []byte // of live documents: which versions they had when this leader began
 }
 
 // feedChange is a change as it is told.
@@ -64,93 +60,93 @@ type feedChange struct {
 	row   []byte
 }
 
-func newFeeds() *feeds { return &feeds{slots: make(chan struct{}, feedSlots)} }
+func newFeedTable() *feedTable { return &feedTable{slots: make(chan struct{}, maxPolls)} }
 
-func (s *feeds) of(id message.CompanyID) *feed {
-	if all := s.open.Load(); all != nil {
+func (s *feedTable) get(id message.CompanyID) *feed {
+	if all := s.byCompany.Load(); all != nil {
 		return (*all)[id]
 	}
 	return nil
 }
 
-// set puts a feed in the place of a company's, or none. s.mu is held.
-func (s *feeds) set(id message.CompanyID, f *feed) {
+// replace puts a feed in the place of a company's, or none. s.mu is held.
+func (s *feedTable) replace(id message.CompanyID, f *feed) {
 	next := map[message.CompanyID]*feed{}
-	if all := s.open.Load(); all != nil {
+	if all := s.byCompany.Load(); all != nil {
 		next = maps.Clone(*all)
 	}
 	old := next[id]
 	if next[id] = f; f == nil {
 		delete(next, id)
 	}
-	if s.open.Store(&next); len(next) == 0 {
-		s.open.Store(nil)
+	if s.byCompany.Store(&next); len(next) == 0 {
+		s.byCompany.Store(nil)
 	}
 	if old != nil {
 		old.mu.Lock()
 		defer old.mu.Unlock()
-		old.over = true
-		old.tell()
+		old.closed = true
+		old.notify()
 	}
 }
 
-// ask finds the feed of a company, or begins one.
-func (s *feeds) ask(r *owner.Replica) *feed {
-	f := s.of(r.ID)
+// subscribe finds the feed of a company, or begins one.
+func (s *feedTable) subscribe(r *owner.Replica) *feed {
+	f := s.get(r.ID)
 	if f == nil || f.generation != r.Generation {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if f = s.of(r.ID); f == nil || f.generation != r.Generation {
+		if f = s.get(r.ID); f == nil || f.generation != r.Generation {
 			f = &feed{generation: r.Generation}
 			f.mu.Lock() // until it is known where it begins
 			defer f.mu.Unlock()
-			s.set(r.ID, f)
+			s.replace(r.ID, f)
 			r.View(func(m owner.Machine) { f.begin = m.Index() }) // what is applied from now on comes here: it was looked at later
 			// A company that has begun anew has no entry yet, and nobody knows what lies between its state and a cursor of before.
 			f.begin = max(f.begin, owner.FirstIndex(r.Generation))
-			f.last, f.asked = f.begin, time.Now()
+			f.last, f.lastPolled = f.begin, time.Now()
 			return f
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = time.Now()
+	f.lastPolled = time.Now()
 	return f
 }
 
-// void ends a company's feed: its state is another one, and nobody knows what lies between them.
-func (s *feeds) void(id message.CompanyID) {
+// reset ends a company's feed: its state is another one, and nobody knows what lies between them.
+func (s *feedTable) reset(id message.CompanyID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.of(id) != nil {
-		s.set(id, nil)
+	if s.get(id) != nil {
+		s.replace(id, nil)
 	}
 }
 
-// rest ends the feeds that nobody has asked for long. watch calls it.
-func (s *feeds) rest() {
-	all := s.open.Load()
+// closeIdle ends the feeds that nobody has asked for long. watch calls it.
+func (s *feedTable) closeIdle() {
+	all := s.byCompany.Load()
 	if all == nil {
 		return
 	}
 	for id, f := range *all {
 		f.mu.Lock()
-		idle := time.Since(f.asked) > feedRests
+		idle := time.Since(f.lastPolled) > feedIdleTimeout
 		f.mu.Unlock()
 		if idle {
-			s.void(id)
+			s.reset(id)
 		}
 	}
 }
 
 // applied notes what an entry has changed.
-func (s *feeds) applied(id message.CompanyID, a *company.Applied) {
-	if f := s.of(id); f != nil && f.generation == message.GenerationOf(a.Index) {
-		f.note(a)
+func (s *feedTable) applied(id message.CompanyID, a *company.Applied) {
+	if f := s.get(id); f != nil && f.generation == message.GenerationOf(a.Index) {
+		f.recordEntry(a)
 	}
 }
 
-func (f *feed) note(a *company.Applied) {
+func (f *feed) recordEntry(a *company.Applied) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a.Index <= f.last {
@@ -159,68 +155,68 @@ func (f *feed) note(a *company.Applied) {
 	f.last = a.Index
 	for _, k := range a.Keys {
 		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before}
-		if len(k.Edit) <= feedEdit {
+		if len(k.Edit) <= maxFeedEdit {
 			r.Edit = k.Edit
 		}
-		f.keep(&r)
+		f.push(&r)
 	}
 	if len(a.Keys) > 0 {
-		f.tell()
+		f.notify()
 	}
 }
 
-// keep puts a change behind the others, and drops the oldest if there are too many. f.mu is held.
-func (f *feed) keep(r *message.FeedRow) {
+// push puts a change behind the others, and drops the oldest if there are too many. f.mu is held.
+func (f *feed) push(r *message.FeedRow) {
 	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r)}
 	f.rows = append(f.rows, x)
-	f.bytes += len(x.row) + feedRow
-	for f.bytes > feedBytes {
-		f.begin, f.renewed = f.rows[0].index, nil
-		f.bytes -= len(f.rows[0].row) + feedRow
+	f.bytes += len(x.row) + feedRowOverhead
+	for f.bytes > maxFeedBytes {
+		f.begin, f.renewals = f.rows[0].index, nil
+		f.bytes -= len(f.rows[0].row) + feedRowOverhead
 		f.rows[0] = feedChange{}
 		f.rows = f.rows[1:]
 	}
 }
 
-// add notes a change of a document that is live. Its index is a version: section 20 of package message.
-func (f *feed) add(r *message.FeedRow) {
+// recordLive notes a change of a document that is live. Its index is a version: section 20 of package message.
+func (f *feed) recordLive(r *message.FeedRow) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.last = max(f.last, r.Index)
-	if len(r.Edit) > feedEdit {
+	if len(r.Edit) > maxFeedEdit {
 		r.Edit = nil
 	}
-	f.keep(r)
-	f.tell()
+	f.push(r)
+	f.notify()
 }
 
-// anew begins a feed of live documents: nobody knows what was before, but for the versions that they had.
-func (f *feed) anew(clock uint64, renewed []byte) {
+// restart begins a feed of live documents: nobody knows what was before, but for the versions that they had.
+func (f *feed) restart(clock uint64, renewed []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.begin, f.last, f.rows, f.bytes, f.renewed = clock, clock, nil, 0, renewed
-	f.tell()
+	f.begin, f.last, f.rows, f.bytes, f.renewals = clock, clock, nil, 0, renewed
+	f.notify()
 }
 
-// first is what somebody with an old cursor is told of live documents, and the next cursor, if everything since then is still here.
-func (f *feed) first(cursor uint64) (rows []byte, next uint64, ok bool) {
+// renewalsFor is what somebody with an old cursor is told of live documents, and the next cursor, if everything since then is still here.
+func (f *feed) renewalsFor(cursor uint64) (rows []byte, next uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.renewed, f.begin, len(f.renewed) > 0 && cursor < f.begin
+	return f.renewals, f.begin, len(f.renewals) > 0 && cursor < f.begin
 }
 
-// settle has nobody be told the first rows any more.
-func (f *feed) settle() {
+// dropRenewals has nobody be told the first rows any more.
+func (f *feed) dropRenewals() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.renewed = nil
+	f.renewals = nil
 }
 
-// tell wakes those who wait. f.mu is held.
-func (f *feed) tell() {
-	if f.next != nil {
-		close(f.next)
-		f.next = nil
+// notify wakes those who wait. f.mu is held.
+func (f *feed) notify() {
+	if f.changed != nil {
+		close(f.changed)
+		f.changed = nil
 	}
 }
 
@@ -229,7 +225,7 @@ func (f *feed) tell() {
 func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.over || cursor < f.begin {
+	if f.closed || cursor < f.begin {
 		return nil, f.last, true, nil
 	}
 	next = max(cursor, f.last) // another owner may be ahead
@@ -252,119 +248,10 @@ func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, 
 	}
 	next = max(cursor, f.last)
 	if len(rows) == 0 {
-		if f.next == nil {
-			f.next = make(chan struct{})
+		if f.changed == nil {
+			f.changed = make(chan struct{})
 		}
-		more = f.next
+		more = f.changed
 	}
 	return rows, next, false, more
-}
-
-// answerFeed answers FEED.
-func (s *Service) answerFeed(m *message.Message, reply service.Reply) {
-	r := s.host.Route(m, reply)
-	if r == nil {
-		return
-	}
-	if m.Length == 1 {
-		s.answerLiveFeed(r, m, reply)
-		return
-	}
-	if len(m.Data)%message.TableID != 0 || len(m.Data) > message.MaxTables*message.TableID {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED takes up to %d ids of tables, %d bytes each, and not %d bytes", message.MaxTables, message.TableID, len(m.Data))))
-		return
-	}
-	if m.Value>>message.IndexBits > r.Generation {
-		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has begun anew since what node %s has of it; ask another owner", m.Company, s.host.ID())))
-		return
-	}
-	q := &feedQuestion{host: s.host, m: m, r: r, f: s.feeds.ask(r), cursor: m.Value}
-	for id := range slices.Chunk(m.Data, message.TableID) {
-		q.tables = append(q.tables, string(id))
-	}
-	a, more := q.look()
-	if a != nil {
-		reply(a)
-		return
-	}
-	select {
-	case s.feeds.slots <- struct{}{}:
-	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has %d open questions for changes, as many as it can; ask another owner of company %s", s.host.ID(), feedSlots, m.Company)))
-		return
-	}
-	started := s.host.Go(func() {
-		defer func() { <-s.feeds.slots }()
-		reply(q.wait(more))
-	})
-	if !started {
-		<-s.feeds.slots
-		reply(m.Answer(message.Unavailable, "the node is stopping"))
-	}
-}
-
-// feedQuestion is a FEED that is being answered.
-type feedQuestion struct {
-	host   service.Host
-	m      *message.Message
-	r      *owner.Replica
-	f      *feed
-	cursor uint64
-	tables []string
-}
-
-// look answers if there is something to tell; otherwise more is closed by the next change.
-func (q *feedQuestion) look() (a *message.Message, more <-chan struct{}) {
-	if q.cursor == 0 {
-		q.f.mu.Lock()
-		defer q.f.mu.Unlock()
-		return q.answer(nil, q.f.last, false), nil
-	}
-	rows, next, lost, more := q.f.since(q.cursor, q.tables)
-	if lost || len(rows) > 0 {
-		return q.answer(rows, next, lost), nil
-	}
-	q.cursor = next
-	return nil, more
-}
-
-func (q *feedQuestion) answer(rows []byte, next uint64, lost bool) *message.Message {
-	if next == 0 {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has never had a leader yet, as far as node %s knows", q.r.ID, q.host.ID()))
-	}
-	a := q.m.Answer(message.Done, "")
-	a.Data, a.Value, a.Epoch = rows, next, q.host.Directory().Epoch
-	if lost {
-		a.Length = 1
-	}
-	return a
-}
-
-// wait answers at the next change. Once the time is over, a majority has to confirm that there was none: an owner that is cut off
-// would say so for ever.
-func (q *feedQuestion) wait(more <-chan struct{}) *message.Message {
-	timer := time.NewTimer(min(time.Duration(min(q.m.Size, math.MaxInt32))*time.Millisecond, feedMost))
-	defer timer.Stop()
-	for waits := true; waits; {
-		select {
-		case <-more:
-			var a *message.Message
-			if a, more = q.look(); a != nil {
-				return a
-			}
-		case <-timer.C:
-			waits = false
-		case <-q.host.Context().Done():
-			return q.m.Answer(message.Unavailable, "the node is stopping")
-		}
-	}
-	ctx, cancel := context.WithTimeout(q.host.Context(), feedConfirm)
-	defer cancel()
-	if err := q.r.Confirmed(ctx); err != nil {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("no majority confirms to node %s that it has all changes of company %s; ask another owner", q.host.ID(), q.r.ID))
-	}
-	if a, _ := q.look(); a != nil {
-		return a
-	}
-	return q.answer(nil, q.cursor, false)
 }

@@ -10,12 +10,12 @@ import (
 // What an owner keeps for watchers is bounded: who comes too late is told so, and all others are told everything.
 func TestFeedFull(t *testing.T) {
 	f := &feed{begin: 10, last: 10}
-	edit := make([]byte, feedEdit)
+	edit := make([]byte, maxFeedEdit)
 	for i := range uint64(400) {
 		keys := []company.KeyChange{{Key: "12345678a", Version: 11 + i, Before: 10 + i, Edit: edit}, {Key: "87654321b", Version: 11 + i}}
-		f.note(&company.Applied{Index: 11 + i, Keys: keys})
+		f.recordEntry(&company.Applied{Index: 11 + i, Keys: keys})
 	}
-	if f.bytes > feedBytes || f.begin == 10 || f.last != 410 {
+	if f.bytes > maxFeedBytes || f.begin == 10 || f.last != 410 {
 		t.Fatalf("%d bytes from %d to %d", f.bytes, f.begin, f.last)
 	}
 	if _, next, lost, _ := f.since(f.begin-1, nil); !lost || next != 410 {
@@ -30,13 +30,13 @@ func TestFeedFull(t *testing.T) {
 		}
 	}
 	_, _, _, more := f.since(f.last, nil)
-	f.note(&company.Applied{Index: 500})
+	f.recordEntry(&company.Applied{Index: 500})
 	select {
 	case <-more:
 		t.Error("an entry without keys wakes those who wait")
 	default:
 	}
-	f.note(&company.Applied{Index: 501, Keys: []company.KeyChange{{Key: "12345678a"}}})
+	f.recordEntry(&company.Applied{Index: 501, Keys: []company.KeyChange{{Key: "12345678a"}}})
 	<-more
 }
 
@@ -55,7 +55,7 @@ func countFeed(t *testing.T, f *feed, tables []string) (count int) {
 
 // An entry of a company that nobody watches costs a look at a pointer.
 func BenchmarkUnwatched(b *testing.B) {
-	s := newFeeds()
+	s := newFeedTable()
 	a := &company.Applied{Index: 7, Keys: []company.KeyChange{{Key: "12345678a", Version: 7}}}
 	b.ReportAllocs()
 	for b.Loop() {

@@ -18,8 +18,8 @@ import (
 	"dmalloc/node"
 )
 
-// feedOf asks a node what has changed in company 1.
-func feedOf(n *node.Node, cursor, ms uint64, tables string) <-chan *message.Message {
+// pollFeed asks a node what has changed in company 1.
+func pollFeed(n *node.Node, cursor, ms uint64, tables string) <-chan *message.Message {
 	m := message.New(message.FEED)
 	m.Company, m.Value, m.Size, m.Data = 1, cursor, ms, []byte(tables)
 	got := make(chan *message.Message, 1)
@@ -54,14 +54,14 @@ func TestFeed(t *testing.T) {
 	cursors := make([]uint64, 3)
 	waits := make([]<-chan *message.Message, 3)
 	for i := range cursors {
-		a := <-feedOf(h.Nodes[message.NodeID(i)], 0, 0, "")
+		a := <-pollFeed(h.Nodes[message.NodeID(i)], 0, 0, "")
 		if feedRows(t, a); a.Value == 0 || a.Epoch == 0 {
 			t.Fatal(a)
 		}
 		cursors[i] = a.Value
 	}
 	for i := range waits { // with the cursor of another owner
-		waits[i] = feedOf(h.Nodes[message.NodeID(i)], max(cursors[0], cursors[1], cursors[2]), 60_000, string(id))
+		waits[i] = pollFeed(h.Nodes[message.NodeID(i)], max(cursors[0], cursors[1], cursors[2]), 60_000, string(id))
 	}
 	testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "others", "a", []byte(`"x"`), client.AnyVersion))
 	first := testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "some", "a", []byte(`"x"`), client.AnyVersion))
@@ -76,7 +76,7 @@ func TestFeed(t *testing.T) {
 			for _, r := range feedRows(t, a) {
 				told = append(told, fmt.Sprintf("%s %d %d %t", bytes.Trim(r.Key[message.TableID:], "\x00\x01"), r.Version, r.Before, r.Index <= a.Value && r.Index > cursors[i]))
 			}
-			c = feedOf(h.Nodes[message.NodeID(i)], a.Value, 60_000, string(id))
+			c = pollFeed(h.Nodes[message.NodeID(i)], a.Value, 60_000, string(id))
 		}
 		want := fmt.Sprintf("a %d 0 true, a %d %d true, a 0 %d true", first.Version, second.Version, first.Version, second.Version)
 		if got := strings.Join(told, ", "); got != want {
@@ -84,17 +84,17 @@ func TestFeed(t *testing.T) {
 		}
 	}
 
-	last := <-feedOf(h.Nodes[1], cursors[1], 0, "")
+	last := <-pollFeed(h.Nodes[1], cursors[1], 0, "")
 	if rows := feedRows(t, last); len(rows) < 4 {
 		t.Errorf("without a choice of tables %d changes are told", len(rows))
 	}
-	if a := <-feedOf(h.Nodes[1], last.Value, 0, ""); a.Status != message.Done || len(a.Data) > 0 || a.Length != 0 {
+	if a := <-pollFeed(h.Nodes[1], last.Value, 0, ""); a.Status != message.Done || len(a.Data) > 0 || a.Length != 0 {
 		t.Errorf("nothing has changed: %s", a)
 	}
-	if a := <-feedOf(h.Nodes[1], 1, 0, ""); a.Status != message.Done || a.Length != 1 {
+	if a := <-pollFeed(h.Nodes[1], 1, 0, ""); a.Status != message.Done || a.Length != 1 {
 		t.Errorf("nobody knows what has changed since the beginning: %s", a)
 	}
-	if a := <-feedOf(h.Nodes[1], 5<<message.IndexBits, 0, ""); a.Status != message.Stale {
+	if a := <-pollFeed(h.Nodes[1], 5<<message.IndexBits, 0, ""); a.Status != message.Stale {
 		t.Errorf("an owner knows of what comes after it: %s", a)
 	}
 
@@ -105,8 +105,8 @@ func TestFeed(t *testing.T) {
 
 	h.Stop(0)
 	h.Stop(2)
-	a := <-feedOf(h.Nodes[1], 0, 0, "")
-	if a = <-feedOf(h.Nodes[1], a.Value, 0, ""); a.Status != message.Unavailable {
+	a := <-pollFeed(h.Nodes[1], 0, 0, "")
+	if a = <-pollFeed(h.Nodes[1], a.Value, 0, ""); a.Status != message.Unavailable {
 		t.Errorf("an owner that is alone says that nothing has changed: %s", a)
 	}
 }
@@ -122,11 +122,11 @@ func TestFeedRestored(t *testing.T) {
 	snap := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
 	var wg sync.WaitGroup
 	for range 2 {
-		before := (<-feedOf(h.Nodes[0], 0, 0, "")).Value
+		before := (<-pollFeed(h.Nodes[0], 0, 0, "")).Value
 		for _, n := range h.Nodes {
 			wg.Go(func() {
 				for cursor := before; cursor>>message.IndexBits == before>>message.IndexBits && ctx.Err() == nil; {
-					a := <-feedOf(n, cursor, 1, "")
+					a := <-pollFeed(n, cursor, 1, "")
 					if a.Status != message.Done {
 						continue // between the two it has no owner
 					}

@@ -115,8 +115,8 @@ func leaderOf(ctx context.Context, h *testcluster.Cluster, name string) (*node.N
 	}
 }
 
-// holdBack keeps the leader of a live document from writing to the log until release, however long a test takes.
-func holdBack(ctx context.Context, h *testcluster.Cluster, name string) (leader *node.Node, release func()) {
+// holdWriteBack keeps the leader of a live document from writing to the log until release, however long a test takes.
+func holdWriteBack(ctx context.Context, h *testcluster.Cluster, name string) (leader *node.Node, release func()) {
 	h.T.Helper()
 	for {
 		n, id := leaderOf(ctx, h, name)
@@ -145,7 +145,7 @@ func TestLiveLeaderDies(t *testing.T) {
 	if _, _, err := a.Documents(ctx, "cursors", "", 100); err != nil { // which needs them in the log
 		t.Fatal(err)
 	}
-	n, _ := holdBack(ctx, h, "ann")
+	n, _ := holdWriteBack(ctx, h, "ann")
 	b := h.Nodes[(n.Status().ID+1)%3].Heap()
 	w := fixture.NewWatcher(ctx, t, b, "cursors/ann", same)
 	lost := fixture.SetEntry(ctx, t, b, "cursors/ann", "at", "lost")
@@ -205,7 +205,7 @@ func TestLiveHandover(t *testing.T) {
 }
 
 // Beyond a bound no more requests wait for live namespaces: they are told so at once.
-func TestLiveWaitsAreBounded(t *testing.T) {
+func TestLiveQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	h, ctx := testcluster.NewLive(t)
 	var c *documents.Company
@@ -265,7 +265,7 @@ func TestLiveReadWhileThePagerChanges(t *testing.T) {
 	h, ctx := testcluster.NewLive(t)
 	fixture.SetEntry(ctx, t, h.Nodes[0].Heap(), "cursors/ann", "at", "old")
 	_, id := leaderOf(ctx, h, "ann")
-	n, release := holdBack(ctx, h, "ann")
+	n, release := holdWriteBack(ctx, h, "ann")
 	defer release()
 	fixture.SetEntry(ctx, t, n.Heap(), "cursors/ann", "at", "new")
 	c := serviceOf(n).Company(id)

@@ -13,37 +13,37 @@ import (
 	"dmalloc/message"
 )
 
-// mirrors has a task for each company that this node leads and each namespace with the pager remote or sim.
-type mirrors struct {
+// mirrorManager has a task for each company that this node leads and each namespace with the pager remote or sim.
+type mirrorManager struct {
 	host  service.Host
 	cfg   Config
-	feeds *feeds
+	feeds *feedTable
 
-	mu  sync.Mutex
-	all map[mirrorOf]*mirroring
+	mu    sync.Mutex
+	tasks map[mirrorKey]*mirrorTask
 }
 
-// mirrorOf is what a task mirrors: with other options it is another one.
-type mirrorOf struct {
+// mirrorKey is what a task mirrors: with other options it is another one.
+type mirrorKey struct {
 	table, options string
 	company        message.CompanyID
 }
 
-type mirroring struct {
+type mirrorTask struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	sought chan [][]byte // keys of documents that somebody watches
 }
 
-// look starts the tasks that are missing, and ends those that are this node's no longer.
-func (s *mirrors) look() {
-	wanted := map[mirrorOf]bool{}
+// reconcile starts the tasks that are missing, and ends those that are this node's no longer.
+func (s *mirrorManager) reconcile() {
+	wanted := map[mirrorKey]bool{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for of, m := range s.all {
+	for of, m := range s.tasks {
 		select {
 		case <-m.done:
-			delete(s.all, of)
+			delete(s.tasks, of)
 		default:
 		}
 	}
@@ -55,39 +55,39 @@ func (s *mirrors) look() {
 			if r.ID == 0 || int(r.ID) >= t.Companies || !r.Leads() || !s.cfg.Current(r) {
 				continue
 			}
-			of := mirrorOf{t.ID, string(t.Pager.Options), r.ID}
-			if wanted[of] = true; s.all[of] == nil {
+			of := mirrorKey{t.ID, string(t.Pager.Options), r.ID}
+			if wanted[of] = true; s.tasks[of] == nil {
 				s.start(of, t, r)
 			}
 		}
 	}
-	for of, m := range s.all {
+	for of, m := range s.tasks {
 		if !wanted[of] {
 			m.cancel() // and at the next tick it is over
 		}
 	}
 }
 
-func (s *mirrors) start(of mirrorOf, t message.Table, r *owner.Replica) {
+func (s *mirrorManager) start(of mirrorKey, t message.Table, r *owner.Replica) {
 	ctx, cancel := context.WithCancel(s.host.Context())
-	m := &mirroring{cancel, make(chan struct{}), make(chan [][]byte, 16)}
-	feed := &ownFeed{feeds: s.feeds, r: r, table: t.ID}
+	m := &mirrorTask{cancel, make(chan struct{}), make(chan [][]byte, 16)}
+	feed := &localFeed{feeds: s.feeds, r: r, table: t.ID}
 	if s.host.Go(func() {
 		defer close(m.done)
 		defer cancel()
 		mirror.Run(ctx, mirror.Config{Heap: s.host.Heap(), Table: t, Company: r.ID, Hosts: s.cfg.Pagers, Log: s.host.Log(), Changed: feed.changed, Sought: m.sought})
 	}) {
-		s.all[of] = m
+		s.tasks[of] = m
 	} else {
 		cancel()
 	}
 }
 
 // seek has a task look for documents. What does not fit is found when the namespace is listed next.
-func (s *mirrors) seek(c message.CompanyID, items []message.Item) {
+func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for of, m := range s.all {
+	for of, m := range s.tasks {
 		var keys [][]byte
 		for i := range items {
 			if key := items[i].Key; of.company == c && len(key) > message.TableID && hex.EncodeToString(key[:message.TableID]) == of.table {
@@ -103,8 +103,8 @@ func (s *mirrors) seek(c message.CompanyID, items []message.Item) {
 	}
 }
 
-// answerSeek does SEEK.
-func (s *Service) answerSeek(m *message.Message, reply service.Reply) {
+// handleSeek does SEEK.
+func (s *Service) handleSeek(m *message.Message, reply service.Reply) {
 	items, err := message.ParseItems(m.Data)
 	if err != nil {
 		reply(m.Answer(message.InvalidArgument, err.Error()))
@@ -120,24 +120,24 @@ func (s *Service) answerSeek(m *message.Message, reply service.Reply) {
 	}
 }
 
-// ownFeed tells which keys of a table have changed in a company that this node has.
-type ownFeed struct {
-	feeds  *feeds
+// localFeed tells which keys of a table have changed in a company that this node has.
+type localFeed struct {
+	feeds  *feedTable
 	r      *owner.Replica
 	table  string // its id
 	begun  bool
 	cursor uint64
 }
 
-func (f *ownFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
+func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
 	id, err := hex.DecodeString(f.table)
 	if err != nil {
 		return nil, false, err
 	}
-	again := time.NewTicker(feedRests / 3) // a feed that nobody asks ends
+	again := time.NewTicker(feedIdleTimeout / 3) // a feed that nobody asks ends
 	defer again.Stop()
 	for {
-		feed := f.feeds.ask(f.r)
+		feed := f.feeds.subscribe(f.r)
 		if !f.begun {
 			feed.mu.Lock()
 			f.cursor, f.begun = feed.last, true
@@ -165,8 +165,8 @@ func (f *ownFeed) changed(ctx context.Context) (keys [][]byte, all bool, err err
 	}
 }
 
-// addTable has the directory log a table, unless it is a namespace that this node could not serve.
-func (s *Service) addTable(m *message.Message, reply service.Reply) {
+// handleTableAdd has the directory log a table, unless it is a namespace that this node could not serve.
+func (s *Service) handleTableAdd(m *message.Message, reply service.Reply) {
 	var t message.Table
 	if json.Unmarshal(m.Data, &t) == nil { // the directory judges the rest
 		if err := mirror.Judge(t.Pager, s.cfg.Pagers); err != nil {

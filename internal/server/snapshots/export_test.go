@@ -7,27 +7,27 @@ import (
 	"dmalloc/message"
 )
 
-const StoreDir = albumDir
+const StoreDir = storeDir
 
-func (a *Service) Copies() ([]message.Copy, error) { return a.copies() }
+func (s *Service) Copies() ([]message.Copy, error) { return s.listCopies() }
 
-func (a *Service) CopyOf(id string) (message.Copy, error) { return a.copyOf(id) }
+func (s *Service) CopyOf(id string) (message.Copy, error) { return s.copyOf(id) }
 
 // Uploads returns the number of uploads in progress.
-func (a *Service) Uploads() int {
-	a.loads.mu.Lock()
-	defer a.loads.mu.Unlock()
-	return len(a.loads.all)
+func (s *Service) Uploads() int {
+	s.uploads.mu.Lock()
+	defer s.uploads.mu.Unlock()
+	return len(s.uploads.byToken)
 }
 
 // CloseStore closes the store and returns its directory. The service cannot reopen it before unlock.
-func (a *Service) CloseStore(t *testing.T) (dir string, unlock func()) {
+func (s *Service) CloseStore(t *testing.T) (dir string, unlock func()) {
 	t.Helper()
-	a.mu.Lock()
-	if err := a.files.Close(); err != nil {
-		a.mu.Unlock()
+	s.mu.Lock()
+	if err := s.opened.Close(); err != nil {
+		s.mu.Unlock()
 		t.Fatal(err)
 	}
-	a.files = nil
-	return filepath.Join(a.host.Dir(), albumDir), a.mu.Unlock
+	s.opened = nil
+	return filepath.Join(s.host.Dir(), storeDir), s.mu.Unlock
 }

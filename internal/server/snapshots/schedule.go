@@ -9,45 +9,45 @@ import (
 )
 
 const (
-	snapTime  = 10 * time.Minute
-	snapAgain = 10 * time.Second // after one that failed
+	scheduledTimeout = 10 * time.Minute
+	scheduledRetry   = 10 * time.Second // after one that failed
 )
 
-// snapOnTime has the directory's leader take the scheduled snapshots. Every node follows them, because it may lead next.
-func (a *Service) snapOnTime() {
-	if a.snapping.Load() || !a.cfg.Admitted() { // the directory may not show the last snapshot yet
+// runSchedule has the directory's leader take the scheduled snapshots. Every node follows them, because it may lead next.
+func (s *Service) runSchedule() {
+	if s.scheduledRunning.Load() || !s.cfg.Admitted() { // the directory may not show the last snapshot yet
 		return
 	}
-	d, uptime := a.host.Directory(), time.Since(a.cfg.Started)
-	a.timer.observe(d.Snapshots, uptime, a.cfg.Now())
-	if r := a.host.Replica(0); r == nil || !r.Leads() || d.Schedule == nil || !a.timer.start(*d.Schedule, uptime) {
+	d, uptime := s.host.Directory(), time.Since(s.cfg.Started)
+	s.schedule.observe(d.Snapshots, uptime, s.cfg.Now())
+	if r := s.host.Replica(0); r == nil || !r.Leads() || d.Schedule == nil || !s.schedule.start(*d.Schedule, uptime) {
 		return
 	}
-	a.snapping.Store(true)
-	started := a.host.Go(func() {
-		defer a.snapping.Store(false)
-		ctx, cancel := context.WithTimeout(a.host.Context(), snapTime)
+	s.scheduledRunning.Store(true)
+	started := s.host.Go(func() {
+		defer s.scheduledRunning.Store(false)
+		ctx, cancel := context.WithTimeout(s.host.Context(), scheduledTimeout)
 		defer cancel()
-		if err := a.host.Heap().SnapOnTime(ctx, *d.Schedule); err != nil && a.host.Context().Err() == nil {
-			a.host.Log().Warn("take a snapshot on schedule", "error", err)
+		if err := s.host.Heap().SnapOnTime(ctx, *d.Schedule); err != nil && s.host.Context().Err() == nil {
+			s.host.Log().Warn("take a snapshot on schedule", "error", err)
 			select {
-			case <-time.After(snapAgain):
-			case <-a.host.Context().Done():
+			case <-time.After(scheduledRetry):
+			case <-s.host.Context().Done():
 			}
 		}
-		a.cfg.RefreshDirectory() // which shows that it was taken
+		s.cfg.RefreshDirectory() // which shows that it was taken
 	})
 	if !started {
-		a.snapping.Store(false)
+		s.scheduledRunning.Store(false)
 	}
 }
 
-// snapTimer decides when a scheduled snapshot is due. Each such snapshot evicts the oldest one, so a wrong wall clock must
+// scheduleTimer decides when a scheduled snapshot is due. Each such snapshot evicts the oldest one, so a wrong wall clock must
 // not make them more frequent: the timer measures the interval in uptime, which cannot be set.
 //
 // The wall clock is read once, for the age of a snapshot from before this process started. If it is wrong then, one
 // snapshot is early, or late by at most one interval.
-type snapTimer struct {
+type scheduleTimer struct {
 	observed bool
 	known    []string      // IDs of the scheduled snapshots at the last observation
 	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
@@ -55,7 +55,7 @@ type snapTimer struct {
 }
 
 // observe takes in the directory's list of snapshots.
-func (t *snapTimer) observe(all []message.Snapshot, uptime time.Duration, wall time.Time) {
+func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wall time.Time) {
 	var ids []string
 	var newest message.Snapshot
 	for _, s := range all {
@@ -76,7 +76,7 @@ func (t *snapTimer) observe(all []message.Snapshot, uptime time.Duration, wall t
 }
 
 // start reports whether a snapshot is due, and if so records that this node takes it.
-func (t *snapTimer) start(s message.Schedule, uptime time.Duration) bool {
+func (t *scheduleTimer) start(s message.Schedule, uptime time.Duration) bool {
 	if len(t.known) > 0 && t.last > uptime-time.Duration(s.EveryMS)*time.Millisecond {
 		return false
 	}

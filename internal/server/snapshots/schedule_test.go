@@ -26,7 +26,7 @@ func TestScheduleWithWrongClock(t *testing.T) {
 		{"a year ahead from the start", 0, 0, 8760 * time.Hour, "[1m0s 1h1m0s 2h1m0s]"},
 		{"a year behind from the start", 0, 0, -8760 * time.Hour, "[1h1m0s 2h1m0s]"},
 	} {
-		var timer snapTimer
+		var timer scheduleTimer
 		var taken []time.Duration
 		list := []message.Snapshot{{ID: "first", Scheduled: true, TakenMS: epoch.Add(-c.age).UnixMilli()}}
 		for uptime := time.Minute; uptime < 3*time.Hour; uptime += time.Minute {
@@ -50,7 +50,7 @@ func TestScheduleAfterChangeOfLeader(t *testing.T) {
 	hourly := message.Schedule{EveryMS: time.Hour.Milliseconds(), Keep: 4}
 	now := time.Unix(1_800_000_000, 0)
 	for _, skew := range []time.Duration{-8760 * time.Hour, 0, 8760 * time.Hour} {
-		var timer snapTimer
+		var timer scheduleTimer
 		timer.observe(nil, time.Minute, now)
 		timer.observe([]message.Snapshot{{ID: "a", Scheduled: true, TakenMS: now.Add(skew).UnixMilli()}}, 10*time.Minute, now)
 		if timer.start(hourly, 69*time.Minute) || !timer.start(hourly, 70*time.Minute) {

@@ -12,24 +12,24 @@ import (
 	"dmalloc/message"
 )
 
-// keysAtOnce is how many keys are listed while their company applies nothing.
-const keysAtOnce = 1000
+// keysPerBatch is how many keys are listed while their company applies nothing.
+const keysPerBatch = 1000
 
 // List lists the documents of this node's companies, for the page table.
 func (s *Service) List(yield func(pagetable.Document) bool) {
 	spaces := s.host.Directory().Namespaces()
 	for _, r := range s.host.Replicas() {
-		dirty := s.unwritten(r.ID) // before the log is read, so that a document on its way there is in one of the two
+		dirty := s.dirtyRows(r.ID) // before the log is read, so that a document on its way there is in one of the two
 		for i := range spaces {
-			if !documentsIn(r, &spaces[i], dirty, yield) {
+			if !listNamespace(r, &spaces[i], dirty, yield) {
 				return
 			}
 		}
 	}
 }
 
-// documentsIn lists a namespace's documents in one company, and says whether more are wanted. Those in dirty replace what the log has.
-func documentsIn(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(pagetable.Document) bool) bool {
+// listNamespace lists a namespace's documents in one company, and says whether more are wanted. Those in dirty replace what the log has.
+func listNamespace(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(pagetable.Document) bool) bool {
 	id, badID := hex.DecodeString(ns.ID)
 	key, badKey := table.ParseKey(ns.Key)
 	if badID != nil || badKey != nil { // no client can have put anything there
@@ -47,13 +47,13 @@ func documentsIn(r *owner.Replica, ns *message.Table, dirty map[string]message.R
 	}
 	for from := first; ; {
 		var rows []message.Row
-		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysAtOnce) })
+		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
 		for _, row := range rows {
 			if _, replaced := dirty[string(row.Key)]; !replaced && !tell(row, false) {
 				return false
 			}
 		}
-		if len(rows) < keysAtOnce {
+		if len(rows) < keysPerBatch {
 			return true
 		}
 		from = string(rows[len(rows)-1].Key) + "\x00"

@@ -10,13 +10,13 @@ import (
 )
 
 // An edit that goes through the log waits for all acknowledged edits, also for one that is newer than the write-back in flight.
-func TestLiveEditDuringWriteBackSurvivesDrain(t *testing.T) {
+func TestLiveEditDuringWriteBackSurvivesFlush(t *testing.T) {
 	t.Parallel()
 	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
 	heap := h.Nodes[0].Heap()
 	const name = "cursors/ann"
 	fixture.SetEntry(ctx, t, heap, name, "a", "logged")
-	n, _ := holdBack(ctx, h, "ann") // the stalled write-back ends the hold
+	n, _ := holdWriteBack(ctx, h, "ann") // the stalled write-back ends the hold
 	c := serviceOf(n).Company(1)
 	fixture.SetEntry(ctx, t, heap, name, "b", "in flight")
 	send := c.StallWriteBack(t)

@@ -17,7 +17,7 @@ import (
 // Propose sends a request to the log of its company.
 func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Reply) {
 	var space uint64
-	if s.used.Load() || s.tables() != nil {
+	if s.used.Load() || s.liveIDs() != nil {
 		space = company.SpaceFor(m)
 	}
 	if space == 0 {
@@ -26,7 +26,7 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 	}
 	s.mu.Lock()
 	s.demand[r.ID] += space
-	c := s.of[r.ID]
+	c := s.caches[r.ID]
 	s.mu.Unlock()
 	send := func() {
 		s.cfg.Lessor.Do(r, m, func(a *message.Message) {
@@ -41,16 +41,16 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 		return
 	}
 	c.mu.Lock()
-	defer c.release()
-	if c.hasRoom(c.set.Space()) {
-		c.later(send)
+	defer c.unlock()
+	if c.hasSpace(c.set.Space()) {
+		c.afterUnlock(send)
 	} else {
-		c.drain(send)
+		c.afterFlush(send)
 	}
 }
 
-// hasRoom reports whether the write-back can count on so many bytes.
-func (c *liveCompany) hasRoom(space uint64) bool {
+// hasSpace reports whether the write-back can count on so many bytes.
+func (c *cache) hasSpace(space uint64) bool {
 	if space == 0 {
 		return true
 	}

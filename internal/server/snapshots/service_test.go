@@ -19,7 +19,7 @@ func serviceOf(n *node.Node) *snapshots.Service { return testcluster.Private[*sn
 
 // Q1 and Q2: a snapshot is the heap at one instant between the question and the answer, while others write, and all owners have
 // the same one.
-func TestSnapshotsAreOfOneInstant(t *testing.T) {
+func TestSnapshotsAreConsistent(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -30,23 +30,23 @@ type StoreReport struct {
 // Inspect reads the snapshots of all nodes that have files in a directory, the newest of each first, until ctx ends. It changes
 // nothing there.
 func Inspect(ctx context.Context, dir string) (all []StoreReport) {
-	for _, d := range albumDirs(dir) {
-		a := StoreReport{Dir: d}
-		if err := a.look(ctx); err != nil {
-			a.Err, _, _ = strings.Cut(err.Error(), "\n")
-			a.Broken = message.CodeOf(err) == message.Corrupt
+	for _, d := range findStores(dir) {
+		report := StoreReport{Dir: d}
+		if err := report.inspect(ctx); err != nil {
+			report.Err, _, _ = strings.Cut(err.Error(), "\n")
+			report.Broken = message.CodeOf(err) == message.Corrupt
 		}
 		if store.InUse(d) { // or began meanwhile
-			a = StoreReport{Dir: d, Bytes: a.Bytes, Busy: true}
+			report = StoreReport{Dir: d, Bytes: report.Bytes, Busy: true}
 		}
-		all = append(all, a)
+		all = append(all, report)
 	}
 	return all
 }
 
-// albumDirs finds the snapshot stores in the data directory of a cluster, or of a node that joined one. It includes
+// findStores finds the snapshot stores in the data directory of a cluster, or of a node that joined one. It includes
 // those that it is not allowed to look for, so that opening them reports the reason.
-func albumDirs(dir string) (found []string) {
+func findStores(dir string) (found []string) {
 	homes := []string{dir}
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
@@ -55,7 +55,7 @@ func albumDirs(dir string) (found []string) {
 		}
 	}
 	for _, home := range homes {
-		path := filepath.Join(home, albumDir)
+		path := filepath.Join(home, storeDir)
 		if _, err := os.Stat(path); err == nil || errors.Is(err, fs.ErrPermission) {
 			found = append(found, path)
 		}
@@ -63,20 +63,20 @@ func albumDirs(dir string) (found []string) {
 	return found
 }
 
-func (a *StoreReport) look(ctx context.Context) error {
-	files, err := os.ReadDir(a.Dir)
+func (report *StoreReport) inspect(ctx context.Context) error {
+	files, err := os.ReadDir(report.Dir)
 	if err != nil {
 		return err
 	}
 	for _, f := range files {
 		if info, err := f.Info(); err == nil {
-			a.Bytes += uint64(info.Size())
+			report.Bytes += uint64(info.Size())
 		}
 	}
-	if store.InUse(a.Dir) {
+	if store.InUse(report.Dir) {
 		return nil
 	}
-	s, err := store.Open(store.Config{Dir: a.Dir, ReadOnly: true})
+	s, err := store.Open(store.Config{Dir: report.Dir, ReadOnly: true})
 	if err != nil {
 		return err
 	}
@@ -85,25 +85,25 @@ func (a *StoreReport) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapLabel) })
-	slices.SortFunc(labels, func(x, y store.Label) int { return int(max(-1, min(1, taken(y)-taken(x)))) })
-	a.Snapshots = len(labels)
+	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) })
+	slices.SortFunc(labels, func(x, y store.Label) int { return int(max(-1, min(1, takenMS(y)-takenMS(x)))) })
+	report.Snapshots = len(labels)
 	for _, l := range labels {
-		_, err := s.Check(ctx, l.Name, func(image.Name) error { a.Damaged++; return nil })
+		_, err := s.Check(ctx, l.Name, func(image.Name) error { report.Damaged++; return nil })
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		a.Read++
+		report.Read++
 	}
 	return nil
 }
 
-// taken is when a label's snapshot was taken; 0 where it does not say.
-func taken(l store.Label) int64 {
-	r, _, err := past.Parse(recordPiece(l.Value))
+// takenMS is when a label's snapshot was taken; 0 where it does not say.
+func takenMS(l store.Label) int64 {
+	r, _, err := past.Parse(manifestChunk(l.Value))
 	if err != nil {
 		return 0
 	}

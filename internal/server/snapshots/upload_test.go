@@ -47,7 +47,7 @@ func readPast(ctx context.Context, t *testing.T, heap *client.Heap, id string, a
 }
 
 // A snapshot goes through files into a cluster that has fewer companies, and what two snapshots share need not go twice.
-func TestSnapshotsInFiles(t *testing.T) {
+func TestExportAndUpload(t *testing.T) {
 	t.Parallel()
 	latest := func(companies int) func(*message.Settings) {
 		return func(s *message.Settings) { s.Version, s.Companies = directory.Latest, companies }

@@ -13,8 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// filesOf lists what is in a directory, with sizes and times.
-func filesOf(t *testing.T, dir string) string {
+// listFiles lists what is in a directory, with sizes and times.
+func listFiles(t *testing.T, dir string) string {
 	t.Helper()
 	all, err := os.ReadDir(dir)
 	if err != nil {
@@ -32,7 +32,7 @@ func filesOf(t *testing.T, dir string) string {
 }
 
 // The snapshots of a dead node can be read without a change to its files, and flipped bits are found.
-func TestLookAtAlbums(t *testing.T) {
+func TestInspect(t *testing.T) {
 	t.Parallel()
 	h := testcluster.Smoke(t, 1, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -55,12 +55,12 @@ func TestLookAtAlbums(t *testing.T) {
 	dir := h.Dir(0)
 	h.Stop(0)
 	files := filepath.Join(dir, snapshots.StoreDir)
-	before := filesOf(t, files)
+	before := listFiles(t, files)
 	all := snapshots.Inspect(ctx, dir)
 	if len(all) != 1 || all[0].Dir != files || all[0].Snapshots != 2 || all[0].Read != 2 || all[0].Damaged != 0 || all[0].Err != "" || all[0].Busy || all[0].Bytes == 0 {
 		t.Errorf("%+v", all)
 	}
-	if after := filesOf(t, files); after != before {
+	if after := listFiles(t, files); after != before {
 		t.Errorf("they were\n%sand are\n%s", before, after)
 	}
 	blobs, err := filepath.Glob(filepath.Join(files, "*.blob"))

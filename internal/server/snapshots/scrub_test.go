@@ -14,8 +14,8 @@ import (
 	"dmalloc/node"
 )
 
-// rot flips bits in all files of a kind that a node has of snapshots, as if they had changed on the disk.
-func rot(t *testing.T, n *node.Node, pattern string, every int) {
+// flipBits flips bits in all files of a kind that a node has of snapshots, as if they had changed on the disk.
+func flipBits(t *testing.T, n *node.Node, pattern string, every int) {
 	t.Helper()
 	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
 	defer unlock()
@@ -41,8 +41,8 @@ func rot(t *testing.T, n *node.Node, pattern string, every int) {
 	}
 }
 
-// spoil damages all lists that a node has of snapshots, from the beginning of each file.
-func spoil(t *testing.T, n *node.Node) {
+// corruptIndex damages all lists that a node has of snapshots, from the beginning of each file.
+func corruptIndex(t *testing.T, n *node.Node) {
 	t.Helper()
 	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
 	defer unlock()
@@ -65,7 +65,7 @@ func spoil(t *testing.T, n *node.Node) {
 }
 
 // Flipped bits are found by `snap check`, and mended from other nodes. Where no node has a piece, its allocation is named.
-func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
+func TestScrubRepairsFlippedBits(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -106,7 +106,7 @@ func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
 		t.Errorf("nothing was damaged, and yet: %+v", x)
 	}
 
-	rot(t, h.Nodes[1], "*.blob", 40000)
+	flipBits(t, h.Nodes[1], "*.blob", 40000)
 	if x := check(1); x.Mended == 0 || x.Lost != 0 {
 		t.Errorf("damaged pieces were not mended: %+v", x)
 	}
@@ -116,7 +116,7 @@ func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
 
 	h.Wait("the snapshot to be whole again", whole)
 
-	rot(t, h.Nodes[2], "*.sst", 100)
+	flipBits(t, h.Nodes[2], "*.sst", 100)
 	if x := check(2); !x.Anew && x.Mended == 0 {
 		t.Errorf("a damaged list was not noticed: %+v", x)
 	}
@@ -133,7 +133,7 @@ func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
 	}
 
 	for id := range message.NodeID(2) { // one copy is enough for all others
-		spoil(t, h.Nodes[id])
+		corruptIndex(t, h.Nodes[id])
 	}
 	for id := range message.NodeID(2) {
 		if x := check(id); x.Lost != 0 {
@@ -143,7 +143,7 @@ func TestFlippedBitsOfSnapshotsAreMended(t *testing.T) {
 	h.Wait("the snapshot to be whole again", whole)
 
 	for _, n := range h.Nodes { // all of them, so nobody has them
-		rot(t, n, "*.blob", 1)
+		flipBits(t, n, "*.blob", 1)
 	}
 	lost, err := heap.CheckSnapshot(ctx, s.ID)
 	if message.CodeOf(err) != message.Corrupt || len(lost.Loss.Allocations)+len(lost.Loss.Companies) == 0 {

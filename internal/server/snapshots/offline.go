@@ -16,41 +16,41 @@ import (
 
 // Offline are the snapshots in the directories of nodes that do not run. It is an image.Source.
 type Offline struct {
-	stores  []*store.Store
-	records map[image.Name]message.SnapshotRecord
-	bodies  map[image.Name][]byte // of the snapshots' own pieces
+	stores    []*store.Store
+	records   map[image.Name]message.SnapshotRecord
+	manifests map[image.Name][]byte // of the snapshots' own pieces
 }
 
 // OpenOffline opens the snapshots of all nodes that have files in these directories, each of which is what --data names: of a
 // cluster, or of a node that joined one. It writes nothing to them. It skips a store that cannot be read, and passes the
 // reason to tell.
 func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
-	a := &Offline{records: map[image.Name]message.SnapshotRecord{}, bodies: map[image.Name][]byte{}}
+	o := &Offline{records: map[image.Name]message.SnapshotRecord{}, manifests: map[image.Name][]byte{}}
 	var found []string
 	for _, dir := range dirs {
 		if _, err := os.ReadDir(dir); err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", dir, errors.Unwrap(err))
 		}
-		found = append(found, albumDirs(dir)...)
+		found = append(found, findStores(dir)...)
 	}
 	skipped := false
 	for _, dir := range found {
-		if err := a.open(dir); err != nil {
+		if err := o.open(dir); err != nil {
 			skipped = true
 			tell(err)
 		}
 	}
-	if len(a.records) == 0 {
-		defer a.Close()
+	if len(o.records) == 0 {
+		defer o.Close()
 		if skipped {
 			return nil, message.Errorf(message.Missing, "no snapshot in %s could be read; the warnings say why", strings.Join(dirs, ", "))
 		}
 		return nil, message.Errorf(message.Missing, "there are no snapshots in %s; name the directory that `dmalloc up --data` had", strings.Join(dirs, ", "))
 	}
-	return a, nil
+	return o, nil
 }
 
-func (a *Offline) open(dir string) error {
+func (o *Offline) open(dir string) error {
 	if store.InUse(dir) {
 		return fmt.Errorf("%s is in use by a running node; ask the cluster instead: dmalloc shell --connect HOST:PORT -c 'snap ls'", dir)
 	}
@@ -61,39 +61,39 @@ func (a *Offline) open(dir string) error {
 	if err != nil {
 		return err
 	}
-	a.stores = append(a.stores, s)
+	o.stores = append(o.stores, s)
 	labels, err := s.Labels()
 	for _, l := range labels {
-		if !strings.HasPrefix(l.Name, snapLabel) {
+		if !strings.HasPrefix(l.Name, snapshotPrefix) {
 			continue
 		}
-		p := recordPiece(l.Value)
+		p := manifestChunk(l.Value)
 		record, _, err := past.Parse(p)
 		if err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
-		a.records[p.Name()], a.bodies[p.Name()] = record, slices.Clone(l.Value)
+		o.records[p.Name()], o.manifests[p.Name()] = record, slices.Clone(l.Value)
 	}
 	return err
 }
 
 // Close ends the use of the files.
-func (a *Offline) Close() error {
+func (o *Offline) Close() error {
 	var all []error
-	for _, s := range a.stores {
+	for _, s := range o.stores {
 		all = append(all, s.Close())
 	}
-	a.stores = nil
+	o.stores = nil
 	return errors.Join(all...)
 }
 
 // Snapshots lists those that a node knew of, the oldest first. Their parts may be elsewhere.
-func (a *Offline) Snapshots() (all []image.Name) {
-	for n := range a.records {
+func (o *Offline) Snapshots() (all []image.Name) {
+	for n := range o.records {
 		all = append(all, n)
 	}
 	slices.SortFunc(all, func(x, y image.Name) int {
-		if d := a.records[x].TakenMS - a.records[y].TakenMS; d != 0 {
+		if d := o.records[x].TakenMS - o.records[y].TakenMS; d != 0 {
 			return int(max(-1, min(1, d)))
 		}
 		return strings.Compare(x.String(), y.String())
@@ -102,11 +102,11 @@ func (a *Offline) Snapshots() (all []image.Name) {
 }
 
 // Record is what a snapshot says of itself.
-func (a *Offline) Record(n image.Name) message.SnapshotRecord { return a.records[n] }
+func (o *Offline) Record(n image.Name) message.SnapshotRecord { return o.records[n] }
 
 // Find finds the one snapshot whose id begins with these digits, or the newest for message.LastSnapshot.
-func (a *Offline) Find(begin string) (n image.Name, err error) {
-	all := a.Snapshots()
+func (o *Offline) Find(begin string) (n image.Name, err error) {
+	all := o.Snapshots()
 	if begin == message.LastSnapshot && len(all) > 0 {
 		return all[len(all)-1], nil
 	}
@@ -126,10 +126,10 @@ func (a *Offline) Find(begin string) (n image.Name, err error) {
 }
 
 // Get gives pieces from whichever node has them whole.
-func (a *Offline) Get(names []image.Name) ([]image.Piece, error) {
+func (o *Offline) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, 0, len(names))
 	for _, n := range names {
-		p, err := a.one(n)
+		p, err := o.readChunk(n)
 		if err != nil {
 			return nil, err
 		}
@@ -138,15 +138,15 @@ func (a *Offline) Get(names []image.Name) ([]image.Piece, error) {
 	return all, nil
 }
 
-func (a *Offline) one(n image.Name) (image.Piece, error) {
-	if body, is := a.bodies[n]; is {
-		return recordPiece(body), nil
+func (o *Offline) readChunk(n image.Name) (image.Piece, error) {
+	if body, is := o.manifests[n]; is {
+		return manifestChunk(body), nil
 	}
 	worst := error(message.Errorf(message.Missing, "piece %s of the snapshot is in none of these directories; add those of the other nodes: --data DIR --data DIR", n))
-	for i, s := range a.stores {
+	for i, s := range o.stores {
 		got, err := s.Get([]image.Name{n})
 		if err == nil {
-			a.stores[0], a.stores[i] = a.stores[i], a.stores[0] // it has the next ones, too
+			o.stores[0], o.stores[i] = o.stores[i], o.stores[0] // it has the next ones, too
 			return got[0], nil
 		}
 		if message.CodeOf(err) != message.Missing && !errors.Is(err, fs.ErrNotExist) {

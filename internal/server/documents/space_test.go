@@ -67,7 +67,7 @@ func TestLiveDocumentKeepsItsSpace(t *testing.T) {
 	h, ctx := testcluster.NewSmallLive(t, directory.Latest)
 	heap := h.Nodes[0].Heap()
 	fixture.SetEntry(ctx, t, heap, "cursors/ann", "at", "x")
-	n, release := holdBack(ctx, h, "ann")
+	n, release := holdWriteBack(ctx, h, "ann")
 	defer release()
 	if err := putLarge(ctx, heap, "cursors/bob"); err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ func TestFeedOfAReplacedReplica(t *testing.T) {
 	if a := pollLate(); a != nil && a.Status == message.Done && a.Length != 1 {
 		t.Error("the late request continues across the restore")
 	}
-	if a := <-feedOf(n, cursor, 0, ""); a.Status != message.Done || a.Length != 1 {
+	if a := <-pollFeed(n, cursor, 0, ""); a.Status != message.Done || a.Length != 1 {
 		t.Errorf("a cursor from before the restore is not reported as lost: %v", a)
 	}
 }

@@ -53,7 +53,7 @@ func TestDirtyDocumentsInSQL(t *testing.T) {
 	h, ctx := testcluster.NewLive(t)
 	const query = "select name, rev, dirty from documents"
 	fixture.SetEntry(ctx, t, h.Nodes[0].Heap(), "cursors/ann", "at", "1")
-	n, release := holdBack(ctx, h, "ann")
+	n, release := holdWriteBack(ctx, h, "ann")
 	e := fixture.SetEntry(ctx, t, n.Heap(), "cursors/ann", "at", "2")
 	h.WaitRows(n, query, fmt.Sprintf("[[cursors/ann %d 1]]", e.Rev))
 	release()
@@ -63,7 +63,7 @@ func TestDirtyDocumentsInSQL(t *testing.T) {
 	defer w.Close()
 	h.WaitRows(n, "select name from documents join watches using (name, company)", "[[cursors/ann]]")
 
-	n, release = holdBack(ctx, h, "ann")
+	n, release = holdWriteBack(ctx, h, "ann")
 	defer release()
 	if err := n.Heap().DropDocument(ctx, "cursors/ann", client.AnyVersion); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,179 @@
+package documents
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// handleFeed answers FEED.
+func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
+	r := s.host.Route(m, reply)
+	if r == nil {
+		return
+	}
+	if m.Length == 1 {
+		s.handleLiveFeed(r, m, reply)
+		return
+	}
+	if len(m.Data)%message.TableID != 0 || len(m.Data) > message.MaxTables*message.TableID {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED takes up to %d ids of tables, %d bytes each, and not %d bytes", message.MaxTables, message.TableID, len(m.Data))))
+		return
+	}
+	if m.Value>>message.IndexBits > r.Generation {
+		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has begun anew since what node %s has of it; ask another owner", m.Company, s.host.ID())))
+		return
+	}
+	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: m.Value}
+	for id := range slices.Chunk(m.Data, message.TableID) {
+		q.tables = append(q.tables, string(id))
+	}
+	a, more := q.try()
+	if a != nil {
+		reply(a)
+		return
+	}
+	select {
+	case s.feeds.slots <- struct{}{}:
+	default:
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has %d open questions for changes, as many as it can; ask another owner of company %s", s.host.ID(), maxPolls, m.Company)))
+		return
+	}
+	started := s.host.Go(func() {
+		defer func() { <-s.feeds.slots }()
+		reply(q.wait(more))
+	})
+	if !started {
+		<-s.feeds.slots
+		reply(m.Answer(message.Unavailable, "the node is stopping"))
+	}
+}
+
+// longPoll is a FEED that is being answered.
+type longPoll struct {
+	host   service.Host
+	m      *message.Message
+	r      *owner.Replica
+	f      *feed
+	cursor uint64
+	tables []string
+}
+
+// try answers if there is something to tell; otherwise more is closed by the next change.
+func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
+	if q.cursor == 0 {
+		q.f.mu.Lock()
+		defer q.f.mu.Unlock()
+		return q.response(nil, q.f.last, false), nil
+	}
+	rows, next, lost, more := q.f.since(q.cursor, q.tables)
+	if lost || len(rows) > 0 {
+		return q.response(rows, next, lost), nil
+	}
+	q.cursor = next
+	return nil, more
+}
+
+func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Message {
+	if next == 0 {
+		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has never had a leader yet, as far as node %s knows", q.r.ID, q.host.ID()))
+	}
+	a := q.m.Answer(message.Done, "")
+	a.Data, a.Value, a.Epoch = rows, next, q.host.Directory().Epoch
+	if lost {
+		a.Length = 1
+	}
+	return a
+}
+
+// wait answers at the next change. Once the time is over, a majority has to confirm that there was none: an owner that is cut off
+// would say so for ever.
+func (q *longPoll) wait(more <-chan struct{}) *message.Message {
+	timer := time.NewTimer(min(time.Duration(min(q.m.Size, math.MaxInt32))*time.Millisecond, maxPollWait))
+	defer timer.Stop()
+	for waits := true; waits; {
+		select {
+		case <-more:
+			var a *message.Message
+			if a, more = q.try(); a != nil {
+				return a
+			}
+		case <-timer.C:
+			waits = false
+		case <-q.host.Context().Done():
+			return q.m.Answer(message.Unavailable, "the node is stopping")
+		}
+	}
+	ctx, cancel := context.WithTimeout(q.host.Context(), confirmTimeout)
+	defer cancel()
+	if err := q.r.Confirmed(ctx); err != nil {
+		return q.m.Answer(message.Unavailable, fmt.Sprintf("no majority confirms to node %s that it has all changes of company %s; ask another owner", q.host.ID(), q.r.ID))
+	}
+	if a, _ := q.try(); a != nil {
+		return a
+	}
+	return q.response(nil, q.cursor, false)
+}
+
+// handleLiveFeed answers a FEED about what is live.
+func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply service.Reply) {
+	q := &request{m: m, reply: reply, fromMemory: (*cache).serveFeed}
+	s.cacheFor(r).serve(q)
+}
+
+// serveFeed does FEED: it answers at the next change, or after a while that there was none.
+func (c *cache) serveFeed(q *request) bool {
+	s, f := c.s, c.feed
+	answer := func(rows []byte, next uint64, lost bool) bool {
+		a := q.m.Answer(message.Done, "")
+		a.Data, a.Value, a.Epoch = rows, next, s.host.Directory().Epoch
+		if lost {
+			a.Length = 1
+		}
+		c.respond(q, a)
+		return true
+	}
+	if rows, first, ok := f.renewalsFor(q.m.Value); ok {
+		return answer(rows, first, true)
+	}
+	if q.m.Value == 0 {
+		return answer(nil, c.set.Clock(), false)
+	}
+	rows, next, lost, more := f.since(q.m.Value, nil)
+	if lost || len(rows) > 0 || q.m.Size == 0 {
+		return answer(rows, next, lost)
+	}
+	refuse := func(code message.Code, why string) bool {
+		c.afterUnlock(func() { q.reply(q.m.Answer(code, why)) })
+		return true
+	}
+	select {
+	case s.feeds.slots <- struct{}{}:
+	default:
+		return refuse(message.Busy, fmt.Sprintf("node %s has %d open questions for changes, as many as it can", s.host.ID(), maxPolls))
+	}
+	wait := min(time.Duration(min(q.m.Size, 1<<20))*time.Millisecond, maxPollWait)
+	started := s.host.Go(func() {
+		defer func() { <-s.feeds.slots }()
+		ctx, cancel := context.WithTimeout(s.host.Context(), wait)
+		defer cancel()
+		select {
+		case <-more:
+		case <-ctx.Done():
+		}
+		last := *q.m
+		last.Size = 0
+		c.serve(&request{m: &last, reply: q.reply, fromMemory: q.fromMemory})
+	})
+	if !started {
+		<-s.feeds.slots
+		return refuse(message.Unavailable, "the node is stopping")
+	}
+	return true
+}

@@ -1,0 +1,127 @@
+package documents
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// lives answers what is about documents of live namespaces, where this node leads their companies: section 20 of package message.
+//
+//	GET, LOOK, CHANGE of one document ─▶ liveCompany.serve ─▶ live.Set ─▶ answer, feed
+//	all else about such keys ─▶ liveCompany.through ─▶ PAGEOUT, then as usual
+//
+// LIVENODE1  Nothing is answered from memory while something is under way in the log that is about such keys.
+// LIVENODE2  An answer is given only under the leader's lease, which is looked at after the work. So two leaders never answer at once.
+// LIVENODE3  The company has room for every document that was acknowledged from memory: see liveroom.go.
+type Service struct {
+	host    service.Host
+	cfg     Config
+	feeds   *feedTable
+	mirrors *mirrorManager
+
+	namespaces  atomic.Pointer[namespaceSet]
+	wake        chan struct{} // has room for one
+	memoryLimit int64
+	cachedBytes atomic.Int64 // of all documents in memory
+	stopping    atomic.Bool  // the node does
+	used        atomic.Bool  // some company has had documents in memory
+
+	mu       sync.Mutex // guards what follows
+	caches   map[message.CompanyID]*cache
+	inFlight map[changeGroup]int          // changes on their way to the log that are about no live namespace
+	demand   map[message.CompanyID]uint64 // room that requests on their way to the log may take
+}
+
+// Lessor is the next step of a request on its way to the log. It recalls the leases that conflict with the request,
+// and then proposes it or serves the read.
+type Lessor interface {
+	Do(r *owner.Replica, m *message.Message, reply service.Reply)
+}
+
+// Config is what the service needs from its node besides [service.Host].
+type Config struct {
+	Lessor Lessor
+	// Stalls timestamps queued requests, so that [service.Host.RejectLate] can refuse them after a stall.
+	Stalls *stall.Watch
+	// Current reports whether a local replica may act for its company, which may have been restored without it.
+	Current func(*owner.Replica) bool
+	// Pagers are the hosts that namespaces with the pager remote may call.
+	Pagers []message.PagerHost
+}
+
+// New returns the document service of a node.
+func New(host service.Host, cfg Config) *Service {
+	feeds := newFeedTable()
+	return &Service{host: host, cfg: cfg, feeds: feeds, mirrors: &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
+		memoryLimit: maxCachedBytes, wake: make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
+		demand: map[message.CompanyID]uint64{}}
+}
+
+// Service returns the handlers and callbacks that the node must call.
+func (s *Service) Service() service.Service {
+	return service.Service{
+		Name: "documents",
+		Handlers: map[message.Op]service.Handler{
+			message.GET:      s.handleRead,
+			message.LOOK:     s.handleRead,
+			message.SCAN:     s.handleRead,
+			message.REFRESH:  s.handleRead,
+			message.FEED:     s.handleFeed,
+			message.SEEK:     s.handleSeek,
+			message.SNAP:     s.handleSnap,
+			message.TABLEADD: s.handleTableAdd,
+		},
+		Run:      s.run,
+		Applied:  s.feeds.applied,
+		Restored: s.feeds.reset,
+		Tick: func() {
+			s.feeds.closeIdle()
+			s.mirrors.reconcile()
+		},
+	}
+}
+
+// ResetFeed ends a company's change feed. The node calls it before it replaces the company's local replica.
+func (s *Service) ResetFeed(id message.CompanyID) { s.feeds.reset(id) }
+
+func (s *Service) kick() {
+	wait.Signal(s.wake)
+}
+
+// run writes back what has changed, and has requests go on that wait, until the node ends.
+func (s *Service) run() {
+	timer := time.NewTimer(writeBackInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-s.host.Context().Done():
+			for _, c := range s.allCaches() {
+				c.stop()
+			}
+			return
+		case <-s.wake:
+		case <-timer.C:
+		}
+		next := time.Minute
+		for _, c := range s.allCaches() {
+			next = min(next, c.tick())
+		}
+		timer.Reset(max(next, time.Millisecond))
+	}
+}
+
+func (s *Service) allCaches() (all []*cache) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.caches {
+		all = append(all, c)
+	}
+	return all
+}

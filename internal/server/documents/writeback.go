@@ -1,0 +1,137 @@
+package documents
+
+import (
+	"time"
+
+	"dmalloc/internal/core/live"
+	"dmalloc/message"
+)
+
+// flushWaiter waits until the log has all that it lacked at one moment.
+type flushWaiter struct {
+	mark live.Mark
+	do   func()
+}
+
+// afterFlush calls do when the log has all that it lacks now.
+func (c *cache) afterFlush(do func()) {
+	mark := c.set.Mark()
+	if c.set.Passed(mark) {
+		c.afterUnlock(do)
+		return
+	}
+	c.flushWaiters = append(c.flushWaiters, flushWaiter{mark, do})
+	c.startWriteBack()
+}
+
+// startWriteBack has the log get what it lacks, and gets versions if there are few.
+func (c *cache) startWriteBack() {
+	if c.writing || c.term == 0 {
+		return
+	}
+	m := message.New(message.PAGEOUT)
+	m.Company, m.Term, m.Source = c.r.ID, c.term, c.s.host.ID()
+	var renew []string
+	if !c.ready() && c.bypassing == 0 {
+		m.Size = versionBatch
+		for id := range c.s.liveIDs() {
+			if !c.renewed[id] {
+				renew = append(renew, id)
+			}
+		}
+		if c.s.hasEarlierChange(c.r.ID, renew) {
+			m.Size, renew, c.retryAt = 0, nil, time.Now().Add(retryInterval)
+			c.s.kick()
+		}
+	}
+	if c.open && c.set.Left() < versionBatch/4 {
+		m.Size = versionBatch
+	}
+	var sent int
+	m.Data, sent = c.set.Out(maxWriteBackBytes)
+	if sent == 0 && m.Size == 0 {
+		return
+	}
+	for _, id := range renew {
+		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})
+	}
+	c.writing = true
+	era, passes := c.resets, c.bypasses
+	c.afterUnlock(func() {
+		c.r.Do(m, func(a *message.Message) {
+			c.mu.Lock()
+			defer c.unlock()
+			c.writing = false
+			if c.resets == era {
+				c.finishWriteBack(m, a, renew, c.bypasses == passes)
+			}
+		})
+	})
+}
+
+// finishWriteBack takes in what has become of a PAGEOUT. still says that nothing went through the log beside it.
+func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still bool) {
+	if a.Status != message.Done { // held for a snapshot, say; the same documents go with the next one
+		c.set.Failed()
+		c.retryAt = time.Now().Add(retryInterval)
+		c.s.kick()
+		return
+	}
+	rows := c.set.Sent() + len(renewed)
+	lost, again := c.set.Kept(a.Data)
+	if m.Size > 0 {
+		c.set.Open(a.Value, a.Length)
+	}
+	for _, id := range renewed {
+		if c.renewed == nil {
+			c.renewed = map[string]bool{}
+		}
+		c.renewed[id] = true
+	}
+	if len(renewed) > 0 {
+		c.renewals = append(c.renewals, a.Data[rows:]...)
+	}
+	if !still && len(c.renewals) > 0 {
+		c.renewals = withoutVersions(c.renewals)
+	}
+	if still && m.Size > 0 && (!c.open || len(renewed) > 0) {
+		c.open = true
+		c.feed.restart(c.set.Clock(), c.renewals)
+		c.renewals, c.renewalsUntil = nil, time.Now().Add(renewalRetention)
+	}
+	for _, key := range lost { // somebody has changed it in the log: whoever watches it has to read it
+		c.feed.recordLive(&message.FeedRow{Key: []byte(key), Index: c.set.Tick(), Version: c.set.Clock(), Before: 1})
+	}
+	for i := range c.flushWaiters {
+		c.set.Extend(&c.flushWaiters[i].mark, again)
+	}
+	left := c.flushWaiters[:0]
+	for _, d := range c.flushWaiters {
+		if c.set.Passed(d.mark) {
+			c.afterUnlock(d.do)
+		} else {
+			left = append(left, d)
+		}
+	}
+	clear(c.flushWaiters[len(left):])
+	c.flushWaiters = left
+	if len(c.flushWaiters) > 0 {
+		c.startWriteBack()
+	}
+	if c.flushAt = (time.Time{}); c.set.Dirty() {
+		c.flushAt = time.Now().Add(writeBackInterval)
+	}
+	if c.bypassing == 0 {
+		c.retryQueued()
+	}
+}
+
+// withoutVersions makes rows that only say which versions documents had: they may have others than those that they got then.
+func withoutVersions(rows []byte) (next []byte) {
+	all, _ := message.ParseFeedRows(rows)
+	for i := range all {
+		all[i].Version = 0
+		next = message.AppendFeedRow(next, &all[i])
+	}
+	return next
+}

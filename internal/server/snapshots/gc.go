@@ -1,0 +1,125 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/server/store"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	reconcileDelay = 20 * time.Millisecond
+	reconcileRetry = 2 * time.Second // after which what could not be fetched is asked for again
+	fetchTimeout   = 10 * time.Minute
+
+	directoryTimeout = 5 * time.Second // for a linearizable read of the directory
+)
+
+// learn takes in the directory's list. What is on it goes at once when it is there no longer.
+func (s *Service) learn(d *message.Directory) {
+	s.mu.Lock()
+	for _, x := range d.Snapshots {
+		delete(s.recent, snapshotPrefix+x.ID)
+	}
+	s.mu.Unlock()
+	s.triggerReconcile()
+}
+
+// triggerReconcile has run compare what is here with the directory's list.
+func (s *Service) triggerReconcile() {
+	wait.Signal(s.wake)
+}
+
+// reconcile brings what is here nearer to the directory's list, and says when to look again; 0: not before something happens.
+func (s *Service) reconcile() time.Duration {
+	d := s.host.Directory()
+	if len(d.Snapshots) == 0 && s.neverUsed() {
+		return 0
+	}
+	st, err := s.openStore()
+	if err == nil {
+		err = s.collectGarbage(st, d)
+	}
+	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), err) == nil {
+		return reconcileDelay
+	}
+	if err != nil {
+		s.host.Log().Warn("tidy up snapshots", "error", err)
+		return reconcileRetry
+	}
+	again := time.Duration(0)
+	for _, x := range d.Snapshots {
+		if s.host.Context().Err() != nil {
+			return 0
+		}
+		if err := s.fetchOwned(st, d, x.ID); err != nil {
+			s.host.Log().Debug("fetch a snapshot", "snapshot", x.ID, "error", err)
+			again = reconcileRetry
+		}
+	}
+	if s.expireCuts() && again == 0 {
+		again = cutTTL
+	}
+	return again
+}
+
+// collectGarbage deletes snapshots that are not on the list any more, and cuts of which nobody made a snapshot. One that this process has
+// just stored may not be on the list yet.
+func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
+	labels, err := st.Labels()
+	if err != nil {
+		return err
+	}
+	extra := func(d *message.Directory) func(store.Label) bool {
+		return func(l store.Label) bool {
+			id, snapshot := strings.CutPrefix(l.Name, snapshotPrefix)
+			return !snapshot || !slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == id })
+		}
+	}
+	if err := s.reconcileSeeds(st, d, labels); err != nil {
+		return err
+	}
+	labels = slices.DeleteFunc(labels, func(l store.Label) bool {
+		return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) || s.isProtected(l.Name)
+	})
+	if len(labels) == 0 {
+		return nil
+	}
+	// The directory here may be an old one, and what the newer one lists may be nowhere else.
+	ctx, cancel := context.WithTimeout(s.host.Context(), directoryTimeout)
+	defer cancel()
+	if d, err = s.host.Heap().Decided(ctx); err != nil {
+		return err
+	}
+	for _, l := range labels {
+		if extra(d)(l) {
+			if _, err := st.Remove(l.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isProtected says whether a label is so new that it may still come to belong to a snapshot on the list.
+func (s *Service) isProtected(label string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, known := s.recent[label]
+	if known && time.Since(at) >= cutTTL {
+		delete(s.recent, label)
+		return false
+	}
+	return known
+}
+
+// protectLabel keeps a label from being deleted before its snapshot is on the list.
+func (s *Service) protectLabel(label string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recent[label] = time.Now()
+}

@@ -1,0 +1,179 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const storeTimeout = 30 * time.Second
+
+// handleKept answers KEPT.
+func (s *Service) handleKept(m *message.Message, reply service.Reply) {
+	if m.Token == 0 {
+		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
+			if len(m.Data) > 0 {
+				return s.copyOf(string(m.Data))
+			}
+			return s.listCopies()
+		})
+		return
+	}
+	s.awaitCut(cutID{m.Company, m.Token}, func(kept message.Kept, err error) {
+		if err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		answer := m.Answer(message.Done, "")
+		answer.Data = message.JSON(kept)
+		reply(answer)
+	})
+}
+
+// listCopies lists what this node has of each snapshot.
+func (s *Service) listCopies() (all []message.Copy, err error) {
+	all = []message.Copy{}
+	st, err := s.openStore()
+	if err != nil {
+		return nil, err
+	}
+	labels, err := st.Labels()
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range labels {
+		if len(l.Name) <= len(snapshotPrefix) || l.Name[:len(snapshotPrefix)] != snapshotPrefix {
+			continue
+		}
+		c := message.Copy{ID: l.Name[len(snapshotPrefix):], Companies: []message.CompanyID{}}
+		record, names, err := past.Parse(manifestChunk(l.Value))
+		if err != nil {
+			return nil, err
+		}
+		here := map[image.Name]bool{}
+		for _, n := range l.Roots {
+			here[n] = true
+		}
+		for i, n := range names {
+			if here[n] {
+				c.Companies = append(c.Companies, record.Companies[i])
+			}
+		}
+		if c.Alone, err = st.Alone(l.Name); err != nil {
+			return nil, err
+		}
+		all = append(all, c)
+	}
+	return all, nil
+}
+
+// copyOf is what this node has of one snapshot. Unlike copies it reads no more than that.
+func (s *Service) copyOf(id string) (c message.Copy, err error) {
+	c = message.Copy{ID: id, Companies: []message.CompanyID{}}
+	st, err := s.openStore()
+	if err != nil {
+		return c, err
+	}
+	l, found, err := st.Label(snapshotPrefix + id)
+	if err != nil || !found {
+		return c, err
+	}
+	record, names, err := past.Parse(manifestChunk(l.Value))
+	for i, n := range names {
+		if slices.Contains(l.Roots, n) {
+			c.Companies = append(c.Companies, record.Companies[i])
+		}
+	}
+	return c, err
+}
+
+// handleStore answers STORE: from now on the node keeps a snapshot, with those of its companies that it has.
+func (s *Service) handleStore(m *message.Message, reply service.Reply) {
+	if m.Value == uploadChunks || m.Value == uploadAbort {
+		s.handleUpload(m, reply)
+		return
+	}
+	service.Query(s.host, m, reply, storeTimeout, func(context.Context) (any, error) { return s.commitSnapshot(m.Data, m.Token) })
+}
+
+func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err error) {
+	p := manifestChunk(body)
+	record, names, err := past.Parse(p)
+	if err != nil {
+		return c, err
+	}
+	st, err := s.openStore()
+	if err != nil {
+		return c, err
+	}
+	c = message.Copy{ID: p.Name().String(), Companies: []message.CompanyID{}}
+	d := st.Draft()
+	var roots []image.Name
+	for i, n := range names {
+		is, err := d.Have(n)
+		if err != nil {
+			return c, errors.Join(err, d.Drop())
+		}
+		if is {
+			roots, c.Companies = append(roots, n), append(c.Companies, record.Companies[i])
+		}
+	}
+	s.protectLabel(snapshotPrefix + c.ID)
+	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
+		return c, errors.Join(err, d.Drop())
+	}
+	if token != 0 {
+		for _, company := range record.Companies {
+			if _, err := st.Remove(cutID{company, token}.label()); err != nil {
+				return c, err
+			}
+		}
+	}
+	return c, s.closeUpload(token)
+}
+
+// handleFetch answers FETCH: as many of the pieces as fit.
+func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
+	names, err := image.ParseNames(m.Data)
+	if err != nil || len(names) == 0 {
+		reply(m.Answer(message.InvalidArgument, "FETCH names no pieces: their names have 32 bytes each"))
+		return
+	}
+	s.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
+		answer := m.Answer(message.Done, "")
+		for _, name := range names {
+			p, err := s.readChunk(name)
+			if err != nil && answer.Value == 0 {
+				return nil, err
+			}
+			if err != nil || len(answer.Data)+image.Encoded(p) > message.MaxData {
+				break
+			}
+			answer.Data = image.AppendPiece(answer.Data, p)
+			answer.Value++
+		}
+		return answer, nil
+	})
+}
+
+// readChunk gives pieces from the store; that of a snapshot itself is the value of its label.
+func (s *Service) readChunk(n image.Name) (image.Piece, error) {
+	st, err := s.openStore()
+	if err != nil {
+		return image.Piece{}, err
+	}
+	got, err := st.Get([]image.Name{n})
+	if err == nil {
+		return got[0], nil
+	}
+	if l, found, e := st.Label(snapshotPrefix + n.String()); e == nil && found {
+		return manifestChunk(l.Value), nil
+	}
+	return image.Piece{}, err
+}

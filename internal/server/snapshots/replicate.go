@@ -1,0 +1,114 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/store"
+	"dmalloc/message"
+)
+
+// fetchOwned fetches what this node should have of a snapshot: the companies that it owns.
+func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) error {
+	var name image.Name
+	if err := name.UnmarshalText([]byte(id)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
+	defer cancel()
+	l, found, err := st.Label(snapshotPrefix + id)
+	if err != nil {
+		return err
+	}
+	if !found {
+		p, err := s.peerSource(ctx, d, 0).Get([]image.Name{name})
+		if err != nil {
+			return err
+		}
+		l.Value = p[0].Body
+	}
+	record, names, err := past.Parse(manifestChunk(l.Value))
+	if err != nil {
+		return err
+	}
+	have := l.Roots
+	for i, n := range names {
+		c := d.Company(record.Companies[i])
+		if slices.Contains(have, n) || c == nil || !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() && !o.Joining }) {
+			continue
+		}
+		draft := st.Draft()
+		err := image.Keep(draft, s.peerSource(ctx, d, c.ID), n)
+		if err == nil {
+			have = append(slices.Clone(have), n)
+			err = draft.Commit(snapshotPrefix+id, l.Value, have...)
+		}
+		if err != nil {
+			return errors.Join(err, draft.Drop())
+		}
+	}
+	if !found && len(have) == 0 {
+		return st.Draft().Commit(snapshotPrefix+id, l.Value)
+	}
+	return nil
+}
+
+// fetchOrphans fetches the parts of snapshots whose companies the cluster does not have, if this node is one of those that keep them, and
+// says when to look again; 0: not before something happens.
+func (s *Service) fetchOrphans() time.Duration {
+	d := s.host.Directory()
+	for _, x := range d.Snapshots {
+		if x.Companies < len(d.Companies) { // the directory is one of those
+			continue
+		}
+		if err := s.fetchOrphansOf(d, x.ID); err != nil {
+			s.host.Log().Debug("fetch companies of a snapshot that the cluster lacks", "snapshot", x.ID, "error", err)
+			return reconcileRetry
+		}
+	}
+	return 0
+}
+
+func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
+	st, err := s.openStore()
+	if err != nil {
+		return err
+	}
+	l, found, err := st.Label(snapshotPrefix + id)
+	if err != nil || !found { // complete fetches it
+		return err
+	}
+	record, names, err := past.Parse(manifestChunk(l.Value))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
+	defer cancel()
+	for i, n := range names {
+		company := record.Companies[i]
+		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.Keepers(d, company), s.host.ID()) {
+			continue
+		}
+		draft := st.Draft()
+		err := image.Keep(draft, s.peerSource(ctx, d, company), n)
+		if err == nil {
+			l.Roots = append(l.Roots, n)
+			err = draft.Commit(snapshotPrefix+id, l.Value, l.Roots...)
+		}
+		if err != nil {
+			return errors.Join(err, draft.Drop())
+		}
+	}
+	return nil
+}
+
+// peerSource reads pieces from the other nodes, beginning with the owners of company id.
+func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
+	return s.host.Heap().Pieces(ctx, service.Peers(d, s.host.ID(), id))
+}

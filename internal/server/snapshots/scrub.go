@@ -1,0 +1,82 @@
+package snapshots
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const scrubTimeout = 30 * time.Minute // for reading all that a node has of a snapshot
+
+// handleCheck answers CHECK.
+func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
+	service.Query(s.host, m, reply, scrubTimeout, func(ctx context.Context) (any, error) { return s.scrub(ctx, string(m.Data)) })
+}
+
+// scrub reads all that is here of a snapshot. What is damaged comes from the nodes that have it whole.
+func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err error) {
+	c.Node = s.host.ID()
+	if s.neverUsed() {
+		return c, nil
+	}
+	st, err := s.openStore()
+	if message.CodeOf(err) == message.Corrupt {
+		c.Anew = true
+		return c, s.resetStore(ctx, err)
+	}
+	if err != nil {
+		return c, err
+	}
+	others := s.peerSource(ctx, s.host.Directory(), 0)
+	c.Pieces, err = st.Check(ctx, snapshotPrefix+id, func(name image.Name) error {
+		p, err := others.Get([]image.Name{name})
+		if code := message.CodeOf(err); code == message.Missing || code == message.Corrupt {
+			c.Lost++
+			return nil
+		}
+		if err == nil {
+			err = st.Mend(name, p[0])
+		}
+		if err == nil {
+			c.Mended++
+		}
+		return err
+	})
+	if message.CodeOf(err) == message.Corrupt { // not pieces are damaged, but the lists of them
+		c.Anew = true
+		return c, s.resetStore(ctx, err)
+	}
+	return c, err
+}
+
+// resetStore gives up what is here, because its lists are damaged, and has it fetched anew, if others have all of it.
+func (s *Service) resetStore(ctx context.Context, why error) error {
+	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID())
+	if err != nil {
+		return err
+	}
+	for _, k := range all {
+		if k.Copies < 1 {
+			return message.Errorf(message.Corrupt, "node %s cannot mend its snapshots, and other nodes do not have all of %.8s to give it; revive the nodes that are down, or give it up with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
+		}
+	}
+	s.mu.Lock()
+	if s.opened != nil {
+		err = s.opened.Clear()
+	} else {
+		err = os.RemoveAll(filepath.Join(s.host.Dir(), storeDir))
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return fmt.Errorf("give up damaged snapshots: %w", err)
+	}
+	s.host.Log().Warn("the snapshots of this node were damaged; it fetches them from others", "error", why)
+	s.triggerReconcile()
+	return nil
+}

@@ -1,0 +1,185 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/store"
+	"dmalloc/message"
+)
+
+// A company that is restored begins with an image, which this node has already where it is to be a founder. The label "seat COMPANY
+// REPLICA" keeps that image until a snapshot of Raft holds all of it.
+
+const seedPrefix = "seat "
+
+func seedLabel(id message.CompanyID, replica uint64) string {
+	return fmt.Sprintf("%s%s %d", seedPrefix, id, replica)
+}
+
+// Seeds lists the local replicas that need a seed, as of one instant.
+type Seeds struct {
+	Pending []Seed // replicas that this node is to found and has not started
+	InUse   []Seed // replicas whose log still begins with their seed
+}
+
+// Seed identifies the initial state of one replica.
+type Seed struct {
+	Company message.CompanyID
+	Replica uint64
+}
+
+// PinSeed keeps what a company begins with here, and says whether it is here. Otherwise it is being fetched.
+func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err error) {
+	st, err := s.openStore()
+	if err != nil {
+		return false, err
+	}
+	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
+		return found, err
+	}
+	var name image.Name
+	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
+		return false, err
+	}
+	d := st.Draft()
+	if is, err = d.Have(name); is && err == nil {
+		return true, d.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
+	}
+	s.triggerReconcile()
+	return false, errors.Join(err, d.Drop())
+}
+
+// UnpinSeed lets the image go that a replica began with.
+func (s *Service) UnpinSeed(id message.CompanyID, replica uint64) error {
+	if s.neverUsed() {
+		return nil
+	}
+	st, err := s.openStore()
+	if err == nil {
+		_, err = st.Remove(seedLabel(id, replica))
+	}
+	return err
+}
+
+// AttachSeed has a replica begin with what the label keeps, if there is one.
+func (s *Service) AttachSeed(seat *owner.Seat) {
+	if s.neverUsed() {
+		return
+	}
+	st, err := s.openStore()
+	if err != nil {
+		seat.Seed = func() (io.ReadCloser, error) { return nil, err }
+		return
+	}
+	l, found, err := st.Label(seedLabel(seat.Company, seat.Replica))
+	if err == nil && !found {
+		return
+	}
+	seat.Tree = string(l.Value)
+	seat.Seed = func() (io.ReadCloser, error) {
+		if err != nil {
+			return nil, err
+		}
+		src := fallbackSource{s, st}
+		got, err := src.Get(l.Roots)
+		if err != nil {
+			return nil, err
+		}
+		im, err := company.ParseImage(got[0])
+		if err != nil {
+			return nil, err
+		}
+		r, w := io.Pipe()
+		go func() { w.CloseWithError(im.WriteTo(w, src, true)) }() // ends when r is closed, if not before
+		return r, nil
+	}
+}
+
+// fallbackSource reads pieces here, and from other nodes what is damaged here.
+type fallbackSource struct {
+	service *Service
+	local   *store.Store
+}
+
+func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
+	got, err := x.local.Get(names)
+	if err == nil || x.service.host.Heap() == nil {
+		return got, err
+	}
+	x.service.host.Log().Warn("read a snapshot", "error", err)
+	ctx, cancel := context.WithTimeout(x.service.host.Context(), fetchTimeout)
+	defer cancel()
+	return x.service.peerSource(ctx, x.service.host.Directory(), 0).Get(names)
+}
+
+// reconcileSeeds fetches what companies are to begin with here, and forgets what none does any more.
+func (s *Service) reconcileSeeds(st *store.Store, d *message.Directory, labels []store.Label) (err error) {
+	seeds := s.cfg.Seeds(d)
+	var over []string
+	for _, l := range labels {
+		if strings.HasPrefix(l.Name, seedPrefix) && !seedInUse(seeds.InUse, l.Name) && !seedPending(d, seeds.Pending, s.host.ID(), l.Name) {
+			over = append(over, l.Name)
+		}
+	}
+	for _, name := range over {
+		_, e := st.Remove(name)
+		err = errors.Join(err, e)
+	}
+	for _, seed := range seeds.Pending {
+		err = errors.Join(err, s.fetchSeed(st, d, d.Company(seed.Company), seed.Replica))
+	}
+	return err
+}
+
+// seedInUse says whether the log of a replica here still begins with what a label keeps.
+func seedInUse(inUse []Seed, label string) bool {
+	for _, k := range inUse {
+		if seedLabel(k.Company, k.Replica) == label {
+			return true
+		}
+	}
+	return false
+}
+
+// seedPending says whether a label is that of a company which is about to begin here.
+func seedPending(d *message.Directory, pending []Seed, me message.NodeID, label string) bool {
+	for _, seed := range pending {
+		c := d.Company(seed.Company)
+		for _, f := range c.Founders {
+			if f.Node == me && seedLabel(c.ID, f.Replica) == label {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// fetchSeed gets what a company is to begin with here from the nodes that have it.
+func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Company, replica uint64) error {
+	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
+		return err
+	}
+	var name image.Name
+	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
+	defer cancel()
+	draft := st.Draft()
+	err := image.Keep(draft, s.peerSource(ctx, d, c.ID), name)
+	if err == nil {
+		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("fetch what company %s begins with: %w", c.ID, err), draft.Drop())
+	}
+	s.cfg.SeedReady()
+	return nil
+}
