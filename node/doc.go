@@ -1,57 +1,72 @@
-// Package node is one process of the cluster: it wires the rooms together. The rule of each feature lives in the feature's
-// own room; here the feature has a line in a table.
+// Package node is the server process of a cluster. It opens the files, the transport and the Raft replicas, dispatches
+// requests, and reconciles its replicas with the directory. Each feature is a service in a package of its own under
+// internal/server, and reaches the node only through service.Host.
 //
-//	transport ──request──▶ handle ──▶ operations ──▶ owner (Do, Read) ──reply──▶ transport
-//	    ▲                                  ├─▶ page table (SQL, LOG)
-//	    └── client (the node's own) ◀──────┴─▶ web
+//	transport ──▶ take ──▶ Handle ──┬─▶ a service's handler ──▶ Host.Submit ─┐
+//	                         ▲      └─▶ route, by message.Spec ◀─────────────┘
+//	web, jobs ──▶ own client ┘            ├─▶ documents ──▶ lessor ──▶ replica   a logged operation
+//	                                      ├─▶ lessor ──▶ replica                 a read
+//	                                      ├─▶ the directory's replica
+//	                                      └─▶ the launcher
 //
-// A new operation needs one row in operations.go. The row says who may ask for it, and which function does it.
+// A plain logged operation or a plain read needs no edit in this package: its message.Spec says where it goes and who may
+// send it. Any other operation needs a handler in a service. A new service needs an entry in services.go.
 //
-// NODE1  A node serves no company whose files were altered. It checks the files before it opens them, and it tells the
-// directory how many times it has started. If the directory has seen more starts, the files are an old copy, and the node ends.
-// NODE2  A request that comes twice under one number is done once. So a node may answer Retry whenever it likes.
-// NODE3  A node answers REVOKE only when nothing under that lease is dirty or in use any more.
-// NODE4  A holder changes its copy only by answers that it can place in the order of the log: see holder.through.
+//	NODE1  A node serves no company whose files were altered. It checks the files before it opens them, and it tells the
+//	    directory how many times it has started. If the directory has seen more starts, the files are an old copy, and
+//	    the node stops.
+//	NODE2  A request that arrives twice with one request number is executed once. So a node may reply Retry at any time.
+//	NODE3  A node answers REVOKE only when nothing under that lease is dirty or in use any more. Package holder ensures it.
+//	NODE4  A lease holder changes its copy only by replies that it can place in log order. Package holder ensures it.
 //
-// Faults (faults.go): the launcher says what is wrong with this node on purpose. SetFaults hands that on: links to the
-// transport, the disk to one switch under the log and the registers, the clock to now. A wrong clock shifts what other nodes
-// see: the clocks of the companies that this node leads, which decide when clients and freed addresses are forgotten (by one
-// minute at most for each change, however large); the times of elections; the moment at which an unfinished transaction is
-// settled. It does not shift what waits: timeouts, elections and the failure detector.
+// # Files
 //
-// Memory (memory.go): a node counts what it holds by purpose. watch tells the garbage collector and the cache how much they
-// may take. docs/design/memory.md says what bounds each part.
+//	start and stop      node.go, wire.go, identity.go, ready.go, programs.go
+//	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
+//	dispatch            handle.go, operations.go; the checks in senders.go, format.go, late.go and repeats.go
+//	applied entries     observe.go, which also takes in new directories
+//	reconcile loop      watch.go; seats.go (replica assignments), grow.go (rebalancing), recover*.go, stranded.go
+//	leader placement    even.go, master.go
+//	failure detector    members.go
+//	diagnostics         http.go (metrics), report.go, verify.go
 //
-// Goroutines. Close ends all of them and waits:
+// # Start and stop
+//
+// Start opens the data directory, builds the services, and then opens the transport, the failure detector, the client,
+// the registers and the replicas. Replicas replay their logs, and so call the Applied hooks, before the node is open.
+// Until then it replies Unavailable. HTTP and the background loops start last.
+//
+// Close first flushes live documents and gives back leases and runs, while the node can still reach the others. Then it
+// cancels the context, waits for all goroutines, and closes the replicas, the services and the transport, in that order.
+//
+// # Goroutines
+//
+// Close ends all of them and waits. Each service's package lists its own.
 //
 //	goroutine           started by   waits for                  bound
 //	page table flusher  Start        changes, then quiet        dirty set of package pagetable
 //	announce            Start        the directory's company    1
-//	watch               Start        a tick of half a second    1; runs mend and settle in turn
-//	even                watch        one hand-over              1, on the directory's leader
-//	PULSE               handle       news, or a second          pulseSlots; beyond them Busy
-//	FEED                handle       a changed key, or a second  feedSlots; beyond them Busy
-//	SQL, LOG and texts  handle       SQLite, a dump's stacks    queries; beyond them Busy
+//	watch               Start        a tick of half a second    1; runs the Tick hooks, mend and settle in turn
+//	even                watch        one leader transfer        1, on the directory's leader
+//	Service.Run         Start        see the service            1 for each service that has one
+//	Host.Go             a service    see the service            set by the service
+//	Host.Slow, queries  Handle       SQLite, the disk           queries; beyond them Busy
 //	HTTP                Start        requests                   package web
-//	lives               Start        what the log lacks of live documents  1
-//	lessor              Start        leases that end, REVOKEs   1; the queue of package lease for requests that wait
-//	holder              Start        the ends of its leases     1, and its flushes
-//	leased requests     handle       a leader's answer          holderSlots; beyond them Busy
-//	runner              Start        what its runs need         1, and one for each run and for each size
-//	settling            Start        the directory, companies   1; ends when the runs of earlier starts are settled
-//	TELL                handle       answers of companies       tellSlots; beyond them Busy
-//	lanes               owner        entries                    package owner
+//	proposal workers    owner        entries                    package owner
 //	connections         transport    the network                package transport
 //
-// Leases (docs/design/leases.md): lessor.go has what a node does for them as a leader, holder.go and holderdo.go what it does
-// as a holder. Packages lease and cache decide; the node sends the messages that they ask for.
+// # Injected faults
 //
-// Live namespaces (docs/design/documents.md): live.go says what is answered from memory, and livecompany.go does it for one company. Package live
-// has the documents.
+// The launcher sends the faults to inject, and SetFaults (faults.go) passes them on: link faults to the transport, disk
+// faults to one switch under the log and the registers, and clock skew to now. Skew shifts what other nodes see: the clocks
+// of the companies that this node leads, which decide when clients and freed addresses are forgotten (by at most one
+// minute for each change, however large); the times of elections; and the moment at which an abandoned transaction is
+// resolved. It does not shift timeouts, election timers or the failure detector.
 //
-// Runs (docs/design/runs.md): runs.go hands out blocks without asking a company, and package run decides which. runfile.go
-// keeps a list of them for the next start of the node. stranded.go works for the companies that this node leads: it settles the
-// runs of processes that are gone.
+// # Memory
 //
-// Next: package cluster, which starts nodes as processes.
+// A node accounts for its memory by purpose (memory.go). The reconcile loop tells the garbage collector and the cache how
+// much they may use. docs/design/memory.md says what bounds each part.
+//
+// Next: package service, the contract with the features; package cluster, which starts nodes as processes.
 package node

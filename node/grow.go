@@ -161,7 +161,7 @@ func (n *Node) prefers(r *owner.Replica) {
 		defer cancel()
 		applied := r.Status().Applied
 		if n.heap.Applied(ctx, first.Node, r.ID, first.Replica) >= applied {
-			n.docs.Flush(ctx, r.ID)
+			n.documents.Flush(ctx, r.ID)
 			_ = r.Transfer(first.Replica) // a refusal is no harm: somebody leads
 			delete(n.prefer, r.ID)
 		}

@@ -49,7 +49,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 // logged is for what changes a heap company.
 func logged(n *Node, m *message.Message, reply func(*message.Message)) {
 	if r := (host{n}).Admit(m, reply); r != nil {
-		n.docs.Propose(r, m, reply)
+		n.documents.Propose(r, m, reply)
 	}
 }
 
@@ -97,7 +97,7 @@ func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
 func test(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data, a.Value = m.Data, m.Value
-	if m.Size == 1 && n.docs.ShuttingDown() {
+	if m.Size == 1 && n.documents.ShuttingDown() {
 		a.Length = 1
 	}
 	reply(a)
@@ -229,7 +229,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 			if n.chosen(n.directory.Load()) {
 				n.master.give(m.Company, term)
 			}
-			n.docs.HandOver(m.Company, func() {
+			n.documents.HandOver(m.Company, func() {
 				if err := r.Transfer(o.Replica); err != nil {
 					reply(m.Fail(err))
 					return

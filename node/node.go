@@ -79,36 +79,35 @@ type Config struct {
 
 // Node is one running node.
 type Node struct {
-	leasing
-	lives *lives
-	album *album
+	cfg       Config
+	lock      *flock.Flock
+	identity  *identity
+	transport *transport.Transport
+	host      *owner.Host
+	inbox     owner.Inbox
+	table     *pagetable.Table
+	heap      *client.Heap
+	web       *web.Server
+	memory    memory
+	spill     *spill.File // has the companies' pages; nil: memory has
+	stats     *stats.Stats
+	started   time.Time
+	queries   chan struct{} // slots of SQL and LOG
+	control   *client.Control
+	keeper    *quorum.Keeper
+	members   *member.Members
+	gap       *stall.Watch
+	near      *client.Heap // prefers this node's own replicas, for jobs
 
-	cfg         Config
-	lock        *flock.Flock
-	identity    *identity
-	transport   *transport.Transport
-	host        *owner.Host
-	inbox       owner.Inbox
-	table       *pagetable.Table
-	heap        *client.Heap
-	web         *web.Server
-	memory      memory
-	spill       *spill.File // has the companies' pages; nil: memory has
-	stats       *stats.Stats
-	services    service.Set
-	statusWatch *statuswatch.Server
-	started     time.Time
-	queries     chan struct{} // slots of SQL and LOG
-	control     *client.Control
-	keeper      *quorum.Keeper
-	members     *member.Members
-	jobs        *job.Runner
-	names       *naming.Server
-	docs        *documents.Service
-	gap         *stall.Watch
-	snapshots   *snapshots.Service
+	// services has the handlers and hooks of all features. The fields below it are those that the node also calls by name.
+	services service.Set
+	leasing
 	receipts    *receipts.Ledger
-	near        *client.Heap // prefers this node's own replicas, for jobs
+	documents   *documents.Service
+	snapshots   *snapshots.Service
+	names       *naming.Server
+	jobs        *job.Runner
+	statusWatch *statuswatch.Server
 
 	directory atomic.Pointer[message.Directory]
 	learnt    atomic.Pointer[message.Directory] // what directory was made of
@@ -200,7 +199,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
-	n.table.Documents = n.docs.List
+	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
 	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.doubt, Local: n.holder, Runs: n.runs}
 	if n.heap, err = client.New(c); err != nil {
@@ -336,7 +335,7 @@ func (n *Node) seat(s owner.Seat) error {
 	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
 		n.unheard.begin(s.Company, s.Replica)
 	}
-	n.docs.ResetFeed(s.Company) // that of a replica which was here before
+	n.documents.ResetFeed(s.Company) // that of a replica which was here before
 	r, err := n.host.Start(s, state)
 	if err != nil {
 		return err
@@ -428,10 +427,10 @@ const releaseTime = time.Second
 // Close stops everything and waits for it.
 func (n *Node) Close() {
 	if n.open.Load() {
-		n.docs.BeginShutdown()
+		n.documents.BeginShutdown()
 		ctx, cancel := context.WithTimeout(n.ctx, releaseTime)
 		var last sync.WaitGroup
-		last.Go(func() { n.docs.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
+		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first of all: the other owners may be about to go
 		last.Go(func() { n.runs.EndSession(ctx) })
 		n.holder.ReleaseAll(ctx)
 		last.Wait()

@@ -13,7 +13,8 @@ import (
 )
 
 // openServices builds the node's services. It runs before the transport listens and before any log is replayed, so no
-// hook or handler can meet a service that does not exist yet. The order of the list is the order of the hooks.
+// hook or handler can meet a service that does not exist yet. The hooks run in the order of the list, and Close in the
+// reverse order. A constructor must not use the transport, the replicas or the client yet.
 func (n *Node) openServices() (err error) {
 	if n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
 		return err
@@ -21,9 +22,7 @@ func (n *Node) openServices() (err error) {
 	n.gap = stall.New(new(boottime.Clock).Now) // after the last slow step, which would count as a stall
 
 	n.openLeasing()
-
-	n.docs, n.snapshots = n.newDocuments(), n.newSnapshots()
-
+	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
@@ -36,12 +35,12 @@ func (n *Node) openServices() (err error) {
 		n.receipts.Service(),
 		n.lessor.Service(),
 		n.lessor.MappingService(),
-		n.docs.Service(),
+		n.documents.Service(),
 		n.snapshots.Service(),
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(n.docs.Change),
+		n.names.Service(n.documents.Change),
 		jobs.Service(),
 		n.statusWatch.Service(),
 		n.coreService(),

@@ -209,7 +209,7 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 			return // at one of the next ticks
 		}
 		if step.Kind == ring.Handover {
-			n.docs.Flush(ctx, r.ID)
+			n.documents.Flush(ctx, r.ID)
 		}
 		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, order); err != nil {
 			n.cfg.Log.Warn("mend a company", "company", r.ID, "step", step, "error", err)
