@@ -12,43 +12,44 @@ import (
 )
 
 const (
-	chroniclePollTimeout = 10 * time.Second       // for a question to the launcher that waits for news
-	chronicleRetryDelay  = time.Second            // after one that failed
-	electionPollInterval = 250 * time.Millisecond // at most
+	chroniclePollTimeout = 10 * time.Second       // how long the launcher may hold a long poll
+	chronicleRetryDelay  = time.Second            // delay after a failed poll
+	electionPollInterval = 250 * time.Millisecond // minimum delay between two fetches of the election history
 )
 
-// collector hears what happens while somebody watches the cluster, and has the story of it. Its goroutines ask the launcher and
-// the nodes; tell waits for nobody.
+// collector gathers events and occupancy in the background for WatchPicture, so that annotate never waits for the network.
 //
-//	launcher's chronicle ──▶ listen ──┐
-//	nodes' elections ──────▶ recall ──┴─▶ heard ──▶ tell ──▶ Picture.Events
-//	                           ▲                     │ of a leader nobody has told yet
-//	                           └──────── ask ────────┘
+//	launcher's events ──▶ pollChronicle ──┐
+//	leaders' SPACE ─────▶ pollOccupancy ──┼─▶ annotate ──▶ picture
+//	nodes' elections ───▶ pollElections ──┘      │ a leader without a known election
+//	                           ▲                 │
+//	                           └─ needElections ─┘
 type collector struct {
 	admin         AdminClient
-	story         picture.Story // of the one who calls tell
-	needElections chan struct{} // elections have to be asked for
+	story         picture.Story // used only by annotate
+	needElections chan struct{} // signals that the election history is out of date
 	wake          func()
 	stop          context.CancelFunc
 	tasks         sync.WaitGroup
 
-	firstPicture chan struct{} // closed by the first tell
+	firstPicture chan struct{} // closed by the first call of annotate
 
 	mu        sync.Mutex          // guards what follows
-	chronicle []message.Happening // that tell has yet to take, and the same for the elections
+	chronicle []message.Happening // pending for annotate, like elections
 	elections []message.Tenure
-	leaders   []companyLeader // as they were told last
+	leaders   []companyLeader // from the last picture
 	occupancy map[message.CompanyID]picture.Space
 }
 
-// startCollector begins to listen until close. wake is called, from any goroutine, when tell has something new; it must not wait.
+// startCollector starts a collector, which runs until close. It calls wake, from any goroutine, when annotate has something
+// new. wake must not block.
 func (ac AdminClient) startCollector(ctx context.Context, wake func()) *collector {
 	ctx, stop := context.WithCancel(ctx)
 	col := &collector{admin: ac, needElections: make(chan struct{}, 1), wake: wake, stop: stop, firstPicture: make(chan struct{}), occupancy: map[message.CompanyID]picture.Space{}}
 	if ac.backend.Launcher().Chronicle != nil {
 		col.tasks.Go(func() { col.pollChronicle(ctx) })
 	}
-	col.needElections <- struct{}{} // for the past
+	col.needElections <- struct{}{} // fetch the initial history
 	col.tasks.Go(func() { col.pollElections(ctx) })
 	col.tasks.Go(func() { col.pollOccupancy(ctx) })
 	return col
@@ -59,7 +60,7 @@ func (col *collector) close() {
 	col.tasks.Wait()
 }
 
-// pollChronicle asks the launcher for news, again and again.
+// pollChronicle long-polls the launcher for events.
 func (col *collector) pollChronicle(ctx context.Context) {
 	last := uint64(0)
 	for ctx.Err() == nil {
@@ -82,10 +83,10 @@ func (col *collector) pollChronicle(ctx context.Context) {
 	}
 }
 
-// maxPendingEvents bounds what waits for tell: a story keeps no more events.
+// maxPendingEvents limits the events that wait for annotate. A picture.Story retains no more than that anyway.
 const maxPendingEvents = 1024
 
-// pollElections asks the nodes about elections whenever it is told to.
+// pollElections fetches the election history whenever needElections is signalled.
 func (col *collector) pollElections(ctx context.Context) {
 	for {
 		select {
@@ -103,7 +104,7 @@ func (col *collector) pollElections(ctx context.Context) {
 	}
 }
 
-// setOccupancy puts into a picture how full the addresses are.
+// setOccupancy adds the occupancy of each company's address range to s.
 func setOccupancy(s *picture.State, spaces map[message.CompanyID]picture.Space) {
 	for i := range s.Companies {
 		if x, ok := spaces[s.Companies[i].ID]; ok {
@@ -112,7 +113,7 @@ func setOccupancy(s *picture.State, spaces map[message.CompanyID]picture.Space) 
 	}
 }
 
-// annotate puts into the next picture what happened, and how full the addresses are. Pictures come one after the other.
+// annotate adds events and occupancy to s. Calls must not overlap, and must pass pictures in chronological order.
 func (col *collector) annotate(s *picture.State) {
 	col.mu.Lock()
 	chronicle, elections := col.chronicle, col.elections
@@ -129,7 +130,8 @@ func (col *collector) annotate(s *picture.State) {
 	}
 }
 
-// collectOnce asks for what has happened, while other questions are under way, and returns what puts it into a picture.
+// collectOnce starts to fetch the events in the background. The function that it returns waits for them, and adds them and
+// the occupancy to a picture.
 func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.State)) {
 	ctx, cancel := context.WithTimeout(all, rpc.StatusTimeout)
 	var (
@@ -138,7 +140,7 @@ func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.S
 		wait      sync.WaitGroup
 	)
 	if ac.backend.Launcher().Chronicle != nil {
-		wait.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) }) // without it there are still the elections
+		wait.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) }) // on failure, the elections are still shown
 	}
 	wait.Go(func() { elections, _ = ac.Elections(ctx) })
 	return func(s *picture.State) {

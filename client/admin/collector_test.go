@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// The past stands in the first picture, and what happens while somebody watches comes at once, each thing once.
+// The first picture has the past events. A watch delivers each later event promptly and once.
 func TestPictureIncludesEvents(t *testing.T) {
 	elections := message.JSON([]message.Tenure{{Company: 1, Term: 1, Leader: 2, FromMS: 10, ToMS: 900}, {Company: 1, Term: 2, Leader: 0, FromMS: 1310, GapMS: 410}})
 	old := healthyNode(0, threeNodes())

@@ -15,7 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// callHome is the node that answers for the user's node: that one, or the next that lives.
+// callHome sends a request to the user's node or, if that does not answer, to the next node that does. It probes a node that
+// has been quiet first, so that a dead node does not use up the timeout.
 func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, timeout time.Duration) (*message.Message, error) {
 	d := ac.backend.Directory()
 	var last error
@@ -49,8 +50,8 @@ func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, t
 	return nil, message.Errorf(message.Unavailable, "no node answers: %v", last)
 }
 
-// SQL runs a read-only query on the page table of the user's node, which has what is or was on that node. Numbers in the rows are
-// of type json.Number.
+// SQL runs a read-only query on the page table of the user's node, which records what is or was stored on that node. Numbers
+// in the rows have type json.Number.
 func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Rows{}, err
@@ -70,8 +71,8 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	return rows, err
 }
 
-// Log returns the last count operations of one company, or of all if all is set. They come from the page table of the user's
-// node, or from an owner's if the node has nothing of the company.
+// Log returns the last count operations of one company, or of all companies if all is set. They come from the page table of
+// the user's node, or from an owner's if that node has no replica of the company.
 func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -93,7 +94,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	if all || slices.ContainsFunc(d.Company(company).Owners, func(o message.Owner) bool { return o.Node == ac.backend.ConnectedNode() }) {
 		a, err = ac.callHome(ctx, ask, 5*time.Second)
 	} else {
-		// The home node holds nothing of that company: ask one that does.
+		// The user's node has no replica of the company, so ask an owner.
 		err = message.Errorf(message.Unavailable, "none of the owners of company %s, %s, answers; revive one", company, rpc.NodeList(d.Company(company).OwnerNodes()))
 		for _, o := range d.Company(company).Owners {
 			if got, e := ac.backend.Call(ctx, o.Node, ask(), rpc.StatusWait); e == nil && got.Status == message.Done {
@@ -110,13 +111,13 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	return lines, err
 }
 
-// Stats returns the counters and latencies of all nodes that answer, in the order of their ids.
+// Stats returns the counters and latencies of all nodes that answer, sorted by node ID.
 func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	var all []message.NodeStats
-	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // reads that no node has heard of
+	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // report this client's reads, which no node has counted yet
 		m := message.New(message.STATS)
 		m.Seq, m.Low = one, two
 		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.StartNode())[0].ID, m, rpc.StatusWait)

@@ -12,30 +12,30 @@ import (
 	"dmalloc/message"
 )
 
-// Failover is what became of the companies that a node led, after it was killed or frozen. Company 0, the directory, is
-// among them.
+// Failover reports who leads the companies that a node led before it was killed or paused. It includes company 0, the
+// directory.
 type Failover struct {
-	TookOver []Successor `json:"took_over"` // by company
-	// WithoutLeader are all companies that nobody can lead now, because too few of their owners are left, and those that
-	// had no new leader before the context ended.
+	TookOver []Successor `json:"took_over"` // sorted by company
+	// WithoutLeader lists every company that has too few owners left to elect a leader, and those that had not elected one when
+	// the context ended.
 	WithoutLeader []message.CompanyID `json:"without_leader"`
 }
 
-// Successor is a node that leads a company in the place of one that was killed or frozen.
+// Successor is the node that took over the leadership of a company.
 type Successor struct {
 	Company message.CompanyID `json:"company"`
 	Node    message.NodeID    `json:"node"`
-	GapMS   int64             `json:"gap_ms"` // from the last sign of life of the old leader until the new one led
+	GapMS   int64             `json:"gap_ms"` // from the old leader's last sign of life until the new leader took over
 	term    uint64
 }
 
-// leaderPollInterval is how often owners are asked whether they lead now.
+// leaderPollInterval is how often awaitSuccessor asks each owner whether it leads.
 const leaderPollInterval = 10 * time.Millisecond
 
-// Failover takes a node down, which is what down does, and waits until other nodes lead the companies that it led, or ctx
-// ends. It does not wait for companies that nobody can lead. The error is that of down.
+// Failover calls down, which must kill or pause node. It then waits until the companies that the node led have new leaders,
+// or ctx ends. It does not wait for companies that cannot elect a leader. It returns the error of down.
 //
-// Where this process is itself the node that goes down, it cannot tell what follows, and the Failover is empty.
+// If this client runs inside the node that goes down, it cannot observe the outcome, and the result is empty.
 func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Failover{}, err
@@ -61,7 +61,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 		}
 		wg.Go(func() {
 			if len(owners) > 0 {
-				owners = append(owners, node) // it may be back before anybody else is elected
+				owners = append(owners, node) // it may be back before another owner is elected
 			}
 			s, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
 			mu.Lock()
@@ -69,7 +69,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 			switch {
 			case !ok:
 				f.WithoutLeader = append(f.WithoutLeader, c.ID)
-			case s.Node != node || s.term > term: // else it leads as before
+			case s.Node != node || s.term > term: // otherwise it never lost the leadership
 				f.TookOver = append(f.TookOver, s)
 			}
 		})
@@ -80,7 +80,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	return f, nil
 }
 
-// ledTerms are those in which a node leads its companies, as it says itself or, where it does not answer in time, as this client knows.
+// ledTerms returns the term of each company that a node leads. It uses the leader cache if the node does not answer in time.
 func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[message.CompanyID]uint64 {
 	led := map[message.CompanyID]uint64{}
 	s := rpc.NodeStatus(ctx, ac.backend, node)
@@ -100,12 +100,12 @@ func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[mes
 	return led
 }
 
-// candidates returns a function that lists the owners of a company that may lead it after a node is down: none where they are
-// no majority, or cannot reach each other.
+// candidates returns a function that lists the owners that can be elected leader of a company once a node is down. The list
+// is empty if the remaining owners are no majority or cannot reach each other.
 func (ac AdminClient) candidates(ctx context.Context, down message.NodeID) func(message.Company) []message.NodeID {
 	dead := map[message.NodeID]bool{down: true}
 	if ac.backend.Launcher().States != nil {
-		processes, _ := ac.backend.Launcher().States(ctx) // of a node that joined by itself the launcher knows nothing
+		processes, _ := ac.backend.Launcher().States(ctx) // the launcher does not list nodes that joined by themselves
 		for _, p := range processes {
 			dead[p.ID] = dead[p.ID] || p.State == "dead" || p.State == "paused"
 		}
@@ -131,8 +131,8 @@ func (ac AdminClient) candidates(ctx context.Context, down message.NodeID) func(
 	}
 }
 
-// awaitSuccessor waits until one of these owners says that it leads the company, in a later term or, if it led before and is the
-// last of them, in the same one.
+// awaitSuccessor waits until one of the owners reports that it leads the company in a later term. The last of the owners is
+// the previous leader, for which the same term is enough.
 func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID) (s Successor, ok bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// leads is a node that says of company 1 that it leads it from the moment on when another one has asked it often enough.
+// electedNode returns a fake node that claims to be the leader once it has been asked more than after times.
 func electedNode(id message.NodeID, term uint64, after int) func(m *message.Message) *message.Message {
 	var asked atomic.Int32
 	return func(m *message.Message) *message.Message {
@@ -54,7 +54,7 @@ func TestFailover(t *testing.T) {
 				States: func(context.Context) ([]client.Node, error) { return c.states, nil },
 				Faults: func(context.Context) ([]client.Fault, error) { return c.faults, nil },
 			})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // which none of them takes
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // no case should need it
 			defer cancel()
 			got, err := h.Failover(ctx, 0, func(context.Context) error {
 				s.mu.Lock()
@@ -71,7 +71,7 @@ func TestFailover(t *testing.T) {
 		})
 	}
 	h, _ := open(t, fakeNodes{0: old})
-	// Back within moments, it may lead as before.
+	// A node that is back quickly may still lead in the same term.
 	back, _ := open(t, fakeNodes{0: func(m *message.Message) *message.Message {
 		if m.Op == message.WHOISLEADER {
 			return electedNode(0, 2, 0)(m)
@@ -87,7 +87,7 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// Who leads is known also where the node is too slow to say so before it dies.
+// The leader cache says what a node led if the node does not answer before it is killed.
 func TestFailoverOfUnresponsiveNode(t *testing.T) {
 	h, _ := open(t, fakeNodes{0: silent, 1: electedNode(1, 2, 0), 2: electedNode(2, 3, 0)})
 	h.Leaders().Learn(1, 0, 2)
@@ -97,7 +97,7 @@ func TestFailoverOfUnresponsiveNode(t *testing.T) {
 	}
 }
 
-// A node that led before it was frozen may say so still: that is no proof that it leads now.
+// A node that was paused while it led may still claim its old term, which does not prove that the transfer is complete.
 func TestLeadWaitsForTheNewTerm(t *testing.T) {
 	var asked atomic.Int32
 	h, _ := open(t, fakeNodes{1: electedNode(1, 3, 0), 0: func(m *message.Message) *message.Message {

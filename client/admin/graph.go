@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// maxGraphAllocations bounds the allocations that are read for one picture. Of a larger heap each company shows its first ones, in
-	// proportion to how many it has.
+	// maxGraphAllocations limits the allocations that are read for one graph. In a larger heap each company shows its first
+	// allocations, in proportion to how many it has.
 	maxGraphAllocations = 100_000
 	// graphReaders is how many companies are read at once.
 	graphReaders = 8
-	// graphReadTimeout is how long the allocations of one company may take. The picture says where the reading ended.
+	// graphReadTimeout limits the reading of one company. The graph shows where the reading stopped.
 	graphReadTimeout = 3 * time.Second
-	// graphIdleFactor keeps a heap that changes all the time from being read all the time: between two readings there is this many
-	// times what the last one took.
+	// graphIdleFactor limits the load on a heap that changes constantly: after a read, the renderer idles this many times as
+	// long as the read took.
 	graphIdleFactor = 9
-	// electionSettleTime is how long after an election nodes are asked about it again.
+	// electionSettleTime is how long after an election the history is still refetched.
 	electionSettleTime = 5 * time.Second
 )
 
-// Graph draws the cluster as DOT, for Graphviz. what is "allocations", "cluster" or "elections"; "" means allocations. Equal
-// states give equal bytes. It needs no majority: of a company that cannot be read, the picture says so.
+// Graph renders the cluster in Graphviz's DOT language. what is "allocations" (the default), "cluster" or "elections". Equal
+// states give identical output. Graph needs no majority: the drawing marks the companies that could not be read.
 func (ac AdminClient) Graph(ctx context.Context, what string) (string, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return "", err
@@ -44,8 +44,8 @@ func (ac AdminClient) Graph(ctx context.Context, what string) (string, error) {
 	return r.render(ctx, s)
 }
 
-// WatchGraph draws what Graph draws, and again whenever the drawing changes, until ctx ends; it returns the error of ctx, or that
-// of show. Allocations are read again only where a company has changed.
+// WatchGraph calls show with the output of Graph, and again whenever it changes. It rereads the allocations of changed
+// companies only. It returns the error of ctx when that ends, or the first error of show.
 func (ac AdminClient) WatchGraph(ctx context.Context, what string, show func(dot string) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (ac AdminClient) WatchGraph(ctx context.Context, what string, show func(dot
 	return err
 }
 
-// renderer draws one kind of picture again and again.
+// renderer renders one kind of graph repeatedly, and caches what it has read.
 type renderer struct {
 	admin AdminClient
 	kind  string
@@ -81,15 +81,15 @@ type renderer struct {
 	nextRead time.Time // when allocations may be read again
 
 	tenures      []message.Tenure
-	terms        map[message.CompanyID]uint64 // of which the tenures tell
-	lastElection time.Time                    // when a term changed last
+	terms        map[message.CompanyID]uint64 // the last term seen of each company
+	lastElection time.Time                    // when a term last changed
 }
 
-// cachedRow is what was read of a company, and of which state.
+// cachedRow holds a company's allocations, and identifies the state that they were read from.
 type cachedRow struct {
 	*dotgen.Row
 	applied uint64
-	epoch   uint64 // of the directory whose names it has
+	epoch   uint64 // epoch of the directory that supplied the names
 }
 
 func (ac AdminClient) newRenderer(what string) (*renderer, error) {
@@ -103,7 +103,7 @@ func (ac AdminClient) newRenderer(what string) (*renderer, error) {
 	return &renderer{admin: ac, kind: what, rows: map[message.CompanyID]*cachedRow{}, terms: map[message.CompanyID]uint64{}}, nil
 }
 
-// render draws a state.
+// render returns the graph of s.
 func (r *renderer) render(ctx context.Context, s picture.State) (string, error) {
 	switch r.kind {
 	case "cluster":
@@ -122,7 +122,8 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 	return dotgen.DrawHeap(dotgen.Heap{State: s, Rows: rows, Names: r.admin.backend.Directory().Names}), nil
 }
 
-// refreshElections asks who led, as long as there may be news: nodes hear of an election one after another.
+// refreshElections refetches the election history for a while after each change of term, because nodes learn of an election
+// at different times.
 func (r *renderer) refreshElections(ctx context.Context, s picture.State) (err error) {
 	for _, c := range s.Companies {
 		if r.terms[c.ID] != c.Term {
@@ -135,7 +136,7 @@ func (r *renderer) refreshElections(ctx context.Context, s picture.State) (err e
 	return err
 }
 
-// refreshAllocations reads the allocations of the companies that have changed since the last time. It waits if the last time was just before.
+// refreshAllocations rereads the allocations of the companies that have changed. It first waits until nextRead.
 func (r *renderer) refreshAllocations(ctx context.Context, s picture.State) error {
 	r.admin.backend.ReportRuns(ctx)
 	directory := r.admin.backend.Directory()
@@ -146,7 +147,7 @@ func (r *renderer) refreshAllocations(ctx context.Context, s picture.State) erro
 		old := r.rows[c.ID]
 		switch {
 		case c.ID == 0:
-		case c.State == health.Unavailable || c.Leader == nil: // what was read before is still there
+		case c.State == health.Unavailable || c.Leader == nil: // keep the cached row
 		case old == nil || old.applied != c.Applied || old.epoch != directory.Epoch:
 			changed = append(changed, c)
 		}
@@ -183,7 +184,7 @@ func (r *renderer) refreshAllocations(ctx context.Context, s picture.State) erro
 	return ctx.Err()
 }
 
-// allocationQuota is how many of a company's allocations are read.
+// allocationQuota returns how many allocations to read from a company that has own of the heap's total.
 func allocationQuota(own, total uint64) int {
 	if total <= maxGraphAllocations {
 		return maxGraphAllocations
@@ -191,7 +192,7 @@ func allocationQuota(own, total uint64) int {
 	return int(float64(own)/float64(total)*maxGraphAllocations) + 1
 }
 
-// readRow reads a company's first allocations, page by page.
+// readRow reads up to limit allocations of a company, page by page.
 func (ac AdminClient) readRow(ctx context.Context, c picture.Company, names []message.Name, limit int) (*dotgen.Row, error) {
 	row := dotgen.NewRow(names)
 	for from, read := c.ID.Base(), 0; ; {
@@ -199,7 +200,7 @@ func (ac AdminClient) readRow(ctx context.Context, c picture.Company, names []me
 		switch {
 		case err != nil && read == 0:
 			return nil, err
-		case err != nil: // time is up, or the leader has died: what was read is still worth showing
+		case err != nil: // after a timeout or the leader's death, a partial row is still useful
 			row.Partly = true
 			return row, nil
 		}

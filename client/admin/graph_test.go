@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Allocations are read again only if their company has changed, and what cannot be read is said.
+// Allocations are reread only if their company has changed, and the graph marks what could not be read.
 func TestGraphRereadsOnlyChangedCompanies(t *testing.T) {
 	var read, count atomic.Uint64
 	serves := func(m *message.Message) *message.Message {

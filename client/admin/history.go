@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// Chronicle says what has happened to nodes and links, like that of Control. Without a launcher it is Unsupported.
+// Chronicle returns the launcher's log of events on nodes and links; see [control.Client.Chronicle]. The error is
+// Unsupported if the cluster has no launcher.
 func (ac AdminClient) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
 	if ac.backend.Launcher().Chronicle == nil {
 		return nil, control.NoLauncher(message.New(message.CHRONICLE))
@@ -21,7 +22,7 @@ func (ac AdminClient) Chronicle(ctx context.Context, after uint64, wait time.Dur
 	return ac.backend.Launcher().Chronicle(ctx, after, wait)
 }
 
-// Elections lists who led which company and when, as far as any node remembers.
+// Elections returns the leadership history of all companies, merged from the nodes that answer.
 func (ac AdminClient) Elections(ctx context.Context) ([]message.Tenure, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -36,8 +37,8 @@ func (ac AdminClient) Elections(ctx context.Context) ([]message.Tenure, error) {
 	return election.Merge(all...), ctx.Err()
 }
 
-// failoverFromHistory sorts out who leads what a node led at a time, by the elections that are known: the companies that others lead,
-// or the node itself again, and those that wait for a leader.
+// failoverFromHistory finds the companies that a node led at time atMS, and splits them into those that have elected a
+// leader since, which may be the same node, and those that have not. elections is sorted by company and time.
 func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS int64) (f Failover) {
 	f = Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}
 	for i, t := range elections {
@@ -54,7 +55,8 @@ func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS i
 	return f
 }
 
-// TookOver waits until every company that a node led when it died has a leader again, or ctx ends, and says who leads them.
+// TookOver waits until every company that a node led when it died has a leader again, or ctx ends, and returns the new
+// leaders. Unlike [AdminClient.Failover], it works after the fact, from the election history.
 func (ac AdminClient) TookOver(ctx context.Context, node message.NodeID, died time.Time) Failover {
 	if scope.Active(ctx) {
 		return Failover{}

@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// Company is a row of Heap.Companies: what the directory knows of a company, and what its owners say.
+// Company describes a company (a shard, replicated by one Raft group). It combines the directory's entry with the reports of
+// the owners.
 type Company struct {
 	ID          message.CompanyID `json:"id"`
 	Base        message.Addr      `json:"base"`
@@ -26,26 +27,26 @@ type Company struct {
 	Room        uint64            `json:"room"` // the largest allocation that fits into it
 	Allocations uint64            `json:"allocations"`
 	Alive       int               `json:"alive"` // owners that answer
-	// Missing is how many more owners ought to answer. Moves are the changes of its owners that are under way.
+	// Missing is how many more owners should be answering. Moves lists the membership changes in progress.
 	Missing int      `json:"missing,omitempty"`
 	Moves   []Moving `json:"moves,omitempty"`
 }
 
-// Moving is a replica that joins a company or leaves it.
+// Moving describes a replica that is joining or leaving a company.
 type Moving struct {
 	Node    message.NodeID `json:"node"`
 	Replica uint64         `json:"replica"`
 	Instead uint64         `json:"instead,omitempty"` // the replica that it replaces
-	Leaving bool           `json:"leaving,omitempty"` // it leaves, or has failed to join
-	Applied uint64         `json:"applied"`           // while it joins: the index of the last log entry that it has,
-	Of      uint64         `json:"of"`                // and of the last one that the company has
+	Leaving bool           `json:"leaving,omitempty"` // it is leaving, or has failed to join
+	Applied uint64         `json:"applied"`           // for a joining replica, the index of its last log entry
+	Of      uint64         `json:"of"`                // the index of the company's last log entry
 }
 
-// homeTimeout is after how long without a sign of life another node takes the place of the user's.
+// homeTimeout is how long the home node may give no sign of life before another node substitutes for it.
 const homeTimeout = time.Second
 
-// Directory returns the directory as a node has it now: the nodes, the companies and the settings. If no node answers, it
-// is the one that was seen last. Callers must not change it.
+// Directory fetches the cluster's metadata from a node: the nodes, the companies and the settings. If no node answers, it
+// returns the cached copy. Callers must not modify the result.
 func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return ac.backend.Directory(), err
@@ -54,7 +55,7 @@ func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error)
 	return ac.backend.Directory(), ctx.Err()
 }
 
-// nodeStatuses asks every node how it is.
+// nodeStatuses returns the status of each node that answers. It also picks a substitute if the home node is down.
 func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]message.NodeStatus {
 	all := map[message.NodeID]message.NodeStatus{}
 	rpc.Broadcast(ctx, ac.backend, message.STATUS, func(n message.NodeID, a *message.Message) {
@@ -70,16 +71,16 @@ func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]messa
 	return all
 }
 
-// Nodes lists the nodes, dead ones too.
+// Nodes lists the cluster's nodes, including dead ones.
 func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	var processes []control.Node
 	if ac.backend.Launcher().States != nil {
-		processes, _ = ac.backend.Launcher().States(ctx) // without a launcher there are still the nodes' own words
+		processes, _ = ac.backend.Launcher().States(ctx) // on failure, the nodes' own reports are enough
 	}
-	ac.backend.Refresh(ctx) // nodes come and go
+	ac.backend.Refresh(ctx) // the membership may have changed
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
 	present := d.Present()
@@ -91,7 +92,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	}()
 	for i, n := range present {
 		out := control.Node{ID: n.ID, State: "dead", Address: n.Address, HTTP: n.HTTP, Host: n.Host, Boot: n.Boot, Leaving: n.Leaving, Leads: []message.CompanyID{}, Owns: []message.CompanyID{}}
-		// Of a node that joined by itself the launcher knows nothing.
+		// The launcher does not list nodes that joined by themselves.
 		if !slices.ContainsFunc(processes, func(p control.Node) bool { return p.ID == n.ID }) {
 			out.State = "unknown"
 		}
@@ -103,7 +104,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 				}
 			}
 		}
-		// What the launcher says of a process is newer than an answer that was under way when it stopped.
+		// The launcher's state wins: a reply may have been in flight when the process stopped.
 		if s, ok := statuses[n.ID]; ok && out.State != "paused" && out.State != "dead" {
 			if out.State == "unknown" {
 				out.State = "alive"
@@ -116,7 +117,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 				}
 			}
 		}
-		for _, c := range d.Companies[1:] { // of the heap
+		for _, c := range d.Companies[1:] { // skip the directory
 			for _, o := range c.Owners {
 				if o.Node == n.ID && !o.Joining {
 					out.Owns = append(out.Owns, c.ID)
@@ -128,8 +129,8 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	return nodes, ctx.Err()
 }
 
-// detectorVerdict is what most of the answering nodes' failure detectors say of a node, and the longest time for
-// which one of them has said so.
+// detectorVerdict returns the state that most failure detectors report for a node, and the longest time for which one has
+// reported it.
 func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.NodeStatus) (state string, forMS int64) {
 	votes, longest := map[string]int{}, map[string]int64{}
 	for from, s := range statuses {
@@ -148,12 +149,12 @@ func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.Node
 	return state, longest[state]
 }
 
-// Companies lists the companies: who owns and leads each one, and how full it is. Company 0, the directory, comes first.
+// Companies lists the owners, leader and usage of each company. Company 0, the directory, comes first.
 func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	ac.backend.Refresh(ctx) // replicas that were replaced have other ids than those of an older directory
+	ac.backend.Refresh(ctx) // a stale directory would have the old IDs of replaced replicas
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
 	out := make([]Company, len(d.Companies))
@@ -175,7 +176,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				if r.Company != c.ID || r.Replica != o.Replica {
 					continue
 				}
-				if o.Joining { // it has no vote yet, and its state is behind
+				if o.Joining { // a learner: it has no vote, and its state lags
 					x.Moves[len(x.Moves)-1].Applied = r.Applied
 					continue
 				}
@@ -183,7 +184,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				if r.Applied >= applied {
 					applied, x.Used, x.Room, x.Allocations = r.Applied, r.Used, r.Room, r.Count
 				}
-				// Only who says it of itself leads: a follower may not have heard of a death yet.
+				// Trust only the leader's own claim: a follower may not have noticed its death yet.
 				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {
 					node := o.Node
 					x.Leader, x.Term = &node, r.Term
@@ -191,7 +192,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 			}
 		}
 		if x.Alive*2 <= len(x.Owners) {
-			x.Leader = nil // it may believe to lead, but can do nothing
+			x.Leader = nil // without a majority it cannot serve, even if it claims to lead
 		}
 		for j := range x.Moves {
 			x.Moves[j].Of = applied
@@ -202,7 +203,8 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	return out, ctx.Err()
 }
 
-// Wanted is how many owners a company should have with the nodes that there are.
+// Wanted returns the target number of owners of a company: its replication factor, capped by the number of nodes that are
+// not leaving.
 func Wanted(d *message.Directory, id message.CompanyID) int {
 	nodes := 0
 	for _, n := range d.Nodes {
@@ -216,8 +218,8 @@ func Wanted(d *message.Directory, id message.CompanyID) int {
 	return min(max(d.Settings.Replicas, 1), nodes)
 }
 
-// Lacking is how many living owners a company needs to have as many as it should. An owner does not count if another replica
-// joins on the same node: then it has lost its disk.
+// Lacking returns how many live owners a company is short of [Wanted]. An owner does not count if another replica is joining
+// on the same node, because that means that the node has lost its disk.
 func Lacking(d *message.Directory, id message.CompanyID, alive func(message.NodeID) bool) int {
 	c := d.Company(id)
 	if c == nil {

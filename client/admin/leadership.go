@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Lead makes a node the leader of a company, and returns when it leads. The node must own the company, or the error is an
-// InvalidArgument.
+// Lead transfers the leadership of a company to a node, and returns when that node leads. The error is InvalidArgument if
+// the node is not an owner of the company.
 func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 		if err != nil {
 			return err
 		}
-		minTerm := uint64(0) // the node may have led before, and not have heard yet that it does no longer
+		minTerm := uint64(0) // the node may still claim an earlier term in which it led
 		if l, known := ac.backend.Leaders().Get(company); known {
 			if minTerm = l.Term; l.Node != node {
 				minTerm++
@@ -65,19 +65,21 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 	}
 }
 
-// Mastery says what has come of the choice of a master.
+// Mastery is the result of choosing a master, the preferred leader of all companies.
 type Mastery struct {
 	Node  message.NodeID      `json:"node"`
-	Leads []message.CompanyID `json:"leads"` // that it owns, and leads now
-	Later []message.CompanyID `json:"later"` // that it owns, and will lead as soon as it can
-	Other []message.CompanyID `json:"other"` // that it does not own: others lead them
+	Leads []message.CompanyID `json:"leads"` // companies that it leads now
+	Later []message.CompanyID `json:"later"` // companies that it owns and will lead as soon as it can
+	Other []message.CompanyID `json:"other"` // companies that it does not own, which other nodes lead
 }
 
-// transferTimeout is how long LeadAll waits for a master to lead. After that the nodes go on without the caller.
+// transferTimeout is how long LeadAll waits for the leadership transfers. The nodes complete the remaining ones by
+// themselves.
 const transferTimeout = 3 * time.Second
 
-// LeadAll makes a node the master: it leads all companies that it owns, the directory too, and does so again whenever it is back.
-// It returns when the node leads them, or after a few seconds. The choice lasts until another one, or LeadFreely.
+// LeadAll makes a node the master (the preferred leader). The master leads all companies that it owns, including the
+// directory, and takes them back after an outage. LeadAll returns when the node leads them, or after a few seconds. The
+// choice lasts until the next LeadAll or LeadFreely.
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	return idempotency.Decide(ctx, ac.backend, message.MASTER, func(b Backend) (Mastery, error) {
 		choice := message.New(message.MASTER)
@@ -131,7 +133,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 	return m, ctx.Err()
 }
 
-// LeadFreely ends the choice of a master. Its companies keep their leaders until somebody or an election changes them.
+// LeadFreely clears the choice of a master. Companies keep their leaders until the next transfer or election.
 func (ac AdminClient) LeadFreely(ctx context.Context) error {
 	reset := message.New(message.MASTER)
 	reset.Size = 1

@@ -15,13 +15,14 @@ import (
 )
 
 const (
-	occupancyInterval    = 2 * time.Second        // between two looks at the addresses
-	occupancyBatch       = 64                     // companies that are looked at each time; in larger clusters they take turns
-	occupancyTimeout     = 500 * time.Millisecond // for an answer
-	occupancyOnceTimeout = 200 * time.Millisecond // the same, for a single picture
+	occupancyInterval    = 2 * time.Second        // between two batches
+	occupancyBatch       = 64                     // companies per batch; larger clusters are covered round-robin
+	occupancyTimeout     = 500 * time.Millisecond // for one reply
+	occupancyOnceTimeout = 200 * time.Millisecond // for all replies to a single Picture
 )
 
-// queryOccupancy asks the leaders how full their companies' addresses are. Companies that did not answer are missing.
+// queryOccupancy asks the leaders which parts of their companies' address ranges are allocated. Companies that do not answer
+// are left out.
 func (ac AdminClient) queryOccupancy(ctx context.Context, leaders []companyLeader) map[message.CompanyID]picture.Space {
 	all := map[message.CompanyID]picture.Space{}
 	var (
@@ -46,13 +47,13 @@ func (ac AdminClient) queryOccupancy(ctx context.Context, leaders []companyLeade
 	return all
 }
 
-// companyLeader says who leads a company.
+// companyLeader pairs a company with its leader.
 type companyLeader struct {
 	company message.CompanyID
 	node    message.NodeID
 }
 
-// leadersIn lists those of a picture, by company. The directory has no addresses, and is left out.
+// leadersIn returns the leaders in s, sorted by company. It leaves out the directory, which has no address range.
 func leadersIn(s *picture.State) []companyLeader {
 	all := []companyLeader{}
 	for i := range s.Companies {
@@ -63,7 +64,8 @@ func leadersIn(s *picture.State) []companyLeader {
 	return all
 }
 
-// nextBatch chooses at most spaceMost companies, those that follow one company first, and says which is the last.
+// nextBatch returns up to occupancyBatch companies in round-robin order, starting with the one that follows after. last is
+// the value of after for the next call.
 func nextBatch(all []companyLeader, after message.CompanyID) (some []companyLeader, last message.CompanyID) {
 	i, _ := slices.BinarySearchFunc(all, after+1, func(l companyLeader, c message.CompanyID) int { return cmp.Compare(l.company, c) })
 	some = slices.Concat(all[i:], all[:i])
@@ -74,7 +76,7 @@ func nextBatch(all []companyLeader, after message.CompanyID) (some []companyLead
 	return some, last
 }
 
-// pollOccupancy looks at the addresses again and again, while somebody watches.
+// pollOccupancy refreshes the occupancy periodically. It starts after the first picture, which says who the leaders are.
 func (col *collector) pollOccupancy(ctx context.Context) {
 	select {
 	case <-col.firstPicture:

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// In a large cluster the companies take turns, and none is left out.
+// In a large cluster, the batches cover every company.
 func TestOccupancyRoundRobin(t *testing.T) {
 	var all []companyLeader
 	for c := range message.CompanyID(3*occupancyBatch + 5) {

@@ -10,11 +10,12 @@ import (
 	"dmalloc/internal/sys/wait"
 )
 
-// rateWindow is over how long Picture counts operations, if nobody else does at that time.
+// rateWindow is the period over which Picture measures operation rates, unless a node is already measuring them for another
+// viewer.
 const rateWindow = 250 * time.Millisecond
 
-// Picture is what people see of a cluster, all at one moment: what the web page and `dmalloc top` draw. Like Status it needs no
-// majority and takes a second at most. The only error is that of ctx.
+// Picture returns the state of the cluster as the web page and `dmalloc top` display it. Like Status, it needs no majority
+// and takes at most a second. The only error is that of ctx.
 func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return picture.State{}, err
@@ -25,7 +26,7 @@ func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 	return s, ctx.Err()
 }
 
-// pollOnce is the picture without what happened.
+// pollOnce returns a picture without events and occupancy.
 func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
@@ -38,7 +39,7 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 				pulse, version, err = p.pulse(n.ID, 0, 0)
 			}
 			if err == nil && pulse.Work == nil && version > 0 {
-				_, _, _ = p.pulse(n.ID, version, rateWindow) // without an answer the first one stands
+				_, _, _ = p.pulse(n.ID, version, rateWindow) // on failure, the first reply is used
 			}
 		})
 	}
@@ -46,9 +47,11 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 	return p.picture()
 }
 
-// WatchPicture shows the cluster's picture at once, and again whenever it changes, until ctx ends; it returns the error of ctx.
-// News, such as another leader, is shown within a tenth of a second, and numbers once a second; in a cluster of more than 100
-// nodes they come more slowly. It calls show from one goroutine. While show runs, changes are gathered.
+// WatchPicture calls show with the current picture, and again whenever it changes. It returns the error of ctx when that
+// ends.
+//
+// State changes, such as a new leader, appear within a tenth of a second. Metrics refresh once a second, and less often in a
+// cluster of more than 100 nodes. show is called from one goroutine, and changes that occur while it runs are coalesced.
 func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

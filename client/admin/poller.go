@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	pulseInterval   = time.Second           // between two numbers from a node
-	minPollDelay    = 50 * time.Millisecond // between two questions to a node, and between two pictures
-	pulseGrace      = time.Second           // that an answer may take longer than it was asked to
+	pulseInterval   = time.Second           // between two metric updates from a node
+	minPollDelay    = 50 * time.Millisecond // between two polls of a node, and between two pictures
+	pulseGrace      = time.Second           // how much later than requested a reply may arrive
 	pulseRetryDelay = 300 * time.Millisecond
 )
 
-// poller hears what nodes and launcher say, for one viewer.
+// poller long-polls the nodes and polls the launcher on behalf of one viewer.
 //
-//	follow ── a goroutine for each node: PULSE, one after the other ──┐
-//	followLauncher ── processes and faults, once a second ────────────┴─▶ told ──▶ state
+//	pollNode, one goroutine per node: PULSE ───────────┐
+//	pollLauncher: processes and faults, once a second ─┴─▶ reports ──▶ picture
 //
 // All goroutines end with ctx, and tasks waits for them.
 type poller struct {
@@ -31,15 +31,15 @@ type poller struct {
 	ctx          context.Context
 	interval     time.Duration
 	tasks        sync.WaitGroup
-	changed      chan struct{} // one token: something has happened, and not only numbers have changed
-	responded    chan struct{} // one token: somebody has answered, or cannot be reached
-	needLauncher chan struct{} // one token: the launcher is to be asked now
+	changed      chan struct{} // signals a state change, as opposed to new metrics
+	responded    chan struct{} // signals that a node or the launcher has answered or proved unreachable
+	needLauncher chan struct{} // signals that the launcher should be queried now
 
 	mu            sync.Mutex // guards what follows
 	reports       picture.Told
 	tried         map[message.NodeID]bool
 	polling       map[message.NodeID]bool
-	launcherTried bool // the launcher was asked, if there is one
+	launcherTried bool // the launcher has been queried, or there is none
 }
 
 func newPoller(ctx context.Context, ac AdminClient) *poller {
@@ -50,7 +50,7 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 	return p
 }
 
-// startPolling has each node of the directory followed.
+// startPolling starts pollNode for each node in the directory that is not being polled yet.
 func (p *poller) startPolling() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,8 +62,8 @@ func (p *poller) startPolling() {
 	}
 }
 
-// pollNode follows a node until it leaves the cluster. One answer that fails to come may have been lost: only after a second one the
-// node is silent.
+// pollNode polls a node until it leaves the cluster. A single reply may get lost, so the node counts as unreachable only
+// after two failures in a row.
 func (p *poller) pollNode(n message.NodeID) {
 	defer func() {
 		p.mu.Lock()
@@ -112,8 +112,9 @@ func (p *poller) pollNode(n message.NodeID) {
 	}
 }
 
-// pulse has a node say how it is: at once if something has happened since the news that was seen last, otherwise after a while.
-// The next question names the news of this answer; 0 stands for none, as older programs have none.
+// pulse makes one long-poll request. The node replies at once if its state is newer than version seen, and otherwise after
+// wait. The caller passes the returned version to the next call. If the node is busy or too old to support PULSE, pulse
+// falls back to STATUS and returns version 0.
 func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse message.Pulse, version uint64, err error) {
 	m := message.New(message.PULSE)
 	m.Value, m.Size = seen, uint64(wait.Milliseconds())
@@ -150,7 +151,8 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 	return pulse, version, err
 }
 
-// pollLauncher asks what became of processes and which faults last: once a second, and at once when a node falls silent.
+// pollLauncher fetches the process states and active faults once per interval, and immediately when needLauncher is
+// signalled.
 func (p *poller) pollLauncher() {
 	if p.launcherTried {
 		return
@@ -172,7 +174,7 @@ func (p *poller) pollLauncher() {
 	}
 }
 
-// queryLauncher says whether something has changed.
+// queryLauncher fetches the process states and active faults, and reports whether they have changed.
 func (p *poller) queryLauncher() bool {
 	ctx, cancel := context.WithTimeout(p.ctx, rpc.StatusTimeout)
 	defer cancel()
@@ -185,7 +187,7 @@ func (p *poller) queryLauncher() bool {
 		both.Go(func() {
 			nodes, err := p.admin.backend.Launcher().States(ctx)
 			if err != nil {
-				return // there are still the nodes' own words
+				return // the nodes' own reports are enough
 			}
 			processes = map[message.NodeID]string{}
 			for _, n := range nodes {
@@ -204,7 +206,7 @@ func (p *poller) queryLauncher() bool {
 	return p.reports.Launched(p.admin.backend.Launcher().States != nil, processes, faults)
 }
 
-// awaitFirstRound waits until all nodes have told how they are, but no longer than Status would.
+// awaitFirstRound waits for firstRoundDone, but no longer than Status would.
 func (p *poller) awaitFirstRound() {
 	timer := time.NewTimer(rpc.StatusTimeout)
 	defer timer.Stop()
@@ -219,14 +221,14 @@ func (p *poller) awaitFirstRound() {
 	}
 }
 
-// picture is the picture of this moment.
+// picture builds a picture from the reports received so far.
 func (p *poller) picture() picture.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reports.State(time.Now().UnixMilli(), p.admin.backend.Directory())
 }
 
-// firstRoundDone says whether there is nobody left to wait for: each node has answered, or cannot be reached.
+// firstRoundDone reports whether the launcher and every node have answered or proved unreachable.
 func (p *poller) firstRoundDone() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

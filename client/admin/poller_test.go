@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A leader that nodes name and no election has told of yet has the elections asked for again.
+// A watch refetches the election history when nodes report a term that the history lacks.
 func TestWatchRefetchesElections(t *testing.T) {
 	tenures := []message.Tenure{{Company: 1, Term: 1, Leader: 2, FromMS: 10, ToMS: 900}, {Company: 1, Term: 2, Leader: 0, FromMS: 1310, ToMS: 2000}, {Company: 1, Term: 3, Leader: 0, FromMS: 2100}}
 	synctest.Test(t, func(t *testing.T) {
@@ -39,11 +39,11 @@ func TestWatchRefetchesElections(t *testing.T) {
 			}
 		}
 		h, _ := open(t, nodes)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // of the bubble's clock
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // on synctest's fake clock
 		defer cancel()
 		_ = h.WatchPicture(ctx, func(s client.Picture) {
 			switch len(s.Events) {
-			case 1: // all that there is to tell was told
+			case 1: // the initial history has been delivered
 				elected.Store(true)
 			case 2:
 				cancel()
@@ -55,12 +55,12 @@ func TestWatchRefetchesElections(t *testing.T) {
 	})
 }
 
-// unknown is how an older program answers a question that it does not know.
+// unknownOperation is an older program's reply to an operation that it does not support.
 func unknownOperation(m *message.Message) *message.Message {
 	return m.Answer(message.InvalidArgument, "there is no such operation")
 }
 
-// A node whose program knows no open questions is asked once a second, not as fast as it answers.
+// A node that does not support long polling is polled once a second, not as fast as it answers.
 func TestWatchThrottlesNodesWithoutPulse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, asked := healthyNode(0, threeNodes()), atomic.Int32{}
@@ -71,7 +71,7 @@ func TestWatchThrottlesNodesWithoutPulse(t *testing.T) {
 			}
 			return old(m)
 		}})
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // of the bubble's clock
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // on synctest's fake clock
 		defer cancel()
 		_ = h.WatchPicture(ctx, func(client.Picture) {})
 		if n := asked.Load(); n < 15 || n > 25 {

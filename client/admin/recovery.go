@@ -13,26 +13,27 @@ import (
 	"dmalloc/message"
 )
 
-// Recovery says what survives of a company that has lost its majority, and from which node it can begin anew.
+// Recovery is the plan for recovering a company that has lost its majority: which replicas survive, and which one it
+// restarts from.
 type Recovery struct {
 	Company    message.CompanyID `json:"company"`
-	Generation uint64            `json:"generation"` // the number of the new beginning
-	Node       message.NodeID    `json:"node"`       // the node that has most of the company
+	Generation uint64            `json:"generation"` // the company's generation after the recovery
+	Node       message.NodeID    `json:"node"`       // the node with the most up-to-date replica
 	Index      uint64            `json:"index"`      // the last log entry that it is known to have; later ones may be lost
-	Survivors  []Survivor        `json:"survivors"`  // the one that has most comes first
+	Survivors  []Survivor        `json:"survivors"`  // most up-to-date first
 	Missing    []message.NodeID  `json:"missing"`    // owners that do not answer
 	epoch      uint64
 	replica    uint64
 }
 
-// Survivor is an owner that answers, and the last log entry that it has applied.
+// Survivor is an owner that answers, with the index of the last log entry that it has applied.
 type Survivor struct {
 	Node    message.NodeID `json:"node"`
 	Index   uint64         `json:"index"`
 	replica uint64
 }
 
-// Loses says in words what a recovery may lose.
+// Loses explains to the user what the recovery may lose.
 func (r Recovery) Loses() string {
 	have := make([]string, len(r.Survivors))
 	for i, s := range r.Survivors {
@@ -44,16 +45,16 @@ func (r Recovery) Loses() string {
 }
 
 const (
-	maxRecoverAttempts  = 5 // while the directory changes between the look and the leap
+	maxRecoverAttempts  = 5 // the directory may change between the survey and the RECOVER request
 	recoverPollInterval = 100 * time.Millisecond
-	// stepDownTimeout is for how long who answers is asked again that has a leader whom the others do not know of: one that
-	// has lost its majority resigns by itself, and its followers notice, within a few times the time of an election.
+	// stepDownTimeout is how long Survey retries while an owner reports a leader although no majority answers. A leader that has
+	// lost its majority steps down, and its followers notice, within a few election timeouts.
 	stepDownTimeout = 2 * time.Second
 )
 
-// Survey says what survives of a company that has lost its majority, and changes nothing. It fails with InvalidArgument
-// while a majority answers, or while an owner that answers still hears from a leader: then nothing is lost. Unavailable
-// means that no owner answers that has any of the company.
+// Survey plans the recovery of a company that has lost its majority, and changes nothing. The error is InvalidArgument if a
+// majority answers, or if an owner that answers still hears from a leader, because then nothing is lost. It is Unavailable
+// if no owner that answers has any data of the company.
 func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Recovery{}, err
@@ -75,10 +76,10 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 	}
 }
 
-// leaderReport is that an owner hears from its company's leader.
+// leaderReport records that an owner still hears from its company's leader.
 type leaderReport struct{ reporter, leader message.NodeID }
 
-// surveyOnce is one look at what survives; led is set where an owner that certainly votes has a leader.
+// surveyOnce asks the owners once. The leaderReport is non-nil if a stable voter has a leader.
 func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID) (Recovery, *leaderReport, error) {
 	d, err := ac.Directory(ctx)
 	if err != nil {
@@ -104,7 +105,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 				leads = &leaderReport{o.Node, *x.Leader}
 			}
 		} else if !ok {
-			voters++ // at worst
+			voters++ // assume that an unreachable owner votes
 		}
 		if !ok {
 			if !slices.Contains(r.Missing, o.Node) {
@@ -136,21 +137,21 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	return r, leads, nil
 }
 
-// isStableVoter says whether Raft certainly counts the vote of an owner. While a change of owners is under way who joins may
-// have got its vote, and who leaves may have lost it, and then it does not hear that its leader is gone.
+// isStableVoter reports whether Raft certainly counts an owner's vote. During a membership change, a joining replica may
+// already be a voter. A leaving one may already have been removed, and then does not notice that its leader is gone.
 func isStableVoter(c *message.Company, o message.Owner) bool {
 	return !o.Joining && !o.Leaving && !slices.ContainsFunc(c.Owners, func(j message.Owner) bool {
 		return j.Joining && (j.Instead == o.Replica || j.Node == o.Node)
 	})
 }
 
-// isRecovering says whether a company has one owner, with whom it began anew.
+// isRecovering reports whether a company's only owner is the one that a recovery restarted it from.
 func isRecovering(c *message.Company) bool {
 	return len(c.Owners) == 1 && len(c.Founders) == 1 && c.Founders[0].From != 0 && c.Founders[0].Replica == c.Owners[0].Replica
 }
 
-// replicaStatuses asks the owners of a company how far they are, by replica. Who does not run the replica that the directory
-// lists is not there.
+// replicaStatuses returns the status of a company's owners by replica ID. It leaves out a node that does not run the replica
+// that the directory lists.
 func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) map[uint64]message.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
@@ -178,11 +179,12 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 	return statuses
 }
 
-// Recover lets a company that has lost its majority begin anew from the owner that has most of it, and returns when the
-// company can be used. It then has one owner; others join afterwards. Operations that only the lost owners had are gone.
+// Recover forces a company that has lost its majority to restart as a new Raft group, from the most up-to-date surviving
+// replica. It returns when the company is serving. The company then has one owner, and others join later. Operations that
+// only the lost owners had are lost.
 //
-// Without yes it changes nothing, and its error says what may be lost. InvalidArgument also means that the company still has
-// a majority, and Unavailable that no owner answers that has any of it.
+// If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
+// also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
 	for try := 1; ; try++ {
 		r, err := Survey(ctx, ac.backend, company)
@@ -202,8 +204,8 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 	}
 }
 
-// recoveryApplied says whether a company begins anew just so as was asked: it was, and the answer was lost, or somebody else
-// was as fast.
+// recoveryApplied reports whether the directory already has the recovery r, because a reply was lost or another client made
+// the same request.
 func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 	d, err := ac.Directory(ctx)
 	if err != nil {
@@ -213,7 +215,7 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 	return c != nil && c.Generation == r.Generation && len(c.Founders) == 1 && c.Founders[0].Node == r.Node && c.Founders[0].From == r.replica
 }
 
-// awaitRecovery waits until a company that begins anew has a leader.
+// awaitRecovery waits until the recovered company has a leader.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("company %s begins anew on node %s", r.Company, r.Node))
 	for {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// owner is a node that says how far its replica of company 1 is and who leads that, as it believes.
+// replicaNode returns a fake node that reports r as its replica of company 1.
 func replicaNode(d *message.Directory, r message.ReplicaStatus) func(m *message.Message) *message.Message {
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
@@ -22,8 +22,8 @@ func replicaNode(d *message.Directory, r message.ReplicaStatus) func(m *message.
 	}
 }
 
-// A company is lost where no majority answers and nobody who would know of it has a leader. While its owners change,
-// Raft may count who joins and not who leaves, so that neither tells of a majority, or of a leader.
+// A company can be recovered if no majority answers and no stable voter has a leader. During a membership change, neither
+// the joining nor the leaving replica is evidence of a majority or a leader.
 func TestSurvey(t *testing.T) {
 	steady := threeNodes()
 	steady.Epoch = 2
@@ -69,7 +69,7 @@ func TestSurvey(t *testing.T) {
 	}
 }
 
-// Who asks for a recovery and loses the answer hears that it was done, not that a majority answers or nothing survives.
+// If the reply to RECOVER is lost, Recover reports success, not that a majority answers or that nothing survives.
 func TestRecoverAfterLostReply(t *testing.T) {
 	d := threeNodes()
 	d.Epoch = 2

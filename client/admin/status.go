@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Status says how well the cluster works, and what would mend it. It asks every node directly and all at once, so it needs no
-// majority and takes a second at most. The only error is that of ctx.
+// Status reports the health of the cluster, and what would repair it. It asks all nodes directly and in parallel, so it
+// needs no majority and takes at most a second. The only error is that of ctx.
 func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return health.Report{}, err
@@ -21,7 +21,7 @@ func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 	return health.Judge(ac.collectHealth(ctx)), ctx.Err()
 }
 
-// collectHealth gathers what every node, and the launcher, say now.
+// collectHealth gathers the reports of all nodes and the launcher, and caches the newest directory that it finds.
 func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	ask, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
@@ -33,7 +33,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	newest := ac.backend.Directory()
 	if ac.backend.Launcher().States != nil {
 		wg.Go(func() {
-			processes, _ := ac.backend.Launcher().States(ask) // without a launcher there are still the nodes' own words
+			processes, _ := ac.backend.Launcher().States(ask) // on failure, the nodes' own reports are enough
 			mu.Lock()
 			defer mu.Unlock()
 			for _, p := range processes {
@@ -82,8 +82,8 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	return v
 }
 
-// probeNode asks a node for its status, and compares the clocks: the node's was read while the question and
-// the answer were under way.
+// probeNode fetches a node's status and estimates its clock offset. The node read its clock during the round trip, so the
+// error is at most half of that time.
 func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, ok bool) {
 	var begin time.Time
 	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message {

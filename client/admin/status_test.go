@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// tells is a node that says how it is and gives out a directory.
+// healthyNode returns a fake node that serves its status and the directory d. Its clock is an hour ahead.
 func healthyNode(id message.NodeID, d *message.Directory) func(m *message.Message) *message.Message {
 	return func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
@@ -31,8 +31,7 @@ func healthyNode(id message.NodeID, d *message.Directory) func(m *message.Messag
 	}
 }
 
-// Status needs nobody in particular: it goes by whoever answers, takes in the newest directory among them, and
-// asks once more where a message may have been lost.
+// Status works with whichever nodes answer, adopts the newest directory among them, and retries a lost request.
 func TestStatus(t *testing.T) {
 	newer := threeNodes()
 	newer.Epoch = 7

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// CheckUpgrade returns an error with the code Unsupported if the program of any member, running or not, may not know the
+// CheckUpgrade returns an Unsupported error if any member, running or not, may have a program that does not support the
 // newest format. It changes nothing.
 func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
 	m := message.New(message.FORMAT)

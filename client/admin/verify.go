@@ -13,26 +13,27 @@ import (
 	"dmalloc/message"
 )
 
-// Verified says whether the owners of a company hold the same.
+// Verified is the result of comparing the replicas of one company.
 type Verified struct {
 	Company message.CompanyID `json:"company"`
-	Index   uint64            `json:"index"`             // the states after this log entry were compared
-	Root    string            `json:"root"`              // the sum that most owners have
+	Index   uint64            `json:"index"`             // the log index at which the replicas were compared
+	Root    string            `json:"root"`              // the root checksum that most owners have
 	Owners  []message.NodeID  `json:"owners"`            // the owners that have it
 	Differ  []message.NodeID  `json:"differ,omitempty"`  // the owners that have another one
 	Page    *message.Addr     `json:"page,omitempty"`    // the first page that differs, if it was found
 	Missing string            `json:"missing,omitempty"` // which owners were not compared, and why
-	Wrong   string            `json:"wrong,omitempty"`   // what differs, in words; empty if all that were compared are equal
+	Wrong   string            `json:"wrong,omitempty"`   // describes the difference; empty if all compared replicas are equal
 }
 
 const (
-	checksumTimeout   = 20 * time.Second // for one owner's sums
-	applyWaitMS       = 300              // milliseconds that an owner waits for an entry before it shows what it has
+	checksumTimeout   = 20 * time.Second // for one owner's checksums
+	applyWaitMS       = 300              // how long an owner waits to reach the requested index before it reports its current one
 	maxVerifyAttempts = 8
 )
 
-// Verify compares what the owners of a company hold, or of every company if all is set. Differences and owners that do not
-// answer are in the rows. An error means that nothing could be compared.
+// Verify checks that the replicas of a company are identical by comparing their checksums at one log index. If all is set,
+// it checks every company. The results report differences and unreachable owners; an error means that nothing could be
+// compared.
 func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all bool) ([]Verified, error) {
 	d, err := ac.Directory(ctx)
 	if err != nil {
@@ -56,13 +57,14 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 	return out, nil
 }
 
-// checksums are the sums of one company by node, and why those who gave none did not.
+// checksums holds, for one company, each owner's checksums or the reason why they are missing.
 type checksums struct {
 	sums    map[message.NodeID]message.Sums
 	missing map[message.NodeID]string
 }
 
-// verifyCompany asks the owners for their state at one place of the log until as many as possible agree on where.
+// verifyCompany collects checksums until all owners that answer report the same log index, or the attempts run out, and
+// compares them.
 func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Verified {
 	var (
 		got   checksums
@@ -75,7 +77,7 @@ func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Ver
 		if first == last {
 			break
 		}
-		// Under load owners are at different places: agree on one that none of them has reached.
+		// Under load the owners are at different indexes, so request one that none has reached yet.
 		from = last + ahead
 		ahead *= 4
 	}
@@ -119,7 +121,7 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 
 func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64) (x message.Sums, err error) {
 	wait := checksumTimeout
-	if level == 0 { // do not wait long for who is dead or frozen
+	if level == 0 { // probe first, so that a dead or paused node does not use up the timeout
 		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
 			return x, message.Errorf(message.Unavailable, "node %s does not answer", node)
 		}
@@ -139,7 +141,7 @@ func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c
 	return x, nil
 }
 
-// compareChecksums compares the owners that are at the place where most of them are.
+// compareChecksums compares the owners that are at the most common log index.
 func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, got checksums) Verified {
 	v := Verified{Company: c.ID, Owners: []message.NodeID{}}
 	at := map[uint64]int{}
@@ -182,7 +184,7 @@ func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, 
 	return v
 }
 
-// describeDivergence says who is wrong and where they first differ from the others.
+// describeDivergence records in v which owners are wrong and where they first differ from the others.
 func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company, got checksums, v *Verified) {
 	where := "in a place that can no longer be found"
 	a, b := v.Owners[0], v.Differ[0]
@@ -200,7 +202,7 @@ func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company
 	v.Wrong = fmt.Sprintf("nodes %s and %s differ about company %s at index %d, and neither side is a majority: %s", rpc.NodeList(v.Owners), rpc.NodeList(v.Differ), c.ID, v.Index, where)
 }
 
-// firstDivergentPage finds the first page in which two owners differ, from the sums that they keep.
+// firstDivergentPage descends the checksum trees of two owners to the first page that differs.
 func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company, index uint64, a, b message.NodeID) (message.Addr, bool) {
 	part, ok := ac.firstDivergentPart(ctx, c, index, 1, a, b)
 	if !ok {
@@ -222,7 +224,8 @@ func (ac AdminClient) firstDivergentPart(ctx context.Context, c *message.Company
 	return firstDifference(x.Parts, y.Parts)
 }
 
-// firstDifference is the least number that two lists, by number, do not have with the same sum.
+// firstDifference returns the lowest number that is missing from one list or has different checksums in the two. Both lists
+// are sorted by number.
 func firstDifference(x, y []message.Sum) (uint64, bool) {
 	for i := 0; i < len(x) || i < len(y); i++ {
 		switch {

@@ -17,65 +17,60 @@ import (
 	"dmalloc/message"
 )
 
-// Launcher does what only the program that started the nodes can do: it acts on their processes, links, disks and
-// clocks. Client is a Launcher that asks the real one.
+// Launcher is the set of operations that only the program that started the nodes can perform: those on their processes,
+// links, disks and clocks. [Client] implements it by sending requests to that program.
 type Launcher interface {
-	// Kill returns when the node's process is gone.
+	// Kill kills a node, and returns when its process has exited.
 	Kill(ctx context.Context, id message.NodeID) error
-	// Revive returns when the node has caught up; with wipe it begins on an empty disk. progress is called with words for
-	// a person.
+	// Revive restarts a node, with an empty data directory if wipe is set, and returns when it has caught up. progress receives
+	// lines for the user.
 	Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error
-	// AddNode starts another node and returns when it takes part. Without a host the launcher chooses one that has room.
+	// AddNode starts a node and returns when it has joined. If host is empty, the launcher chooses one with free capacity.
 	AddNode(ctx context.Context, host string, progress func(string)) (Node, error)
-	// RemoveNode drains a node and returns when it is gone. When ctx ends first, the draining goes on.
+	// RemoveNode drains a node and returns when it has left. If ctx ends first, the drain continues.
 	RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error)
 	Pause(ctx context.Context, id message.NodeID) error
 	Resume(ctx context.Context, id message.NodeID) error
-	// Return revives a killed node, or resumes a paused one, after a time, unless somebody does so before.
+	// Return revives a killed node, or resumes a paused one, after a delay, unless the node is back by then.
 	Return(ctx context.Context, id message.NodeID, after time.Duration) error
-	// Fault begins a fault, described in the words of the shell's commands. After lasts it ends by itself, if that is not 0.
+	// Fault injects a fault that is described in the syntax of the shell. It heals after lasts, unless lasts is 0.
 	Fault(ctx context.Context, words string, lasts time.Duration) (health.Fault, error)
-	// Heal ends the faults that a number or a kind chooses; without words it ends all.
+	// Heal ends the faults that words selects by number or kind, or all if words is empty.
 	Heal(ctx context.Context, words string) (ended []health.Fault, err error)
 	Faults(ctx context.Context) ([]health.Fault, error)
-	// Corrupt flips bits in the kept files of a node that is down. With seed 0 the launcher draws a seed.
+	// Corrupt flips bits in the data files of a node that is down. If seed is 0, the launcher chooses one.
 	Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error)
 }
 
-// Client reaches the launcher. Only the launcher can start and signal the processes of nodes.
-//
-//	Call ─▶ Pass: the pipe of a node, or the launcher's port on this machine ─────────▶ launcher
-//	    └─▶ a node, and the next one if it does not answer: its Pass ─────────────────▶
-//
-// An order keeps its name on all ways, and the launcher does each name once (CLUSTER12). So Call may try another way
-// whenever it does not know what became of the first.
+// Client sends requests to the launcher. It is safe for concurrent use, and must not be copied after its first use. Programs
+// get one as the Control field of a client.Conn.
 type Client struct {
 	cfg   Config
 	id    message.ClientID
 	seq   atomic.Uint64
-	slots chan struct{} // orders under way on the direct way; beyond them Busy
+	slots chan struct{} // semaphore for the direct route; a request that finds it full fails with Busy
 	pipe  atomic.Pointer[Way]
 	relay atomic.Pointer[relay]
 
 	mu   sync.Mutex
-	link *transport.Transport // made at the first call
+	link *transport.Transport // created at the first call
 }
 
 // Config says how a Client reaches the launcher's port.
 type Config struct {
-	Address string // of the launcher's port, empty where it cannot be reached directly
-	Cluster uint64 // whose launcher is meant, 0 for any
+	Address string // the launcher's port; empty if it is not reachable from here
+	Cluster uint64 // the cluster that the launcher must belong to; 0 accepts any
 	// Credentials is called when the Client first connects to Address.
 	Credentials func() (*transport.TLS, []auth.Key)
 }
 
-// Way brings an order to the launcher and its answer back.
+// Way delivers a request to the launcher and returns the reply.
 type Way func(ctx context.Context, m *message.Message) (*message.Message, error)
 
-// LauncherID is the id of the launcher on a connection to it. Such a connection carries nothing else.
+// LauncherID is the launcher's ID on a connection to its port. Such a connection carries no traffic for nodes.
 const LauncherID message.NodeID = 0
 
-// maxInFlight bounds the orders that a process has under way at the launcher.
+// maxInFlight limits the concurrent requests on the direct route.
 const maxInFlight = 64
 
 var _ Launcher = (*Client)(nil)
@@ -85,13 +80,14 @@ func New(cfg Config) Client {
 	return Client{cfg: cfg, id: idempotency.NewID(), slots: make(chan struct{}, maxInFlight)}
 }
 
-// SetPipe gives this process a way of its own to the launcher, instead of the port.
+// SetPipe makes w the direct route to the launcher, instead of its port.
 func (c *Client) SetPipe(w Way) { c.pipe.Store(&w) }
 
-// SetNodes lets orders go through the nodes that a heap knows, where this process has no way of its own.
+// SetNodes lets Call relay requests through the nodes when the direct route is missing or fails.
 func (c *Client) SetNodes(n Nodes) { c.relay.Store(&relay{nodes: n}) }
 
-// Call has the launcher answer a message, by whatever way reaches it.
+// Call sends m to the launcher and returns its reply. It tries the direct route first, and then relays through the nodes.
+// All copies of m have the same client ID and request number.
 func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -109,7 +105,8 @@ func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message
 	return nodes.call(ctx, &own)
 }
 
-// Pass is Call without the help of other nodes. Nodes pass on what others ask with it, so that no order goes in circles.
+// Pass is like Call, but uses only the direct route. Nodes use it to relay the requests of others, so that no request can
+// loop.
 func (c *Client) Pass(ctx context.Context, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -130,7 +127,7 @@ func (c *Client) Pass(ctx context.Context, m *message.Message) (*message.Message
 	return c.callPort(ctx, m)
 }
 
-// callPort asks the launcher at its port.
+// callPort sends m to the launcher's port, and connects first if necessary.
 func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Message, error) {
 	c.mu.Lock()
 	if c.link == nil {
@@ -153,7 +150,7 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	return a, err
 }
 
-// send has the launcher do m, whose answer says no more than that.
+// send makes a request whose reply is only a status.
 func (c *Client) send(ctx context.Context, m *message.Message) error {
 	a, err := c.Call(ctx, m)
 	if err == nil {
@@ -162,7 +159,7 @@ func (c *Client) send(ctx context.Context, m *message.Message) error {
 	return err
 }
 
-// query has the launcher answer m with JSON.
+// query makes a request and decodes its JSON reply into to.
 func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 	a, err := c.Call(ctx, m)
 	if err == nil {
@@ -177,14 +174,14 @@ func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 	return nil
 }
 
-// Upgrade has the cluster keep the newest format that its programs know, and returns that. Older programs cannot open the
-// cluster afterwards.
+// Upgrade raises the cluster's format to the newest that its programs support, and returns that format. Older programs
+// cannot open the cluster afterwards.
 func (c *Client) Upgrade(ctx context.Context) (format int, err error) {
 	err = c.query(ctx, message.New(message.RAISE), &format)
 	return format, err
 }
 
-// Close ends the connection.
+// Close closes the connection to the launcher's port.
 func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,12 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// skewTolerance is how far the launcher's clock may be off before times are corrected: an answer may be that late.
+// skewTolerance is the largest clock difference that correctSkew ignores, because the latency of the reply could explain it.
 const skewTolerance = 500 * time.Millisecond
 
-// Chronicle says what has happened after the happening with the number after, the oldest first; 0 asks for all that the launcher
-// remembers, which are the last 256 things. If there is nothing new, it waits for that, up to wait. Times are by the clock of this
-// machine.
+// Chronicle returns the launcher's events whose numbers are greater than after, oldest first. With after 0 it returns all
+// that the launcher retains, which are the last 256. If there are none, it waits up to wait for one (long polling). Times
+// are converted to this machine's clock.
 func (c *Client) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
 	m := message.New(message.CHRONICLE)
 	m.Data = message.JSON(message.ChronicleRequest{After: after, WaitMS: ceilMillis(wait)})
@@ -23,7 +23,7 @@ func (c *Client) Chronicle(ctx context.Context, after uint64, wait time.Duration
 	return correctSkew(all, time.Now().UnixMilli()), nil
 }
 
-// correctSkew gives happenings the times of this machine, if the launcher's clock is another one.
+// correctSkew converts the times of events from the launcher's clock to the local one, which reads nowMS.
 func correctSkew(all message.Chronicle, nowMS int64) []message.Happening {
 	if ahead := all.NowMS - nowMS; max(ahead, -ahead) > skewTolerance.Milliseconds() {
 		for i := range all.Happenings {
@@ -33,7 +33,7 @@ func correctSkew(all message.Chronicle, nowMS int64) []message.Happening {
 	return all.Happenings
 }
 
-// Announce puts a line into what Chronicle tells, of at most 200 bytes: a drill says there what it does.
+// Announce adds a line of at most 200 bytes to the events that Chronicle returns. Drills use it to report their steps.
 func (c *Client) Announce(ctx context.Context, text string) error {
 	m := message.New(message.ANNOUNCE)
 	m.Data = []byte(text)

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// A launcher whose clock is an hour off tells when things happened by this machine's clock; a late answer changes nothing.
+// Times are corrected if the launcher's clock is an hour off, but not if the reply was merely slow.
 func TestChronicleCorrectsClockSkew(t *testing.T) {
 	for _, x := range []struct{ launcher, want int64 }{{5000, 4000}, {5400, 4000}, {5000 + 3_600_000, 4000}, {5000 - 3_600_000, 4000}} {
 		at := int64(4000)

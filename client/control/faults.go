@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Fault begins a fault, described in the words of the shell's commands, such as "slow 0 1 50ms". It ends by itself after
-// lasts, if that is not 0. Fault returns when all running nodes know of it.
+// Fault injects a fault that is described in the syntax of the shell, such as "slow 0 1 50ms". The fault heals after lasts,
+// or stays until Heal if lasts is 0. Fault returns when all running nodes have applied it.
 func (c *Client) Fault(ctx context.Context, words string, lasts time.Duration) (f health.Fault, err error) {
 	m := message.New(message.FAULT)
 	m.Data = message.JSON(message.FaultRequest{Fault: words, ForMS: ceilMillis(lasts)})
@@ -17,10 +17,11 @@ func (c *Client) Fault(ctx context.Context, words string, lasts time.Duration) (
 	return f, err
 }
 
-// ceilMillis is a duration in milliseconds, rounded up: one that is too short to count must not become "for ever".
+// ceilMillis converts d to milliseconds. It rounds up, because 0 would mean "no limit".
 func ceilMillis(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
 
-// Return revives a killed node, or resumes a paused one, after a time, unless somebody does so before.
+// Return schedules a killed node to be revived, or a paused one to be resumed, after a delay. Nothing happens if the node is
+// back by then.
 func (c *Client) Return(ctx context.Context, id message.NodeID, after time.Duration) error {
 	m := message.New(message.REVIVE)
 	m.Value = uint64(id)
@@ -28,8 +29,8 @@ func (c *Client) Return(ctx context.Context, id message.NodeID, after time.Durat
 	return c.send(ctx, m)
 }
 
-// Heal ends faults: one by its number, all of a kind, or all if words is empty. It returns the faults that ended, when all
-// running nodes know of it.
+// Heal ends injected faults. words is the number of a fault, a kind of fault, or empty for all. Heal returns the faults that
+// it ended, once all running nodes have applied the change.
 func (c *Client) Heal(ctx context.Context, words string) (ended []health.Fault, err error) {
 	m := message.New(message.HEAL)
 	m.Data = message.JSON(message.FaultRequest{Fault: words})
@@ -43,7 +44,8 @@ func (c *Client) Faults(ctx context.Context) (all []health.Fault, err error) {
 	return all, err
 }
 
-// Monkey starts or stops the launcher's monkey, which breaks nodes and links while people work, and says what it did.
+// Monkey starts, stops or queries the launcher's chaos monkey, which breaks nodes and links while the cluster is in use. The
+// result says what the monkey has done.
 func (c *Client) Monkey(ctx context.Context, q message.MonkeyRequest) (is message.Monkey, err error) {
 	m := message.New(message.MONKEY)
 	m.Data = message.JSON(q)
@@ -51,7 +53,7 @@ func (c *Client) Monkey(ctx context.Context, q message.MonkeyRequest) (is messag
 	return is, err
 }
 
-// Corrupt flips bits in the kept files of a node that is down. With seed 0 the launcher draws one.
+// Corrupt flips bits in the data files of a node that is down. If seed is 0, the launcher chooses a random one.
 func (c *Client) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (d message.Damage, err error) {
 	m := message.New(message.CORRUPT)
 	m.Value = uint64(id)

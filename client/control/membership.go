@@ -9,8 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// AddNode makes the launcher start another node, and returns when the node takes part. An empty host means one that has
-// room. Unsupported means that the cluster has no launcher. The last argument is not used.
+// AddNode has the launcher start another node, and returns when the node has joined. If host is empty, the launcher chooses
+// a host with free capacity. The error is Unsupported if the cluster has no launcher. The last argument is ignored.
 func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n Node, err error) {
 	m := message.New(message.NODEADD)
 	m.Data = message.JSON(message.AddRequest{Host: host})
@@ -18,7 +18,7 @@ func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n No
 	return n, err
 }
 
-// withJoinHint says how nodes come where there is no launcher.
+// withJoinHint adds to an Unsupported error how to add a node without a launcher.
 func withJoinHint(err error) error {
 	if message.CodeOf(err) == message.Unsupported {
 		return message.Errorf(message.Unsupported, "%v; `dmalloc node --join HOST:PORT` adds a node without one", err)
@@ -28,15 +28,15 @@ func withJoinHint(err error) error {
 
 const drainPollInterval = 100 * time.Millisecond
 
-// RemoveNode moves what a node owns to other nodes, and returns when the node has left the cluster. progress may be nil; it is
-// called with a line for people. If ctx ends first, the node goes on leaving, and the error says so.
+// RemoveNode drains a node, which moves its replicas to other nodes, and returns when the node has left the cluster.
+// progress, if not nil, receives lines for the user. If ctx ends first, the drain continues, and the error says so.
 func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
 	var r message.Removal
 	for {
 		m := message.New(message.NODEREMOVE)
 		m.Value = uint64(id)
 		if r.Text != "" {
-			m.Size = 1 // go on waiting: it may have left by now, which is no mistake
+			m.Size = 1 // this is a poll, so it is not an error if the node has left meanwhile
 		}
 		var now message.Removal
 		err := c.query(ctx, m, &now)
@@ -57,7 +57,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 	}
 }
 
-// StillLeaving is the error for a node that goes on leaving after ctx has ended.
+// StillLeaving returns the error for a node that is still being drained when ctx ends.
 func StillLeaving(ctx context.Context, r message.Removal) error {
 	code := message.Timeout
 	if errors.Is(ctx.Err(), context.Canceled) {

@@ -2,8 +2,8 @@ package control
 
 import "dmalloc/message"
 
-// Node is a row of Heap.Nodes: what a node says of itself and, if it does not answer, what the launcher and the directory
-// know of it.
+// Node describes one node. Heap.Nodes fills it from the node's own report or, if the node does not answer, from the launcher
+// and the directory.
 type Node struct {
 	ID      message.NodeID      `json:"id"`
 	State   string              `json:"state"` // alive, paused, dead, starting, or unknown
@@ -12,15 +12,15 @@ type Node struct {
 	HTTP    string              `json:"http"`
 	Host    string              `json:"host"`
 	Memory  uint64              `json:"memory"` // resident bytes
-	Cache   uint64              `json:"cache"`  // bytes of pages that it keeps under leases
+	Cache   uint64              `json:"cache"`  // bytes of pages that it caches under leases
 	Leads   []message.CompanyID `json:"leads"`
 	Owns    []message.CompanyID `json:"owns"`
-	Boot    uint64              `json:"boot"`              // how often it was started
-	Leaving bool                `json:"leaving,omitempty"` // its data moves to other nodes; then it leaves the cluster
-	// Detector is what the failure detectors of most nodes say of it: alive, suspect, dead or unknown. It is empty if no
-	// node answers. DetectorMS is for how many milliseconds they have said so.
+	Boot    uint64              `json:"boot"`              // how many times it has been started
+	Leaving bool                `json:"leaving,omitempty"` // it is being drained, and will then leave the cluster
+	// Detector is the state that most nodes' failure detectors report for it: alive, suspect, dead or unknown. It is empty if no
+	// node answers. DetectorMS is how long they have reported it.
 	Detector   string `json:"detector"`
 	DetectorMS int64  `json:"detector_ms"`
-	// MemoryUse says what takes its memory, and the limit; nil if the node does not say.
+	// MemoryUse has the node's memory breakdown and limit, or is nil if the node does not report them.
 	MemoryUse *message.MemoryUse `json:"memory_use,omitempty"`
 }

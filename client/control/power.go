@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// FailPower ends a node as a power failure would: whatever it had not synced is dropped or torn. With machine its mapd ends,
-// too. It returns when the process is gone.
+// FailPower kills a node with a simulated power failure: writes that it has not synced are dropped or torn. If machine is
+// set, its mapd is killed too. FailPower returns when the process has exited.
 func (c *Client) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
 	m := message.New(message.DIE)
 	m.Value, m.Size = uint64(id), message.DiePower
@@ -18,13 +18,13 @@ func (c *Client) FailPower(ctx context.Context, id message.NodeID, machine bool)
 	return c.send(ctx, m)
 }
 
-// FailPowerAll is FailPower for all running nodes at once. They start again after off, or after a second if that is 0. It
-// returns when they have caught up.
+// FailPowerAll is FailPower for all running nodes at once. They restart after off, or after a second if off is 0. It returns
+// when they have caught up.
 func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 	m := message.New(message.DIE)
 	m.Value, m.Size, m.Data = message.AllNodes, message.DiePower, message.JSON(message.ReturnRequest{AfterMS: ceilMillis(off)})
 	m.Client, m.Seq = c.id, c.seq.Add(1)
-	// A node that passes the order on dies with it. So ask again until one is back: the launcher does each number once.
+	// The relaying node dies too, so retry until one is back. The launcher deduplicates by request number.
 	for giveUp := time.Now().Add(off + restartTimeout); ; {
 		a, err := c.Call(ctx, m)
 		if err == nil {
@@ -41,5 +41,5 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 	}
 }
 
-// restartTimeout is how long FailPowerAll waits for the first node to listen again.
+// restartTimeout is how long FailPowerAll waits for the first node to accept connections again.
 const restartTimeout = time.Minute

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// States asks the launcher what became of the processes.
+// States returns the state of each node's process, as the launcher sees it.
 func (c *Client) States(ctx context.Context) ([]Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
 	defer cancel()
@@ -16,7 +16,8 @@ func (c *Client) States(ctx context.Context) ([]Node, error) {
 	return nodes, err
 }
 
-// processRequest has the launcher do something to a process. With more it concerns its disk or its machine, too.
+// processRequest has the launcher apply op to a node's process. more extends it to the node's disk (REVIVE) or machine (DIE
+// and PAUSE).
 func (c *Client) processRequest(ctx context.Context, op message.Op, id message.NodeID, more bool) error {
 	m := message.New(op)
 	m.Value = uint64(id)
@@ -26,22 +27,23 @@ func (c *Client) processRequest(ctx context.Context, op message.Op, id message.N
 	return c.send(ctx, m)
 }
 
-// Kill ends a node's process with SIGKILL, and returns when it is gone.
+// Kill sends SIGKILL to a node's process, and returns when the process has exited.
 func (c *Client) Kill(ctx context.Context, id message.NodeID) error {
 	return c.processRequest(ctx, message.DIE, id, false)
 }
 
-// KillMachine is Kill that takes the node's mapd along, and so the pages that programs have there.
+// KillMachine is like Kill, but also kills the node's mapd, and with it the pages that programs have mapped there.
 func (c *Client) KillMachine(ctx context.Context, id message.NodeID) error {
 	return c.processRequest(ctx, message.DIE, id, true)
 }
 
-// PauseMachine is Pause that cuts the node's mapd off, too, until Resume.
+// PauseMachine is like Pause, but also cuts off the node's mapd until Resume.
 func (c *Client) PauseMachine(ctx context.Context, id message.NodeID) error {
 	return c.processRequest(ctx, message.PAUSE, id, true)
 }
 
-// Revive starts a node again, on an empty disk if wipe, and returns when it has caught up.
+// Revive restarts a node, with an empty data directory if wipe is set, and returns when it has caught up. The last argument
+// is ignored.
 func (c *Client) Revive(ctx context.Context, id message.NodeID, wipe bool, _ func(string)) error {
 	return c.processRequest(ctx, message.REVIVE, id, wipe)
 }

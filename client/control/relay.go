@@ -25,27 +25,27 @@ type Nodes interface {
 	Timeout(n message.NodeID) time.Duration
 }
 
-// relay are nodes that pass orders on to the launcher. Only nodes that the launcher started can, and any of them may be
-// dead, frozen or cut off. So one node is asked after the other, until the launcher has answered.
+// relay sends requests to the launcher through the nodes. Only nodes that the launcher started can forward them, and any
+// node may be dead, paused or partitioned, so it tries one after another until the launcher replies.
 type relay struct {
 	nodes        Nodes
-	preferred    atomic.Uint32 // the node that passed on the last order, and one more; 0: the home node is asked first
-	noLauncherAt atomic.Int64  // when all nodes said that they know no launcher, in nanoseconds
+	preferred    atomic.Uint32 // 1 + the node that relayed the last request; 0 means the user's node
+	noLauncherAt atomic.Int64  // when all nodes last reported that they have no launcher, in Unix nanoseconds
 }
 
 const (
-	relayRounds   = 3                      // through all nodes, before an order is given up
-	relayBackoff  = 100 * time.Millisecond // between them
-	probeInterval = 500 * time.Millisecond // between two looks whether a node that works on an order still lives
-	noLauncherTTL = 5 * time.Second        // for how long the processes are not asked about where nobody knows a launcher
+	relayRounds   = 3                      // passes over all nodes before a request fails
+	relayBackoff  = 100 * time.Millisecond // delay after the first pass; it doubles with each pass
+	probeInterval = 500 * time.Millisecond // between liveness probes of a node that is relaying a request
+	noLauncherTTL = 5 * time.Second        // how long read-only requests trust the finding that there is no launcher
 )
 
-// call asks nodes until the launcher has answered.
+// call tries the nodes until the launcher has replied.
 func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message, error) {
 	if (m.Op == message.STATUS || m.Op == message.FAULTS || m.Op == message.CHRONICLE) && time.Since(time.Unix(0, r.noLauncherAt.Load())) < noLauncherTTL {
 		return nil, NoLauncher(m)
 	}
-	if m.Op == message.STATUS { // which a node answers for itself
+	if m.Op == message.STATUS { // a node would answer STATUS itself instead of relaying it
 		own := *m
 		own.Op, own.Size = message.FAULTS, message.AllProcesses
 		m = &own
@@ -87,7 +87,7 @@ func NoLauncher(m *message.Message) error {
 	return message.Errorf(message.Unsupported, "this cluster was not started by a launcher, and only a launcher can %s", describe(m))
 }
 
-// describe is what an order asks, for a person.
+// describe returns the action of a request, for error texts.
 func describe(m *message.Message) string {
 	n := message.NodeID(m.Value).String()
 	switch m.Op {
@@ -121,7 +121,7 @@ func describe(m *message.Message) string {
 	return "say how the processes are"
 }
 
-// expiredError is the error of an order whose time is over. It may have been done.
+// expiredError returns the error for a request whose context has ended. Its outcome is unknown.
 func (r *relay) expiredError(ctx context.Context, m *message.Message, last error) error {
 	code := message.Canceled
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -134,8 +134,8 @@ func (r *relay) expiredError(ctx context.Context, m *message.Message, last error
 	return &message.Error{Code: code, Text: text}
 }
 
-// candidates lists the nodes to ask: first the one that passed on the last order. A node that is about to end, or to be
-// frozen, comes last, for it could not bring the answer back.
+// candidates lists the nodes to try, starting with the one that relayed the last request. A node that the request kills,
+// pauses or removes comes last, because it may be unable to return the reply.
 func (r *relay) candidates(m *message.Message) []message.NodeID {
 	first := r.nodes.ConnectedNode()
 	if best := r.preferred.Load(); best != 0 {
@@ -153,7 +153,7 @@ func (r *relay) candidates(m *message.Message) []message.NodeID {
 	return all
 }
 
-// callThrough has one node pass an order on, and waits for as long as the node lives.
+// callThrough relays m through one node. The launcher may take long, so it waits for as long as the node answers probes.
 func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
@@ -188,7 +188,7 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 			if _, err := r.nodes.Call(ctx, to, message.New(message.TEST), probeInterval); err != nil {
 				return nil, rpc.ErrSilent
 			}
-			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher does each order only once
+			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher deduplicates the copies
 				resendAfter *= 2
 				defer r.nodes.Send(to, &own, sink)()
 			}

@@ -15,9 +15,9 @@ import (
 	"dmalloc/message"
 )
 
-// post is a Carrier to nodes that pass orders on, or do not.
+// fakeCarrier is a client.Carrier whose nodes relay requests to a fake launcher, or fail to.
 type fakeCarrier struct {
-	behavior map[message.NodeID]string // "" passes on; silent, gone, alone, stuck, loses
+	behavior map[message.NodeID]string // "" relays; otherwise silent, gone, alone (no launcher), stuck or loses
 
 	mu    sync.Mutex
 	asked []message.NodeID
@@ -37,7 +37,7 @@ func (p *fakeCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sin
 	p.mu.Unlock()
 	switch p.behavior[to] {
 	case "silent":
-	case "stuck": // frozen with the order in its hands
+	case "stuck": // paused after it accepted the request
 		s.Alive(tag)
 	case "gone", "loses":
 		s.Done(tag, nil, &transport.LinkError{To: to, Code: message.Unavailable, Sent: p.behavior[to] == "loses", Text: "the connection was lost"})
@@ -76,7 +76,7 @@ func newRelayed(t *testing.T, behavior map[message.NodeID]string) (*client.Contr
 	return c, p
 }
 
-// One node after the other is asked, the user's first, and the one that is to die last.
+// Nodes are tried one after another: the user's node first, and the node to be killed last.
 func TestRelayOrder(t *testing.T) {
 	for _, c := range []struct {
 		behavior map[message.NodeID]string
@@ -105,7 +105,7 @@ func TestRelayOrder(t *testing.T) {
 	}
 }
 
-// What the launcher itself refuses is the answer, whoever else could be asked.
+// A refusal by the launcher itself is not retried through other nodes.
 func TestLauncherRefusalIsFinal(t *testing.T) {
 	control, p := newRelayed(t, nil)
 	if err := control.Kill(withTimeout(t, 10*time.Second), 0); err != nil {
