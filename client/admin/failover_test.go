@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -89,12 +90,14 @@ func TestFailover(t *testing.T) {
 
 // The leader cache says what a node led if the node does not answer before it is killed.
 func TestFailoverOfUnresponsiveNode(t *testing.T) {
-	h, _ := open(t, fakeNodes{0: silent, 1: electedNode(1, 2, 0), 2: electedNode(2, 3, 0)})
-	h.Leaders().Learn(1, 0, 2)
-	f, err := h.Failover(t.Context(), 0, func(context.Context) error { return nil })
-	if want := (client.Failover{TookOver: []client.Successor{admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}); err != nil || !reflect.DeepEqual(f, want) {
-		t.Errorf("%+v, %v; want %+v", f, err, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := open(t, fakeNodes{0: silent, 1: electedNode(1, 2, 0), 2: electedNode(2, 3, 0)})
+		h.Leaders().Learn(1, 0, 2)
+		f, err := h.Failover(t.Context(), 0, func(context.Context) error { return nil })
+		if want := (client.Failover{TookOver: []client.Successor{admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}); err != nil || !reflect.DeepEqual(f, want) {
+			t.Errorf("%+v, %v; want %+v", f, err, want)
+		}
+	})
 }
 
 // A node that was paused while it led may still claim its old term, which does not prove that the transfer is complete.

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"dmalloc/message"
 )
@@ -56,15 +57,17 @@ func TestSurvey(t *testing.T) {
 		"it has not begun yet":            {anew, map[message.NodeID]message.ReplicaStatus{0: {Replica: 1, Applied: 5}}, message.Unavailable, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nodes := fakeNodes{}
-			for id, r := range c.replicas {
-				nodes[id] = replicaNode(c.d, r)
-			}
-			h, _ := open(t, nodes)
-			r, err := h.Survey(t.Context(), 1)
-			if message.CodeOf(err) != c.code || err == nil && r.Node != c.best {
-				t.Errorf("%+v, %v; want %v and node %s", r, err, c.code, c.best)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				nodes := fakeNodes{}
+				for id, r := range c.replicas {
+					nodes[id] = replicaNode(c.d, r)
+				}
+				h, _ := open(t, nodes)
+				r, err := h.Survey(t.Context(), 1)
+				if message.CodeOf(err) != c.code || err == nil && r.Node != c.best {
+					t.Errorf("%+v, %v; want %v and node %s", r, err, c.code, c.best)
+				}
+			})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/internal/core/health"
@@ -56,17 +57,19 @@ func TestStatus(t *testing.T) {
 		"nobody":                  {nil, health.Unavailable, 0, 1, 3, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, _ := open(t, c.nodes)
-			r, err := h.Status(t.Context())
-			if err != nil || r.State != c.state || r.Cluster.Answering != c.answer || r.Cluster.Epoch != c.epoch || len(r.Revive) != c.revive {
-				t.Errorf("%v: %s, %d answer, epoch %d, revive %v", err, r.Verdict, r.Cluster.Answering, r.Cluster.Epoch, r.Revive)
-			}
-			if len(r.Warnings) != c.warnings { // their clocks are an hour ahead
-				t.Errorf("%q", r.Warnings)
-			}
-			if d, err := h.Directory(t.Context()); err != nil || d.Epoch != c.epoch {
-				t.Errorf("it goes by epoch %d, %v", d.Epoch, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				h, _ := open(t, c.nodes)
+				r, err := h.Status(t.Context())
+				if err != nil || r.State != c.state || r.Cluster.Answering != c.answer || r.Cluster.Epoch != c.epoch || len(r.Revive) != c.revive {
+					t.Errorf("%v: %s, %d answer, epoch %d, revive %v", err, r.Verdict, r.Cluster.Answering, r.Cluster.Epoch, r.Revive)
+				}
+				if len(r.Warnings) != c.warnings { // their clocks are an hour ahead
+					t.Errorf("%q", r.Warnings)
+				}
+				if d, err := h.Directory(t.Context()); err != nil || d.Epoch != c.epoch {
+					t.Errorf("it goes by epoch %d, %v", d.Epoch, err)
+				}
+			})
 		})
 	}
 }

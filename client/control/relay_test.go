@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -78,31 +79,33 @@ func newRelayed(t *testing.T, behavior map[message.NodeID]string) (*client.Contr
 
 // Nodes are tried one after another: the user's node first, and the node to be killed last.
 func TestRelayOrder(t *testing.T) {
-	for _, c := range []struct {
-		behavior map[message.NodeID]string
-		victim   message.NodeID
-		want     string
-	}{
-		{nil, 0, "1"},
-		{nil, 1, "2"},
-		{map[message.NodeID]string{1: "silent"}, 0, "1 2"},
-		{map[message.NodeID]string{1: "gone", 2: "loses"}, 0, "1 2 3"},
-		{map[message.NodeID]string{1: "alone", 2: "alone"}, 3, "1 2 0"},
-		{map[message.NodeID]string{1: "stuck"}, 0, "1 2"},
-		{map[message.NodeID]string{0: "gone", 1: "gone", 3: "silent"}, 2, "1 3 0 2"},
-	} {
-		control, p := newRelayed(t, c.behavior)
-		if err := control.Kill(withTimeout(t, 20*time.Second), c.victim); err != nil {
-			t.Errorf("%v: %v", c.behavior, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			behavior map[message.NodeID]string
+			victim   message.NodeID
+			want     string
+		}{
+			{nil, 0, "1"},
+			{nil, 1, "2"},
+			{map[message.NodeID]string{1: "silent"}, 0, "1 2"},
+			{map[message.NodeID]string{1: "gone", 2: "loses"}, 0, "1 2 3"},
+			{map[message.NodeID]string{1: "alone", 2: "alone"}, 3, "1 2 0"},
+			{map[message.NodeID]string{1: "stuck"}, 0, "1 2"},
+			{map[message.NodeID]string{0: "gone", 1: "gone", 3: "silent"}, 2, "1 3 0 2"},
+		} {
+			control, p := newRelayed(t, c.behavior)
+			if err := control.Kill(withTimeout(t, 20*time.Second), c.victim); err != nil {
+				t.Errorf("%v: %v", c.behavior, err)
+			}
+			if got := p.takeAsked(); got != c.want {
+				t.Errorf("%v: it asked %s; want %s", c.behavior, got, c.want)
+			}
+			first := p.seen[0]
+			if slices.ContainsFunc(p.seen, func(m *message.Message) bool { return m.Client != first.Client || m.Seq != first.Seq }) || first.Client == (message.ClientID{}) {
+				t.Errorf("%v: copies of an order have different names: %v", c.behavior, p.seen)
+			}
 		}
-		if got := p.takeAsked(); got != c.want {
-			t.Errorf("%v: it asked %s; want %s", c.behavior, got, c.want)
-		}
-		first := p.seen[0]
-		if slices.ContainsFunc(p.seen, func(m *message.Message) bool { return m.Client != first.Client || m.Seq != first.Seq }) || first.Client == (message.ClientID{}) {
-			t.Errorf("%v: copies of an order have different names: %v", c.behavior, p.seen)
-		}
-	}
+	})
 }
 
 // A refusal by the launcher itself is not retried through other nodes.
@@ -122,25 +125,27 @@ func TestLauncherRefusalIsFinal(t *testing.T) {
 }
 
 func TestLauncherUnreachable(t *testing.T) {
-	alone := map[message.NodeID]string{0: "alone", 1: "alone", 2: "alone", 3: "alone"}
-	control, p := newRelayed(t, alone)
-	err := control.Kill(withTimeout(t, 10*time.Second), 0)
-	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "only a launcher can kill node 0") || p.takeAsked() != "1 2 3 0" {
-		t.Error(err)
-	}
-	if _, err := control.States(withTimeout(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported || p.takeAsked() != "" {
-		t.Errorf("nodes that have just said no are not asked again: %v", err)
-	}
-	control, _ = newRelayed(t, map[message.NodeID]string{0: "gone", 1: "gone", 2: "gone", 3: "alone"})
-	if err := control.Kill(withTimeout(t, 10*time.Second), 0); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nodes") {
-		t.Error(err)
-	}
-	control, _ = newRelayed(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
-	defer cancel()
-	if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "not known") {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		alone := map[message.NodeID]string{0: "alone", 1: "alone", 2: "alone", 3: "alone"}
+		control, p := newRelayed(t, alone)
+		err := control.Kill(withTimeout(t, 10*time.Second), 0)
+		if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "only a launcher can kill node 0") || p.takeAsked() != "1 2 3 0" {
+			t.Error(err)
+		}
+		if _, err := control.States(withTimeout(t, 10*time.Second)); message.CodeOf(err) != message.Unsupported || p.takeAsked() != "" {
+			t.Errorf("nodes that have just said no are not asked again: %v", err)
+		}
+		control, _ = newRelayed(t, map[message.NodeID]string{0: "gone", 1: "gone", 2: "gone", 3: "alone"})
+		if err := control.Kill(withTimeout(t, 10*time.Second), 0); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nodes") {
+			t.Error(err)
+		}
+		control, _ = newRelayed(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer cancel()
+		if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "not known") {
+			t.Error(err)
+		}
+	})
 }
 
 func withTimeout(t *testing.T, d time.Duration) context.Context {
