@@ -7,6 +7,8 @@ import (
 	"dmalloc/client/admin"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/registers"
+	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
 
@@ -22,8 +24,9 @@ type (
 	Verified  = admin.Verified
 )
 
-// Wanted returns how many owners a company should have. See [admin.Wanted].
-func Wanted(d *message.Directory, id message.CompanyID) int { return admin.Wanted(d, id) }
+// Wanted returns how many owners a company should have: its replication factor, capped by the number of nodes that are
+// not leaving.
+func Wanted(d *message.Directory, id message.CompanyID) int { return ring.Wanted(d, id) }
 
 // Lacking returns how many live owners a company is short of. See [admin.Lacking].
 func Lacking(d *message.Directory, id message.CompanyID, alive func(message.NodeID) bool) int {
@@ -44,7 +47,8 @@ type adminClient = admin.AdminClient
 
 func (h *Heap) bindAdmin(*Heap) { h.adminClient = admin.New(adminBackend{caller{h}}) }
 
-// adminBackend implements admin.Backend.
+// adminBackend implements admin.Backend. It overrides the methods that derive a Caller, because package idempotency needs
+// them to return the same dynamic type.
 type adminBackend struct{ caller }
 
 func (b adminBackend) WithoutKey() idempotency.Caller {
@@ -71,8 +75,12 @@ func (b adminBackend) StartNode() message.NodeID                  { return b.h.s
 func (b adminBackend) InNode() bool                               { return b.h.cfg.Runs != nil }
 func (b adminBackend) ChooseHome(alive func(message.NodeID) bool) { b.h.house(alive) }
 func (b adminBackend) ReportRuns(ctx context.Context)             { b.h.told(ctx) }
-func (b adminBackend) KnownLiars(ctx context.Context) []Liar      { return b.h.knownLiars(ctx) }
-func (b adminBackend) TakeReadCounts() (one, two uint64)          { return b.h.takeReadCounts() }
+func (b adminBackend) KnownLiars(ctx context.Context) []Liar {
+	return registers.KnownLiars(ctx, b.h.registerClient)
+}
+func (b adminBackend) TakeReadCounts() (one, two uint64) {
+	return registers.TakeReadCounts(b.h.registerClient)
+}
 
 func (b adminBackend) ListAllocations(ctx context.Context, c message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
 	return b.h.tablePage(ctx, c, from, min(limit, tablePage))

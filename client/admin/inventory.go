@@ -197,35 +197,20 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 		for j := range x.Moves {
 			x.Moves[j].Of = applied
 		}
-		x.Missing = max(0, Wanted(d, c.ID)-x.Alive)
+		x.Missing = max(0, ring.Wanted(d, c.ID)-x.Alive)
 		out[i] = x
 	}
 	return out, ctx.Err()
 }
 
-// Wanted returns the target number of owners of a company: its replication factor, capped by the number of nodes that are
-// not leaving.
-func Wanted(d *message.Directory, id message.CompanyID) int {
-	nodes := 0
-	for _, n := range d.Nodes {
-		if !n.Gone && !n.Leaving {
-			nodes++
-		}
-	}
-	if id == 0 {
-		return min(ring.DirectoryOwners, nodes)
-	}
-	return min(max(d.Settings.Replicas, 1), nodes)
-}
-
-// Lacking returns how many live owners a company is short of [Wanted]. An owner does not count if another replica is joining
+// Lacking returns how many live owners a company is short of [ring.Wanted]. An owner does not count if another replica is joining
 // on the same node, because that means that the node has lost its disk.
 func Lacking(d *message.Directory, id message.CompanyID, alive func(message.NodeID) bool) int {
 	c := d.Company(id)
 	if c == nil {
 		return 0
 	}
-	lacks := Wanted(d, id)
+	lacks := ring.Wanted(d, id)
 	for _, o := range c.Owners {
 		lost := slices.ContainsFunc(c.Owners, func(j message.Owner) bool { return j.Joining && j.Node == o.Node })
 		if !o.Joining && !lost && alive(o.Node) {
