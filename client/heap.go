@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/jobs"
 	"dmalloc/client/leases"
 	"dmalloc/client/mapped"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
+	"dmalloc/client/registers"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -88,7 +90,7 @@ func (c Config) WithDefaults() Config {
 		c.Attempt = 120 * time.Millisecond
 	}
 	if c.Hedge == 0 {
-		c.Hedge = hedgeLeast
+		c.Hedge = registers.DefaultHedge
 	}
 	if c.Window == 0 {
 		c.Window = 8
@@ -120,9 +122,8 @@ type Heap struct {
 	doubt   atomic.Pointer[doubt] // the last one
 	waits   atomic.Bool           // a notice has said that a call waits, and none since has gone on
 	instead atomic.Uint32         // the node that answers for the user's, and one more; 0: that one does
-	shelves sync.Map              // tables by name (*shelf): their texts need not be read again
 
-	contents sync.Map // the Content of each type that references inside values lead to
+	keys kv.Store // the key-value layer below tables and documents
 
 	mu     sync.Mutex // guards what follows
 	rooms  map[message.CompanyID]room
@@ -134,14 +135,12 @@ type Heap struct {
 	key     *requestKey              // of a Heap from Idempotent; nil otherwise
 	commits *idempotency.CommitPoint // of the Heap that decideOnce gives to a change; nil otherwise
 	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
-	regs    *quorums
 	pace    *pace
 	leaders *leaders
 	leases  *leases.Cache
 	guest   *guest
 	ongoing ongoing
 	after   *afterwards
-	watched *watching
 }
 
 // room is what is believed of a company's free budget.
@@ -158,11 +157,6 @@ func New(cfg Config) (*Heap, error) {
 	}
 	h.bind(nil)
 	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()
-	h.watched = newWatching(h)
-	h.regs = &quorums{nodes: map[message.NodeID]seen{}, signs: newSigning()}
-	if _, err := rand.Read(h.regs.writer[:]); err != nil {
-		return nil, fmt.Errorf("draw a writer id: %w", err)
-	}
 	h.seqs.reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
@@ -258,7 +252,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		h.parent.setDirectory(d)
 		return
 	}
-	h.learnRegisters(d.Registers)
+	registers.Learn(h.registerClient, d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)
 	}

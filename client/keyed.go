@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
@@ -29,7 +28,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
-		notice: h.notice, regs: h.regs, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after, watched: h.watched}
+		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after}
 	k.bind(h)
 	d := h.directory()
 	k.dir.Store(d)
@@ -86,25 +85,4 @@ func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because only the node that signed a write can repeat it; nothing was written; send it without the key")
 	}
 	return rpc.Supports(ctx, caller{f.h}, directory.CanDeduplicate)
-}
-
-// defineOnce is decideOnce for a change that creates or redefines a table or a namespace.
-func (h *Heap) defineOnce(ctx context.Context, run func(*Heap) (message.Table, error)) (message.Table, error) {
-	return decideOnce(ctx, h, message.TABLEADD, run, func(h *Heap, data []byte) (t message.Table, err error) {
-		if err := json.Unmarshal(data, &t); err != nil {
-			return t, err
-		}
-		d, err := h.decided(ctx)
-		if err != nil || d.Table(t.Name) == nil { // it may have been removed since
-			return t, err
-		}
-		s, err := h.shelved(d, t.Name)
-		if err != nil {
-			return t, err
-		}
-		if s.writable() != nil {
-			err = h.seal(ctx, s)
-		}
-		return s.Table, err
-	})
 }

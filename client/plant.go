@@ -4,20 +4,8 @@ package client
 
 import "dmalloc/client/snapshots"
 
-// plantedSuccessor has what is collected take the entry of the object with it that has come in its place (A1).
-var plantedSuccessor bool
+// Plant enables the named bug in every Heap of this process, and reports whether the name is known. Call it before anything runs.
+func Plant(name string) bool { return snapshots.Plant(name) }
 
-// Plant makes every heap of this process wrong in the named way, and says whether the name is known. It is called before
-// anything runs.
-func Plant(name string) bool {
-	switch name {
-	case "drop-successor": // found by this package's own tests
-		plantedSuccessor = true
-	default:
-		return snapshots.Plant(name)
-	}
-	return true
-}
-
-// Plants are the names that Plant knows, and that need a cluster to show.
+// Plants lists the bugs that Plant knows. They need a cluster to show.
 func Plants() []string { return []string{"loose-restore"} }

@@ -135,11 +135,6 @@ type blocked struct{ error }
 
 func (b blocked) Unwrap() error { return b.error }
 
-// stillBlocked is the error of a keyed request that ran out of time while it waited.
-func stillBlocked(err error) error {
-	return message.Errorf(message.Timeout, "the request timed out while it waited for other transactions, and its outcome is still open (last refusal: %v)", err)
-}
-
 // awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
 func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
 	for delay := txFirstPause; ; delay = min(2*delay, txLastPause/4) {
