@@ -21,11 +21,12 @@
 //
 // # Files
 //
-//	start and stop      node.go, wire.go, identity.go, ready.go, programs.go
+//	start and stop      node.go, wire.go, identity.go, ready.go
 //	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
 //	dispatch            handle.go, operations.go; the checks in senders.go, format.go, late.go and repeats.go
 //	applied entries     observe.go, which also takes in new directories
 //	reconcile loop      watch.go; seats.go (replica assignments), grow.go (rebalancing), recover*.go, stranded.go
+//	upgrades            programs.go
 //	leader placement    even.go, master.go
 //	failure detector    members.go
 //	diagnostics         http.go (metrics), report.go, verify.go

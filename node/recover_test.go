@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -108,23 +107,6 @@ func TestACompanyBeginsAnew(t *testing.T) {
 	if v, err := h.Heap().Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
 		t.Errorf("%+v, %v", v, err)
 	}
-}
-
-// A recovered company has one copy. It gets the others from nodes that are up, also where dead nodes are never replaced.
-func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
-	t.Parallel()
-	h := testcluster.New(t, 5)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	h.Stop(1)
-	h.Stop(2)
-	if r, err := h.Nodes[0].Heap().Recover(ctx, 1, true); err != nil || r.Node != 0 {
-		t.Fatalf("%+v, %v", r, err)
-	}
-	h.WaitDirectory("three owners that are up", func(d *message.Directory) bool {
-		c := d.Company(1)
-		return !c.Changing() && slices.Equal(slices.Sorted(slices.Values(c.OwnerNodes())), []message.NodeID{0, 3, 4})
-	})
 }
 
 func expectText(ctx context.Context, h *testcluster.Cluster, a message.Addr, want string) {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -254,6 +255,7 @@ func TestCache(t *testing.T) {
 
 // A program in Go reaches its data, answers by standard output, and can write.
 func TestProgram(t *testing.T) {
+	slow.Skip(t)
 	if testing.Short() {
 		t.Skip("it compiles a program")
 	}

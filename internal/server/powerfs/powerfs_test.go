@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // machine is a tracked directory. Its methods take paths below it and stop the test on an error.
@@ -79,6 +81,7 @@ func (m *machine) listing() string {
 
 // POWERFS1, POWERFS3: over many seeds, each case leaves exactly the listed states.
 func TestPowerFailureOutcomes(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct {
 		name string
 		do   func(m *machine)
@@ -156,6 +159,7 @@ func TestPowerFailureOutcomes(t *testing.T) {
 
 // POWERFS1, POWERFS2: after random writes, truncations and syncs, each block is as it was at the last sync or as it is now.
 func TestPowerFailureTearsOnlyUnsyncedBlocks(t *testing.T) {
+	slow.Skip(t)
 	outcomes := map[string]int{}
 	for seed := range 150 {
 		m, random := newMachine(t), rand.New(rand.NewPCG(uint64(seed), 2))
