@@ -21,11 +21,11 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 func (c caller) FirstNode() message.NodeID { return c.h.startNode() }
 
 func (c caller) ReadModulePiece(ctx context.Context, id message.RegisterID) ([]byte, error) {
-	r, err := registers.Read(ctx, c.h.registerClient, id)
+	r, err := registers.Read(ctx, c.h.RegisterClient, id)
 	return r.Value, err
 }
 
 func (c caller) WriteModulePiece(ctx context.Context, id message.RegisterID, piece []byte) error {
-	_, err := registers.Write(ctx, c.h.registerClient, id, piece)
+	_, err := registers.Write(ctx, c.h.RegisterClient, id, piece)
 	return err
 }

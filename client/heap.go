@@ -105,13 +105,15 @@ type Heap struct {
 	tableClient
 	documentClient
 	snapshotClient
-	registerClient
+	registers.RegisterClient
 	adminClient
 	names.NameClient
 	leases.LeaseClient
 	mapped.MapClient
 	jobs.JobClient
 	proofs.ProofClient
+
+	registerClient registers.RegisterClient // until bindRegisters sets RegisterClient
 
 	cfg Config
 	id  message.ClientID
@@ -174,6 +176,9 @@ func (h *Heap) bind(from *Heap) {
 	h.bindSnapshots(from)
 	h.bindRegisters(from)
 	h.bindAdmin(from)
+	if h.registerClient != (registers.RegisterClient{}) {
+		h.RegisterClient = h.registerClient
+	}
 }
 
 // Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.
@@ -252,7 +257,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		h.parent.setDirectory(d)
 		return
 	}
-	registers.Learn(h.registerClient, d.Registers)
+	registers.Learn(h.RegisterClient, d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)
 	}
