@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"dmalloc/internal/server/documents"
+	"dmalloc/internal/server/holder"
+	"dmalloc/internal/server/lessor"
 	"dmalloc/internal/server/snapshots"
 
 	"github.com/gofrs/flock"
@@ -100,8 +102,10 @@ type Node struct {
 	near      *client.Heap // prefers this node's own replicas, for jobs
 
 	// services has the handlers and hooks of all features. The fields below it are those that the node also calls by name.
-	services service.Set
-	leasing
+	services    service.Set
+	lessor      *lessor.Lessor
+	holder      *holder.Holder
+	runs        *holder.Allocator
 	receipts    *receipts.Ledger
 	documents   *documents.Service
 	snapshots   *snapshots.Service

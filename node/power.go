@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/internal/server/holder"
 	"dmalloc/internal/server/powerfs"
 )
 
@@ -19,6 +20,6 @@ func WatchPower(dir string) (fail func() error) {
 			return err
 		}
 		// Run files are never synced. After a real power failure the new boot id makes them unreadable; emptying them does the same.
-		return truncateRunFiles(dir)
+		return holder.TruncateRunFiles(dir)
 	}
 }
