@@ -20,7 +20,7 @@ type dedupEntry struct {
 	absorbed bool
 }
 
-// What is known of a write that comes to be absorbed.
+// writeState is what the table knows about a write.
 type writeState uint8
 
 const (
