@@ -9,13 +9,6 @@ import (
 	"dmalloc/message"
 )
 
-// leasing holds the services for leases and preallocated blocks. Node embeds it.
-type leasing struct {
-	lessor *lessor.Lessor
-	holder *holder.Holder
-	runs   *holder.Allocator
-}
-
 // openLeasing builds the services for leases and preallocated blocks.
 func (n *Node) openLeasing() {
 	s := &n.cfg.Settings
@@ -26,9 +19,6 @@ func (n *Node) openLeasing() {
 
 // session identifies this process of the node. It grows with every start.
 func (n *Node) session() uint64 { return n.cfg.Incarnation<<32 | n.identity.Boot&(1<<32-1) }
-
-// truncateRunFiles empties the run files in dir, as a power failure would.
-func truncateRunFiles(dir string) error { return holder.TruncateRunFiles(dir) }
 
 // askMapd answers MAPD with what this node's mapd says.
 func askMapd(n *Node, m *message.Message, reply func(*message.Message)) {
