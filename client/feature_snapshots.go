@@ -2,8 +2,9 @@ package client
 
 import (
 	"context"
-	"time"
 
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
 	"dmalloc/client/snapshots"
 	"dmalloc/message"
 )
@@ -27,11 +28,11 @@ func (c caller) Settle(ctx context.Context, company, home message.CompanyID, txn
 }
 
 func (c caller) SaveMapped(ctx context.Context, companies []message.Company) bool {
-	return c.h.saveMapped(ctx, companies)
+	return mapped.Save(ctx, c.h.MapClient, companies)
 }
 
 func (c caller) HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error) {
-	return c.h.namesInSnapshot(ctx, d, companies)
+	return names.InSnapshot(ctx, c.h.NameClient, d, companies)
 }
 
 // Every formats the interval of a schedule, as in 1h, 1h30m or 20s.
@@ -55,12 +56,4 @@ func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
 // Void aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
 func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
 	return snapshots.AbortRestore(ctx, f.h.snapshotClient, company, generation, token)
-}
-
-// Temporary, for mapped.go and name_tags.go.
-const holdWait = 5 * time.Second
-
-type stillness struct {
-	d  *message.Directory
-	of []message.Company
 }
