@@ -11,7 +11,7 @@ import (
 
 type snapshotClient = snapshots.SnapshotClient
 
-// Types of package snapshots.
+// The results of the snapshot methods, and the reader of chunks. Package snapshots documents them.
 type (
 	Snapped       = snapshots.CreateResult
 	Restored      = snapshots.RestoreResult

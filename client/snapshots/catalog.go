@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Snapshots lists the snapshots of the cluster, the oldest first.
+// Snapshots lists the cluster's snapshots, oldest first.
 func (sc SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
@@ -19,7 +19,7 @@ func (sc SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, err
 	return d.Snapshots, nil
 }
 
-// FindSnapshot finds the one snapshot whose id begins with these digits, or the newest: message.LastSnapshot.
+// FindSnapshot returns the one snapshot whose ID starts with prefix, or the newest one for message.LastSnapshot.
 func (sc SnapshotClient) FindSnapshot(ctx context.Context, prefix string) (message.Snapshot, error) {
 	all, err := sc.Snapshots(ctx)
 	if err != nil {
@@ -28,14 +28,14 @@ func (sc SnapshotClient) FindSnapshot(ctx context.Context, prefix string) (messa
 	return message.FindSnapshot(all, prefix)
 }
 
-// DropSnapshot removes a snapshot. Nodes delete what no other one needs.
+// DropSnapshot removes a snapshot. The nodes then delete the chunks that no other snapshot needs.
 func (sc SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
 	m := message.New(message.FORGET)
 	m.Data = []byte(id)
 	return idempotency.Once(ctx, sc.backend, message.FORGET, func(b Backend) error { return b.Commit(ctx, m) })
 }
 
-// Past opens a snapshot to read it. Its pieces come from the nodes until ctx ends.
+// Past opens a snapshot for reading. The reader fetches chunks from the nodes on demand, until ctx ends.
 func (sc SnapshotClient) Past(ctx context.Context, id string) (*past.Heap, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

@@ -11,15 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// CheckResult is the result of reading a whole snapshot.
+// CheckResult is the result of CheckSnapshot.
 type CheckResult struct {
-	Bytes  uint64            `json:"bytes"` // of the heap that were read
-	Nodes  []message.Checked `json:"nodes"` // what each node found of its own copy
+	Bytes  uint64            `json:"bytes"` // bytes of the heap that were read
+	Nodes  []message.Checked `json:"nodes"` // each node's report on its own copy
 	Silent []message.NodeID  `json:"silent,omitempty"`
-	Loss   past.Loss         `json:"loss"` // what no node has whole
+	Loss   past.Loss         `json:"loss"` // data of which no node has an intact copy
 }
 
-// Mended is how many pieces were damaged and have been replaced.
+// Mended returns the number of damaged chunks that were repaired.
 func (c CheckResult) Mended() (n uint64) {
 	for _, x := range c.Nodes {
 		n += x.Mended
@@ -27,10 +27,11 @@ func (c CheckResult) Mended() (n uint64) {
 	return n
 }
 
-const checkTimeout = 30 * time.Minute // a node reads all that it has
+const checkTimeout = 30 * time.Minute // a node reads its whole copy
 
-// CheckSnapshot has every node read its copy of a snapshot and mend it from those of the others, and then reads the snapshot as
-// somebody would who restores it. If anything is lost for good, it names the allocations that are hit, and the error is Corrupt.
+// CheckSnapshot scrubs a snapshot: every node verifies its copy and repairs it from the other nodes. It then reads the whole
+// snapshot, as a restore would. If data is permanently lost, the result lists the affected allocations and the error is
+// Corrupt.
 func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckResult, err error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {

@@ -10,26 +10,26 @@ import (
 	"dmalloc/message"
 )
 
-// fetchBatchSize is how many pieces are asked for at once: pages of them fill a message.
+// fetchBatchSize is the number of chunks in one request. That many pages fill a message.
 const fetchBatchSize = 128
 
-// maxFetchAttempts is how often a silent node is asked for a piece that no other node has.
+// maxFetchAttempts is how often an unresponsive node is asked for a chunk that no other node has.
 const maxFetchAttempts = 3
 
-// ChunkReader reads pieces of snapshots from the nodes, whichever has them: it asks the first, and the others for what that lacks or
-// has damaged. It is a Source of package image.
+// ChunkReader fetches the content-addressed chunks (pieces) of snapshots from the nodes, and verifies their hashes. It asks
+// the first node, and the others for chunks that are missing or damaged there. It implements image.Source.
 type ChunkReader struct {
 	sc    SnapshotClient
-	ctx   context.Context //nolint:containedctx // a Source has none: it lives for one call
+	ctx   context.Context //nolint:containedctx // image.Source takes no context, and a reader lives for one call
 	nodes []message.NodeID
 }
 
-// NewChunkReader begins to read from these nodes, the best first.
+// NewChunkReader returns a reader that asks these nodes, in order of preference, until ctx ends.
 func NewChunkReader(ctx context.Context, sc SnapshotClient, nodes []message.NodeID) *ChunkReader {
 	return &ChunkReader{sc: sc, ctx: ctx, nodes: nodes}
 }
 
-// Get gives pieces by name. Missing means that no node has one of them whole.
+// Get returns the chunks with these names. Missing means that no node has an intact copy of one of them.
 func (r *ChunkReader) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, 0, len(names))
 	for len(all) < len(names) {
@@ -42,12 +42,13 @@ func (r *ChunkReader) Get(names []image.Name) ([]image.Piece, error) {
 	return all, nil
 }
 
-// Ask begins to get pieces. Keep asks so for the next ones while it writes those before.
+// Ask starts a Get in the background, and returns a function that waits for its result. image.Keep uses it to prefetch
+// chunks while it writes the previous ones.
 func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, error)) {
 	var got []image.Piece
 	var err error
 	ready := make(chan struct{})
-	go func() { // ends with ctx, and who asked takes the answer
+	go func() { // ends with ctx; the caller collects the result
 		defer close(ready)
 		got, err = r.Get(names)
 	}()
@@ -57,7 +58,7 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 	}
 }
 
-// fetchPrefix gives the first of these pieces, at least one.
+// fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 	last := message.Errorf(message.Missing, "piece %s of a snapshot is on no node that answers", names[0])
 	queue, silent := slices.Clone(r.nodes), map[message.NodeID]int{}
@@ -70,7 +71,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 			return nil, r.ctx.Err()
 		}
 		if errors.Is(err, rpc.ErrSilent) {
-			if silent[n]++; silent[n] < maxFetchAttempts { // it may have the only copy, behind a short cut
+			if silent[n]++; silent[n] < maxFetchAttempts { // it may have the only copy, and be only briefly partitioned
 				queue = append(queue, n)
 			}
 		}

@@ -22,31 +22,33 @@ import (
 	"dmalloc/message"
 )
 
-// CreateResult is a snapshot that was just taken.
+// CreateResult describes a snapshot that was just taken.
 type CreateResult struct {
 	message.Snapshot
-	WaitedUS int64 `json:"waited_us"` // for how long writers may have waited
+	WaitedUS int64 `json:"waited_us"` // the longest time that writers may have been blocked, in microseconds
 }
 
 const (
 	maxCutAttempts    = 8
-	maxHoldMS         = 1000            // milliseconds that a company is held at most, also if this process dies
-	holdTimeout       = 5 * time.Second // for a company that has no leader
+	maxHoldMS         = 1000            // a hold expires after this many milliseconds, even if this process dies
+	holdTimeout       = 5 * time.Second // a company may have no leader
 	retryBackoff      = 20 * time.Millisecond
-	imageTimeout      = 10 * time.Minute // an owner writes all that has changed
+	imageTimeout      = 10 * time.Minute // an owner writes everything that has changed
 	storeTimeout      = 30 * time.Second
-	holdUntilReleased = 0 // until it is let go
+	holdUntilReleased = 0 // the duration of a hold that does not expire
 )
 
-// Snap keeps the whole heap as it is at one instant between the call and its return. It is there when it returns: on the disks of a
-// majority of the owners of each company. Writers wait for a few milliseconds; readers notice nothing.
+// Snap takes a snapshot of the whole heap as of one instant between the call and its return. When it returns, the snapshot
+// is on the disks of a majority of each company's owners. Writers are blocked for a few milliseconds; readers are not
+// affected.
 //
-// Unavailable names a company that has no majority now, and OutOfMemory says which disks are full.
+// Unavailable names a company that has no majority, and OutOfMemory says which disks are full.
 func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, error) {
 	return sc.SnapWithout(ctx, note)
 }
 
-// SnapWithout is Snap without companies that have no majority. Its snapshot can be read, but the heap cannot be restored from it.
+// SnapWithout is like Snap, but omits the given companies, such as those without a majority. The snapshot can be read, but
+// not restored.
 func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (CreateResult, error) {
 	if len(note) > message.MaxNote {
 		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note has %d bytes, and at most %d are possible", len(note), message.MaxNote)
@@ -80,21 +82,21 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds()}, nil
 }
 
-// consistentCut is companies as they were at one instant: all of them, but for those that were to be left out.
+// consistentCut identifies the state of all companies at one instant, except for those that the caller omitted.
 type consistentCut struct {
 	dir          *message.Directory
 	companies    []message.Company
-	names        []message.Name // of the allocations in them
+	names        []message.Name // names of the allocations in these companies
 	token        uint64
 	at           time.Time
 	waited       time.Duration
 	unreachable  []string                     // companies that did not answer
-	inDoubt      []message.CompanyID          // that have pledges of transactions
-	receiptTrees map[message.CompanyID]string // of receipts, as they were then; filled by record
+	inDoubt      []message.CompanyID          // companies with prepared transactions
+	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
 }
 
-// cut holds all companies, and when all stand still has each keep what it is. Only if every hold had stood until then were they
-// like that at one instant; otherwise it tries again.
+// cut holds (blocks writes in) all companies and, once all are held, has each capture its state. The states belong to one
+// instant only if every hold lasted until then; otherwise cut retries.
 func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...message.CompanyID) (s consistentCut, err error) {
 	for try := 1; ; try++ {
 		if s, err = sc.tryCut(ctx, cutStep, without); err == nil {
@@ -150,7 +152,8 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 	return s, err
 }
 
-// readMetadata reads the directory again while the companies are held, so that names and tables are of the same instant as the bytes.
+// readMetadata reads the directory again while the companies are held, so that names and tables belong to the same instant
+// as the data.
 func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) error {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
@@ -164,14 +167,14 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 	return err
 }
 
-// releaseHold ends a hold, also after ctx has ended.
+// releaseHold releases the hold in all companies, even if ctx has ended.
 func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxHoldMS*time.Millisecond)
 	defer cancel()
-	_ = sc.broadcastStep(ctx, &s, message.SnapLetGo, 0) // it ends by itself otherwise
+	_ = sc.broadcastStep(ctx, &s, message.SnapLetGo, 0) // on failure, the cluster ends the hold
 }
 
-// broadcastStep has all companies take one step of SNAP, at once.
+// broadcastStep sends one step of SNAP to all companies in parallel.
 func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, step, length uint64) error {
 	companies := s.companies
 	errs, prepared := make([]error, len(companies)), make([]uint64, len(companies))
@@ -199,7 +202,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 			s.unreachable = append(s.unreachable, companies[i].ID.String())
 		}
 	}
-	for _, err := range errs { // the one that is worth another try comes last
+	for _, err := range errs { // report a permanent error in preference to a retryable one
 		if c := message.CodeOf(err); err != nil && c != message.Stale && c != message.Busy && c != message.Leased {
 			return err
 		}
@@ -212,7 +215,8 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 	return nil
 }
 
-// settlePrepared ends the transactions that companies had pledged when they were held. None begins and none commits while all are.
+// settlePrepared commits or aborts the transactions that were prepared when the companies were held. No transaction begins
+// or commits while all companies are held.
 func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) error {
 	return wait.Each(s.inDoubt, func(c message.CompanyID) error {
 		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK))
@@ -230,18 +234,18 @@ func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) er
 	})
 }
 
-// settleBatchSize is how many transactions are ended at once.
+// settleBatchSize is the number of transactions that are settled in parallel.
 const settleBatchSize = 32
 
-// companyImage is what the owners of a company say that they have of it.
+// companyImage is the image (chunk tree) of one company, and the owners that report having it.
 type companyImage struct {
 	message.Kept
 	name  image.Name
 	nodes []message.NodeID
-	err   error // of an owner that has nothing
+	err   error // why there is no image
 }
 
-// awaitImage waits until a majority of a company's owners has what was cut on its disk, and the others have had a moment more.
+// awaitImage waits until a majority of a company's voting owners have written the same image of the cut to disk.
 func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c message.Company) (majority companyImage, err error) {
 	type reply struct {
 		kept message.Kept
@@ -257,7 +261,7 @@ func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c mess
 			continue
 		}
 		voters++
-		go func() { // ends with ctx, and answers has room for all
+		go func() { // ends with ctx; replies has space for every reply
 			x := reply{node: o.Node}
 			m := message.New(message.KEPT)
 			m.Company, m.Token = c.ID, s.token
@@ -304,7 +308,8 @@ func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c mess
 	return majority, fmt.Errorf("company %s is on the disks of too few of its owners %s: %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
 }
 
-// persist makes a snapshot of what was cut, on the nodes, and the row that it is to have on the list.
+// persist waits for the images of a cut and stores their manifest on the nodes. It returns the completed entry for the
+// directory's list of snapshots.
 func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row message.Snapshot) (message.Snapshot, error) {
 	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.companies)
 	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.dir.Tables}
@@ -331,7 +336,7 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	return row, sc.storeManifest(ctx, s, p)
 }
 
-// storeManifest has the nodes keep the snapshot, and is satisfied when a majority of each company's owners does.
+// storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it.
 func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
 	if underReplicated := sc.broadcastManifest(ctx, s, p.Body); len(underReplicated) > 0 {
 		return message.Errorf(message.Unavailable, "companies %s are kept by too few of their owners; it was given up", strings.Join(underReplicated, ", "))

@@ -1,2 +1,33 @@
-// Package snapshots is the client for consistent, point-in-time snapshots of the heap.
+// Package snapshots is the client for consistent point-in-time snapshots of the heap: backup, export, import and restore.
+//
+// client.Heap embeds [SnapshotClient], so programs call its methods on a Heap. The functions that take a SnapshotClient are for
+// the cluster's own processes.
+//
+// # Taking a snapshot
+//
+// The client coordinates a consistent cut across all companies (shards). No heap data passes through it:
+//
+//	SNAP hold  each company blocks writes; the client settles prepared transactions and reads names and tables
+//	SNAP cut   each company captures its state, copy-on-write, and accepts writes again
+//	KEPT       each owner writes that state to its disk as an image: a tree of content-addressed chunks (pieces)
+//	STORE      the nodes store the manifest, which names the images; its hash is the snapshot's ID
+//	KEEP       the directory lists the snapshot; this is the commit point
+//
+// # Restoring a snapshot
+//
+// The client chooses each company's founders (initial replicas) among the nodes that have its image. It then holds all
+// companies, takes an undo snapshot, and commits one RESTORE entry in the directory. That entry starts a new generation of every
+// company.
+//
+// # Invariants
+//
+//   - A snapshot shows one instant. A company accepts a cut only while the hold that it names is in force (HOLD1 to HOLD4 in
+//     package company); otherwise the client starts again.
+//   - A new snapshot is listed only after a majority of each company's owners has stored it. An imported one is listed first, and
+//     LoadSnapshot then waits for that majority.
+//   - No acknowledged write is missing from both the restored heap and the undo snapshot (Q4). The hold of a restore does not
+//     expire, and once RESTORE has been sent it is released only after the directory has fenced that restore.
+//   - A fetched chunk is used only if its hash matches its name.
+//
+// The nodes' side is internal/server/snapshots. docs/design/snapshots.md describes the whole design.
 package snapshots

@@ -22,24 +22,24 @@ import (
 	"dmalloc/message"
 )
 
-// File is a snapshot that was written into a file, or read from one.
+// File describes a snapshot that was exported to a file or imported from one.
 type File struct {
 	message.Snapshot
-	Since  string `json:"since,omitempty"` // the snapshot that the file needs, for it lacks what that has
-	Bytes  uint64 `json:"bytes"`           // of the file
+	Since  string `json:"since,omitempty"` // the base snapshot of an incremental file
+	Bytes  uint64 `json:"bytes"`           // size of the file
 	Pieces int    `json:"pieces"`
-	Known  bool   `json:"known,omitempty"` // the cluster had the snapshot already
+	Known  bool   `json:"known,omitempty"` // the cluster already had the snapshot
 }
 
 const (
-	uploadTimeout     = 10 * time.Minute // for a node to take pieces: it may have to fetch what the file leaves out
-	keepAliveInterval = 30 * time.Second // without input, after which the node is told that more will come
+	uploadTimeout     = 10 * time.Minute // the node may have to fetch the chunks that the file omits
+	keepAliveInterval = 30 * time.Second // how often the node is told that the upload continues
 	replicationPoll   = 100 * time.Millisecond
 )
 
-// SaveSnapshot writes a snapshot as a file, which LoadSnapshot reads in this cluster or another one. The ids may be shortened.
-// Without the snapshot since, "" for none, the file is of no use: it lacks what that has. progress is told how far it is; it may be
-// nil. After an error what was written is of no use.
+// SaveSnapshot exports a snapshot to w. LoadSnapshot imports it into this cluster or another one. If since is not empty, the
+// file is incremental: it omits the chunks of that snapshot, and cannot be imported without it. Both IDs may be prefixes.
+// progress may be nil. After an error, the output is unusable.
 func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (f File, err error) {
 	if f.Snapshot, err = sc.FindSnapshot(ctx, id); err != nil {
 		return f, err
@@ -78,7 +78,7 @@ func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, sinc
 
 func parseID(id string) (n image.Name, err error) { return n, n.UnmarshalText([]byte(id)) }
 
-// chunkNames names all pieces of a snapshot.
+// chunkNames returns the name of a snapshot and the names of all its chunks.
 func (sc SnapshotClient) chunkNames(ctx context.Context, d *message.Directory, id string) (n image.Name, all image.Names, err error) {
 	s, err := sc.FindSnapshot(ctx, id)
 	if err == nil {
@@ -93,7 +93,7 @@ func (sc SnapshotClient) chunkNames(ctx context.Context, d *message.Directory, i
 	return n, all, nil
 }
 
-// sourceNodes are the nodes that may have a company's part of a snapshot, the likeliest first.
+// sourceNodes returns the nodes that may have a company's part of a snapshot, the most likely first.
 func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID) []message.NodeID {
 	all := ring.Keepers(d, id)
 	for _, n := range d.From(sc.backend.Home()) {
@@ -104,7 +104,7 @@ func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID)
 	return all
 }
 
-// progressCounter tells how much has passed.
+// progressCounter reports how many bytes have been read or written.
 type progressCounter struct {
 	io.Writer
 	io.Reader
@@ -134,9 +134,9 @@ func (r *progressCounter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// LoadSnapshot reads a file that SaveSnapshot wrote, here or in another cluster, and puts the snapshot on this cluster's list. It
-// returns when a majority of the owners of each company has it. progress is told how far it is, and then what it waits for; it may
-// be nil.
+// LoadSnapshot imports a file that SaveSnapshot wrote, in this cluster or another one, and adds the snapshot to the
+// cluster's list. It returns when a majority of each company's owners has it. progress, which may be nil, receives the
+// amount read and then what the import is waiting for.
 func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (f File, err error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
@@ -145,7 +145,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if err := directory.CanSnap(d); err != nil {
 		return f, err
 	}
-	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a repetition may find its own snapshot on the full list
+	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a retry may find its own snapshot on the full list
 		return f, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
 	}
 	u, err := sc.newUploader(ctx)
@@ -169,7 +169,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if file.Base != nil {
 		f.Since = file.Base.String()
 	}
-	// The caller has not seen the file, so its id cannot tell two files apart.
+	// The caller has not read the file, so its key cannot tell two files apart.
 	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP,
 		func(b Backend) (File, error) { return New(b).commitImport(ctx, d, u, file, f, progress) },
 		func(b Backend, data []byte) (File, error) {
@@ -184,7 +184,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		})
 }
 
-// commitImport puts a snapshot on the list whose pieces l has stored.
+// commitImport adds a snapshot to the directory's list, after u has uploaded its chunks.
 func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory, u *uploader, file past.File, f File, progress func(string)) (File, error) {
 	if i := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == f.ID }); i >= 0 {
 		f.Snapshot, f.Known = d.Snapshots[i], true
@@ -197,7 +197,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 	f.Incomplete = file.Record.LacksCompanies()
 	for _, n := range file.Images {
 		im, is := file.Parts[n]
-		if !is { // the file left it out
+		if !is { // the file omits it
 			got, err := NewChunkReader(ctx, sc, []message.NodeID{u.node}).Get([]image.Name{n})
 			if err == nil {
 				im, err = company.ParseImage(got[0])
@@ -214,24 +214,25 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 	return f, sc.awaitReplication(ctx, f.ID, file.Record.Companies, progress)
 }
 
-// uploader sends pieces to a node, a message at a time. While that writes them, the next ones are read.
+// uploader sends chunks to one node, with one message in flight. The next batch is read while the node writes the previous
+// one.
 type uploader struct {
 	sc    SnapshotClient
 	ctx   context.Context //nolint:containedctx // it lives for one call
 	node  message.NodeID
 	token uint64
 
-	batch    []byte // pieces that are not sent yet
-	batched  uint64 // of them
-	sent     uint64 // pieces before them
+	batch    []byte // encoded chunks that have not been sent
+	batched  uint64 // number of chunks in batch
+	sent     uint64 // number of chunks sent before batch
 	added    uint64
-	inFlight chan error // the answer that is awaited; nil: none
+	inFlight chan error // receives the outcome of the message in flight; nil if there is none
 
 	quit chan struct{}
-	wg   sync.WaitGroup // of alive
+	wg   sync.WaitGroup // waits for keepAlive
 }
 
-// newUploader finds a node that answers: the one that the client is on, if it does.
+// newUploader starts an upload to the first node that answers, trying the home node first.
 func (sc SnapshotClient) newUploader(ctx context.Context) (*uploader, error) {
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
@@ -253,7 +254,7 @@ func (sc SnapshotClient) newUploader(ctx context.Context) (*uploader, error) {
 	return nil, last
 }
 
-// keepAlive tells the node now and then that more will come: who writes into a pipe may take long.
+// keepAlive periodically tells the node that the upload continues, because the input may be a slow pipe.
 func (u *uploader) keepAlive() {
 	tick := time.NewTicker(keepAliveInterval)
 	defer tick.Stop()
@@ -269,13 +270,13 @@ func (u *uploader) keepAlive() {
 	}
 }
 
-// What a STORE with pieces of a file has as its value.
+// Values of a STORE that belongs to an upload.
 const (
 	uploadChunks  = 1
 	uploadDiscard = 2
 )
 
-// request sends a STORE of pieces.
+// request sends one STORE of the upload.
 func (u *uploader) request(ctx context.Context, what uint64, data []byte, before uint64, timeout time.Duration) (added uint64, err error) {
 	m := message.New(message.STORE)
 	m.Value, m.Token, m.Size, m.Data = what, u.token, before, data
@@ -303,7 +304,7 @@ func (u *uploader) put(_ image.Name, p image.Piece) error {
 	return nil
 }
 
-// send sends what has come together, when the message before it was answered.
+// send waits for the reply to the previous message, and then sends the batch without waiting.
 func (u *uploader) send() error {
 	if err := u.wait(); err != nil || u.batched == 0 {
 		return err
@@ -312,14 +313,14 @@ func (u *uploader) send() error {
 	result := make(chan error, 1)
 	go func() { // ends with ctx
 		added, err := u.request(u.ctx, uploadChunks, data, before, uploadTimeout)
-		u.added = added // under orders the two
+		u.added = added // published by the send on result
 		result <- err
 	}()
 	u.batch, u.batched, u.sent, u.inFlight = nil, 0, before+u.batched, result
 	return nil
 }
 
-// wait waits for the answer to the last message.
+// wait waits for the reply to the message in flight.
 func (u *uploader) wait() error {
 	if u.inFlight == nil {
 		return nil
@@ -339,7 +340,7 @@ func (u *uploader) flush() error {
 	return u.wait()
 }
 
-// storeManifest has the node keep the snapshot.
+// storeManifest stores the snapshot's manifest on the node, which then retains the uploaded chunks.
 func (u *uploader) storeManifest(p image.Piece) error {
 	m := message.New(message.STORE)
 	m.Token, m.Data = u.token, p.Body
@@ -350,17 +351,17 @@ func (u *uploader) storeManifest(p image.Piece) error {
 	return err
 }
 
-// close has the node forget what belongs to no snapshot, also where ctx is over.
+// close tells the node to discard uploaded chunks that belong to no snapshot, even if ctx has ended.
 func (u *uploader) close() {
 	_ = u.wait()
 	close(u.quit)
 	u.wg.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), rpc.StatusTimeout)
 	defer cancel()
-	_, _ = u.request(ctx, uploadDiscard, nil, 0, rpc.StatusTimeout) // it forgets by itself otherwise
+	_, _ = u.request(ctx, uploadDiscard, nil, 0, rpc.StatusTimeout) // on failure, the upload expires
 }
 
-// countCopies counts the nodes that have what they should of a snapshot, for each company.
+// countCopies counts, for each company, the nodes that should store its part of a snapshot and do.
 func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, id string) map[message.CompanyID]int {
 	have := map[message.CompanyID]int{}
 	var mu sync.Mutex // guards have
@@ -387,7 +388,7 @@ func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, 
 	return have
 }
 
-// awaitReplication waits until a majority of those who keep each company has its part of a snapshot.
+// awaitReplication waits until each company's part of a snapshot is on a majority of the nodes that should store it.
 func (sc SnapshotClient) awaitReplication(ctx context.Context, id string, companies []message.CompanyID, progress func(string)) error {
 	tick := time.NewTicker(replicationPoll)
 	defer tick.Stop()

@@ -13,7 +13,7 @@ import (
 // STORE fetches the snapshot when it finds it in the directory.
 const storeGrace = time.Second
 
-// broadcastManifest sends a snapshot's record to all nodes. It returns the companies that fewer than a majority of their
+// broadcastManifest sends a snapshot's manifest to all nodes. It returns the companies that fewer than a majority of their
 // owners have stored.
 func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut, record []byte) (underReplicated []string) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -19,25 +19,25 @@ import (
 	"dmalloc/message"
 )
 
-// RestoreResult is what Restore has done.
+// RestoreResult is the result of Restore.
 type RestoreResult struct {
-	Undo     message.Snapshot `json:"undo"`      // the heap as it was until then: to restore it undoes this
-	WaitedUS int64            `json:"waited_us"` // for how long nothing could be written
+	Undo     message.Snapshot `json:"undo"`      // the heap just before the restore; restoring it undoes the restore
+	WaitedUS int64            `json:"waited_us"` // how long writes were blocked, in microseconds
 }
 
 const (
 	maxRestoreAttempts = 8
-	foundersTimeout    = 10 * time.Second // for nodes that are fetching what they lack
+	foundersTimeout    = 10 * time.Second // how long to wait for nodes that are still fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
 	servingPoll        = 20 * time.Millisecond
 )
 
-// Restore makes the whole heap what it was when a snapshot was taken. What it is until then becomes a snapshot, too, so that this
-// can be undone. All companies begin anew at once, or none does. Allocations that were made since are gone, and leases have ended;
-// registers, jobs and settings stay as they are.
+// Restore rolls the whole heap back to a snapshot. It first takes a snapshot of the current state, so that it can be undone.
+// It is atomic: all companies start a new generation, or none does. Allocations made since the snapshot are gone and all
+// leases end; registers, jobs and settings are not affected.
 //
-// Missing means that there is no such snapshot, or that no node that answers has all of it. OutOfMemory: the nodes have too little
-// memory, or the cluster has as many snapshots as it can; nothing was done then.
+// Missing means that there is no such snapshot, or that the reachable nodes do not have all of it. OutOfMemory means that
+// the nodes have too little memory or that the list of snapshots is full; nothing was changed.
 func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult, error) {
 	return idempotency.Decide(ctx, sc.backend, message.RESTORE,
 		func(b Backend) (RestoreResult, error) { return New(b).restoreWithRetry(ctx, id) },
@@ -126,8 +126,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 	return r, err
 }
 
-// preflush has the owners write what has changed since the last snapshot before anything is held, so that little is left to be
-// written while nobody can write.
+// preflush has the owners write what has changed since the last snapshot, so that little is left to write while the restore
+// blocks writes.
 func (sc SnapshotClient) preflush(ctx context.Context) error {
 	s, err := sc.cut(ctx, message.SnapCut)
 	if err != nil {
@@ -147,15 +147,15 @@ func (sc SnapshotClient) preflush(ctx context.Context) error {
 	return nil
 }
 
-// commitRestore has the directory decide that all companies begin anew. If that was refused, they go on; if nobody knows, they are held
-// until the directory says.
+// commitRestore commits the plan in the directory. If the directory refuses it, the holds are released. If the outcome is
+// unknown, the companies stay held until the directory answers.
 func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, plan message.Restore) error {
 	err := rpc.Change(ctx, sc.backend, message.RESTORE, plan)
 	if err == nil {
 		return nil
 	}
 	var d *message.Directory
-	unknown := sc.fenceRestores(ctx) // it may still be under way
+	unknown := sc.fenceRestores(ctx) // the request may still be in flight
 	if unknown == nil {
 		d, unknown = sc.backend.Decided(ctx)
 	}
@@ -163,14 +163,14 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 		return fmt.Errorf("%w; whether it is done is not known: nothing can be written until the directory answers, and `snap ls` shows %.8s if it is", err, plan.Undo.ID)
 	}
 	if slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == plan.Undo.ID }) {
-		return nil // its answer was lost, and it was asked again
+		return nil // it committed, but the reply was lost
 	}
 	sc.releaseHold(ctx, s)
 	return err
 }
 
-// awaitServing waits until every company has a leader that began from the snapshot, and no majority is left of what it was before: who
-// reads from then on reads what was restored.
+// awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
+// Every later read sees the restored data.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	for {
 		d, err := sc.backend.Decided(ctx)
@@ -181,7 +181,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		statuses := make([]message.NodeStatus, len(d.Nodes))
 		for _, n := range d.Present() {
 			wg.Go(func() {
-				rpc.Knows(ctx, sc.backend, n.ID, d) // who does not, asks for it
+				rpc.Knows(ctx, sc.backend, n.ID, d) // a node with an older directory fetches this one
 				statuses[n.ID] = rpc.NodeStatus(ctx, sc.backend, n.ID)
 			})
 		}
@@ -197,7 +197,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 	}
 }
 
-// notServing lists the companies that do not serve yet what they were restored to.
+// notServing lists the companies that do not serve the restored data yet.
 func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pending []string) {
 	for _, c := range d.Companies[1:] {
 		hasLeader, old := false, 0
@@ -220,7 +220,8 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 	return pending
 }
 
-// planRestore says who founds each company: nodes that have its part of the snapshot, its owners before others.
+// planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
+// its current owners.
 func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
@@ -236,13 +237,14 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 			if err != nil {
 				return r, err
 			}
-			break // fewer found it, and others join
+			break // start with fewer founders; other replicas join later
 		}
 	}
 	return r, checkCapacity(d, heap, r.Companies)
 }
 
-// inventory asks every node what it has of snapshots. Who is silent has nothing.
+// inventory asks every node for its copies of snapshots. The result is indexed by node, and nil for nodes that do not
+// answer.
 func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory) [][]message.Copy {
 	inventory := make([][]message.Copy, len(d.Nodes))
 	var wg sync.WaitGroup
@@ -258,8 +260,8 @@ func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory) []
 	return inventory
 }
 
-// chooseFounders chooses who begins each company. thin says that one has fewer of them than it should, and that an owner that answers
-// may have what it lacks soon.
+// chooseFounders chooses the initial replicas of each company. underReplicated reports that a company has too few, and that
+// a reachable owner may still fetch its part.
 func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message.Copy) (all []message.Restored, underReplicated bool, err error) {
 	images, last := map[message.CompanyID]image.Name{}, message.CompanyID(len(d.Companies)-1)
 	for id, name := range heap.Images() {
@@ -283,7 +285,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message
 				candidates = append(candidates, n.ID)
 			}
 		}
-		fetching := 0 // owners that may still fetch it; nobody else does
+		fetching := 0 // only owners fetch a missing part
 		for _, n := range candidates {
 			switch {
 			case inventory[n] == nil || d.Node(n).Leaving:
@@ -304,7 +306,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message
 	return all, underReplicated, nil
 }
 
-// checkCapacity refuses what the founders have too little memory for.
+// checkCapacity refuses a plan whose founders have too little memory.
 func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored) error {
 	next := d.Clone()
 	next.Companies = next.Companies[:1]
@@ -332,8 +334,8 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 	return nil
 }
 
-// AbortRestore ends the hold of a company whose restore nobody has finished. From then on that restore is refused; if it was done before,
-// the hold stays, for the company goes on elsewhere.
+// AbortRestore aborts an abandoned restore and releases its hold on a company. The directory refuses that restore from then
+// on. If it has already committed, the hold stays, because the company continues in a new generation.
 func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
 	if err := sc.fenceRestores(ctx); err != nil {
 		return err
@@ -354,7 +356,7 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	return err
 }
 
-// fenceRestores has the directory refuse every restore that was planned until now.
+// fenceRestores makes the directory refuse every restore that has been planned so far.
 func (sc SnapshotClient) fenceRestores(ctx context.Context) error {
 	m := message.New(message.RESTORE)
 	m.Value = 1

@@ -12,13 +12,13 @@ import (
 	"dmalloc/message"
 )
 
-// Schedule has the cluster take snapshots by itself, the first one now, and remove the oldest of those beyond Keep. With EveryMS 0
-// it takes no more, and what it took stays.
+// Schedule makes the cluster take periodic snapshots, starting now, and retain the newest s.Keep of them. If s.EveryMS is 0,
+// the cluster stops taking them and keeps the existing ones.
 func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error {
 	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
 }
 
-// TakeScheduled takes the snapshot that a schedule wants now, and removes the oldest that it took and does not keep.
+// TakeScheduled takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
 func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) error {
 	_, err := sc.create(ctx, message.Snapshot{Note: "every " + FormatInterval(s), Scheduled: true})
 	if err != nil {
@@ -29,14 +29,14 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 		return err
 	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
-		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // somebody else was as fast
+		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // Missing: another client removed it first
 			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, e))
 		}
 	}
 	return err
 }
 
-// FormatInterval is how often a schedule takes a snapshot, as people write it: 1h, 1h30m, 90s.
+// FormatInterval formats the interval of a schedule, as in 1h, 1h30m or 20s.
 func FormatInterval(s message.Schedule) string {
 	t := (time.Duration(s.EveryMS) * time.Millisecond).String()
 	if cut, ok := strings.CutSuffix(t, "m0s"); ok {
@@ -48,7 +48,7 @@ func FormatInterval(s message.Schedule) string {
 	return t
 }
 
-// beyondRetention are the snapshots that a schedule took, but for the last ones.
+// beyondRetention returns the IDs of the scheduled snapshots, except for the newest keep.
 func beyondRetention(all []message.Snapshot, keep int) (ids []string) {
 	for _, s := range all {
 		if s.Scheduled {

@@ -8,24 +8,24 @@ import (
 	"dmalloc/message"
 )
 
-// Status is a snapshot with what the nodes have of it.
+// Status describes a snapshot and how well it is replicated.
 type Status struct {
 	message.Snapshot
-	Taken  string `json:"taken"`  // TakenMS as RFC 3339 has it, in UTC
-	Copies int    `json:"copies"` // that there are at least of each of its companies
-	Wanted int    `json:"wanted"` // copies that each should have
-	Alone  uint64 `json:"alone"`  // bytes that removing it frees, on the node where that is most
+	Taken  string `json:"taken"`  // TakenMS in RFC 3339 format, in UTC
+	Copies int    `json:"copies"` // copies of its least replicated company
+	Wanted int    `json:"wanted"` // copies that each company should have
+	Alone  uint64 `json:"alone"`  // the most bytes that removing it would free on any one node
 }
 
-// inventoryTimeout is how long nodes have to say what they have: those that are silent count as having nothing.
+// inventoryTimeout is how long nodes have to list their copies. A node that does not answer counts as having none.
 const inventoryTimeout = 2 * time.Second
 
-// KeptSnapshots lists the snapshots of the cluster, the oldest first, and asks every node what it has of them.
+// KeptSnapshots lists the cluster's snapshots, oldest first, with their replication status. It asks every node.
 func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 	return sc.listWithCopies(ctx, message.NoNode)
 }
 
-// StatusExcept is KeptSnapshots without what one node has.
+// StatusExcept is like KeptSnapshots, but ignores the copies on one node.
 func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID) ([]Status, error) {
 	return sc.listWithCopies(ctx, except)
 }
@@ -44,7 +44,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	return summarizeCopies(d, inventory), ctx.Err()
 }
 
-// summarizeCopies counts what nodes say that they have.
+// summarizeCopies computes the status of each snapshot from the nodes' inventory.
 func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status {
 	all := make([]Status, len(d.Snapshots))
 	for i, s := range d.Snapshots {
