@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	auditTimeout   = 400 * time.Millisecond // for an audit, and for telling nodes what it has found
-	auditAttempts  = 2                      // of each replica: one may lie only now and then
-	accuseInterval = time.Second            // of one member, by one client
+	auditTimeout   = 400 * time.Millisecond // limits an audit and, separately, the report of its findings
+	auditAttempts  = 2                      // per replica, because one may lie intermittently
+	accuseInterval = time.Second            // least time between two accusations of one member by one client
 )
 
-// Liars lists the replicas of signed registers against which a node has evidence. The evidence is checked here, so a liar cannot blame
-// others. A replica that is only silent leaves none. Unsupported: the registers are not signed.
+// Liars lists the Byzantine replicas of signed registers against which some node has evidence. The client verifies the
+// evidence, so a liar cannot frame another replica. A replica that is merely silent leaves no evidence. Unsupported means
+// that the registers are not signed.
 func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -35,7 +36,7 @@ func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load()), ctx.Err()
 }
 
-// collectLiars gathers the evidence of all nodes and, if there is a register, that of an audit.
+// collectLiars gathers and verifies the evidence of all nodes. If id is not nil, it also audits that register.
 func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterID) (all []health.Liar) {
 	var found []signed.Evidence
 	var wg sync.WaitGroup
@@ -64,7 +65,7 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 	return all
 }
 
-// AuditRegister tests the replicas of a signed register, and tells them of the liars that it finds.
+// AuditRegister tests the replicas of a signed register, and sends the evidence that it finds to the other replicas.
 func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID) { rc.audit(ctx, id) }
 
 func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
@@ -95,7 +96,7 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 	return found
 }
 
-// throttleAccusations leaves out the evidence against members that were accused a moment ago.
+// throttleAccusations drops the evidence against members that this client accused less than accuseInterval ago.
 func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Evidence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +108,7 @@ func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Eviden
 	return due
 }
 
-// accuse hands evidence to the other replicas of its register.
+// accuse sends each piece of evidence to the other replicas of its register.
 func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
@@ -116,14 +117,15 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 		for _, to := range rc.trust().Groups(e.Answer.Register).Members() {
 			m := message.New(message.REGLIARS)
 			if m.Value, m.Data = message.LiarsAccuse, message.JSON(e); to != e.Member {
-				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) }) // a liar that goes on is accused again
+				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) }) // a replica that keeps lying is accused again
 			}
 		}
 	}
 	wg.Wait()
 }
 
-// Forgive has the nodes drop their evidence against one. It returns those that did not answer, and keep theirs.
+// Forgive makes all nodes discard their evidence against one node. It returns the nodes that did not answer, which keep
+// theirs.
 func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

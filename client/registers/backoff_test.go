@@ -7,8 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Only so many requests to a replica are waited for. A pause after a refusal is none of them: without its end the replica
-// would not be asked again at all.
+// Requests beyond maxInFlight are abandoned, but a backoff timer never is: without it the replica would not be asked again.
 func TestBackoffIsNotAbandoned(t *testing.T) {
 	r := offlineClient(3).newCoordinator(message.RegisterID{Address: 7})
 	q := register.Request{Kind: register.Put, To: message.Member{Node: 1}}

@@ -58,10 +58,10 @@ func New(b Backend, cfg Config) RegisterClient {
 	return RegisterClient{b, &sharedState{cfg: cfg, writer: idempotency.NewID(), nodes: map[message.NodeID]replicaStats{}, signer: newSigner()}}
 }
 
-// Derive returns a client that uses b, and shares the writer ID, signing key and replica statistics of h.
+// Derive returns a client that uses b, and shares the writer ID, signing key and replica statistics of rc.
 func Derive(rc RegisterClient, b Backend) RegisterClient { return RegisterClient{b, rc.shared} }
 
-// SignAs makes h write signed registers with the key of other. Call it before either is used.
+// SignAs makes rc write signed registers with the key of other. Call it before either is used.
 func SignAs(rc, other RegisterClient) { rc.shared.signer = other.shared.signer }
 
 // KnownLiars is [RegisterClient.Liars] without the refresh of the directory, for a cluster whose registers are signed.

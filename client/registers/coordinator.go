@@ -18,47 +18,46 @@ import (
 	"dmalloc/message"
 )
 
-// coordinator drives one operation on a register: it sends what the operation asks for, spares the replicas
-// that a quorum does not need until the others are slow, and repeats what may have been lost.
+// coordinator runs one operation on an unsigned register. It sends the requests of a register.Operation, hedges them, and
+// resends those that may have been lost.
 //
-//	first round   as many replicas as a quorum has, the well ones first; after a while (hedge), or when
-//	              one fails, all the others
-//	puts          to all at once: each replica is to have it
+//	queries   go to one quorum, healthy replicas first; to the rest after the hedge delay, or when one fails
+//	puts      go to all replicas at once, because each should store the value
 //
-// Whom it spares is a guess and never changes what a quorum is.
+// The choice of replicas affects only latency, never what counts as a quorum.
 //
-// One goroutine owns it, that of the caller, and is woken once a round: answers wait in its mail until there
-// are as many as the round needs.
+// The caller's goroutine owns the coordinator and is woken once per round: replies wait in the mailbox until there are
+// enough to finish the round.
 type coordinator struct {
 	rc       RegisterClient
 	id       message.RegisterID
-	number   uint64 // of the operation: a write's op, and where the order of replicas begins
+	number   uint64 // the operation's number: part of a write's tag, and the rotation of the replica order
 	op       *register.Operation
 	place    *ring.Placement
-	writeAll bool // a quorum to put to is all replicas
+	writeAll bool // a put needs all replicas, not a majority
 	begin    time.Time
 	trace    func(rpc.Event)
 
 	mailbox
 	requests []*request
-	m        message.Message // that is being sent: a Carrier gives it back at once
+	m        message.Message // reused for every request; the Transport does not retain it
 	order    ranking
-	values   []message.Member   // whom a read asks for a value of any size
-	deferred []register.Request // of the running phase, not yet sent
+	values   []message.Member   // replicas that a read asks for a value of any size
+	deferred []register.Request // requests of the current round that wait for the hedge
 
 	timer      *time.Timer
-	roundStart time.Time // when the running phase began
-	hedgeAt    time.Time // when those that are held back are asked; zero: they were
-	resendAt   time.Time // when those that are silent are asked again
+	roundStart time.Time // when the current round began
+	hedgeAt    time.Time // when the deferred requests are sent; zero once they have been
+	resendAt   time.Time // when unanswered requests are sent again
 
-	// Of what seldom happens: nil until it does.
-	busy         map[message.Member]int // how often in a row a replica had no room, while it is to be asked again
+	// These are rarely needed, and nil until they are.
+	busy         map[message.Member]int // consecutive Busy replies per replica; see backOff
 	configSent   map[message.NodeID]bool
 	failed       map[message.NodeID]error
-	permanentErr error // what a replica said that no repetition mends
+	permanentErr error // a refusal that retrying cannot fix
 }
 
-// coordinatorPool are of operations that ended with nothing under way: nobody else knows them then.
+// coordinatorPool holds coordinators that finished with no request in flight, so nothing else refers to them.
 var coordinatorPool = sync.Pool{New: func() any {
 	r := &coordinator{timer: time.NewTimer(time.Hour)}
 	r.mailbox.wake = make(chan struct{}, 1)
@@ -81,7 +80,7 @@ func (r *coordinator) call() register.Call {
 
 func (r *coordinator) groups() register.Groups { return r.place.Groups(ring.Shard(r.id)) }
 
-// run runs the operation to its end or the context's.
+// run runs op until it is done or ctx ends.
 func (r *coordinator) run(ctx context.Context, op *register.Operation) error {
 	r.op = op
 	if err := scope.Refuse(ctx); err != nil {
@@ -124,13 +123,13 @@ func (r *coordinator) run(ctx context.Context, op *register.Operation) error {
 	return op.Result().Err
 }
 
-// scheduleHedge sets when those that are held back are asked, too, for a round that begins now.
+// scheduleHedge sets the hedge time for a round that begins now.
 func (r *coordinator) scheduleHedge(now time.Time) {
 	r.hedgeAt = now.Add(max(r.rc.shared.hedgeDelay(r.rc.shared.cfg.Hedge), r.order.quorumRTT))
 	r.resetTimer(now)
 }
 
-// resetTimer sets the timer to what is due next.
+// resetTimer sets the timer to the hedge time or the resend time, whichever is first.
 func (r *coordinator) resetTimer(now time.Time) {
 	due := r.resendAt
 	if !r.hedgeAt.IsZero() && r.hedgeAt.Before(due) {
@@ -139,7 +138,7 @@ func (r *coordinator) resetTimer(now time.Time) {
 	r.timer.Reset(due.Sub(now))
 }
 
-// handleReply takes one answer and sends what follows from it.
+// handleReply processes one reply and sends the requests that follow from it.
 func (r *coordinator) handleReply(got reply) {
 	next, newRound := r.step(got)
 	now := got.at
@@ -153,11 +152,11 @@ func (r *coordinator) handleReply(got reply) {
 	}
 	r.send(next, now)
 	if len(r.failed) > 0 {
-		r.sendDeferred(now) // somebody else has to make the quorum
+		r.sendDeferred(now) // other replicas must complete the quorum
 	}
 }
 
-// step gives an answer to the operation. anew says that a round has begun.
+// step passes a reply to the operation. newRound reports that a new round has begun.
 func (r *coordinator) step(got reply) (next []register.Request, newRound bool) {
 	q := got.q
 	node := q.To.Node
@@ -206,7 +205,8 @@ func (r *coordinator) fail(node message.NodeID, err error) {
 	r.failed[node] = err
 }
 
-// handleStale goes on in the newer configuration of who refused, or tells it of ours.
+// handleStale handles an epoch mismatch. It adopts the replica's configuration if that is newer, and otherwise sends the
+// replica this client's.
 func (r *coordinator) handleStale(got reply) (next []register.Request, newRound bool) {
 	if len(got.a.Data) > 0 {
 		var c message.Registers
@@ -239,8 +239,9 @@ func (r *coordinator) handleStale(got reply) (next []register.Request, newRound 
 	return nil, false
 }
 
-// followConfig goes on in a newer configuration, if there is one: the replicas that are waited for may have been
-// removed, and those that answered are not asked again. It asks the directory once the wait is long.
+// followConfig restarts the operation if a newer configuration is known. Otherwise it could wait forever: the silent
+// replicas may have been removed, and those that answered are not asked again. With refresh it first fetches the directory,
+// which the caller requests after a long wait.
 func (r *coordinator) followConfig(ctx context.Context, refresh bool) []register.Request {
 	if refresh {
 		r.rc.backend.Refresh(ctx)
@@ -254,8 +255,8 @@ func (r *coordinator) followConfig(ctx context.Context, refresh bool) []register
 	return r.op.Restart(place.Epoch, r.groups())
 }
 
-// backOff repeats a request that was refused because a queue was full, after a pause that grows. Only one
-// such pause runs for a replica: busy counts down below zero while none does.
+// backOff schedules a retry of a request that was refused as Busy, with exponential backoff and jitter. Each replica has at
+// most one such timer. r.busy counts the refusals, and is negated while no timer runs.
 func (r *coordinator) backOff(q register.Request) {
 	refusals := r.busy[q.To]
 	if refusals > 0 {
@@ -271,17 +272,17 @@ func (r *coordinator) backOff(q register.Request) {
 	a.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { a.Done(0, nil, errRetry) })
 }
 
-// busyBackoff is half of the first pause after a refusal for want of room.
+// busyBackoff is half of the first backoff after a Busy reply.
 const busyBackoff = time.Millisecond
 
 var errRetry = errors.New("ask again")
 
-// send sends requests, but of a round that only asks, no more than quorums need.
+// send sends all puts, and as many queries as the quorums need. It defers the other queries.
 func (r *coordinator) send(all []register.Request, now time.Time) {
 	if len(all) == 0 {
 		return
 	}
-	r.deferred = all[:0] // ask copies what it is given
+	r.deferred = all[:0] // filtering in place is safe: sendRequest copies q
 	for _, q := range all {
 		if q.Kind == register.Put || r.order.inFirstQuorum(q.To, r.writeAll) {
 			r.sendRequest(q, now)
@@ -291,7 +292,7 @@ func (r *coordinator) send(all []register.Request, now time.Time) {
 	}
 }
 
-// sendDeferred sends what was held back.
+// sendDeferred sends the requests that were waiting for the hedge.
 func (r *coordinator) sendDeferred(now time.Time) {
 	deferred := r.deferred
 	r.deferred = nil
@@ -300,17 +301,17 @@ func (r *coordinator) sendDeferred(now time.Time) {
 	}
 }
 
-// resend repeats the round to those that are silent.
+// resend repeats the round's requests to the replicas that have not answered.
 func (r *coordinator) resend(now time.Time) {
 	r.deferred = nil
 	for _, q := range r.op.Resend() {
-		if r.busy[q.To] <= 0 { // or it is asked again anyway
+		if r.busy[q.To] <= 0 { // otherwise its backoff timer resends it
 			r.sendRequest(q, now)
 		}
 	}
 }
 
-// suspectSilent notes who was asked and has not answered in time.
+// suspectSilent suspects the replicas that were asked and have not answered in time.
 func (r *coordinator) suspectSilent() {
 	deferred := map[message.NodeID]bool{}
 	for _, q := range r.deferred {
@@ -324,7 +325,8 @@ func (r *coordinator) suspectSilent() {
 	}
 }
 
-// contextError says what is known at the end.
+// contextError returns the error of an operation whose context has ended: why it did not finish, and what is known of its
+// outcome.
 func (r *coordinator) contextError(ctx context.Context) error {
 	known := "nothing was read"
 	if _, kind := r.op.Phase(); r.op.Chosen() {

@@ -16,8 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// RegisterAt returns what one node stores of a register, which may be older than what ReadRegister returns. NotWritten means
-// that the node stores nothing of it, and NoSuchNode that there is no such node.
+// RegisterAt returns one node's copy of a register, which may be older than what ReadRegister returns. NotWritten means that
+// the node has no copy, and NoSuchNode that there is no such node.
 func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(message.RegisterID{Address: address})
@@ -28,8 +28,8 @@ func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, ad
 	return Register{Address: address, Value: a.Data, Tag: a.Tag()}, nil
 }
 
-// ListRegisters lists the registers that one node stores, at most so many, in the order of their numbers and beginning at
-// from. Fewer than most mean that there are no more.
+// ListRegisters lists up to limit of the registers that one node stores, in address order, starting at from. A shorter
+// result means that there are no more.
 func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]Entry, error) {
 	all := []Entry{}
 	for len(all) < limit {
@@ -60,7 +60,7 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 	return all, nil
 }
 
-// askNode asks one node for what only that node knows.
+// askNode sends a request about a node's local state to that node.
 func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -79,7 +79,8 @@ func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *me
 	return a, a.Err()
 }
 
-// RegisterPlace says which nodes keep a register. It audits the replicas of a signed one, and names those that have lied.
+// RegisterPlace returns the nodes that replicate a register. If it is signed, RegisterPlace also audits them and reports the
+// liars.
 func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Placement, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Placement{}, err

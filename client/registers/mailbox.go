@@ -9,20 +9,20 @@ import (
 	"dmalloc/message"
 )
 
-// request is one request of a quorumRun to a replica, from when it is sent until what came of it was looked at. Then
-// the run uses it again: one that is given up is not, for its answer may just be coming.
+// request is one request to a replica, from when it is sent until its reply is processed. The coordinator then reuses it. An
+// abandoned request is not reused, because its reply may be arriving.
 type request struct {
 	r           *coordinator
 	q           register.Request
 	begin       time.Time
-	sendsConfig bool // a configuration, before q is asked again
+	sendsConfig bool // it is a REGCONF, after which q is sent again
 	inUse       bool
-	abandoned   bool        // up: it is not waited for
-	id          uint64      // what the Carrier forgets it by
-	backoff     *time.Timer // behind which it is sent; nil without one
+	abandoned   bool        // its reply is no longer awaited
+	id          uint64      // for Transport.Forget
+	backoff     *time.Timer // the timer after which q is sent again; nil if there is none
 }
 
-// reply is what came of one request.
+// reply is the outcome of one request.
 type reply struct {
 	q   register.Request
 	a   *message.Message
@@ -30,17 +30,17 @@ type reply struct {
 	at  time.Time
 }
 
-// mailbox is what has arrived for a run. Its goroutine is woken when there may be enough, not for each.
+// mailbox queues the replies for a coordinator. It wakes the coordinator when there may be enough of them, not for each one.
 type mailbox struct {
-	wake chan struct{} // one token
+	wake chan struct{} // capacity 1
 
 	mu    sync.Mutex // guards what follows
 	queue []delivery
-	read  int // of arrived
-	want  int // wakes the run when so many more are there
+	read  int // number of processed entries of queue
+	want  int // number of further replies that wakes the coordinator
 }
 
-// delivery is an answer that nobody has looked at yet.
+// delivery is a reply that has not been processed yet.
 type delivery struct {
 	request *request
 	a       *message.Message
@@ -48,7 +48,7 @@ type delivery struct {
 	at      time.Time
 }
 
-// cancel has nothing come of it any more, or just now.
+// cancel stops waiting for the reply. A concurrent call of Done may still deliver it.
 func (req *request) cancel() {
 	if req.backoff != nil {
 		req.backoff.Stop()
@@ -57,10 +57,10 @@ func (req *request) cancel() {
 	req.r.rc.shared.cfg.Transport.Forget(req.id)
 }
 
-// Alive is told of signs of life, for which nobody asks.
+// Alive implements transport.Sink. Registers do not request signs of life.
 func (*request) Alive(uint64) {}
 
-// Done takes what came of an ask, on whatever goroutine has it.
+// Done implements transport.Sink. Any goroutine may call it.
 func (req *request) Done(_ uint64, a *message.Message, err error) {
 	box := &req.r.mailbox
 	box.mu.Lock()
@@ -69,12 +69,12 @@ func (req *request) Done(_ uint64, a *message.Message, err error) {
 	wake := box.want <= 0 || err != nil || a.Status != message.Done || req.sendsConfig
 	box.mu.Unlock()
 	if wake {
-		wait.Signal(box.wake) // it is being woken
+		wait.Signal(box.wake) // does not block
 	}
 }
 
-// nextReply is the oldest answer that was not looked at. Without one, the run is woken when there are as many as
-// its round takes at least, or one that is no plain answer.
+// nextReply returns the oldest unprocessed reply. If there is none, it arranges a wake-up for when enough replies have
+// arrived to finish the round, or one that needs attention.
 func (r *coordinator) nextReply() (reply, bool) {
 	r.mu.Lock()
 	if r.read == len(r.queue) {
@@ -82,7 +82,7 @@ func (r *coordinator) nextReply() (reply, bool) {
 		r.queue, r.read = r.queue[:0], 0
 		r.want = r.op.Missing()
 		if r.trace != nil {
-			r.want = 1 // what is shown comes when it came
+			r.want = 1 // so that the trace shows when each reply arrived
 		}
 		r.mu.Unlock()
 		return reply{}, false
@@ -96,18 +96,18 @@ func (r *coordinator) nextReply() (reply, bool) {
 	if got.err == nil {
 		r.rc.shared.observeReply(req.q.To.Node, got.at.Sub(req.begin), got.at, got.a.Status == message.Done)
 		if req.sendsConfig && got.a.Status == message.Done {
-			out.err = errRetry // now it is not behind
+			out.err = errRetry // the replica now has the configuration
 		}
 	}
 	req.inUse = false
 	return out, true
 }
 
-// maxInFlight is how many requests to one replica are under way: the answer to an older one is not waited for. A pause before
-// one is none of them: while it runs nobody else asks that replica again.
+// maxInFlight limits the outstanding requests to one replica; beyond it the oldest is abandoned. A backoff timer is never
+// counted or abandoned, because nothing else resends to that replica while it runs.
 const maxInFlight = 4
 
-// allocRequest is an ask that is free.
+// allocRequest returns an unused request for q.
 func (r *coordinator) allocRequest(q register.Request) *request {
 	var free, oldest *request
 	n := 0
@@ -146,7 +146,7 @@ func (r *coordinator) sendRequest(q register.Request, now time.Time) {
 		m.Data = q.Value
 	default:
 		m.Size = min(q.Most, message.MaxData)
-		m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // the node counts them
+		m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // for the node's statistics
 	}
 	m.SetRegister(q.Register)
 	r.transmit(r.allocRequest(q), m, now)
@@ -163,10 +163,10 @@ func (r *coordinator) transmit(req *request, m *message.Message, now time.Time) 
 	req.id = r.rc.shared.cfg.Transport.Ask(to, m, req, 0)
 }
 
-// close gives up what is under way. A run of which nothing is goes back to the others.
+// close cancels the outstanding requests. If there were none, it returns the coordinator to the pool.
 func (r *coordinator) close() {
 	r.timer.Stop()
-	for _, ok := r.nextReply(); ok; _, ok = r.nextReply() { // they say who is well, even now
+	for _, ok := r.nextReply(); ok; _, ok = r.nextReply() { // late replies still update the replica statistics
 	}
 	inFlight := false
 	for _, req := range r.requests {
@@ -177,7 +177,7 @@ func (r *coordinator) close() {
 		req.q = register.Request{}
 	}
 	if inFlight {
-		return // an answer may just be coming
+		return // a reply may be arriving
 	}
 	select {
 	case <-r.wake:

@@ -9,13 +9,13 @@ import (
 	"dmalloc/message"
 )
 
-// ranking is in which order the replicas of a register are asked, and how long they take. Who comes first is a
-// matter of time only, never of what a quorum is.
+// ranking is the order in which an operation asks the replicas of a register. It affects only latency, never what counts as
+// a quorum.
 type ranking struct {
-	groups    [][]message.Member // each in the order of asking
-	ranks     []rank             // of the group that is being sorted
+	groups    [][]message.Member // each replica group, in that order
+	ranks     []rank             // scratch space for the group that is being sorted
 	timeouts  []time.Duration
-	quorumRTT time.Duration // no quorum is faster as a rule than the last of its fastest replicas
+	quorumRTT time.Duration // the expected time of a round: the timeout of the slowest replica in the fastest quorum
 }
 
 type rank uint8
@@ -28,13 +28,13 @@ const (
 	rankCount
 )
 
-// farThreshold is how much later a replica answers at least that is asked behind nearer ones: for less, sharing the work
-// is worth more.
+// farThreshold is the least extra latency for which a replica is ranked after nearer ones. Below it, spreading the load
+// matters more.
 const farThreshold = 5 * time.Millisecond
 
-// rank sorts the replicas by how soon they are believed to answer: the home node, if nobody can be nearer, the well,
-// those that are far, compared with the nearest, and those in doubt. Among equals it turns from one operation to the
-// next, so that all share the work.
+// rank sorts the replicas by expected latency: the home node if Config.HomeFirst is set, then healthy replicas, those that
+// are far compared with the nearest, and suspected ones. Replicas of equal rank rotate from one operation to the next, to
+// spread the load.
 func (r *coordinator) rank(now time.Time) {
 	o, s := &r.order, r.rc.shared
 	groups := r.groups()
@@ -72,7 +72,7 @@ func (r *coordinator) rank(now time.Time) {
 	}
 }
 
-// rankOf is with the lock of what is known of nodes held.
+// rankOf classifies one node. The caller holds sharedState.mu.
 func (r *coordinator) rankOf(n message.NodeID, now time.Time, near time.Duration) rank {
 	stats := r.rc.shared.nodes[n]
 	switch {
@@ -80,13 +80,13 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, near time.Duration
 		return rankSuspected
 	case n == r.rc.shared.cfg.Home && r.rc.shared.cfg.HomeFirst:
 		return rankHome
-	case stats.rtt.Min() > near && now.Sub(stats.lastReply) < suspicionPeriod: // what was long ago is tried again
+	case stats.rtt.Min() > near && now.Sub(stats.lastReply) < suspicionPeriod: // an old estimate is measured again
 		return rankFar
 	}
 	return rankHealthy
 }
 
-// inFirstQuorum says whether a member is among those that are asked first: as many of each group as a quorum takes.
+// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups.
 func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	for _, g := range o.groups {
 		need := register.Quorum(len(g))
@@ -100,7 +100,7 @@ func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	return false
 }
 
-// nearest are the first of each group.
+// nearest appends the first replica of each group.
 func (o *ranking) nearest(into []message.Member) []message.Member {
 	for _, g := range o.groups {
 		if len(g) > 0 {
@@ -110,14 +110,14 @@ func (o *ranking) nearest(into []message.Member) []message.Member {
 	return into
 }
 
-// replicaStats is what a client has seen of a node that keeps registers.
+// replicaStats is what a client has observed of one node.
 type replicaStats struct {
-	suspectUntil time.Time    // until when it is asked last
-	rtt          rtt.Estimate // from a request to its answer
-	lastReply    time.Time    // of the last answer
+	suspectUntil time.Time    // until then it is asked last
+	rtt          rtt.Estimate // time from a request to its reply
+	lastReply    time.Time    // when rtt was last updated
 }
 
-// observeReply takes in an answer of a node and how long it took. well says that it did what it was asked.
+// observeReply records the latency of a reply. A successful reply (ok) also clears the suspicion of the node.
 func (s *sharedState) observeReply(n message.NodeID, took time.Duration, at time.Time, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +131,7 @@ func (s *sharedState) observeReply(n message.NodeID, took time.Duration, at time
 	s.nodes[n] = stats
 }
 
-// suspect has a node asked last for a while.
+// suspect ranks a node last for suspicionPeriod.
 func (s *sharedState) suspect(n message.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Who is asked first: the near in turns, then who is far, then who is in doubt. What was seen long ago counts no more.
+// Near replicas come first, in rotation, then far ones, then suspected ones. Old observations expire.
 func TestRank(t *testing.T) {
 	now := time.Now()
 	steady := func(d time.Duration) (t rtt.Estimate) {

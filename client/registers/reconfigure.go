@@ -16,16 +16,17 @@ import (
 	"dmalloc/message"
 )
 
-// RegisterMembers says which nodes keep registers.
+// RegisterMembers returns the configuration of the registers: their epoch and the nodes that store them.
 func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
 	d, err := rc.refreshDirectory(ctx)
 	return d.Registers, err
 }
 
-// SpreadRegisters moves the registers to exactly these nodes, and returns when they are there. progress may be nil; it is called
-// with a line for people. If ctx ends first, the move goes on, and the error is a Timeout.
+// SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete. progress, which may be
+// nil, receives status lines for the user. If ctx ends first, the error is Timeout and the move continues.
 //
-// Unavailable means that too few of the nodes answer, and Fenced that another change came first; then nothing was changed.
+// Unavailable means that too few of the nodes answer, and Fenced that another change came first. In both cases nothing was
+// changed.
 func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
 	_, err := idempotency.Decide(ctx, rc.backend, message.REGCHANGE,
 		func(b Backend) (struct{}, error) {
@@ -42,7 +43,7 @@ const reconfigurationPoll = 50 * time.Millisecond
 
 var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
 
-// awaitReconfiguration waits until no change of the registers' members is in progress.
+// awaitReconfiguration waits until no membership change is in progress.
 func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	for {
 		if d, err := rc.backend.Decided(ctx); err == nil && len(d.Registers.Next) == 0 {
@@ -65,7 +66,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 	isWanted := func(members []message.Member) bool {
 		return slices.EqualFunc(members, wanted, func(m message.Member, n message.NodeID) bool { return m.Node == n })
 	}
-	if !isWanted(d.Registers.Members) { // where they are they can stay
+	if !isWanted(d.Registers.Members) { // the current members need no check
 		if err := rc.checkNewMembers(ctx, d, wanted); err != nil {
 			return err
 		}
@@ -83,7 +84,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 		}
 		r := d.Registers
 		if len(r.Next) == 0 && isWanted(r.Members) {
-			return nil // a directory that has not yet heard of the change has other members
+			return nil // a stale directory would still list the old members
 		}
 		if text := fmt.Sprintf("registers move from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
 			progress(text)
@@ -96,19 +97,19 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 	}
 }
 
-// checkNewMembers refuses to have registers kept where, of some shard, no quorum answers: from the moment at which the change
-// begins every operation needs the new replicas, too, and without them it never ends.
+// checkNewMembers refuses a membership in which some shard has no reachable quorum. Once the change begins, every operation
+// also needs a quorum of the new replicas, and without one the change never ends.
 func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
 	next := d.Registers
 	next.Members, next.Next = nil, nil
 	for _, id := range nodes {
-		if n := d.Node(id); n != nil { // the directory refuses others
+		if n := d.Node(id); n != nil { // the directory refuses unknown nodes
 			next.Members = append(next.Members, message.Member{Node: id, Incarnation: n.Incarnation})
 		}
 	}
 	var (
 		wg        sync.WaitGroup
-		mu        sync.Mutex // guards there
+		mu        sync.Mutex // guards reachable
 		reachable = map[message.Member]bool{}
 	)
 	for _, to := range next.Members {
@@ -136,7 +137,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 		rpc.NodeList(nodes), memberList(short), memberList(silent))
 }
 
-// quorumFunc is how many of n replicas of a register make a quorum in a cluster.
+// quorumFunc returns the function that gives the cluster's quorum size for n replicas.
 func quorumFunc(d *message.Directory) func(n int) int {
 	if d.Settings.Signed {
 		return signed.Quorum
@@ -144,7 +145,7 @@ func quorumFunc(d *message.Directory) func(n int) int {
 	return register.Quorum
 }
 
-// diskQueryTimeout is for what a node says of its disk, which may be slow.
+// diskQueryTimeout limits a request that a node may answer only after a slow disk access.
 const diskQueryTimeout = 2 * time.Second
 
 func memberList(members []message.Member) string {

@@ -9,8 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// Registers are not sent to a node that cannot take them: until the change had ended, which it could not, everything
-// would need that node too.
+// Registers are not moved to a dead node: the change could never end, and until then every operation would need that node.
 func TestSpreadRefusesDeadNodes(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3)

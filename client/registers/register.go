@@ -17,43 +17,45 @@ import (
 	"dmalloc/message"
 )
 
+// DefaultHedge is the default of client.Config.Hedge, the shortest hedge delay.
+const DefaultHedge = 30 * time.Millisecond
+
 const (
-	DefaultHedge      = 30 * time.Millisecond  // without an answer for four times a usual round, but at least this and
-	maxHedge          = 200 * time.Millisecond // at most that, the replicas that were spared are asked too
-	minResendInterval = 250 * time.Millisecond // without an end, those that are silent are asked again; grows
+	maxHedge          = 200 * time.Millisecond // the longest adaptive hedge delay
+	minResendInterval = 250 * time.Millisecond // first wait before unanswered requests are resent; it doubles
 	maxResendInterval = time.Second
 	suspicionPeriod   = time.Second // how long a replica that did not answer in time is asked last
-	inlineBytes       = 16 << 10    // a value up to this size comes from every replica that is asked, a larger one from the first
+	inlineBytes       = 16 << 10    // a read gets a value up to this size from every replica it asks, and a larger one from the first only
 )
 
-// sharedState is what a Heap knows for its registers.
+// sharedState is the state that a client shares with those derived from it.
 type sharedState struct {
 	cfg           Config
-	writer        message.ClientID // of this instance's tags, whatever its requests to companies are known by
+	writer        message.ClientID // the writer ID in tags; independent of the client ID of requests to companies
 	mu            sync.Mutex       // guards config, place and nodes
 	config        message.Registers
 	place         *ring.Placement
 	nodes         map[message.NodeID]replicaStats
-	opCounter     atomic.Uint64 // numbers operations, and turns the order of replicas
-	oneRoundReads atomic.Uint64 // reads that ended in one round, not yet reported
+	opCounter     atomic.Uint64 // numbers the operations, and rotates the replica order
+	oneRoundReads atomic.Uint64 // reads that took one round, not yet reported to a node
 	twoRoundReads atomic.Uint64
-	meanRound     atomic.Int64 // nanoseconds of a usual round
-	signer        *signer      // for a cluster whose registers are signed
+	meanRound     atomic.Int64 // moving average of the duration of a round, in nanoseconds
+	signer        *signer      // used only if registers are signed
 }
 
-// observeRound takes the length of a round into the mean by which hedges are timed.
+// observeRound adds the duration of a round to the moving average that determines the hedge delay.
 func (s *sharedState) observeRound(d time.Duration) {
 	old := s.meanRound.Load()
-	s.meanRound.Store(old + (int64(d)-old)/8) // a lost update of several at once does no harm
+	s.meanRound.Store(old + (int64(d)-old)/8) // a lost update is harmless
 }
 
-// hedgeDelay is how long a round may take before others are asked too. Under load all rounds are slow, and to
-// ask more would make them slower.
+// hedgeDelay returns how long a round may take before the remaining replicas are asked: four average rounds, within bounds.
+// Under load all rounds are slow, and more requests would make them slower.
 func (s *sharedState) hedgeDelay(floor time.Duration) time.Duration {
 	return max(floor, min(4*time.Duration(s.meanRound.Load()), maxHedge))
 }
 
-// Learn takes in a configuration that is newer than the one known.
+// Learn adopts c if it is newer than the configuration that the client knows.
 func Learn(rc RegisterClient, c message.Registers) {
 	rc.shared.mu.Lock()
 	defer rc.shared.mu.Unlock()
@@ -68,13 +70,15 @@ func (rc RegisterClient) placement() *ring.Placement {
 	return rc.shared.place
 }
 
-// ReadRegister reads the register with a number. Registers are cells beside the heap that need no leader: they work while a
-// majority of their replicas answers. The read returns the value of the last write that had ended before it began, or of one that is
-// under way. The caller owns the value. NotWritten means that the register was never written.
+// ReadRegister reads the register with the given address. Registers are cells outside the heap that need no leader: they are
+// available while a majority of their replicas answers. The read is linearizable: it returns the value of the last write
+// that completed before it began, or of a concurrent write. The caller owns the value. NotWritten means that the register
+// was never written.
 func (rc RegisterClient) ReadRegister(ctx context.Context, address uint64) (Register, error) {
 	return Read(ctx, rc, message.RegisterID{Address: address})
 }
 
+// Read is ReadRegister for a register in any space, such as that of job modules.
 func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Register, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
@@ -91,7 +95,7 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 	return rc.finishRead(id, Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
 }
 
-// finishRead counts a read, and is its result.
+// finishRead counts a completed read and returns its result.
 func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Register, error) {
 	if got.Rounds > 1 {
 		rc.shared.twoRoundReads.Add(1)
@@ -104,10 +108,11 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 	return got, nil
 }
 
-// WriteRegister writes a value of up to message.MaxData bytes to a register, and returns the tag that the value got. The caller
-// must not change value before it returns. A signed register holds message.MaxSigned bytes.
+// WriteRegister writes a value to a register and returns the value's tag. The limit is message.MaxData bytes, or
+// message.MaxSigned if registers are signed. The caller must not modify value during the call.
 //
-// InvalidArgument means that the value is too long, and Forbidden that this client is shut out. The text of any other error says whether the value may still appear.
+// InvalidArgument means that the value is too long, and Forbidden that this client's key is shut out. The text of any other
+// error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
 	if rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed { // a signed tag is certified for one writer
@@ -118,8 +123,8 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 	return Write(ctx, rc, id, value)
 }
 
-// writeIdempotent is WriteRegister for a keyed request. Replicas keep no log, so the directory pins the write's tag. Storing
-// the same tag again has no effect, however late it comes.
+// writeIdempotent is WriteRegister under an idempotency key. Replicas keep no log, so the directory pins the write's tag.
+// Storing the same tag again has no effect, however late it arrives.
 func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
 	rc.backend = idempotency.Subkey(rc.backend, "register")
 	tag, err := idempotency.Pin(ctx, rc.backend, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
@@ -140,6 +145,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 	return tag, run.run(ctx, register.NewWriteWithTag(run.call(), tag, value))
 }
 
+// Write is WriteRegister for a register in any space. It ignores the idempotency key.
 func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value []byte) (message.Tag, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.writeSigned(ctx, id, value)

@@ -25,8 +25,8 @@ import (
 	"dmalloc/message"
 )
 
-// keepers is a Carrier to nodes that keep registers, each on a disk of its own, and nothing else. Nodes can
-// be away (they refuse connections), frozen (they take a request and say nothing) or lossy.
+// replicaSet runs nodes that only store registers, each in its own directory. Nodes can be away (they refuse connections),
+// frozen (they accept a request and never answer) or lossy.
 type replicaSet struct {
 	t      *testing.T
 	dir    *message.Directory
@@ -73,7 +73,7 @@ type refused struct{ error }
 
 func (refused) MaybeSent() bool { return false }
 
-// replicaCarrier is keepers as a client asks them.
+// replicaCarrier is the client.Carrier to a replicaSet.
 type replicaCarrier struct{ *replicaSet }
 
 func (k replicaCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
@@ -335,7 +335,7 @@ var regModel = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %v", input, output) },
 }
 
-// historian runs clients and writes down what they did.
+// historyRecorder runs clients and records their operations.
 type historyRecorder struct {
 	mu      sync.Mutex
 	history []porcupine.Operation
@@ -382,8 +382,7 @@ func (w *historyRecorder) work(h *client.Heap, n int) {
 	}
 }
 
-// Clients read and write while replicas come and go, messages are lost and members change: the whole
-// history is one that a single memory could have had.
+// The history stays linearizable while replicas fail, messages are lost and the membership changes.
 func TestRegistersLinearizable(t *testing.T) {
 	k := newReplicaSet(t, 5, 3)
 	k.loss = 0.02
@@ -456,7 +455,7 @@ func TestFrozenReplicaCostsOneHedge(t *testing.T) {
 	}
 }
 
-// steady is a Carrier to replicas that all have the same, and answer at once.
+// instantCarrier is a client.Carrier to replicas that all have the same value and answer immediately.
 type instantCarrier struct {
 	value []byte
 }
@@ -482,8 +481,7 @@ func instantHeap(tb testing.TB) *client.Heap {
 	return h
 }
 
-// hotRegisters are operations on registers without what carries them: the operation, its requests and the answers, which
-// are this test's.
+// hotRegisters returns a read and a write without a network. Their budgets include the replies, which this test allocates.
 func hotRegisters(tb testing.TB) []allocs.Operation {
 	h := instantHeap(tb)
 	must := func(err error) {

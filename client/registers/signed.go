@@ -17,16 +17,17 @@ import (
 	"dmalloc/message"
 )
 
-// maxUnfinished is how many writes that were given up wait for the next write of their own register. Beyond it each write finishes one.
+// maxUnfinished is how many abandoned writes may wait for the next write to their register. Beyond it, every write first
+// finishes one of them.
 const maxUnfinished = 64
 
-// signer is what a Heap knows for signed registers.
+// signer is a client's state for signed registers.
 type signer struct {
-	key      func() signed.Key // drawn when it is first needed, and never kept
-	listing  chan struct{}     // one slot: who has it asks the directory to list the key
-	listed   atomic.Bool       // it has asked
+	key      func() signed.Key // generated on first use, and never stored
+	listing  chan struct{}     // semaphore: its holder asks the directory to list the key
+	listed   atomic.Bool       // the directory has been asked to list the key
 	trust    atomic.Pointer[signed.Trust]
-	lastUsed atomic.Pointer[message.RegisterID] // that was read or written: Status audits it
+	lastUsed atomic.Pointer[message.RegisterID] // the register last read or written, which Status audits
 
 	mu         sync.Mutex // guards what follows
 	locks      map[message.RegisterID]*writeLock
@@ -34,9 +35,9 @@ type signer struct {
 	accused    map[message.Member]time.Time
 }
 
-// writeLock lets the writes of one register pass one by one: replicas permit a key no more (SIGNED6).
+// writeLock serializes a client's writes to one register, because replicas permit each key one open write (SIGNED6).
 type writeLock struct {
-	held  chan struct{} // one slot
+	held  chan struct{} // semaphore
 	users int
 }
 
@@ -54,7 +55,7 @@ func newNonce() (n signed.Nonce) {
 	return n
 }
 
-// trust is that of the newest directory.
+// trust returns the members and keys of the newest known directory.
 func (rc RegisterClient) trust() *signed.Trust {
 	for s, d := rc.shared.signer, rc.backend.Directory(); ; {
 		old := s.trust.Load()
@@ -90,7 +91,7 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 	var failed error
 	if err == nil {
 		err = rc.withWriteLock(ctx, id, func() {
-			op = signed.NewWrite(rc.trust(), id, newNonce(), s.key(), slices.Clone(value)) // it may outlive this call
+			op = signed.NewWrite(rc.trust(), id, newNonce(), s.key(), slices.Clone(value)) // op may outlive this call
 			r, failed = rc.runSignedWrite(ctx, id, op)
 		})
 	}
@@ -105,7 +106,8 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 	return message.Tag{}, withOutcome(err, "nothing was written")
 }
 
-// runSignedWrite drives a write whose turn it is, and leaves it to the next one if it has to be finished.
+// runSignedWrite runs a write while the register's writeLock is held. If the write is abandoned after it chose its tag, it
+// is recorded, and the next write finishes it.
 func (rc RegisterClient) runSignedWrite(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
 	r, err := rc.runAndAccuse(ctx, op, true)
 	s := rc.shared.signer
@@ -126,7 +128,8 @@ func (s *signer) tooManyUnfinished() (id message.RegisterID, many bool) {
 	return id, len(s.unfinished) > maxUnfinished
 }
 
-// withWriteLock calls do when this client's earlier writes of a register have ended, also one that was given up.
+// withWriteLock calls do after this client's earlier writes to the register have completed. It finishes an abandoned one
+// itself.
 func (rc RegisterClient) withWriteLock(ctx context.Context, id message.RegisterID, do func()) error {
 	s := rc.shared.signer
 	s.mu.Lock()
@@ -162,7 +165,7 @@ func (rc RegisterClient) withWriteLock(ctx context.Context, id message.RegisterI
 	return nil
 }
 
-// canceledOrUnavailable is the error of a wait that ctx has ended.
+// canceledOrUnavailable returns the error of a wait that ended with ctx.
 func canceledOrUnavailable(ctx context.Context, format string, args ...any) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return message.Errorf(message.Canceled, "canceled")
@@ -170,12 +173,13 @@ func canceledOrUnavailable(ctx context.Context, format string, args ...any) erro
 	return message.Errorf(message.Unavailable, format, args...)
 }
 
-// withOutcome adds to an error what is known of its operation.
+// withOutcome appends to err what is known of the operation's outcome.
 func withOutcome(err error, known string) error {
 	return message.Errorf(message.CodeOf(err), "%v; %s", err, known)
 }
 
-// CopyRegister brings a signed register to its new replicas, in the epoch of a change of members. It returns the tag that they have then.
+// CopyRegister copies a signed register to its new replicas during the membership change of an epoch. It returns the tag
+// that they then have.
 func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID, epoch uint64) (message.Tag, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Tag{}, err

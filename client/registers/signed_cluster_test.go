@@ -23,10 +23,10 @@ import (
 	"dmalloc/message"
 )
 
-// herd is a cluster with signed registers.
+// signedCluster is a cluster with signed registers.
 type signedCluster struct{ *testcluster.Cluster }
 
-// signedHerd has signed registers with four replicas, and a directory that has the keys of all nodes.
+// newSignedCluster starts a cluster with four replicas per register, and waits until the directory lists the keys of all nodes.
 func newSignedCluster(t *testing.T, nodes int) (*signedCluster, context.Context) {
 	h := &signedCluster{testcluster.New(t, nodes, func(s *message.Settings) {
 		s.Version, s.Companies, s.Signed, s.RegisterReplicas = directory.Latest, 1, true, signed.FewestReplicas
@@ -57,12 +57,12 @@ func (h *signedCluster) eventually(ctx context.Context, what string, is func() b
 	}
 }
 
-// kept says against whom a node has evidence, without a client that audits.
+// evidenceAt returns the evidence that a node stores, without triggering an audit.
 func (h *signedCluster) evidenceAt(ctx context.Context, node message.NodeID) string {
 	return string(testcluster.Must[*message.Message](h.T)(h.Nodes[node].Heap().Ask(ctx, node, message.New(message.REGLIARS))).Data)
 }
 
-// Each lie is borne, and all but silence is proved by the nodes themselves. The liar is a client, too.
+// Every kind of lie is tolerated, and the nodes themselves prove all of them except silence. The liar is also a client.
 func TestSignedRegistersTolerateEachLie(t *testing.T) {
 	t.Parallel()
 	h, ctx := newSignedCluster(t, 4)
@@ -184,13 +184,13 @@ func TestSignedAbandonedWrite(t *testing.T) {
 	h.expectValue(ctx, h.Nodes[1].Heap(), 1, "third")
 }
 
-// rogue is a client that follows the protocol only as far as it likes.
+// byzantineClient is a client that deviates from the protocol.
 type byzantineClient struct {
 	h   *signedCluster
 	key signed.PrivateKey
 }
 
-// until drives a write of register 1 until it would store its value. False: it gets no certificate, because replicas forbid it.
+// certify runs a write of register 1 up to the point of storing its value. It returns false if the replicas refuse the certificate.
 func (r byzantineClient) certify(ctx context.Context, value string) (record signed.Record, certified bool) {
 	heap := r.h.Nodes[0].Heap()
 	trust := signed.NewTrust(testcluster.Must[*message.Directory](r.h.T)(heap.Decided(ctx)), signed.Verify)

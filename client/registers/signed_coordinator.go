@@ -13,11 +13,11 @@ import (
 	"dmalloc/message"
 )
 
-// refusalBackoff is the first pause after a refusal.
+// refusalBackoff is the first backoff after a refusal.
 const refusalBackoff = 5 * time.Millisecond
 
-// signedCoordinator drives one operation on a signed register. Each round goes to all replicas, because any of them may lie. A refusal is not
-// signed, so it only makes the run look at the directory and ask again sooner.
+// signedCoordinator runs one operation on a signed register. Each round goes to all replicas, because any of them may lie. A
+// refusal is not signed, so it only makes the coordinator refresh the directory and resend sooner.
 type signedCoordinator struct {
 	rc         RegisterClient
 	op         *signed.Operation
@@ -26,13 +26,13 @@ type signedCoordinator struct {
 	roundStart time.Time // when the current round began
 	trace      func(rpc.Event)
 
-	replies    chan signedReply // what does not fit is lost, and asked for again
+	replies    chan signedReply // a reply that does not fit is dropped, and its request resent
 	cancels    []func()
 	timer      *time.Timer
-	backoff    time.Duration                       // before the round is repeated
-	earlyRetry bool                                // by a refusal
-	refused    map[message.NodeID]message.Code     // since the round was last sent
-	refusals   map[message.NodeID]*message.Message // the last refusals, for the error
+	backoff    time.Duration                       // wait before the round is resent
+	earlyRetry bool                                // a refusal has shortened the wait
+	refused    map[message.NodeID]message.Code     // refusals since the round was last sent
+	refusals   map[message.NodeID]*message.Message // each node's last refusal in this round, for the error text
 }
 
 type signedReply struct {
@@ -41,7 +41,7 @@ type signedReply struct {
 	a     *message.Message
 }
 
-// runAndAccuse runs an operation to its end or the context's, and has the liars accused that it finds.
+// runAndAccuse runs op until it is done or ctx ends, and reports the liars that it finds in the background.
 func (rc RegisterClient) runAndAccuse(ctx context.Context, op *signed.Operation, writes bool) (signed.Record, error) {
 	err := rc.runSigned(ctx, op, writes)
 	if due := rc.shared.signer.throttleAccusations(op.Evidence()); len(due) > 0 {
@@ -84,7 +84,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	return nil
 }
 
-// cancelOldest gives up all requests but the newest.
+// cancelOldest cancels all requests except for the newest keep.
 func (r *signedCoordinator) cancelOldest(keep int) {
 	for ; len(r.cancels) > keep; r.cancels = r.cancels[1:] {
 		r.cancels[0]()
@@ -97,7 +97,7 @@ func (r *signedCoordinator) newRound() {
 	r.send()
 }
 
-// send asks those of which no answer has counted.
+// send sends the round's request to the replicas that have not given a valid reply.
 func (r *signedCoordinator) send() {
 	waiting := r.op.Waiting()
 	if len(waiting) == 0 {
@@ -112,7 +112,7 @@ func (r *signedCoordinator) send() {
 	for _, to := range waiting {
 		m := *template
 		if m.Target, m.Final = to.Node, to.Node; m.Op == message.REGSHOW {
-			m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // the node counts them
+			m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // for the node's statistics
 		}
 		if r.trace != nil {
 			m.Flags |= message.Traced
@@ -120,7 +120,7 @@ func (r *signedCoordinator) send() {
 		}
 		r.cancels = append(r.cancels, r.rc.backend.Start(to.Node, &m, func(a *message.Message, err error) {
 			if err != nil {
-				return // it is asked again
+				return // the request is resent
 			}
 			select {
 			case r.replies <- signedReply{to.Node, round, a}:
@@ -146,7 +146,8 @@ func (r *signedCoordinator) handleReply(got signedReply) {
 	}
 }
 
-// resend repeats the round, with a newer directory if more replicas ask for one than can lie, or if it has waited long.
+// resend repeats the round. It first refreshes the directory if more replicas have refused than can be liars, or after a
+// long wait.
 func (r *signedCoordinator) resend(ctx context.Context) error {
 	rc, rejections := r.rc, 0
 	for _, code := range r.refused {
@@ -173,12 +174,12 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	} else if len(r.replies) == 0 {
 		r.send()
 	} else {
-		r.timer.Reset(refusalBackoff) // what has come meanwhile may be enough
+		r.timer.Reset(refusalBackoff) // the queued replies may be enough
 	}
 	return nil
 }
 
-// contextError says who is missing.
+// contextError returns the error of an operation whose context has ended, and names the replicas that it lacks.
 func (r *signedCoordinator) contextError(ctx context.Context) error {
 	q := r.op.Request()
 	var all, silent []message.NodeID

@@ -16,13 +16,15 @@ import (
 	"dmalloc/message"
 )
 
-// unlistTimeout is how long a client that ends waits to be taken off the directory's list. Otherwise its key stays until the list is full.
+// unlistTimeout is how long Close waits for the directory. If it expires, the key stays listed until the list is full.
 const unlistTimeout = 300 * time.Millisecond
 
-// Writer is the key with which this client writes signed registers. Each client draws its own, and keeps it in memory only.
+// Writer returns the public key with which this client writes signed registers. Each client generates its own key, and keeps
+// it only in memory.
 func (rc RegisterClient) Writer() message.PublicKey { return rc.shared.signer.key().Public() }
 
-// ListKey has the directory list this client's key, if registers are signed and it does not list it. Each write does so first.
+// ListKey adds this client's key to the directory's writers, if registers are signed and the key is not listed. Each write
+// does so first.
 func ListKey(ctx context.Context, rc RegisterClient) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -54,7 +56,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	return rc.trust().MayWrite(w.Key)
 }
 
-// changeWriter does a step of REGKEY, and takes in the directory that it makes.
+// changeWriter commits one step of REGKEY and, unless the writer is leaving, reads the resulting directory.
 func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -68,7 +70,7 @@ func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w messag
 	return err
 }
 
-// Close takes this client's key off the list.
+// Close removes this client's key from the directory's writers, if the client has listed it.
 func Close(rc RegisterClient) {
 	if rc.shared.signer.listed.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), unlistTimeout)
@@ -77,7 +79,8 @@ func Close(rc RegisterClient) {
 	}
 }
 
-// Writers lists the keys that may write signed registers, and those that are shut out. Unsupported: the registers are not signed.
+// Writers lists the keys that may write signed registers, and those that are shut out. Unsupported means that the registers
+// are not signed.
 func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -91,8 +94,8 @@ func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) 
 
 var errUnsigned = message.Errorf(message.Unsupported, "the registers of this cluster are not signed; start one with `dmalloc up -n 4 --registers signed`")
 
-// ShutOut keeps a key from writing signed registers. When it returns, so many replicas know it that the key gets no certificate any
-// more. A write that it has been permitted before can still appear: at most one for each register.
+// ShutOut revokes a key's permission to write signed registers. When it returns, enough replicas know of it that the key
+// cannot get another certificate. A write that was permitted earlier can still appear, at most one per register.
 func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
 	if err := rc.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
 		return err
@@ -114,10 +117,10 @@ func (rc RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey)
 	return rc.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
 }
 
-// fence tells members of a configuration, and returns those that have it, or a newer one, on their disks.
+// fence sends a configuration to its members, and returns those that have stored it or a newer one on disk.
 func (rc RegisterClient) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
 	has := make([]bool, len(config.Members))
-	_ = wait.Each(config.Members, func(to message.Member) error { // has says who failed
+	_ = wait.Each(config.Members, func(to message.Member) error { // has records the failures
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
 		a, err := rc.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
