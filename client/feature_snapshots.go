@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-type snapshotClient = snapshots.SnapshotClient
+type snapshotClient struct{ snapshots.SnapshotClient }
 
 // The results of the snapshot methods, and the reader of chunks. Package snapshots documents them.
 type (
@@ -21,7 +21,7 @@ type (
 	Pieces        = snapshots.ChunkReader
 )
 
-func (h *Heap) bindSnapshots(*Heap) { h.snapshotClient = snapshots.New(caller{h}) }
+func (h *Heap) bindSnapshots(*Heap) { h.SnapshotClient = snapshots.New(caller{h}) }
 
 func (c caller) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	return c.h.Settle(ctx, company, home, txn)
@@ -40,20 +40,20 @@ func Every(s message.Schedule) string { return snapshots.FormatInterval(s) }
 
 // Pieces returns a reader that fetches the chunks of snapshots from these nodes, in order of preference.
 func (f ForNodes) Pieces(ctx context.Context, nodes []message.NodeID) *Pieces {
-	return snapshots.NewChunkReader(ctx, f.h.snapshotClient, nodes)
+	return snapshots.NewChunkReader(ctx, f.h.SnapshotClient, nodes)
 }
 
 // KeptElsewhere is KeptSnapshots without the copies on one node.
 func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]KeptSnapshot, error) {
-	return snapshots.StatusExcept(ctx, f.h.snapshotClient, except)
+	return snapshots.StatusExcept(ctx, f.h.SnapshotClient, except)
 }
 
 // SnapOnTime takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
 func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
-	return snapshots.TakeScheduled(ctx, f.h.snapshotClient, s)
+	return snapshots.TakeScheduled(ctx, f.h.SnapshotClient, s)
 }
 
 // Void aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
 func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
-	return snapshots.AbortRestore(ctx, f.h.snapshotClient, company, generation, token)
+	return snapshots.AbortRestore(ctx, f.h.SnapshotClient, company, generation, token)
 }
