@@ -14,47 +14,48 @@ import (
 	"dmalloc/message"
 )
 
-// cache has the documents of one company that this node answers from memory while it leads.
+// cache is the write-back cache of one company's live documents. It serves requests only while this node leads the
+// company.
 //
-//	closed ──a request──▶ PAGEOUT with versions ──▶ open ──through, leave──▶ closed: all is in the log
+//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, handOver──▶ closed: everything is in the log
 type cache struct {
 	s *Service
 	r *owner.Replica
 
-	mu            sync.Mutex // guards what follows. It is let go by release, and nothing is sent before
+	mu            sync.Mutex // guards what follows; release it with unlock, and send nothing while holding it
 	set           live.Set
-	bytes         int             // of it, as they are counted in lives
-	resets        int             // how often the set was made anew
-	bypasses      int             // how many requests have gone through the log
-	term          uint64          // of the leader that this node is, for which the rest is good; 0: it is none
-	open          bool            // the set may answer
-	renewed       map[string]bool // tables whose keys have versions of this term
-	writing       bool            // PAGEOUT is under way
-	bypassing     int             // requests that go through the log, or wait for that. While there are some, the set answers nothing
+	bytes         int             // size of set, as counted in Service.cachedBytes
+	resets        int             // detects a reset during a write-back
+	bypasses      int             // detects a bypass during a write-back
+	term          uint64          // the Raft term for which the cache is valid; 0 if this node does not lead
+	open          bool            // the cache may serve requests
+	renewed       map[string]bool // namespaces whose documents have versions of this term
+	writing       bool            // a PAGEOUT is in flight
+	bypassing     int             // changes that are waiting for or going through the log; the cache serves nothing meanwhile
 	flushWaiters  []flushWaiter
 	queue         []*request
-	retryAt       time.Time // when those are tried again; zero: something else wakes them
-	handOverUntil time.Time // new changes are left to the next leader; zero: they are not
-	flushAt       time.Time // when the log has to have what has changed; zero: it has
+	retryAt       time.Time // when to retry the flush and the queue; zero if an event will do that
+	handOverUntil time.Time // until then requests are queued for the next leader; zero without a hand-over
+	flushAt       time.Time // when the next write-back is due; zero if nothing is dirty
 	feed          *feed
-	renewals      []byte    // which versions documents had before they were renewed, until the set is open
-	renewalsUntil time.Time // until then watchers hear what the last leader had written back; zero: not any more
-	deferred      []func()  // what release does
+	renewals      []byte    // the versions that documents had before renewal, collected until the cache opens
+	renewalsUntil time.Time // until then the feed tells watchers what the previous leader had written back
+	deferred      []func()  // run by unlock
 }
 
-// request is one that waits for its turn.
+// request is a request to a cache. It may be queued and retried.
 type request struct {
 	m          *message.Message
 	reply      service.Reply
 	items      []message.Item
-	changed    int                         // of the item that changes something
-	fromMemory func(*cache, *request) bool // answers, or says that it cannot; nil: it is done in the log
+	changed    int                         // index of the item that changes a key
+	fromMemory func(*cache, *request) bool // returns false if the request needs the log; nil if it always does
 	arrived    stall.Moment
 	deadline   time.Time
 	tries      int
 }
 
-// cacheFor is the one that a replica is of.
+// cacheFor returns the cache of replica r. It creates one if there is none, or if r has replaced an earlier replica.
 func (s *Service) cacheFor(r *owner.Replica) *cache {
 	s.mu.Lock()
 	old := s.caches[r.ID]
@@ -66,13 +67,13 @@ func (s *Service) cacheFor(r *owner.Replica) *cache {
 	s.caches[r.ID] = c
 	s.used.Store(true)
 	s.mu.Unlock()
-	if old != nil { // of a replica that was here before
+	if old != nil { // it belongs to a replaced replica
 		old.stop()
 	}
 	return c
 }
 
-// unlock lets go of mu, and does what was put off.
+// unlock releases mu, and then runs the functions passed to afterUnlock.
 func (c *cache) unlock() {
 	after := c.deferred
 	c.deferred = nil
@@ -88,14 +89,14 @@ func (c *cache) unlock() {
 
 func (c *cache) afterUnlock(f func()) { c.deferred = append(c.deferred, f) }
 
-// mayCache says whether documents of a table may be in memory.
+// mayCache reports whether documents of a table may be in the cache.
 func (c *cache) mayCache(table string) bool {
 	c.mu.Lock()
 	defer c.unlock()
 	return c.term != 0 && c.renewed[table]
 }
 
-// serve does a request now, or as soon as it can.
+// serve serves q from memory, sends it through the log, or queues it.
 func (c *cache) serve(q *request) {
 	if q.deadline.IsZero() {
 		q.arrived, q.deadline = c.s.cfg.Stalls.Now(), time.Now().Add(queueTimeout)
@@ -135,7 +136,7 @@ func (c *cache) serve(q *request) {
 	case slices.ContainsFunc(q.items, c.leftCache):
 		c.bypass(q)
 	case !c.r.Holds():
-		if q.tries++; q.tries > 3 { // after a hand-over that has failed there is no lease
+		if q.tries++; q.tries > 3 { // there is no lease after a failed hand-over
 			c.bypass(q)
 			return
 		}
@@ -145,12 +146,13 @@ func (c *cache) serve(q *request) {
 	}
 }
 
-// leftCache says whether an item is of a namespace that has left memory while its request waited. Others change it in the log by now.
+// leftCache reports whether an item's namespace stopped being live while its request was queued. Other requests now
+// change it in the log.
 func (c *cache) leftCache(x message.Item) bool {
 	return isDocument(x.Key) && !c.renewed[string(x.Key[:message.TableID])]
 }
 
-// enqueue has a request wait for its turn, if not too many do.
+// enqueue queues q, or refuses it if the queue is full.
 func (c *cache) enqueue(q *request) {
 	if len(c.queue) >= maxQueued {
 		c.afterUnlock(func() {
@@ -161,7 +163,7 @@ func (c *cache) enqueue(q *request) {
 	c.queue = append(c.queue, q)
 }
 
-// ready says whether the set may answer, and knows all tables that are live.
+// ready reports whether the cache is open and has renewed the versions of all live namespaces.
 func (c *cache) ready() bool {
 	if !c.open {
 		return false
@@ -174,7 +176,7 @@ func (c *cache) ready() bool {
 	return true
 }
 
-// confirmLeadership has a majority confirm the leader, which then has its lease, and goes on with a request.
+// confirmLeadership renews the leader's lease with a quorum read, and then retries q.
 func (c *cache) confirmLeadership(q *request) {
 	m := message.New(message.LOOK)
 	m.Company = c.r.ID
@@ -189,7 +191,8 @@ func (c *cache) confirmLeadership(q *request) {
 	})
 }
 
-// bypass has a request done in the log, or read from there, once that has all that is in memory: LIVENODE1. What only reads holds nobody up.
+// bypass sends q to the log, or reads from the replica, after the dirty documents are written back (LIVENODE1). A read
+// does not block other requests.
 func (c *cache) bypass(q *request) {
 	if !q.m.Op.Logged() {
 		c.afterFlush(func() { c.s.cfg.Lessor.Do(c.r, q.m, q.reply) })
@@ -207,7 +210,7 @@ func (c *cache) bypass(q *request) {
 	})
 }
 
-// endBypass ends what through or leave has begun. What is in memory may be old now.
+// endBypass finishes a change that went through the log. It may have made cached documents stale.
 func (c *cache) endBypass() {
 	c.bypassing--
 	c.invalidate()
@@ -216,7 +219,8 @@ func (c *cache) endBypass() {
 	}
 }
 
-// invalidate has nothing answered from memory until there are new versions, which are greater than those that the log has given out meanwhile.
+// invalidate closes the cache until it has reserved new versions, which are greater than any that the log has assigned
+// meanwhile.
 func (c *cache) invalidate() {
 	c.open = false
 	c.set.Shrink(0)
@@ -224,7 +228,7 @@ func (c *cache) invalidate() {
 	maps.DeleteFunc(c.renewed, func(id string, _ bool) bool { return !tables[id] })
 }
 
-// retryQueued has all that wait be tried again.
+// retryQueued retries all queued requests.
 func (c *cache) retryQueued() {
 	all := c.queue
 	c.queue, c.retryAt = nil, time.Time{}
@@ -233,7 +237,8 @@ func (c *cache) retryQueued() {
 	}
 }
 
-// reset forgets everything: this node does not lead, or leads anew. What the log lacked is lost, and watchers will see that.
+// reset discards the cache, because this node has lost the leadership or leads in a new term. Dirty documents are lost,
+// and watchers are told so.
 func (c *cache) reset() {
 	if c.term == 0 {
 		return
@@ -253,7 +258,7 @@ func (c *cache) reset() {
 	c.retryQueued()
 }
 
-// tick does what is due, and says when to look again.
+// tick does the work that is due, and returns the delay until the next call.
 func (c *cache) tick() time.Duration {
 	c.mu.Lock()
 	defer c.unlock()
@@ -293,7 +298,8 @@ func (c *cache) tick() time.Duration {
 	return next
 }
 
-// handOver calls done when the log has everything. Until another node leads, or that has not happened for a while, changes wait.
+// handOver calls done once all dirty documents are in the log. Requests are queued until another node leads or
+// handOverTimeout has passed.
 func (c *cache) handOver(done func()) {
 	c.mu.Lock()
 	defer c.unlock()
@@ -309,7 +315,7 @@ func (c *cache) handOver(done func()) {
 	c.s.kick()
 }
 
-// stop answers all that wait.
+// stop refuses all queued requests and discards the cache.
 func (c *cache) stop() {
 	c.mu.Lock()
 	defer c.unlock()

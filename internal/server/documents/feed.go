@@ -14,49 +14,49 @@ import (
 )
 
 const (
-	maxPolls        = 1024             // open questions; beyond them Busy
-	maxPollWait     = 10 * time.Second // that a question stays open
-	feedIdleTimeout = 15 * time.Second // after the last question, until this node notes no more changes of a company
-	maxFeedBytes    = 8 << 20          // of changes that are kept of a company; the oldest go first
-	maxFeedEdit     = 64 << 10         // bytes of an edit that is kept; who wants to know of a longer one reads the value
-	feedRowOverhead = 64               // what a change takes beside its bytes
+	maxPolls        = 1024             // waiting long polls per node; further ones get Busy
+	maxPollWait     = 10 * time.Second // longest wait of one poll
+	feedIdleTimeout = 15 * time.Second // after the last poll, a feed is closed
+	maxFeedBytes    = 8 << 20          // per company; the oldest changes are evicted
+	maxFeedEdit     = 64 << 10         // a longer edit is omitted, and watchers read the value instead
+	feedRowOverhead = 64               // bytes of memory per change, besides its encoding
 	confirmTimeout  = 700 * time.Millisecond
 )
 
-// feedTable answers FEED: it keeps the newest changes of keys for those who watch them.
+// feedTable holds the change feed of each company that is being watched.
 //
-//	Applied ──▶ feed: a ring of changes, by entry ──▶ the questions that wait
+//	Applied ──▶ feed: a bounded buffer of changes in log order ──▶ waiting long polls
 //
-// Of a company that nobody asks about it keeps nothing, and an entry costs a look at a pointer.
+// An unwatched company has no feed, and its entries cost one atomic load.
 type feedTable struct {
 	slots     chan struct{}
-	byCompany atomic.Pointer[map[message.CompanyID]*feed] // never changed, but replaced; nil: there are none
+	byCompany atomic.Pointer[map[message.CompanyID]*feed] // copy-on-write; nil if there are no feeds
 
-	mu sync.Mutex // one at a time replaces open
+	mu sync.Mutex // serializes updates of byCompany
 }
 
-// feed is what is kept of a company. A cursor is the index of an entry: all up to that one was told.
+// feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen.
 type feed struct {
 	// generation is the only one whose entries the feed takes. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
 
 	mu         sync.Mutex // guards what follows
-	begin      uint64     // changes behind this entry are all here
-	last       uint64     // entry that was applied last
+	begin      uint64     // all changes after this index are in rows
+	last       uint64     // index of the last applied entry
 	rows       []feedChange
 	bytes      int
 	lastPolled time.Time
 	changed    chan struct{} // closed by the next change; nil while nobody waits
-	closed     bool          // another one has taken its place, or none
+	closed     bool          // the feed was replaced or removed
 
-	renewals []byte // of live documents: which versions they had when this leader began
+	renewals []byte // the versions that live documents had when this leader took over
 }
 
-// feedChange is a change as it is told.
+// feedChange is one change, encoded for the wire.
 type feedChange struct {
 	index uint64
-	table string // the id with which the key begins
+	table string // the table ID at the start of the key
 	row   []byte
 }
 
@@ -69,7 +69,7 @@ func (s *feedTable) get(id message.CompanyID) *feed {
 	return nil
 }
 
-// replace puts a feed in the place of a company's, or none. s.mu is held.
+// replace closes a company's feed and installs f, which may be nil. The caller holds s.mu.
 func (s *feedTable) replace(id message.CompanyID, f *feed) {
 	next := map[message.CompanyID]*feed{}
 	if all := s.byCompany.Load(); all != nil {
@@ -90,7 +90,7 @@ func (s *feedTable) replace(id message.CompanyID, f *feed) {
 	}
 }
 
-// subscribe finds the feed of a company, or begins one.
+// subscribe returns the feed of r's company, starting one if necessary, and resets its idle timer.
 func (s *feedTable) subscribe(r *owner.Replica) *feed {
 	f := s.get(r.ID)
 	if f == nil || f.generation != r.Generation {
@@ -98,11 +98,11 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 		defer s.mu.Unlock()
 		if f = s.get(r.ID); f == nil || f.generation != r.Generation {
 			f = &feed{generation: r.Generation}
-			f.mu.Lock() // until it is known where it begins
+			f.mu.Lock() // until begin is set
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
-			r.View(func(m owner.Machine) { f.begin = m.Index() }) // what is applied from now on comes here: it was looked at later
-			// A company that has begun anew has no entry yet, and nobody knows what lies between its state and a cursor of before.
+			r.View(func(m owner.Machine) { f.begin = m.Index() }) // read after publishing f, so that no later entry is missed
+			// A restored company may have no entry yet, and must still report earlier cursors as lost.
 			f.begin = max(f.begin, owner.FirstIndex(r.Generation))
 			f.last, f.lastPolled = f.begin, time.Now()
 			return f
@@ -114,7 +114,7 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 	return f
 }
 
-// reset ends a company's feed: its state is another one, and nobody knows what lies between them.
+// reset closes a company's feed, because its state was replaced and the changes in between are unknown.
 func (s *feedTable) reset(id message.CompanyID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,7 +123,7 @@ func (s *feedTable) reset(id message.CompanyID) {
 	}
 }
 
-// closeIdle ends the feeds that nobody has asked for long. watch calls it.
+// closeIdle closes the feeds that have not been polled for feedIdleTimeout.
 func (s *feedTable) closeIdle() {
 	all := s.byCompany.Load()
 	if all == nil {
@@ -139,7 +139,7 @@ func (s *feedTable) closeIdle() {
 	}
 }
 
-// applied notes what an entry has changed.
+// applied records an entry's key changes if the company has a feed.
 func (s *feedTable) applied(id message.CompanyID, a *company.Applied) {
 	if f := s.get(id); f != nil && f.generation == message.GenerationOf(a.Index) {
 		f.recordEntry(a)
@@ -150,7 +150,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a.Index <= f.last {
-		return // it was there when the feed began
+		return // applied before the feed started
 	}
 	f.last = a.Index
 	for _, k := range a.Keys {
@@ -165,7 +165,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 	}
 }
 
-// push puts a change behind the others, and drops the oldest if there are too many. f.mu is held.
+// push appends a change, and evicts the oldest ones beyond maxFeedBytes. The caller holds f.mu.
 func (f *feed) push(r *message.FeedRow) {
 	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r)}
 	f.rows = append(f.rows, x)
@@ -178,7 +178,7 @@ func (f *feed) push(r *message.FeedRow) {
 	}
 }
 
-// recordLive notes a change of a document that is live. Its index is a version: section 20 of package message.
+// recordLive records a change of a live document. Its index is a version: see section 20 of package message.
 func (f *feed) recordLive(r *message.FeedRow) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -190,7 +190,7 @@ func (f *feed) recordLive(r *message.FeedRow) {
 	f.notify()
 }
 
-// restart begins a feed of live documents: nobody knows what was before, but for the versions that they had.
+// restart empties a feed of live documents. Of earlier changes, only the versions in renewed remain known.
 func (f *feed) restart(clock uint64, renewed []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -198,21 +198,22 @@ func (f *feed) restart(clock uint64, renewed []byte) {
 	f.notify()
 }
 
-// renewalsFor is what somebody with an old cursor is told of live documents, and the next cursor, if everything since then is still here.
+// renewalsFor returns the renewals and the next cursor for a watcher whose cursor predates the feed. ok is false if the
+// feed no longer has everything since the renewals.
 func (f *feed) renewalsFor(cursor uint64) (rows []byte, next uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.renewals, f.begin, len(f.renewals) > 0 && cursor < f.begin
 }
 
-// dropRenewals has nobody be told the first rows any more.
+// dropRenewals discards the renewals after renewalRetention.
 func (f *feed) dropRenewals() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.renewals = nil
 }
 
-// notify wakes those who wait. f.mu is held.
+// notify wakes the waiting polls. The caller holds f.mu.
 func (f *feed) notify() {
 	if f.changed != nil {
 		close(f.changed)
@@ -220,8 +221,8 @@ func (f *feed) notify() {
 	}
 }
 
-// since lists what has come behind a cursor, as much as fits into an answer, and gives the cursor behind that. lost says that
-// nobody knows. If there is nothing, more is closed by the next change.
+// since returns the changes after cursor that fit into one reply, and the next cursor. lost means that the feed cannot
+// tell what has changed. If there are no changes, the next one closes more.
 func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -233,14 +234,14 @@ func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, 
 	for i, end := from, 0; i < len(f.rows); i++ {
 		x := &f.rows[i]
 		if i > from && f.rows[i-1].index != x.index {
-			end, next = len(rows), f.rows[i-1].index // all of an entry, or nothing
+			end, next = len(rows), f.rows[i-1].index // a reply never splits an entry
 		}
 		if len(tables) > 0 && !slices.Contains(tables, x.table) {
 			continue
 		}
 		if len(rows)+len(x.row) > message.MaxData {
 			if end == 0 {
-				return nil, f.last, true, nil // the changes of one entry
+				return nil, f.last, true, nil // one entry's changes exceed a reply
 			}
 			return rows[:end], next, false, nil
 		}

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// What an owner keeps for watchers is bounded: who comes too late is told so, and all others are told everything.
+// A feed is bounded. A watcher that is too far behind is told so, and all others get every change.
 func TestFeedFull(t *testing.T) {
 	f := &feed{begin: 10, last: 10}
 	edit := make([]byte, maxFeedEdit)
@@ -40,7 +40,7 @@ func TestFeedFull(t *testing.T) {
 	<-more
 }
 
-// countFeed counts the changes that a feed has for who asks for them one answer after another.
+// countFeed counts the changes that a watcher receives by polling until it has caught up.
 func countFeed(t *testing.T, f *feed, tables []string) (count int) {
 	for cursor := f.begin; cursor < f.last; {
 		b, next, lost, _ := f.since(cursor, tables)
@@ -53,7 +53,7 @@ func countFeed(t *testing.T, f *feed, tables []string) (count int) {
 	return count
 }
 
-// An entry of a company that nobody watches costs a look at a pointer.
+// An entry of an unwatched company costs one atomic load.
 func BenchmarkUnwatched(b *testing.B) {
 	s := newFeedTable()
 	a := &company.Applied{Index: 7, Keys: []company.KeyChange{{Key: "12345678a", Version: 7}}}

@@ -18,7 +18,7 @@ import (
 	"dmalloc/node"
 )
 
-// pollFeed asks a node what has changed in company 1.
+// pollFeed asks a node for the changes in company 1.
 func pollFeed(n *node.Node, cursor, ms uint64, tables string) <-chan *message.Message {
 	m := message.New(message.FEED)
 	m.Company, m.Value, m.Size, m.Data = 1, cursor, ms, []byte(tables)
@@ -35,8 +35,8 @@ func feedRows(t *testing.T, a *message.Message) []message.FeedRow {
 	return testcluster.Must[[]message.FeedRow](t)(message.ParseFeedRows(a.Data))
 }
 
-// Each owner tells the same changes, in the order of the log, to whoever asks with whichever owner's cursor. Without a majority none
-// says that there was nothing. What nobody asks for is not kept.
+// Every owner reports the same changes in log order, and accepts the cursor of any other owner. Without a majority,
+// none reports that nothing changed. An unwatched company has no feed.
 func TestFeed(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
@@ -111,7 +111,7 @@ func TestFeed(t *testing.T) {
 	}
 }
 
-// Whoever asks while the heap is restored hears that nobody knows what has changed, before anything of the new state.
+// A watcher learns that its cursor is lost before it sees any change of the restored state.
 func TestFeedRestored(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })

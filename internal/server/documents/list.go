@@ -12,14 +12,14 @@ import (
 	"dmalloc/message"
 )
 
-// keysPerBatch is how many keys are listed while their company applies nothing.
+// keysPerBatch bounds how many keys are listed under the replica's lock, which blocks applying entries.
 const keysPerBatch = 1000
 
-// List lists the documents of this node's companies, for the page table.
+// List yields the documents of all local replicas, for the SQL table "documents".
 func (s *Service) List(yield func(pagetable.Document) bool) {
 	spaces := s.host.Directory().Namespaces()
 	for _, r := range s.host.Replicas() {
-		dirty := s.dirtyRows(r.ID) // before the log is read, so that a document on its way there is in one of the two
+		dirty := s.dirtyRows(r.ID) // before reading the replica, so that a document being written back is in one of the two
 		for i := range spaces {
 			if !listNamespace(r, &spaces[i], dirty, yield) {
 				return
@@ -28,7 +28,8 @@ func (s *Service) List(yield func(pagetable.Document) bool) {
 	}
 }
 
-// listNamespace lists a namespace's documents in one company, and says whether more are wanted. Those in dirty replace what the log has.
+// listNamespace yields a namespace's documents in one company, and reports whether yield wants more. Rows in dirty
+// override the replica's.
 func listNamespace(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(pagetable.Document) bool) bool {
 	id, badID := hex.DecodeString(ns.ID)
 	key, badKey := table.ParseKey(ns.Key)

@@ -12,32 +12,32 @@ import (
 )
 
 const (
-	writeBackInterval = time.Second            // after which what has changed is in the log
-	retryInterval     = 10 * time.Millisecond  // before a step is tried again that the company could not do
-	queueTimeout      = time.Second            // for which a request waits here; its client asks again
-	maxQueued         = 4096                   // requests of a company that wait here. Beyond them Busy
-	handOverTimeout   = 500 * time.Millisecond // for which a leader that hands over leaves new changes to the next one
-	maxCachedBytes    = 64 << 20               // bytes of all documents in memory. Beyond it changes wait until the log has them
-	maxWriteBackBytes = 512 << 10              // bytes of documents in one entry, if there are several
-	versionBatch      = 1 << 16                // versions that a leader gets at once
-	renewalRetention  = time.Minute            // for which watchers hear what was lost with the last leader
-	peerShutdownGrace = 300 * time.Millisecond // after which a node that ends believes that the others stay
-	shutdownTimeout   = 2 * time.Second        // for writing back before the node ends
+	writeBackInterval = time.Second            // how long a document stays dirty before its write-back starts
+	retryInterval     = 10 * time.Millisecond  // after a step that the company could not do
+	queueTimeout      = time.Second            // a request queued for longer gets Retry
+	maxQueued         = 4096                   // per company; further requests get Busy
+	handOverTimeout   = 500 * time.Millisecond // how long a leader that is handing over queues new requests
+	maxCachedBytes    = 64 << 20               // per node; beyond it, changes wait for the write-back
+	maxWriteBackBytes = 512 << 10              // per PAGEOUT, unless it holds a single document
+	versionBatch      = 1 << 16                // versions that one PAGEOUT reserves
+	renewalRetention  = time.Minute            // how long watchers can learn what was lost with the previous leader
+	peerShutdownGrace = 300 * time.Millisecond // after this, a stopping node assumes that the others keep running
+	shutdownTimeout   = 2 * time.Second        // for the last write-back
 )
 
-// changeGroup is a company, and the namespaces that were live when a change came for it.
+// changeGroup counts changes in flight by company, and by the namespaces that were live when they arrived.
 type changeGroup struct {
 	company message.CompanyID
 	live    *namespaceSet
 }
 
-// namespaceSet are the ids of the live namespaces in a directory.
+// namespaceSet caches the IDs of the live namespaces in one directory.
 type namespaceSet struct {
 	directory *message.Directory
 	ids       map[string]bool
 }
 
-// liveIDs are the ids of the live namespaces, nil if there are none.
+// liveIDs returns the IDs of the live namespaces, or nil if there are none.
 func (s *Service) liveIDs() map[string]bool { return s.liveNamespaces().ids }
 
 func (s *Service) liveNamespaces() *namespaceSet {
@@ -60,7 +60,8 @@ func (s *Service) liveNamespaces() *namespaceSet {
 	return t
 }
 
-// beginChange counts a change until ended. Its namespace may become live before the log has it, and memory must wait for it then: LIVENODE1.
+// beginChange counts a change as in flight until endChange. Its namespace may become live before the change is applied,
+// and the cache must then wait for it (LIVENODE1).
 func (s *Service) beginChange(id message.CompanyID) changeGroup {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,7 @@ func (s *Service) endChange(p changeGroup) {
 	}
 }
 
-// hasEarlierChange says whether a change is under way in a company that came before one of these tables was live.
+// hasEarlierChange reports whether a company has a change in flight that arrived before one of tables became live.
 func (s *Service) hasEarlierChange(id message.CompanyID, tables []string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +90,8 @@ func (s *Service) hasEarlierChange(id message.CompanyID, tables []string) bool {
 	return false
 }
 
-// isLiveKey says whether a key is one of a live namespace, or of one that was live and may still have documents in memory.
+// isLiveKey reports whether key belongs to a live namespace, or to a formerly live one that may still have cached
+// documents.
 func (s *Service) isLiveKey(id message.CompanyID, key []byte) bool {
 	if len(key) < message.TableID {
 		return false
@@ -102,14 +104,14 @@ func (s *Service) isLiveKey(id message.CompanyID, key []byte) bool {
 	return c != nil && c.mayCache(table)
 }
 
-// cacheOf is a company with documents in memory, nil if it never had any.
+// cacheOf returns a company's cache, or nil if it never had one.
 func (s *Service) cacheOf(id message.CompanyID) *cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.caches[id]
 }
 
-// dirtyRows lists the documents of a company that the log lacks, by their keys.
+// dirtyRows returns a company's documents that are not yet written back, by key.
 func (s *Service) dirtyRows(id message.CompanyID) map[string]message.Row {
 	c := s.cacheOf(id)
 	if c == nil {
@@ -120,10 +122,11 @@ func (s *Service) dirtyRows(id message.CompanyID) map[string]message.Row {
 	return c.set.Unwritten()
 }
 
-// idle says that no namespace is live, and none was since this node began: everything goes as usual.
+// idle reports whether no namespace is live and no cache was used since the node started. Requests then take the
+// ordinary path.
 func (s *Service) idle() bool { return s.liveIDs() == nil && !s.used.Load() }
 
-// touchesLive says whether a request is about keys of live namespaces.
+// touchesLive reports whether any item has a key of a live namespace.
 func (s *Service) touchesLive(m *message.Message, items []message.Item) bool {
 	for i := range items {
 		x := &items[i]
@@ -134,7 +137,7 @@ func (s *Service) touchesLive(m *message.Message, items []message.Item) bool {
 	return false
 }
 
-// liveItems gives the items of a CHANGE, PLEDGE or FULFIL, if it may be about keys of live namespaces.
+// liveItems returns the items of a CHANGE, PLEDGE or FULFIL, and whether it may touch a live namespace.
 func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool) {
 	if s.idle() {
 		return nil, false
@@ -143,7 +146,7 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 	if r := s.host.Replica(m.Company); m.Op == message.FULFIL && m.Company != 0 && r != nil {
 		known := false
 		service.View(r, func(x *company.Company) { data, known = x.Pledged(m.Txn) })
-		if !known { // a new leader may not have applied the pledge yet
+		if !known { // a new leader may not have applied the PLEDGE yet
 			return nil, true
 		}
 	}
@@ -151,7 +154,8 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 	return items, err == nil && s.touchesLive(m, items)
 }
 
-// Change does CHANGE, PLEDGE and FULFIL.
+// Change serves CHANGE, PLEDGE and FULFIL. A change of one live document is served from memory. Any other change to a
+// live namespace waits for the write-back and then goes through the log. The rest is proposed as usual.
 func (s *Service) Change(m *message.Message, reply service.Reply) {
 	p := s.beginChange(m.Company)
 	items, may := s.liveItems(m)
@@ -174,7 +178,8 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 	s.cacheFor(r).serve(q)
 }
 
-// changesOnlyLiveDocuments says whether all keys that change are documents of live namespaces, and not the mark of a namespace.
+// changesOnlyLiveDocuments reports whether every key that changes is a live document, as opposed to a namespace's
+// marker key.
 func (s *Service) changesOnlyLiveDocuments(items []message.Item) bool {
 	for i := range items {
 		if x := &items[i]; x.Changes() && !s.isLiveDocument(x.Key) {
@@ -188,12 +193,12 @@ func (s *Service) isLiveDocument(key []byte) bool {
 	return isDocument(key) && s.liveIDs()[string(key[:message.TableID])]
 }
 
-// isDocument says whether a key of a namespace is not its mark.
+// isDocument reports whether a key of a namespace names a document, and not the namespace's marker.
 func isDocument(key []byte) bool {
 	return len(key) > message.TableID && key[message.TableID] == message.TableKeys
 }
 
-// handleRead does GET, LOOK, REFRESH and SCAN.
+// handleRead serves GET, LOOK, REFRESH and SCAN.
 func (s *Service) handleRead(m *message.Message, reply service.Reply) {
 	if s.idle() {
 		s.host.Submit(m, reply)
@@ -226,7 +231,7 @@ func (s *Service) handleRead(m *message.Message, reply service.Reply) {
 	}
 }
 
-// checksOnlyLiveDocuments says whether all items are checks of the versions of live documents.
+// checksOnlyLiveDocuments reports whether every item is a version check of a live document.
 func (s *Service) checksOnlyLiveDocuments(items []message.Item) bool {
 	for i := range items {
 		if x := &items[i]; x.Kind != message.CheckKey || !s.isLiveDocument(x.Key) {
@@ -236,7 +241,7 @@ func (s *Service) checksOnlyLiveDocuments(items []message.Item) bool {
 	return true
 }
 
-// handleSnap does SNAP, which is about everything that a company has.
+// handleSnap serves SNAP. A snapshot covers the whole company, so dirty documents are written back first.
 func (s *Service) handleSnap(m *message.Message, reply service.Reply) {
 	c := s.cacheOf(m.Company)
 	r := s.host.Replica(m.Company)

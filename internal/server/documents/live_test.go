@@ -93,7 +93,7 @@ func TestLiveDocuments(t *testing.T) {
 	w.Until(ctx, "an edit that is live again", func() bool { return w.Revs[name] == late.Rev })
 }
 
-// leaderOf is the node that leads the company of a live document, which has documents in memory.
+// leaderOf returns the leader that has a live document in its cache, and the document's company.
 func leaderOf(ctx context.Context, h *testcluster.Cluster, name string) (*node.Node, message.CompanyID) {
 	h.T.Helper()
 	for {
@@ -115,7 +115,7 @@ func leaderOf(ctx context.Context, h *testcluster.Cluster, name string) (*node.N
 	}
 }
 
-// holdWriteBack keeps the leader of a live document from writing to the log until release, however long a test takes.
+// holdWriteBack keeps the leader of a live document from writing back until release is called.
 func holdWriteBack(ctx context.Context, h *testcluster.Cluster, name string) (leader *node.Node, release func()) {
 	h.T.Helper()
 	for {
@@ -204,7 +204,7 @@ func TestLiveHandover(t *testing.T) {
 	}
 }
 
-// Beyond a bound no more requests wait for live namespaces: they are told so at once.
+// A full queue refuses further requests at once.
 func TestLiveQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	h, ctx := testcluster.NewLive(t)
@@ -292,7 +292,7 @@ func TestLiveReadWhileThePagerChanges(t *testing.T) {
 	}
 }
 
-// keyInMemory is the key of the one live document that the leader of a company has in memory.
+// keyInMemory returns the key of the only live document in a company's cache.
 func keyInMemory(n *node.Node, id message.CompanyID) (key []byte) {
 	for _, k := range serviceOf(n).Company(id).CachedKeys() {
 		key = []byte(k)

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// mirrorManager has a task for each company that this node leads and each namespace with the pager remote or sim.
+// mirrorManager runs one mirror for each company that this node leads and each namespace with the pager remote or sim.
 type mirrorManager struct {
 	host  service.Host
 	cfg   Config
@@ -23,7 +23,7 @@ type mirrorManager struct {
 	tasks map[mirrorKey]*mirrorTask
 }
 
-// mirrorKey is what a task mirrors: with other options it is another one.
+// mirrorKey identifies a mirror. A change of the pager's options replaces the mirror.
 type mirrorKey struct {
 	table, options string
 	company        message.CompanyID
@@ -35,7 +35,7 @@ type mirrorTask struct {
 	sought chan [][]byte // keys of documents that somebody watches
 }
 
-// reconcile starts the tasks that are missing, and ends those that are this node's no longer.
+// reconcile starts missing mirrors, and cancels those that this node should no longer run.
 func (s *mirrorManager) reconcile() {
 	wanted := map[mirrorKey]bool{}
 	s.mu.Lock()
@@ -63,7 +63,7 @@ func (s *mirrorManager) reconcile() {
 	}
 	for of, m := range s.tasks {
 		if !wanted[of] {
-			m.cancel() // and at the next tick it is over
+			m.cancel() // a later tick removes it
 		}
 	}
 }
@@ -83,7 +83,8 @@ func (s *mirrorManager) start(of mirrorKey, t message.Table, r *owner.Replica) {
 	}
 }
 
-// seek has a task look for documents. What does not fit is found when the namespace is listed next.
+// seek asks the mirrors to fetch documents. If a mirror's queue is full, it finds them when it next lists the
+// namespace.
 func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +104,7 @@ func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	}
 }
 
-// handleSeek does SEEK.
+// handleSeek serves SEEK.
 func (s *Service) handleSeek(m *message.Message, reply service.Reply) {
 	items, err := message.ParseItems(m.Data)
 	if err != nil {
@@ -120,11 +121,11 @@ func (s *Service) handleSeek(m *message.Message, reply service.Reply) {
 	}
 }
 
-// localFeed tells which keys of a table have changed in a company that this node has.
+// localFeed tells a mirror which keys of its table have changed in a local replica.
 type localFeed struct {
 	feeds  *feedTable
 	r      *owner.Replica
-	table  string // its id
+	table  string // hexadecimal ID
 	begun  bool
 	cursor uint64
 }
@@ -134,7 +135,7 @@ func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err e
 	if err != nil {
 		return nil, false, err
 	}
-	again := time.NewTicker(feedIdleTimeout / 3) // a feed that nobody asks ends
+	again := time.NewTicker(feedIdleTimeout / 3) // keeps the feed from being closed as idle
 	defer again.Stop()
 	for {
 		feed := f.feeds.subscribe(f.r)
@@ -165,10 +166,11 @@ func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err e
 	}
 }
 
-// handleTableAdd has the directory log a table, unless it is a namespace that this node could not serve.
+// handleTableAdd serves TABLEADD. It refuses a namespace whose pager this node could not serve, and passes the rest to
+// the directory.
 func (s *Service) handleTableAdd(m *message.Message, reply service.Reply) {
 	var t message.Table
-	if json.Unmarshal(m.Data, &t) == nil { // the directory judges the rest
+	if json.Unmarshal(m.Data, &t) == nil { // the directory validates the rest
 		if err := mirror.Judge(t.Pager, s.cfg.Pagers); err != nil {
 			reply(m.Answer(message.CodeOf(err), err.Error()))
 			return

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// handleFeed answers FEED.
+// handleFeed serves FEED as a long poll.
 func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	r := s.host.Route(m, reply)
 	if r == nil {
@@ -55,7 +55,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	}
 }
 
-// longPoll is a FEED that is being answered.
+// longPoll is a FEED request in progress.
 type longPoll struct {
 	host   service.Host
 	m      *message.Message
@@ -65,7 +65,7 @@ type longPoll struct {
 	tables []string
 }
 
-// try answers if there is something to tell; otherwise more is closed by the next change.
+// try returns a reply if there are changes or the cursor is lost. Otherwise the next change closes more.
 func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 	if q.cursor == 0 {
 		q.f.mu.Lock()
@@ -92,8 +92,8 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 	return a
 }
 
-// wait answers at the next change. Once the time is over, a majority has to confirm that there was none: an owner that is cut off
-// would say so for ever.
+// wait returns the reply at the next change. On timeout, a majority must confirm that there was none: a partitioned
+// replica would report no changes forever.
 func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	timer := time.NewTimer(min(time.Duration(min(q.m.Size, math.MaxInt32))*time.Millisecond, maxPollWait))
 	defer timer.Stop()
@@ -121,13 +121,13 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	return q.response(nil, q.cursor, false)
 }
 
-// handleLiveFeed answers a FEED about what is live.
+// handleLiveFeed serves a FEED for live documents, which only the leader knows.
 func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply service.Reply) {
 	q := &request{m: m, reply: reply, fromMemory: (*cache).serveFeed}
 	s.cacheFor(r).serve(q)
 }
 
-// serveFeed does FEED: it answers at the next change, or after a while that there was none.
+// serveFeed serves a FEED for live documents. It replies at the next change, or when the poll times out.
 func (c *cache) serveFeed(q *request) bool {
 	s, f := c.s, c.feed
 	answer := func(rows []byte, next uint64, lost bool) bool {

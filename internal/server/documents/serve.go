@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// load has the set know a document; false: a transaction has it, and the log has to say what becomes of the request.
+// load reads a document into the cache. It returns false if a prepared transaction has locked the key, so that the
+// request must go through the log.
 func (c *cache) load(key []byte) bool {
 	if _, _, known := c.set.Get(key); known {
 		return true
@@ -31,13 +32,13 @@ func (c *cache) load(key []byte) bool {
 	return free
 }
 
-// loggedVersion is that of a key which the set does not have.
+// loggedVersion returns the version of a key that is not cached.
 func (c *cache) loggedVersion(key []byte) (version uint64) {
 	service.View(c.r, func(x *company.Company) { version, _ = x.Version(key) })
 	return version
 }
 
-// serveChange does a CHANGE of one document.
+// serveChange serves a CHANGE of one document.
 func (c *cache) serveChange(q *request) bool {
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
 		if c.set.Shrink(0); c.set.Dirty() {
@@ -55,7 +56,7 @@ func (c *cache) serveChange(q *request) bool {
 	first, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
 		service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) })
-		if repeated { // the log repeats its own answers
+		if repeated { // the log deduplicates the requests that it has answered
 			return false
 		}
 	}
@@ -96,10 +97,10 @@ func (c *cache) respond(q *request, a *message.Message) {
 	c.afterUnlock(func() { q.reply(a) })
 }
 
-// serveGet does GET.
+// serveGet serves GET.
 func (c *cache) serveGet(q *request) bool {
 	a := q.m.Answer(message.Done, "")
-	if isDocument(q.m.Data) { // the directory may have another pager by now, and memory still the newest version
+	if isDocument(q.m.Data) { // the pager may have changed by now, while the cache still has the newest version
 		if !c.load(q.m.Data) {
 			return false
 		}
@@ -119,7 +120,7 @@ func (c *cache) serveGet(q *request) bool {
 	return true
 }
 
-// serveLook does a LOOK that only checks versions.
+// serveLook serves a LOOK that only checks versions.
 func (c *cache) serveLook(q *request) bool {
 	a := c.set.Look(q.m, q.items, c.loggedVersion)
 	if !c.r.Holds() {
@@ -130,7 +131,8 @@ func (c *cache) serveLook(q *request) bool {
 	return true
 }
 
-// serveRefresh does REFRESH: which documents have other versions, with what they are, as many as fit.
+// serveRefresh serves REFRESH. It returns the documents whose version differs from the caller's, with their values, as
+// many as fit.
 func (c *cache) serveRefresh(q *request) bool {
 	a := q.m.Answer(message.Done, "")
 	room := int(min(q.m.Size, message.MaxData))

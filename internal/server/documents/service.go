@@ -12,14 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// lives answers what is about documents of live namespaces, where this node leads their companies: section 20 of package message.
-//
-//	GET, LOOK, CHANGE of one document ─▶ liveCompany.serve ─▶ live.Set ─▶ answer, feed
-//	all else about such keys ─▶ liveCompany.through ─▶ PAGEOUT, then as usual
-//
-// LIVENODE1  Nothing is answered from memory while something is under way in the log that is about such keys.
-// LIVENODE2  An answer is given only under the leader's lease, which is looked at after the work. So two leaders never answer at once.
-// LIVENODE3  The company has room for every document that was acknowledged from memory: see liveroom.go.
+// Service serves live documents, change feeds and mirrors on one node.
 type Service struct {
 	host    service.Host
 	cfg     Config
@@ -27,20 +20,20 @@ type Service struct {
 	mirrors *mirrorManager
 
 	namespaces  atomic.Pointer[namespaceSet]
-	wake        chan struct{} // has room for one
+	wake        chan struct{} // capacity 1
 	memoryLimit int64
-	cachedBytes atomic.Int64 // of all documents in memory
-	stopping    atomic.Bool  // the node does
-	used        atomic.Bool  // some company has had documents in memory
+	cachedBytes atomic.Int64 // size of all caches
+	stopping    atomic.Bool  // set by BeginShutdown
+	used        atomic.Bool  // a cache has been created
 
 	mu       sync.Mutex // guards what follows
 	caches   map[message.CompanyID]*cache
-	inFlight map[changeGroup]int          // changes on their way to the log that are about no live namespace
-	demand   map[message.CompanyID]uint64 // room that requests on their way to the log may take
+	inFlight map[changeGroup]int          // changes on their way to the log that touch no live namespace
+	demand   map[message.CompanyID]uint64 // bytes that proposals in flight may allocate
 }
 
-// Lessor is the next step of a request on its way to the log. It recalls the leases that conflict with the request,
-// and then proposes it or serves the read.
+// Lessor is a request's next step on its way to the log. It recalls the leases that conflict with the request, and then
+// proposes it or serves the read.
 type Lessor interface {
 	Do(r *owner.Replica, m *message.Message, reply service.Reply)
 }
@@ -91,11 +84,12 @@ func (s *Service) Service() service.Service {
 // ResetFeed ends a company's change feed. The node calls it before it replaces the company's local replica.
 func (s *Service) ResetFeed(id message.CompanyID) { s.feeds.reset(id) }
 
+// kick wakes run, which recomputes its next deadline.
 func (s *Service) kick() {
 	wait.Signal(s.wake)
 }
 
-// run writes back what has changed, and has requests go on that wait, until the node ends.
+// run starts the write-backs that are due and retries queued requests, until the node stops.
 func (s *Service) run() {
 	timer := time.NewTimer(writeBackInterval)
 	defer timer.Stop()

@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// HandOver calls do when the log has all that is in memory of a company, which is about to get another leader. Changes wait for that one.
+// HandOver prepares a leadership transfer. It calls do once the company's dirty documents are in the log. New changes
+// are queued for the next leader, or until handOverTimeout has passed.
 func (s *Service) HandOver(id message.CompanyID, do func()) {
 	if c := s.cacheOf(id); c != nil {
 		c.handOver(do)
@@ -18,7 +19,7 @@ func (s *Service) HandOver(id message.CompanyID, do func()) {
 	do()
 }
 
-// Flush is before for several, and for who can wait, until ctx ends.
+// Flush calls [Service.HandOver] for the given companies, and waits until they are written back or ctx ends.
 func (s *Service) Flush(ctx context.Context, all ...message.CompanyID) {
 	var wg sync.WaitGroup
 	for _, id := range all {
@@ -40,8 +41,10 @@ func (s *Service) BeginShutdown() { s.stopping.Store(true) }
 // ShuttingDown reports whether [Service.BeginShutdown] was called.
 func (s *Service) ShuttingDown() bool { return s.stopping.Load() }
 
-// Shutdown is writeBack before the node ends. If all nodes end at once, each leader needs a majority for what it has answered from memory, so this node
-// stays until the others have written theirs. It knows that they end, too, only when they have heard of it: so it waits for that for a moment.
+// Shutdown writes back all dirty documents. The node calls it before it cancels its context.
+//
+// If all nodes stop at once, every leader needs a majority for its own write-back, so this node stays until the other
+// leaders have finished. They may get the order to stop slightly later, so it polls them for peerShutdownGrace.
 func (s *Service) Shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
@@ -55,7 +58,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 		return
 	}
 	item := message.Item{Kind: message.CheckKeys, Size: 1, Data: make([]byte, sha256.Size)}
-	for id := range tables { // any will do: a leader answers for keys when the log has all that it knows
+	for id := range tables { // any namespace will do: a leader answers a SCAN only after its write-back
 		item.Key, item.Last = []byte(id), append([]byte(id), 0)
 	}
 	alone := time.Now().Add(peerShutdownGrace)
@@ -68,7 +71,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				ends, err := s.peerShuttingDown(ctx, leader)
-				if err != nil { // it has gone, and so had it written everything
+				if err != nil { // it has stopped, so its write-back is done
 					return
 				}
 				m := message.New(message.SCAN)
@@ -86,7 +89,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 	wg.Wait()
 }
 
-// peerShuttingDown asks a node whether it is about to end.
+// peerShuttingDown asks another node whether it is shutting down.
 func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bool, error) {
 	m := message.New(message.TEST)
 	m.Size = 1

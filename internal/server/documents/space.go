@@ -10,11 +10,12 @@ import (
 // The leader reserves space for the live documents that it has acknowledged and not written back. The reservation needs no
 // replicated state, because those documents do not outlive the leader either. Two checks keep it (LIVENODE3):
 //
-//   - A change is answered from memory only if the company has room for all unwritten documents and for all requests on their way
+//   - A change is answered from memory only if the company has space for all dirty documents and for all requests on their way
 //     to the log. Otherwise the change goes through the log, which stores or refuses it.
-//   - A request that takes space waits for the write-back, unless there is room for both.
+//   - A request that takes space waits for the write-back, unless there is enough for both.
 
-// Propose sends a request to the log of its company.
+// Propose sends a request to the log of r's company. If the request could take space that is reserved for dirty
+// documents, it waits for their write-back first (LIVENODE3).
 func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Reply) {
 	var space uint64
 	if s.used.Load() || s.liveIDs() != nil {
@@ -49,13 +50,13 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 	}
 }
 
-// hasSpace reports whether the write-back can count on so many bytes.
+// hasSpace reports whether the write-back can count on this many bytes, after all proposals in flight.
 func (c *cache) hasSpace(space uint64) bool {
 	if space == 0 {
 		return true
 	}
 	c.s.mu.Lock()
-	demand := c.s.demand[c.r.ID] // before the room: a request that ends in between must count in one of them
+	demand := c.s.demand[c.r.ID] // read before the free space, so that a request that finishes in between counts in one of them
 	c.s.mu.Unlock()
 	var room uint64
 	format := c.s.host.Directory().Format()

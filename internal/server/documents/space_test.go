@@ -18,7 +18,7 @@ func putLarge(ctx context.Context, heap *client.Heap, name string) error {
 	return err
 }
 
-// loggedDocuments counts the documents in the log. A listing has everything written back first.
+// loggedDocuments counts the documents in the log. A listing forces a write-back first.
 func loggedDocuments(ctx context.Context, t *testing.T, heap *client.Heap) int {
 	t.Helper()
 	rows, _, err := heap.Documents(ctx, "cursors", "", 1000)

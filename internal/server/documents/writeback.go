@@ -7,13 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// flushWaiter waits until the log has all that it lacked at one moment.
+// flushWaiter waits until everything that was dirty at mark is in the log.
 type flushWaiter struct {
 	mark live.Mark
 	do   func()
 }
 
-// afterFlush calls do when the log has all that it lacks now.
+// afterFlush calls do once everything that is dirty now is in the log.
 func (c *cache) afterFlush(do func()) {
 	mark := c.set.Mark()
 	if c.set.Passed(mark) {
@@ -24,7 +24,8 @@ func (c *cache) afterFlush(do func()) {
 	c.startWriteBack()
 }
 
-// startWriteBack has the log get what it lacks, and gets versions if there are few.
+// startWriteBack proposes a PAGEOUT with dirty documents. The entry also reserves versions if the cache is closed or
+// has few left.
 func (c *cache) startWriteBack() {
 	if c.writing || c.term == 0 {
 		return
@@ -69,9 +70,9 @@ func (c *cache) startWriteBack() {
 	})
 }
 
-// finishWriteBack takes in what has become of a PAGEOUT. still says that nothing went through the log beside it.
+// finishWriteBack handles the reply a to the PAGEOUT m. still is true if no change bypassed the cache meanwhile.
 func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still bool) {
-	if a.Status != message.Done { // held for a snapshot, say; the same documents go with the next one
+	if a.Status != message.Done { // for example, held for a snapshot; the next PAGEOUT carries the same documents
 		c.set.Failed()
 		c.retryAt = time.Now().Add(retryInterval)
 		c.s.kick()
@@ -99,7 +100,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 		c.feed.restart(c.set.Clock(), c.renewals)
 		c.renewals, c.renewalsUntil = nil, time.Now().Add(renewalRetention)
 	}
-	for _, key := range lost { // somebody has changed it in the log: whoever watches it has to read it
+	for _, key := range lost { // it was changed in the log, so watchers must read it again
 		c.feed.recordLive(&message.FeedRow{Key: []byte(key), Index: c.set.Tick(), Version: c.set.Clock(), Before: 1})
 	}
 	for i := range c.flushWaiters {
@@ -126,7 +127,8 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 	}
 }
 
-// withoutVersions makes rows that only say which versions documents had: they may have others than those that they got then.
+// withoutVersions clears the new versions in renewal rows, because a bypassing change may have superseded them. The
+// rows then tell only which versions the documents had before.
 func withoutVersions(rows []byte) (next []byte) {
 	all, _ := message.ParseFeedRows(rows)
 	for i := range all {

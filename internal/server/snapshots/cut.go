@@ -12,12 +12,13 @@ import (
 )
 
 const (
-	maxQueuedCuts = 2 * message.MaxCompany // that wait to be drawn: each keeps its company's pages in memory
+	maxQueuedCuts = 2 * message.MaxCompany // each queued cut keeps its company's pages in memory
 	maxCutResults = 1024
-	maxCutWaiters = 16              // who want to know of one cut
-	cutTTL        = 2 * time.Minute // after which nobody makes a snapshot of a cut any more
+	maxCutWaiters = 16              // KEPT requests per cut
+	cutTTL        = 2 * time.Minute // a cut that is not in a snapshot by then is abandoned
 )
 
+// cutID identifies one company's part of a snapshot that is being taken.
 type cutID struct {
 	company message.CompanyID
 	token   uint64
@@ -25,12 +26,13 @@ type cutID struct {
 
 func (c cutID) label() string { return fmt.Sprintf("cut %016x %s", c.token, c.company) }
 
+// pendingCut is a frozen company state that waits to be written.
 type pendingCut struct {
 	cutID
 	company.Moment
 }
 
-// cutResult is what came of a cut, and who waits for it.
+// cutResult is the outcome of writing a cut, and the KEPT requests that wait for it.
 type cutResult struct {
 	created time.Time
 	done    bool
@@ -39,10 +41,11 @@ type cutResult struct {
 	waiters []func(message.Kept, error)
 }
 
-// enqueueCuts takes in what an entry has cut, from the goroutine that applies entries.
+// enqueueCuts queues the cuts that an entry has made. It runs on the apply goroutine, so it refuses a cut when the
+// queue is full (SNAPSERVER1).
 func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 	for _, m := range applied.Cuts {
-		if !s.cfg.Open() { // which a start reads again
+		if !s.cfg.Open() { // log replay at start must not write old cuts again
 			m.End()
 			continue
 		}
@@ -56,7 +59,7 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 	}
 }
 
-// writeCut writes a company that was cut, and keeps it until it belongs to a snapshot.
+// writeCut writes a cut as a chunk tree, under a temporary label that keeps it until it belongs to a snapshot.
 func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	st, err := s.openStore()
 	if err != nil {
@@ -72,7 +75,7 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	if err == nil {
 		kept = message.Kept{Company: c.company, Image: name.String(), Allocations: im.Allocations, Size: im.Size, Added: d.Added(), Tree: c.ReceiptTree()}
 		s.protectLabel(c.label())
-		err = d.CommitSoon(c.label(), message.JSON(kept), name) // STORE brings it to the disk
+		err = d.CommitSoon(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {
 		return kept, errors.Join(err, d.Drop())
@@ -80,7 +83,7 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	return kept, nil
 }
 
-// cancelableSink ends a drawing when the node does.
+// cancelableSink aborts the writing of a cut when the node stops.
 type cancelableSink struct {
 	ctx context.Context
 	image.Sink
@@ -93,7 +96,7 @@ func (s cancelableSink) Put(n image.Name, p image.Piece) error {
 	return s.Sink.Put(n, p)
 }
 
-// resultOf finds what is known of a cut. a.mu is held.
+// resultOf returns the result of a cut, creating it if necessary. The caller holds s.mu.
 func (s *Service) resultOf(id cutID) *cutResult {
 	m := s.results[id]
 	if m == nil {
@@ -103,6 +106,7 @@ func (s *Service) resultOf(id cutID) *cutResult {
 	return m
 }
 
+// finishCut records the outcome of a cut and notifies its waiters.
 func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	s.mu.Lock()
 	m := s.resultOf(id)
@@ -115,7 +119,7 @@ func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	}
 }
 
-// awaitCut calls tell when a cut is on the disk, or is not going to be.
+// awaitCut calls tell when a cut has been written or has failed.
 func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 	s.mu.Lock()
 	if s.results[id] == nil && len(s.results) >= maxCutResults {
@@ -137,7 +141,7 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 	tell(kept, err)
 }
 
-// expireCuts forgets old cuts, and says whether there are others.
+// expireCuts discards results older than cutTTL, fails their waiters, and reports whether any results remain.
 func (s *Service) expireCuts() (left bool) {
 	s.mu.Lock()
 	var tell []func(message.Kept, error)

@@ -13,13 +13,14 @@ import (
 
 const (
 	reconcileDelay = 20 * time.Millisecond
-	reconcileRetry = 2 * time.Second // after which what could not be fetched is asked for again
+	reconcileRetry = 2 * time.Second // after a failed fetch or collection
 	fetchTimeout   = 10 * time.Minute
 
 	directoryTimeout = 5 * time.Second // for a linearizable read of the directory
 )
 
-// learn takes in the directory's list. What is on it goes at once when it is there no longer.
+// learn takes in a new directory. A listed snapshot loses its protection, so that it is collected as soon as it leaves
+// the list.
 func (s *Service) learn(d *message.Directory) {
 	s.mu.Lock()
 	for _, x := range d.Snapshots {
@@ -29,12 +30,13 @@ func (s *Service) learn(d *message.Directory) {
 	s.triggerReconcile()
 }
 
-// triggerReconcile has run compare what is here with the directory's list.
+// triggerReconcile asks run to reconcile soon.
 func (s *Service) triggerReconcile() {
 	wait.Signal(s.wake)
 }
 
-// reconcile brings what is here nearer to the directory's list, and says when to look again; 0: not before something happens.
+// reconcile deletes what the directory no longer lists and fetches what is missing. It returns the delay until the next
+// attempt, or 0 if there is nothing to retry.
 func (s *Service) reconcile() time.Duration {
 	d := s.host.Directory()
 	if len(d.Snapshots) == 0 && s.neverUsed() {
@@ -67,8 +69,8 @@ func (s *Service) reconcile() time.Duration {
 	return again
 }
 
-// collectGarbage deletes snapshots that are not on the list any more, and cuts of which nobody made a snapshot. One that this process has
-// just stored may not be on the list yet.
+// collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what this process has just
+// stored, which may not be listed yet (SNAPSERVER2).
 func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	labels, err := st.Labels()
 	if err != nil {
@@ -89,7 +91,7 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	if len(labels) == 0 {
 		return nil
 	}
-	// The directory here may be an old one, and what the newer one lists may be nowhere else.
+	// The cached directory may be stale, and a snapshot that a newer one lists may have no other copy.
 	ctx, cancel := context.WithTimeout(s.host.Context(), directoryTimeout)
 	defer cancel()
 	if d, err = s.host.Heap().Decided(ctx); err != nil {
@@ -105,7 +107,7 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	return nil
 }
 
-// isProtected says whether a label is so new that it may still come to belong to a snapshot on the list.
+// isProtected reports whether a label is recent enough that its snapshot may still be listed.
 func (s *Service) isProtected(label string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +119,7 @@ func (s *Service) isProtected(label string) bool {
 	return known
 }
 
-// protectLabel keeps a label from being deleted before its snapshot is on the list.
+// protectLabel keeps a label from garbage collection for cutTTL, or until its snapshot is listed.
 func (s *Service) protectLabel(label string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

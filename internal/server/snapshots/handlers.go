@@ -14,7 +14,7 @@ import (
 
 const storeTimeout = 30 * time.Second
 
-// handleKept answers KEPT.
+// handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores.
 func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	if m.Token == 0 {
 		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
@@ -36,7 +36,7 @@ func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	})
 }
 
-// listCopies lists what this node has of each snapshot.
+// listCopies lists what this node stores of each snapshot.
 func (s *Service) listCopies() (all []message.Copy, err error) {
 	all = []message.Copy{}
 	st, err := s.openStore()
@@ -73,7 +73,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	return all, nil
 }
 
-// copyOf is what this node has of one snapshot. Unlike copies it reads no more than that.
+// copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label.
 func (s *Service) copyOf(id string) (c message.Copy, err error) {
 	c = message.Copy{ID: id, Companies: []message.CompanyID{}}
 	st, err := s.openStore()
@@ -93,7 +93,7 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 	return c, err
 }
 
-// handleStore answers STORE: from now on the node keeps a snapshot, with those of its companies that it has.
+// handleStore serves STORE, which either commits a snapshot or is a step of an upload.
 func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 	if m.Value == uploadChunks || m.Value == uploadAbort {
 		s.handleUpload(m, reply)
@@ -102,6 +102,8 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 	service.Query(s.host, m, reply, storeTimeout, func(context.Context) (any, error) { return s.commitSnapshot(m.Data, m.Token) })
 }
 
+// commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
+// or the upload that token identifies.
 func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err error) {
 	p := manifestChunk(body)
 	record, names, err := past.Parse(p)
@@ -138,7 +140,7 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 	return c, s.closeUpload(token)
 }
 
-// handleFetch answers FETCH: as many of the pieces as fit.
+// handleFetch serves FETCH. It returns as many of the requested chunks as fit into one reply.
 func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 	names, err := image.ParseNames(m.Data)
 	if err != nil || len(names) == 0 {
@@ -162,7 +164,7 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 	})
 }
 
-// readChunk gives pieces from the store; that of a snapshot itself is the value of its label.
+// readChunk reads a chunk from the store. It finds a manifest in the snapshot's label.
 func (s *Service) readChunk(n image.Name) (image.Piece, error) {
 	st, err := s.openStore()
 	if err != nil {

@@ -15,20 +15,20 @@ import (
 	"dmalloc/message"
 )
 
-// StoreReport is what was found of snapshots in the directory of a node that does not run.
+// StoreReport describes the snapshot store of one stopped node.
 type StoreReport struct {
 	Dir       string
-	Bytes     uint64 // on the disk
+	Bytes     uint64 // size on disk
 	Snapshots int
-	Read      int    // of those, all that is here
-	Damaged   int    // pieces
-	Err       string // why nothing could be read
-	Broken    bool   // because the lists of pieces are damaged
-	Busy      bool   // the node runs
+	Read      int    // snapshots whose local chunks were all verified
+	Damaged   int    // number of damaged chunks
+	Err       string // why the store could not be read
+	Broken    bool   // Err is due to a corrupt index
+	Busy      bool   // a running node uses the store
 }
 
-// Inspect reads the snapshots of all nodes that have files in a directory, the newest of each first, until ctx ends. It changes
-// nothing there.
+// Inspect verifies the snapshot stores of all nodes in a data directory, the newest snapshot of each first, until ctx
+// ends. It writes nothing.
 func Inspect(ctx context.Context, dir string) (all []StoreReport) {
 	for _, d := range findStores(dir) {
 		report := StoreReport{Dir: d}
@@ -36,7 +36,7 @@ func Inspect(ctx context.Context, dir string) (all []StoreReport) {
 			report.Err, _, _ = strings.Cut(err.Error(), "\n")
 			report.Broken = message.CodeOf(err) == message.Corrupt
 		}
-		if store.InUse(d) { // or began meanwhile
+		if store.InUse(d) { // also if the node started during the inspection
 			report = StoreReport{Dir: d, Bytes: report.Bytes, Busy: true}
 		}
 		all = append(all, report)
@@ -101,7 +101,7 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 	return nil
 }
 
-// takenMS is when a label's snapshot was taken; 0 where it does not say.
+// takenMS returns when a label's snapshot was taken, or 0 if its manifest cannot be parsed.
 func takenMS(l store.Label) int64 {
 	r, _, err := past.Parse(manifestChunk(l.Value))
 	if err != nil {

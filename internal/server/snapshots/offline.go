@@ -14,16 +14,15 @@ import (
 	"dmalloc/message"
 )
 
-// Offline are the snapshots in the directories of nodes that do not run. It is an image.Source.
+// Offline reads snapshots from the data directories of stopped nodes. It implements [image.Source].
 type Offline struct {
 	stores    []*store.Store
 	records   map[image.Name]message.SnapshotRecord
-	manifests map[image.Name][]byte // of the snapshots' own pieces
+	manifests map[image.Name][]byte // encoded
 }
 
-// OpenOffline opens the snapshots of all nodes that have files in these directories, each of which is what --data names: of a
-// cluster, or of a node that joined one. It writes nothing to them. It skips a store that cannot be read, and passes the
-// reason to tell.
+// OpenOffline opens the snapshot stores in dirs, read-only. Each of dirs is the data directory of a cluster, or of a
+// node that joined one. It skips a store that cannot be read, and passes the reason to tell.
 func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 	o := &Offline{records: map[image.Name]message.SnapshotRecord{}, manifests: map[image.Name][]byte{}}
 	var found []string
@@ -77,7 +76,7 @@ func (o *Offline) open(dir string) error {
 	return err
 }
 
-// Close ends the use of the files.
+// Close closes the stores.
 func (o *Offline) Close() error {
 	var all []error
 	for _, s := range o.stores {
@@ -87,7 +86,7 @@ func (o *Offline) Close() error {
 	return errors.Join(all...)
 }
 
-// Snapshots lists those that a node knew of, the oldest first. Their parts may be elsewhere.
+// Snapshots lists the snapshots that any of the nodes knew, oldest first. Their chunks may be in other directories.
 func (o *Offline) Snapshots() (all []image.Name) {
 	for n := range o.records {
 		all = append(all, n)
@@ -101,10 +100,10 @@ func (o *Offline) Snapshots() (all []image.Name) {
 	return all
 }
 
-// Record is what a snapshot says of itself.
+// Record returns a snapshot's manifest.
 func (o *Offline) Record(n image.Name) message.SnapshotRecord { return o.records[n] }
 
-// Find finds the one snapshot whose id begins with these digits, or the newest for message.LastSnapshot.
+// Find returns the only snapshot whose ID starts with begin, or the newest one for [message.LastSnapshot].
 func (o *Offline) Find(begin string) (n image.Name, err error) {
 	all := o.Snapshots()
 	if begin == message.LastSnapshot && len(all) > 0 {
@@ -125,7 +124,7 @@ func (o *Offline) Find(begin string) (n image.Name, err error) {
 	return n, message.Errorf(message.InvalidArgument, "%d snapshots begin with %s; give more of its digits", len(found), message.Quote(begin))
 }
 
-// Get gives pieces from whichever node has them whole.
+// Get reads each chunk from a store that has an undamaged copy.
 func (o *Offline) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, 0, len(names))
 	for _, n := range names {
@@ -146,7 +145,7 @@ func (o *Offline) readChunk(n image.Name) (image.Piece, error) {
 	for i, s := range o.stores {
 		got, err := s.Get([]image.Name{n})
 		if err == nil {
-			o.stores[0], o.stores[i] = o.stores[i], o.stores[0] // it has the next ones, too
+			o.stores[0], o.stores[i] = o.stores[i], o.stores[0] // it probably has the next chunks too
 			return got[0], nil
 		}
 		if message.CodeOf(err) != message.Missing && !errors.Is(err, fs.ErrNotExist) {

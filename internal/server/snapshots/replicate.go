@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// fetchOwned fetches what this node should have of a snapshot: the companies that it owns.
+// fetchOwned fetches a snapshot's manifest, and the missing parts for the companies that this node owns.
 func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
@@ -59,12 +59,13 @@ func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) e
 	return nil
 }
 
-// fetchOrphans fetches the parts of snapshots whose companies the cluster does not have, if this node is one of those that keep them, and
-// says when to look again; 0: not before something happens.
+// fetchOrphans fetches the parts of snapshots whose companies do not exist in this cluster, if the ring assigns them to
+// this node. Such a snapshot was uploaded from a larger cluster. It returns the delay until the next attempt, or 0 if
+// there is nothing to retry.
 func (s *Service) fetchOrphans() time.Duration {
 	d := s.host.Directory()
 	for _, x := range d.Snapshots {
-		if x.Companies < len(d.Companies) { // the directory is one of those
+		if x.Companies < len(d.Companies) { // d.Companies includes the directory
 			continue
 		}
 		if err := s.fetchOrphansOf(d, x.ID); err != nil {
@@ -81,7 +82,7 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 		return err
 	}
 	l, found, err := st.Label(snapshotPrefix + id)
-	if err != nil || !found { // complete fetches it
+	if err != nil || !found { // fetchOwned fetches the manifest
 		return err
 	}
 	record, names, err := past.Parse(manifestChunk(l.Value))
@@ -108,7 +109,7 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 	return nil
 }
 
-// peerSource reads pieces from the other nodes, beginning with the owners of company id.
+// peerSource reads chunks from the other nodes, beginning with the owners of company id.
 func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
 	return s.host.Heap().Pieces(ctx, service.Peers(d, s.host.ID(), id))
 }

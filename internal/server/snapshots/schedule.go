@@ -10,10 +10,11 @@ import (
 
 const (
 	scheduledTimeout = 10 * time.Minute
-	scheduledRetry   = 10 * time.Second // after one that failed
+	scheduledRetry   = 10 * time.Second // after a failed snapshot
 )
 
-// runSchedule has the directory's leader take the scheduled snapshots. Every node follows them, because it may lead next.
+// runSchedule takes a scheduled snapshot if one is due and this node leads the directory. Every node tracks the
+// schedule, because it may be the next leader.
 func (s *Service) runSchedule() {
 	if s.scheduledRunning.Load() || !s.cfg.Admitted() { // the directory may not show the last snapshot yet
 		return
@@ -35,7 +36,7 @@ func (s *Service) runSchedule() {
 			case <-s.host.Context().Done():
 			}
 		}
-		s.cfg.RefreshDirectory() // which shows that it was taken
+		s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
 	})
 	if !started {
 		s.scheduledRunning.Store(false)
@@ -54,7 +55,7 @@ type scheduleTimer struct {
 	began    time.Duration // uptime at which this node began to take one; 0 if it has not since the last observation
 }
 
-// observe takes in the directory's list of snapshots.
+// observe updates the timer from the directory's list of snapshots.
 func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wall time.Time) {
 	var ids []string
 	var newest message.Snapshot

@@ -12,14 +12,14 @@ import (
 	"dmalloc/message"
 )
 
-const scrubTimeout = 30 * time.Minute // for reading all that a node has of a snapshot
+const scrubTimeout = 30 * time.Minute // for reading all local chunks of a snapshot
 
-// handleCheck answers CHECK.
+// handleCheck serves CHECK.
 func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
 	service.Query(s.host, m, reply, scrubTimeout, func(ctx context.Context) (any, error) { return s.scrub(ctx, string(m.Data)) })
 }
 
-// scrub reads all that is here of a snapshot. What is damaged comes from the nodes that have it whole.
+// scrub verifies all local chunks of a snapshot, and repairs damaged ones from other nodes.
 func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err error) {
 	c.Node = s.host.ID()
 	if s.neverUsed() {
@@ -48,14 +48,15 @@ func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err 
 		}
 		return err
 	})
-	if message.CodeOf(err) == message.Corrupt { // not pieces are damaged, but the lists of them
+	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
 		c.Anew = true
 		return c, s.resetStore(ctx, err)
 	}
 	return c, err
 }
 
-// resetStore gives up what is here, because its lists are damaged, and has it fetched anew, if others have all of it.
+// resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. It refuses unless
+// other nodes hold every snapshot in full (SNAPSERVER3).
 func (s *Service) resetStore(ctx context.Context, why error) error {
 	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID())
 	if err != nil {

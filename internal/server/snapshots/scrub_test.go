@@ -14,7 +14,7 @@ import (
 	"dmalloc/node"
 )
 
-// flipBits flips bits in all files of a kind that a node has of snapshots, as if they had changed on the disk.
+// flipBits damages a node's store files that match pattern, as bit rot would.
 func flipBits(t *testing.T, n *node.Node, pattern string, every int) {
 	t.Helper()
 	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
@@ -29,7 +29,7 @@ func flipBits(t *testing.T, n *node.Node, pattern string, every int) {
 			t.Fatal(err)
 		}
 		begin, end := len(b)/2, len(b)*3/4
-		if every == 1 { // nodes need not have the same pieces at the same places
+		if every == 1 { // nodes need not have the same chunks at the same places
 			begin, end = 0, len(b)
 		}
 		for at := begin; at < end; at += every {
@@ -41,7 +41,7 @@ func flipBits(t *testing.T, n *node.Node, pattern string, every int) {
 	}
 }
 
-// corruptIndex damages all lists that a node has of snapshots, from the beginning of each file.
+// corruptIndex damages all index files of a node's store, from the start of each file.
 func corruptIndex(t *testing.T, n *node.Node) {
 	t.Helper()
 	dir, unlock := serviceOf(n).CloseStore(t) // the cache would hide the damage
@@ -64,7 +64,8 @@ func corruptIndex(t *testing.T, n *node.Node) {
 	}
 }
 
-// Flipped bits are found by `snap check`, and mended from other nodes. Where no node has a piece, its allocation is named.
+// `snap check` finds flipped bits and repairs them from other nodes. If no node has a chunk, it names the lost
+// allocation.
 func TestScrubRepairsFlippedBits(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, testcluster.Latest)

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// A company that is restored begins with an image, which this node has already where it is to be a founder. The label "seat COMPANY
-// REPLICA" keeps that image until a snapshot of Raft holds all of it.
+// A seed is the image that a restored company's replica starts from. A founder needs it locally before it can start.
+// The label "seat COMPANY REPLICA" keeps the image until a Raft snapshot contains all of it.
 
 const seedPrefix = "seat "
 
@@ -35,7 +35,8 @@ type Seed struct {
 	Replica uint64
 }
 
-// PinSeed keeps what a company begins with here, and says whether it is here. Otherwise it is being fetched.
+// PinSeed labels the image that a replica of the restored company c starts from, and reports whether the image is
+// stored here. If it is not, the service fetches it and then calls [Config.SeedReady].
 func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err error) {
 	st, err := s.openStore()
 	if err != nil {
@@ -56,7 +57,7 @@ func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err erro
 	return false, errors.Join(err, d.Drop())
 }
 
-// UnpinSeed lets the image go that a replica began with.
+// UnpinSeed releases a replica's seed, once a Raft snapshot contains it or the replica is deleted.
 func (s *Service) UnpinSeed(id message.CompanyID, replica uint64) error {
 	if s.neverUsed() {
 		return nil
@@ -68,7 +69,8 @@ func (s *Service) UnpinSeed(id message.CompanyID, replica uint64) error {
 	return err
 }
 
-// AttachSeed has a replica begin with what the label keeps, if there is one.
+// AttachSeed makes seat start from its pinned seed. It does nothing if there is none. An error is reported when the
+// replica reads the seed.
 func (s *Service) AttachSeed(seat *owner.Seat) {
 	if s.neverUsed() {
 		return
@@ -102,7 +104,7 @@ func (s *Service) AttachSeed(seat *owner.Seat) {
 	}
 }
 
-// fallbackSource reads pieces here, and from other nodes what is damaged here.
+// fallbackSource reads chunks from the local store, and from other nodes if that fails.
 type fallbackSource struct {
 	service *Service
 	local   *store.Store
@@ -119,7 +121,7 @@ func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 	return x.service.peerSource(ctx, x.service.host.Directory(), 0).Get(names)
 }
 
-// reconcileSeeds fetches what companies are to begin with here, and forgets what none does any more.
+// reconcileSeeds fetches the seeds that pending replicas lack, and deletes those that no replica needs.
 func (s *Service) reconcileSeeds(st *store.Store, d *message.Directory, labels []store.Label) (err error) {
 	seeds := s.cfg.Seeds(d)
 	var over []string
@@ -138,7 +140,7 @@ func (s *Service) reconcileSeeds(st *store.Store, d *message.Directory, labels [
 	return err
 }
 
-// seedInUse says whether the log of a replica here still begins with what a label keeps.
+// seedInUse reports whether label is the seed of a replica whose log still begins with it.
 func seedInUse(inUse []Seed, label string) bool {
 	for _, k := range inUse {
 		if seedLabel(k.Company, k.Replica) == label {
@@ -148,7 +150,7 @@ func seedInUse(inUse []Seed, label string) bool {
 	return false
 }
 
-// seedPending says whether a label is that of a company which is about to begin here.
+// seedPending reports whether label is the seed of a company that this node is about to found.
 func seedPending(d *message.Directory, pending []Seed, me message.NodeID, label string) bool {
 	for _, seed := range pending {
 		c := d.Company(seed.Company)
@@ -161,7 +163,7 @@ func seedPending(d *message.Directory, pending []Seed, me message.NodeID, label 
 	return false
 }
 
-// fetchSeed gets what a company is to begin with here from the nodes that have it.
+// fetchSeed fetches a replica's seed from other nodes.
 func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Company, replica uint64) error {
 	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
 		return err

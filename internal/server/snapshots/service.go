@@ -17,29 +17,24 @@ import (
 	"dmalloc/message"
 )
 
-// album is what this node has of snapshots of the whole heap: it draws the companies that are cut here, keeps what belongs to a
-// snapshot on the directory's list, and gives it to others.
-//
-//	a cut is applied ─▶ cut ─▶ draw ─▶ label "cut TOKEN COMPANY" ─▶ KEPT tells its name
-//	STORE of the snapshot's own piece ─▶ label "snap ID" keeps those of its companies that are here; the cuts' labels go
-//	the directory's list ─▶ tidy ─▶ what is missing here is fetched, and what is not listed goes
+// Service stores and serves one node's share of the heap's snapshots.
 type Service struct {
 	host  service.Host
 	cfg   Config
 	queue chan pendingCut
-	wake  chan struct{} // the list of snapshots, or who owns what, has changed; has room for one
+	wake  chan struct{} // signals a change of the snapshot list or of the owners; capacity 1
 
 	mu      sync.Mutex // guards what follows
 	opened  *store.Store
 	results map[cutID]*cutResult
-	// labels are those that this process has made, and when. Until a snapshot is on the list nothing else keeps its parts.
+	// recent holds the creation times of labels that this process made, and protects them until their snapshot is listed.
 	recent map[string]time.Time
 
-	previous map[message.CompanyID]*company.Drawn // only run uses it
+	previous map[message.CompanyID]*company.Drawn // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
-	schedule scheduleTimer // only watch uses it
+	schedule scheduleTimer // used only by runSchedule
 
-	scheduledRunning atomic.Bool // a task takes a snapshot on schedule
+	scheduledRunning atomic.Bool // a scheduled snapshot is in progress
 }
 
 // Config is what the service needs from its node besides [service.Host]. All functions are required.
@@ -89,7 +84,7 @@ func (s *Service) Service() service.Service {
 	}
 }
 
-// openStore opens the files when somebody needs them first: most clusters have no snapshot.
+// openStore opens the chunk store on first use, because most clusters never take a snapshot.
 func (s *Service) openStore() (*store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +108,7 @@ func (s *Service) close() error {
 	return s.opened.Close()
 }
 
-// run draws what was cut, and tidies up, until the node ends.
+// run writes the queued cuts and reconciles the store with the directory, until the node stops.
 func (s *Service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -122,7 +117,7 @@ func (s *Service) run() {
 		case <-s.host.Context().Done():
 			return
 		case <-s.wake:
-			timer.Reset(reconcileDelay) // more may follow
+			timer.Reset(reconcileDelay) // coalesce a burst of changes
 		case <-timer.C:
 			next := s.reconcile()
 			if again := s.fetchOrphans(); again > 0 && (next == 0 || again < next) {
@@ -138,19 +133,19 @@ func (s *Service) run() {
 				s.host.Log().Warn("write a company for a snapshot", "company", c.company, "error", err)
 			}
 			s.finishCut(c.cutID, kept, err)
-			s.triggerReconcile() // when it is time to forget this one
+			s.triggerReconcile() // schedules the expiry of this cut
 		}
 	}
 }
 
 const storeDir = "snapshots" // in the node's directory
 
-const snapshotPrefix = "snap " // before a snapshot's id
+const snapshotPrefix = "snap " // a snapshot's label is this prefix and its ID
 
-// manifestChunk is a snapshot's own piece, which the value of its label is the body of.
+// manifestChunk returns a snapshot's manifest as a chunk. Its body is stored as the value of the snapshot's label.
 func manifestChunk(body []byte) image.Piece { return image.Piece{Kind: image.List, Body: body} }
 
-// neverUsed says whether this node has never had a snapshot: then there is nothing to open.
+// neverUsed reports whether this node has never stored a snapshot, so that there is no store to open.
 func (s *Service) neverUsed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 
 func serviceOf(n *node.Node) *snapshots.Service { return testcluster.Private[*snapshots.Service](n) }
 
-// Q1 and Q2: a snapshot is the heap at one instant between the question and the answer, while others write, and all owners have
-// the same one.
+// Q1 and Q2: while others write, a snapshot shows the heap at one instant between the request and the reply, and all
+// owners store the same one.
 func TestSnapshotsAreConsistent(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, testcluster.Latest)
@@ -80,7 +80,7 @@ func word(ctx context.Context, t *testing.T, h *testcluster.Cluster, a message.A
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// The cluster takes snapshots by itself, and removes those that it has taken; others stay.
+// The cluster takes scheduled snapshots and evicts old ones, but keeps manual snapshots.
 func TestSchedule(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 3, testcluster.Latest)

@@ -12,21 +12,21 @@ import (
 	"dmalloc/message"
 )
 
-// uploadTable are snapshots that clients send to this node from files, each by its token. The pieces come in order, so each is put behind
-// those that it names.
+// uploadTable holds the snapshots that clients are uploading from files, by token. A client sends each chunk after the
+// chunks that it refers to.
 //
-//	STORE pieces ─▶ draft ─▶ … ─▶ STORE of the snapshot's own piece ─▶ label "snap ID" keeps them ─▶ the draft ends
-//	                  └─▶ nothing has come for loadIdle: it is dropped
+//	STORE chunks ─▶ draft ─▶ … ─▶ STORE manifest ─▶ label "snap ID" keeps the chunks ─▶ the draft ends
+//	                  └─▶ idle for uploadIdleTimeout: the draft is dropped
 type uploadTable struct {
-	mu      sync.Mutex // guards all
+	mu      sync.Mutex // guards byToken
 	byToken map[uint64]*upload
 }
 
-// upload is one of them.
+// upload is one upload in progress.
 type upload struct {
-	mu       sync.Mutex // guards what follows: messages of a client may overtake each other
+	mu       sync.Mutex // guards what follows: a client's messages may be handled concurrently
 	draft    *store.Draft
-	received uint64 // pieces so far
+	received uint64 // number of chunks
 	idle     *time.Timer
 }
 
@@ -37,8 +37,8 @@ const (
 	uploadIdleTimeout = 2 * time.Minute
 )
 
-// handleUpload answers a STORE of pieces. Size is how many came before, so a message that comes twice does no harm, and one that comes
-// to a node that has forgotten the others is refused. Without pieces it says that more will come; value 2 gives the draft up.
+// handleUpload serves a STORE of chunks. m.Size counts the chunks sent before, so a duplicate message is harmless, and
+// a node that has lost the earlier chunks refuses the message. A message without chunks is a keep-alive.
 func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 	s.host.Slow(m, reply, fetchTimeout, func(ctx context.Context) (*message.Message, error) {
 		if m.Value == uploadAbort {
@@ -65,7 +65,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 	})
 }
 
-// openUpload finds what is being loaded under a token, or begins it.
+// openUpload returns the upload with the given token. If there is none and begin is set, it starts one.
 func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	st, err := s.openStore()
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	}
 	l = &upload{draft: st.Draft()}
 	l.idle = time.AfterFunc(uploadIdleTimeout, func() {
-		s.host.Go(func() { // not while the store is being closed
+		s.host.Go(func() { // does not run once the node is closing the store
 			if err := s.closeUpload(token); err != nil {
 				s.host.Log().Warn("give up a snapshot that was being loaded", "error", err)
 			}
@@ -98,14 +98,14 @@ func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	return l, nil
 }
 
-// appendChunks puts pieces into the draft, and says how many bytes were new so far.
+// appendChunks adds chunks to an upload's draft, and returns the number of new bytes in the draft so far.
 func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pieces []image.Piece) (added uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.draft == nil {
 		return 0, message.Errorf(message.Canceled, "the snapshot was given up while it was being loaded")
 	}
-	if before+uint64(len(pieces)) <= l.received { // they came twice
+	if before+uint64(len(pieces)) <= l.received { // a duplicate message
 		return l.draft.Added(), nil
 	}
 	if before != l.received {
@@ -117,7 +117,7 @@ func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pi
 		if err != nil {
 			return 0, err
 		}
-		for _, n := range names { // a file may leave out what another snapshot has
+		for _, n := range names { // an incremental file omits chunks that another snapshot has
 			if err := image.Keep(l.draft, others, n); err != nil {
 				return 0, err
 			}
@@ -130,7 +130,7 @@ func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pi
 	return l.draft.Added(), nil
 }
 
-// closeUpload ends a draft. What belongs to a snapshot by now stays.
+// closeUpload ends an upload. Chunks that belong to a committed snapshot stay.
 func (s *Service) closeUpload(token uint64) error {
 	s.uploads.mu.Lock()
 	l := s.uploads.byToken[token]

@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// fill writes random bytes into an allocation that lies in several companies, and gives it back.
+// fill allocates size bytes and writes random data to them.
 func fill(ctx context.Context, t *testing.T, heap *client.Heap, dice *rand.Rand, size uint64) (message.Allocation, []byte) {
 	t.Helper()
 	x, err := heap.Malloc(ctx, size)
@@ -46,7 +46,7 @@ func readPast(ctx context.Context, t *testing.T, heap *client.Heap, id string, a
 	return b
 }
 
-// A snapshot goes through files into a cluster that has fewer companies, and what two snapshots share need not go twice.
+// A snapshot moves through files into a cluster with fewer companies. What two snapshots share is transferred once.
 func TestExportAndUpload(t *testing.T) {
 	t.Parallel()
 	latest := func(companies int) func(*message.Settings) {

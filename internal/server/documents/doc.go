@@ -1,0 +1,26 @@
+// Package documents is the server side of watched documents: a change feed served by long polling, and a write-back
+// cache at the leader for live namespaces. It also runs the mirrors of namespaces that have an external pager.
+//
+// # Change feed
+//
+// Every replica can serve FEED. It buffers the key changes of applied entries, but only for companies that somebody
+// is watching (feed.go, poll.go). A watcher whose cursor has left the buffer is told so, and reads its documents again.
+//
+// # Live namespaces
+//
+// The leader of a company serves documents of live namespaces from memory, and writes dirty ones to the log once a
+// second with PAGEOUT. A leader that crashes loses the changes that it had not written back. Section 20 of package
+// message has the protocol.
+//
+//	GET, LOOK, CHANGE of one document ─▶ cache.serve ─▶ live.Set ─▶ reply, feed           live.go, cache.go, serve.go
+//	any other request for such keys ─▶ cache.bypass ─▶ PAGEOUT ─▶ the ordinary path       writeback.go
+//
+//	LIVENODE1  Nothing is served from memory while a change to keys of a live namespace is on its way through the log.
+//	LIVENODE2  A reply needs the leader's lease, which is checked after the work. So two leaders never serve at once.
+//	LIVENODE3  The company has space for every document that was acknowledged from memory: see space.go.
+//
+// The node writes the cache back before it transfers leadership and before it stops (shutdown.go).
+//
+// One goroutine drives the timers of all caches. Each waiting long poll and each mirror has its own. Next: package live,
+// the cache's state machine, and package mirror.
+package documents

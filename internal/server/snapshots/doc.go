@@ -1,0 +1,23 @@
+// Package snapshots is the server side of heap snapshots: it keeps a node's share of them in a content-addressed store,
+// and replicates, scrubs and garbage-collects that store. Package client/snapshots coordinates taking and restoring a
+// snapshot.
+//
+// A cut is one company's frozen state. The service writes it as a tree of chunks (image.Piece), each named by its hash.
+// A manifest lists the root of each company, and its hash is the snapshot's ID. Labels are the store's garbage
+// collection roots.
+//
+//	SNAP is applied ─▶ enqueueCuts ─▶ writeCut ─▶ label "cut TOKEN COMPANY" ─▶ KEPT returns the root     cut.go
+//	STORE manifest ─▶ commitSnapshot ─▶ label "snap ID" replaces the labels of the cuts                 handlers.go
+//	new directory ─▶ reconcile ─▶ delete what is not listed, fetch what is missing                      gc.go, replicate.go
+//
+// The service also receives snapshots from files (upload.go), repairs damaged chunks (scrub.go), supplies the initial
+// state of restored companies (seed.go) and takes scheduled snapshots (schedule.go). [Offline] and [Inspect] read the
+// stores of stopped nodes.
+//
+//	SNAPSERVER1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
+//	SNAPSERVER2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed.
+//	SNAPSERVER3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
+//
+// One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot
+// runs at a time. Next: package store, which keeps the chunks on disk.
+package snapshots
