@@ -1,2 +1,20 @@
-// Package documents implements collaborative JSON documents with a change feed.
+// Package documents implements the client of a JSON document store with merged concurrent edits and a change feed.
+//
+// Programs use it through package client: a client.Heap has all methods of [DocumentClient].
+//
+// A document is a list of entries, and its name is NAMESPACE/ID. A namespace is a table whose values are documents. Its pager
+// decides how they are stored: in the log, in the leader's memory first (live), read-only, or as a mirror of another service
+// (remote and sim; mirror.go).
+//
+// PutDocument replaces a document by compare-and-swap. EditDocument sends only the changes, and the document's company (a shard,
+// replicated by one Raft group) merges them, so concurrent editors need no retries. In a transaction the client merges, and the
+// commit validates the version that it read. IDs that the client generates for a request are derived from the edit or the
+// idempotency key where a retry must get the same ones (ids.go).
+//
+// All watches of a client share one change feed, which long-polls each company that has a watched document (feed.go). Each
+// state of a document is read, diffed and encoded once for all watchers (watch.go). A watcher may skip states, but always gets
+// the last one, and a slow watcher delays nobody else.
+//
+// Merging is in package internal/core/document, and the watch state machine in internal/core/watch. Package
+// internal/server/documents is the node's side. docs/design/documents.md describes the design.
 package documents

@@ -12,34 +12,32 @@ import (
 	"dmalloc/message"
 )
 
-// A namespace is a table whose values are documents, and a document's name is NAMESPACE/ID. What follows stands on table.go.
-
-// Edited is what has become of a change of a document.
+// Edited is the result of a change of a document.
 type Edited struct {
 	Rev      uint64            `json:"rev,string"`         // the document's version, which grows with each change; 0 in a transaction
-	Hash     string            `json:"hash"`               // the document's
-	Met      []document.Met    `json:"met,omitempty"`      // what it has replaced or removed without its writer having seen it
-	Dropped  []document.Change `json:"dropped,omitempty"`  // could not be done: the entry was not there, or was there already
-	Repeated bool              `json:"repeated,omitempty"` // it was done before, and nothing was changed now
+	Hash     string            `json:"hash"`               // the hash of the resulting document
+	Met      []document.Met    `json:"met,omitempty"`      // conflicts: what the edit replaced or removed although its writer had not seen it
+	Dropped  []document.Change `json:"dropped,omitempty"`  // changes that were skipped, because their entry was missing or already existed
+	Repeated bool              `json:"repeated,omitempty"` // an earlier attempt had applied the change, so this one changed nothing
 }
 
-// DocumentRow is a document in a list.
+// DocumentRow describes one document in a listing.
 type DocumentRow struct {
 	ID   string `json:"id"`
 	Rev  uint64 `json:"rev,string"`
-	Size uint64 `json:"size"` // in bytes, as it is stored
+	Size uint64 `json:"size"` // stored size in bytes
 }
 
-// location is a document's place.
+// location says where a document is stored, or would be.
 type location struct {
 	*kv.Schema
 	id      string
-	key     []byte // as companies have it
+	key     []byte // the stored key
 	company message.CompanyID
 	name    string
 }
 
-// withDocument has f work with a document, which need not be there.
+// withDocument calls f with the location of a document, which need not exist. f may run again: see kv.Store.WithTable.
 func withDocument(ctx context.Context, st *kv.Store, name string, f func(x *location) error) error {
 	ns, id, err := document.SplitName(name)
 	if err != nil {
@@ -54,7 +52,7 @@ func withDocument(ctx context.Context, st *kv.Store, name string, f func(x *loca
 	})
 }
 
-// document is the place of a document in its namespace.
+// locate computes the location of a document in its namespace.
 func locate(s *kv.Schema, name, id string) (*location, error) {
 	key, err := s.KeyCodec.Encode(id)
 	if err != nil {
@@ -66,9 +64,10 @@ func locate(s *kv.Schema, name, id string) (*location, error) {
 	return &location{s, id, key, s.CompanyOf(key), name}, nil
 }
 
-// Document reads a document, and its version. Missing means that it is not there. NAMESPACE/ID is its name.
+// Document reads the document NAMESPACE/ID and its version. It fails with Missing if the document does not exist.
 //
-// This and the other methods for documents are a part of a transaction if ctx is its Tx, and read a snapshot after WithPast.
+// Like the other methods that read or change documents, it takes part in a transaction if ctx is a client.Tx, and reads a
+// snapshot if ctx comes from client.WithPast.
 func (dc *DocumentClient) Document(ctx context.Context, name string) (d *document.Document, rev uint64, err error) {
 	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		k, s, err := load(ctx, dc.store, x)
@@ -84,7 +83,7 @@ func (dc *DocumentClient) Document(ctx context.Context, name string) (d *documen
 	return d, rev, err
 }
 
-// load reads a document with what it remembers, nil if it is not there.
+// load reads a document together with its history of recent edits. s is nil if the document does not exist.
 func load(ctx context.Context, st *kv.Store, x *location) (k kv.Value, s *document.Stored, err error) {
 	k, err = st.Get(ctx, x.Schema, x.key)
 	if err == nil && (k.Version != 0 || k.Pending) {
@@ -97,7 +96,7 @@ func (x *location) missingError() error {
 	return message.Errorf(message.Missing, "there is no document %s; doc ls %s lists those of the namespace", message.Quote(x.name), x.Name)
 }
 
-// conflictError says what a condition has found.
+// conflictError describes a failed version condition.
 func (x *location) conflictError(actual, when uint64) error {
 	switch {
 	case when == kv.ExistingVersion:
@@ -110,9 +109,9 @@ func (x *location) conflictError(actual, when uint64) error {
 	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), actual, when)
 }
 
-// PutDocument replaces a document, or makes it, if it has the version when: AnyVersion, NoVersion, ExistingVersion, or one that was read.
-// Entries without an id or a sig get one, and so do those whose body has changed under the old sig. A document that is as it should
-// be keeps its version.
+// PutDocument creates or replaces a document if it meets the condition when: client.AnyVersion, client.NoVersion,
+// client.ExistingVersion, or a version that was read. Entries that lack an ID or a sig get one, and an entry whose body has
+// changed gets a new sig. A put that changes nothing keeps the document's version.
 func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (e Edited, err error) {
 	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		if d.ID != "" && d.ID != x.id {
@@ -172,7 +171,7 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 		return e, nil
 	}
 	switch {
-	case st.InTx(ctx): // which has the version that was read
+	case st.InTx(ctx): // the transaction already checks the version that was read
 		when = kv.AnyVersion
 	case when == kv.AnyVersion:
 		when = k.Version
@@ -185,7 +184,7 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
 		err = x.conflictError(e.Rev, when)
 	}
-	if err == nil && was != nil && mayRepeat && e.Rev <= k.Version { // it was done before it was read
+	if err == nil && was != nil && mayRepeat && e.Rev <= k.Version { // an earlier attempt was applied before the read
 		if e.Repeated = true; e.Rev == k.Version {
 			e.Hash = document.Hash(old)
 		}
@@ -193,14 +192,16 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	return e, err
 }
 
-// EditDocument merges changes into a document, if it has the version when. It makes the document if it is not there and the edit has no
-// Rev. An edit with an ID is recognized while it is among the last 64 of its document. On a Heap from Idempotent it is
-// recognized however many edits came between.
+// EditDocument merges changes into a document if it meets the condition when. It creates the document if that does not exist and
+// the edit has no Rev.
+//
+// A retry of an edit with an ID is deduplicated while the edit is among the document's last 64. Under an idempotency key
+// (client.Heap.Idempotent), it is deduplicated however many edits came in between.
 func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *document.Edit, when uint64) (done Edited, err error) {
 	if e.ID == "" {
 		named := *e
 		named.ID, named.Fresh = NewDocumentID(), true
-		if dc.store.MayRepeat(ctx) { // a repetition finds the first report under this id
+		if dc.store.MayRepeat(ctx) { // a retry finds the first attempt's report under this ID
 			named.ID = idsForKeyedRequest(dc.store)()
 		}
 		e = &named
@@ -246,7 +247,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *doc
 	if err != nil {
 		return Edited{Rev: version}, err
 	}
-	if len(report) == 0 { // it was asked for before, and the document has forgotten what became of it
+	if len(report) == 0 { // this is a retry, and the document no longer remembers the edit's report
 		d, rev, err := dc.Document(ctx, x.name)
 		if message.CodeOf(err) == message.Missing { // it was removed since, which does not undo the edit's success
 			return Edited{Rev: version, Repeated: true}, nil
@@ -270,14 +271,15 @@ func parseEditReport(version uint64, report []byte, e *document.Edit) (Edited, e
 	return Edited{Rev: version, Hash: r.Hash, Met: r.Met, Dropped: r.Dropped, Repeated: r.Repeated}, nil
 }
 
-// mayHaveStaleSigs says whether changes may have the sig of the entry that they replace, as when people edit JSON by hand.
+// mayHaveStaleSigs reports whether a change may still carry the sig of the entry that it replaces, as it does when a user edits
+// the JSON by hand.
 func mayHaveStaleSigs(changes []document.Change) bool {
 	return slices.ContainsFunc(changes, func(c document.Change) bool {
 		return c.Kind == document.Modify && c.Entry.Sig != "" && (c.Was == "" || c.Was == c.Entry.Sig)
 	})
 }
 
-// edit merges an edit in this transaction.
+// editInTx merges an edit on the client, and buffers the result in the transaction.
 func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, when uint64) (Edited, error) {
 	k, err := st.Get(ctx, x.Schema, x.key)
 	if err != nil {
@@ -299,7 +301,7 @@ func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *docu
 	return parseEditReport(0, report, e)
 }
 
-// DropDocument removes a document, if it has the version when. Missing means that it is not there.
+// DropDocument deletes a document if it meets the condition when. It fails with Missing if the document does not exist.
 func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when uint64) error {
 	if when == kv.ExistingVersion { // a removal always requires that
 		when = kv.AnyVersion
@@ -336,8 +338,8 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when ui
 	})
 }
 
-// Documents lists documents of a namespace in the order of their ids, from one on or from where it would be. next is the id after the last
-// one, empty at the end. The page shows the namespace as it was at one instant.
+// Documents lists up to limit documents of a namespace in ID order, starting at the first ID that is not less than from. next is
+// the ID that follows the page, or empty at the end. Each page shows the namespace as it was at one instant.
 func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit int) (rows []DocumentRow, next string, err error) {
 	if limit < 1 || limit > kv.MaxPage {
 		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", kv.MaxPage, limit)

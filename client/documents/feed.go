@@ -16,50 +16,51 @@ import (
 )
 
 const (
-	pollWait           = time.Second            // that an owner keeps a question open
-	pollGrace          = time.Second            // that its answer may take longer: a majority has to confirm that there is no news
-	pingInterval       = 200 * time.Millisecond // after which it is asked for a sign of life
-	silenceTimeout     = 700 * time.Millisecond // without one, after which the next owner is asked
-	unreachableTimeout = 3 * time.Second        // without an answer of any, after which watchers are told: an election takes less
-	minBackoff         = 50 * time.Millisecond  // before an owner is asked again, growing up to feedWait
-	maxReadsInFlight   = 4                      // questions for documents of a company that are open at once
-	maxReadBatch       = 512                    // documents that one of them asks for
-	maxCheckBatch      = message.MaxItems       // documents that are checked at once
+	pollWait           = time.Second            // how long an owner holds a long poll open
+	pollGrace          = time.Second            // extra time for its reply: a majority must confirm that nothing has changed
+	pingInterval       = 200 * time.Millisecond // an owner that is silent for this long gets a ping
+	silenceTimeout     = 700 * time.Millisecond // after this much silence, the next owner is polled
+	unreachableTimeout = 3 * time.Second        // watchers are notified if no owner replies for this long; an election is shorter
+	minBackoff         = 50 * time.Millisecond  // pause before an owner is polled again; it doubles up to 16 times this
+	maxReadsInFlight   = 4                      // concurrent read requests per poller
+	maxReadBatch       = 512                    // documents per read request
+	maxCheckBatch      = message.MaxItems       // documents per revalidation request
 )
 
-// changeFeed follows the documents that are watched through a Heap. Package watch decides; here is what waits.
+// changeFeed is the I/O side of a client's document watches. The state machine watch.Board decides what to read and what to
+// report; changeFeed sends the requests and runs the timers.
 //
-//	followed, one for each company ─▶ FEED to one owner after another ─▶ Board ─▶ DocumentWatch.Next
-//	   └─ reads and checks ─▶ GET, REFRESH to the leader ─────────────────┘
+//	poller, one per company ─▶ FEED to one owner after another ─▶ Board ─▶ DocumentWatch.Next
+//	   └─ reads and revalidations ─▶ GET, REFRESH to the leader ────┘
 //
-// While nobody watches there are no goroutines and no questions.
+// While there are no watchers, it has no goroutines and sends nothing.
 type changeFeed struct {
 	store *kv.Store
 	cfg   Config
 
-	mu               sync.Mutex // guards what follows
+	mu               sync.Mutex // guards the fields below
 	board            watch.Board
 	watchers         map[*watch.Watcher]bool
 	pollers          map[message.CompanyID]*poller
 	stopping         []*poller
-	checkedDirectory *message.Directory // that was compared with spaces last
-	namespaces       map[string]string  // which namespaces documents are watched in, or were, by name: see shelf.watched
+	checkedDirectory *message.Directory // the last directory that was compared with namespaces
+	namespaces       map[string]string  // the incarnation of each namespace that is or was watched, by name
 	pagers           pagerNotifier
 }
 
-// poller is a company with documents that are watched.
+// poller long-polls the feed of one company that has watched documents.
 type poller struct {
 	feed             *changeFeed
 	id               message.CompanyID
 	ctx              context.Context
 	cancel           context.CancelFunc
 	tasks            sync.WaitGroup
-	term             atomic.Uint64 // of the leader that has told changes last, for what is live
-	unreachableTimer *time.Timer   // runs out when no owner has answered for long
-	readsInFlight    int           // guarded by watching.mu, as what follows
+	term             atomic.Uint64 // for a live feed, the term of the leader that last reported changes
+	unreachableTimer *time.Timer   // fires when no owner has replied for unreachableTimeout
+	readsInFlight    int           // guarded by changeFeed.mu, like the fields below
 	checking         bool
-	seekKeys         [][]byte  // keys of documents that the leader is to look for
-	lastReply        time.Time // the last answer
+	seekKeys         [][]byte // keys of mirrored documents that the leader should fetch
+	lastReply        time.Time
 }
 
 func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
@@ -80,7 +81,7 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 	for name, id := range namespaces {
 		if was, ok := cf.namespaces[name]; !ok || was == id {
 			cf.namespaces[name] = id
-		} else { // all who watch it have to turn to the new one
+		} else { // the existing watchers must switch to the new incarnation
 			cf.checkedDirectory = nil
 		}
 	}
@@ -93,7 +94,8 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 	cf.dispatch()
 }
 
-// recordAck notes which version an edit of a live document has made: its leader may die before that is told.
+// recordAck records the version that an edit of a live document was acknowledged with. The leader may die before its feed reports
+// that version.
 func (cf *changeFeed) recordAck(x *location, rev uint64) {
 	cf.mu.Lock()
 	defer cf.mu.Unlock()
@@ -120,7 +122,7 @@ func (cf *changeFeed) unsubscribe(w *DocumentWatch) {
 	}
 }
 
-// startPollers asks for the changes of all companies with documents that are watched. a.mu is held.
+// startPollers starts a poller for each company that has watched documents and no poller. cf.mu must be held.
 func (cf *changeFeed) startPollers() {
 	for _, id := range cf.board.Companies() {
 		if cf.pollers[id] != nil {
@@ -134,7 +136,8 @@ func (cf *changeFeed) startPollers() {
 	}
 }
 
-// stopIdlePollers ends what follows companies that nobody watches any more. a.mu is held. Whoever leaves next waits for the tasks.
+// stopIdlePollers cancels the pollers of companies that have no watchers. The next call of unsubscribe waits for their
+// goroutines. cf.mu must be held.
 func (cf *changeFeed) stopIdlePollers() {
 	for id, p := range cf.pollers {
 		if cf.board.Watched(id) > 0 {
@@ -149,7 +152,8 @@ func (cf *changeFeed) stopIdlePollers() {
 	}
 }
 
-// dispatch has asked what the Board wants to know, and wakes those for whom there is something. a.mu is held.
+// dispatch starts the reads and revalidations that the Board asks for, and wakes the watchers that have events. cf.mu must be
+// held.
 func (cf *changeFeed) dispatch() {
 	for id, p := range cf.pollers {
 		if keys := p.seekKeys; len(keys) > 0 {
@@ -176,7 +180,7 @@ func (cf *changeFeed) dispatch() {
 	}
 }
 
-// updateBoard has f change the Board, unless the company is not followed any more.
+// updateBoard calls do with the Board under the lock, unless the poller has been stopped.
 func (p *poller) updateBoard(do func(b *watch.Board)) {
 	cf := p.feed
 	cf.mu.Lock()
@@ -187,12 +191,12 @@ func (p *poller) updateBoard(do func(b *watch.Board)) {
 	}
 }
 
-// reportUnreachable tells watchers that no owner answers.
+// reportUnreachable notifies watchers that no owner replies.
 func (p *poller) reportUnreachable() {
 	p.updateBoard(func(b *watch.Board) { b.Silent(p.id, true, p.lastReply.UnixMilli()) })
 }
 
-// run asks one owner after another for changes, until nobody watches.
+// run polls for changes until the poller is stopped. After a failure it tries the next owner.
 func (p *poller) run() {
 	st, cursor := p.feed.store, uint64(0)
 	for failed := 0; p.ctx.Err() == nil; {
@@ -203,7 +207,7 @@ func (p *poller) run() {
 			continue
 		}
 		delay := pollWait
-		if failed > 0 { // to know soon whether this one is any better
+		if failed > 0 { // find out quickly whether this owner works
 			delay = 0
 		}
 		a, err := p.poll(to, cursor, delay)
@@ -217,7 +221,7 @@ func (p *poller) run() {
 		if message.CodeOf(err) == message.NotLeader && a.Final != message.NoNode {
 			p.feed.cfg.Leaders.Learn(companyOf(p.id), a.Final, a.Term)
 			failed = 0
-			wait.Sleep(p.ctx, minBackoff/5) // two may name each other for a moment
+			wait.Sleep(p.ctx, minBackoff/5) // two nodes may briefly redirect to each other
 			continue
 		}
 		if err != nil {
@@ -225,7 +229,7 @@ func (p *poller) run() {
 				st.Refresh(p.ctx)
 			}
 			failed++
-			if n := len(p.feed.ownersOf(p.id)); failed >= n { // all were asked
+			if n := len(p.feed.ownersOf(p.id)); failed >= n { // every owner has been tried
 				wait.Sleep(p.ctx, min(minBackoff<<min(failed/max(n, 1), 4), pollWait))
 			}
 			continue
@@ -250,7 +254,7 @@ func (p *poller) run() {
 	}
 }
 
-// poll has an owner tell changes. One that gives no sign of life is given up long before the answer is due.
+// poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
 func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*message.Message, error) {
 	transport := p.feed.cfg.Transport
 	m := message.New(message.FEED)
@@ -290,28 +294,28 @@ func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*me
 	}
 }
 
-// liveFeedFlag is added to a company for what is live in it: only its leader tells that, with cursors of its own. For package watch it is
-// another company.
+// liveFeedFlag is set in a company ID to name the feed of that company's live documents. Only the leader serves that feed, with
+// separate cursors, so package watch treats it as another company.
 const liveFeedFlag message.CompanyID = 1 << 31
 
 func companyOf(id message.CompanyID) message.CompanyID { return id &^ liveFeedFlag }
 
 func (p *poller) live() bool { return p.id != companyOf(p.id) }
 
-// isLiveReply says whether the index of an answer to GET is one of what is live.
+// isLiveReply reports whether the index in a reply to GET belongs to the live feed rather than to the log.
 func isLiveReply(a *message.Message) bool { return a.Token == 1 }
 
-// matchesFeed says whether what was read is of the same leader as the changes. Another one may have lost what the last one had told: the changes say
-// that, and have to be heard before.
+// matchesFeed reports whether a read came from the same source as the feed. A new leader may have lost live edits that its
+// predecessor reported. Only the feed announces that loss, so reads from the new leader must wait for it.
 func (p *poller) matchesFeed(a *message.Message) bool {
 	return isLiveReply(a) == p.live() && (!p.live() || a.Term == p.term.Load())
 }
 
-// errStaleFeed is that the leader knows of another pager than this client, or the other way round, or is another one. One of them will soon hear
-// of it.
+// errStaleFeed means that the leader and this client disagree about the namespace's pager, or that the leader has changed. Both
+// are temporary.
 var errStaleFeed = message.Errorf(message.Stale, "the namespace has another pager, or the company another leader")
 
-// feedID is where changes of the document are told.
+// feedID identifies the feed that reports the document's changes.
 func (x *location) feedID() message.CompanyID {
 	if isLiveNamespace(x.Schema) {
 		return x.company | liveFeedFlag
@@ -321,7 +325,7 @@ func (x *location) feedID() message.CompanyID {
 
 func isLiveNamespace(s *kv.Schema) bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
 
-// watched changes when the namespace is another one, or its changes are told elsewhere.
+// incarnation returns a value that changes when a namespace is recreated or its changes move to the other feed.
 func incarnation(s *kv.Schema) string {
 	if isLiveNamespace(s) {
 		return s.ID + message.PagerLive
@@ -329,7 +333,7 @@ func incarnation(s *kv.Schema) string {
 	return s.ID
 }
 
-// ownersOf are the nodes that have a company.
+// ownersOf returns the nodes that have a replica of a company, except those that are still joining.
 func (cf *changeFeed) ownersOf(id message.CompanyID) (all []message.NodeID) {
 	if c := cf.store.Directory().Company(companyOf(id)); c != nil {
 		for _, o := range c.Owners {
@@ -341,7 +345,8 @@ func (cf *changeFeed) ownersOf(id message.CompanyID) (all []message.NodeID) {
 	return all
 }
 
-// pickOwner is the owner to ask after so many have failed: this very process first, if it is one, then the leader.
+// pickOwner returns the owner to poll after a number of consecutive failures. It starts with the home node if that is preferred
+// and the feed is not live, and then with the leader.
 func (cf *changeFeed) pickOwner(id message.CompanyID, failed int) (message.NodeID, bool) {
 	all := cf.ownersOf(id)
 	if len(all) == 0 {
@@ -362,7 +367,7 @@ func (cf *changeFeed) pickOwner(id message.CompanyID, failed int) (message.NodeI
 	return all[failed%len(all)], true
 }
 
-// read asks what documents are.
+// read fetches documents and passes them to the Board.
 func (p *poller) read(all []*watch.Copy) {
 	got, index := make([]*watch.State, len(all)), make([]uint64, len(all))
 	var individually []*watch.Copy
@@ -379,7 +384,7 @@ func (p *poller) read(all []*watch.Copy) {
 		p.readsInFlight--
 		for i, c := range all {
 			switch {
-			case c.Company != p.id: // its changes are told elsewhere now
+			case c.Company != p.id: // the document has moved to another feed
 			case got[i] != nil:
 				b.Got(c, index[i], got[i])
 			case slices.Contains(individually, c):
@@ -414,8 +419,8 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 	return s, a.Index, err
 }
 
-// readBatch reads as many documents as fit into an answer. Those that do not fit are nil, and asked for again. Those
-// that a transaction is about to change have to be asked for alone: that may take a while.
+// readBatch reads as many documents as fit into one reply. The others stay nil in got, and are requested again. It returns the
+// documents that a transaction is about to change: reading those may block, so each needs its own request.
 func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64) (individually []*watch.Copy, err error) {
 	items := make([]message.Item, len(all))
 	for i, c := range all {
@@ -442,14 +447,14 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 	return individually, nil
 }
 
-// refresh asks which keys have other versions than items say.
+// refresh asks which keys no longer have the versions in items.
 func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size
 	for i := range items {
-		if m.Data = message.AppendItem(m.Data, &items[i]); len(m.Data) > message.MaxData-2*message.MaxKey { // the others are asked for later
+		if m.Data = message.AppendItem(m.Data, &items[i]); len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
 			break
 		}
 	}
@@ -467,7 +472,7 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 	return a, rows, err
 }
 
-// revalidate asks which documents have changed, without reading them.
+// revalidate checks which cached documents have changed, without reading them.
 func (p *poller) revalidate(all []watch.Check) {
 	items := make([]message.Item, len(all))
 	for i, k := range all {
@@ -497,7 +502,7 @@ func (p *poller) revalidate(all []watch.Check) {
 	})
 }
 
-// rebindNamespaces has documents watched where they are now, if a namespace was removed and made anew.
+// rebindNamespaces moves watches to their documents' new keys and feeds after a namespace has changed its incarnation.
 func (cf *changeFeed) rebindNamespaces() {
 	d := cf.store.Directory()
 	cf.mu.Lock()

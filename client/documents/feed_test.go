@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// V20: the next leader of live documents answers a read before it was asked for changes. The answer does not count: watchers would see an older
-// document without fell_back.
+// V20: a new leader of live documents may answer a read before its feed has been polled. That reply must be ignored, or watchers
+// would see an older document without a fell_back event.
 func TestReadFromAnotherTermIsIgnored(t *testing.T) {
 	f := &poller{id: 1 | liveFeedFlag}
 	f.term.Store(5)

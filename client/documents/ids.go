@@ -46,5 +46,6 @@ func idsForKeyedRequest(st *kv.Store) func() string {
 	return derivedIDs(func() []byte { return seed })
 }
 
-// NewDocumentID draws an id for a document, an entry or an edit, and also what an entry has as its sig: 60 random bits. It is no secret.
+// NewDocumentID returns 60 random bits as text. It serves as the ID of a document, an entry or an edit, and as an entry's sig. It
+// is not suitable as a secret.
 func NewDocumentID() string { return encodeID(rand.Uint64()) }

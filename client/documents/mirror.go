@@ -19,19 +19,20 @@ import (
 	"dmalloc/message"
 )
 
-// A namespace with the pager remote has a note beside each document: what the other service has of it, and what that does not have yet. A
-// note lies in the company of its document, so both change at one instant. Its type says what it is.
+// A namespace with the pager remote or sim mirrors a namespace of another service. Each document has a sync note, which records
+// what that service has and what it still lacks. A note is stored in its document's company, so both change atomically. The
+// note's type number is its sync state.
 const (
 	pagerRemote = "remote"
-	pagerSim    = "sim" // the other side is a namespace of the same cluster, behind a bad line
+	pagerSim    = "sim" // the peer is a namespace of the same cluster, reached over a simulated slow and lossy link
 
 	noteSynced  = 1
-	notePending = 2 // the other service does not have everything
+	notePending = 2 // some edits have not reached the other service
 )
 
-// Mirror has f decide what becomes of a document of a namespace with the pager remote, and of the note about it: both change at one instant,
-// or nothing does. f gets nil for what is not there, and returns nil for what shall go. pending says that the other service does not have everything.
-// f may run several times.
+// Mirror updates a mirrored document and its sync note in one transaction. do gets nil for a document or note that does not
+// exist, and returns nil to delete one. pending means that some edits have not reached the other service. do may run several
+// times.
 func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.Document, note []byte) (next *document.Document, nextNote []byte, pending bool, err error)) error {
 	return st.Atomically(ctx, func(ctx context.Context) error {
 		tx := st.Tx(ctx)
@@ -85,8 +86,8 @@ func noteKey(x *location) []byte {
 	return key
 }
 
-// Mirrored reads the notes about the documents of a namespace that a company has. Documents without one have nil. The note about no document, "", is
-// what NoteMirror has set.
+// Mirrored returns, by document ID, the sync notes that one company has for a namespace. A document without a note maps to nil.
+// The ID "" has the note that [NoteMirror] sets.
 func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID) (notes map[string][]byte, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -114,7 +115,7 @@ func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID)
 	return notes, err
 }
 
-// readNotes reads notes, several at once.
+// readNotes reads sync notes concurrently.
 func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.CompanyID, keys [][]byte, notes map[string][]byte) error {
 	var mu sync.Mutex // guards notes
 	parts := make([][][]byte, 32)
@@ -139,7 +140,7 @@ func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.Compan
 	})
 }
 
-// idOfKey is the id of the document that a key or a note belongs to.
+// idOfKey returns the document ID in the stored key of a document or a note.
 func idOfKey(s *kv.Schema, key []byte) (string, error) {
 	if len(key) == len(s.Prefix)+1 {
 		return "", nil
@@ -147,7 +148,7 @@ func idOfKey(s *kv.Schema, key []byte) (string, error) {
 	return s.KeyCodec.Text(key[len(s.Prefix)+1:])
 }
 
-// MirrorPlace is the company that has a document and the note about it.
+// MirrorPlace returns the company that stores a document and its sync note.
 func MirrorPlace(ctx context.Context, st *kv.Store, name string) (c message.CompanyID, err error) {
 	err = withDocument(ctx, st, name, func(x *location) error {
 		c = x.company
@@ -156,7 +157,7 @@ func MirrorPlace(ctx context.Context, st *kv.Store, name string) (c message.Comp
 	return c, err
 }
 
-// MirrorName is the name of the document that has a key of a company, empty if none has it.
+// MirrorName returns the name of the document of ns that has a stored key, or "" if the key is not a document's.
 func MirrorName(st *kv.Store, ns string, key []byte) string {
 	s, err := st.FindNamespace(st.Directory(), ns)
 	if err != nil || len(key) < len(s.Prefix)+2 || string(key[:len(s.Prefix)]) != s.Prefix || key[len(s.Prefix)] != kv.SpaceKeys {
@@ -169,7 +170,7 @@ func MirrorName(st *kv.Store, ns string, key []byte) string {
 	return ns + "/" + id
 }
 
-// NoteMirror sets the note about no document that a company has for a namespace.
+// NoteMirror sets the sync note that a company has for a namespace as a whole.
 func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyID, note []byte) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -181,15 +182,15 @@ func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyI
 	})
 }
 
-// Remote is what the options of a namespace with the pager remote say.
+// Remote holds the options of the pager remote.
 type Remote struct {
-	// URL has the addresses of nodes of another cluster, or of a service that speaks the same, with commas between them.
+	// URL is a comma-separated list of nodes of another cluster, or of a service with the same HTTP API.
 	URL string `json:"url"`
-	// Namespace is what the namespace is called there. Empty: as here.
+	// Namespace is the namespace's name on that service. It defaults to the local name.
 	Namespace string `json:"namespace,omitempty"`
 }
 
-// ParseRemote reads the options of a namespace with the pager remote.
+// ParseRemote parses and validates the options of the pager remote.
 func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
 	d := json.NewDecoder(bytes.NewReader(options))
 	d.DisallowUnknownFields()
@@ -209,20 +210,20 @@ func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
 	return r, nodes, nil
 }
 
-// Simulated is what the options of a namespace with the pager sim say of its other side and of the way there.
+// Simulated holds the options of the pager sim: the peer namespace, and the faults of the link to it.
 type Simulated struct {
-	// Namespace is the other side. Empty: the name of this one with -far behind it.
+	// Namespace is the peer. It defaults to the local name followed by -far.
 	Namespace string `json:"namespace,omitempty"`
-	// Delay is for how long each request, answer and event is under way, such as 200ms.
+	// Delay is the latency of each request, reply and event, such as 200ms.
 	Delay string `json:"delay,omitempty"`
-	// Loss is the share of requests and answers that get lost, such as 10%.
+	// Loss is the share of requests and replies that are dropped, such as 10%.
 	Loss string `json:"loss,omitempty"`
 }
 
-// maxSimDelay is less than what a copy waits for an answer.
+// maxSimDelay is shorter than the time that an offline copy waits for a reply.
 const maxSimDelay = 4 * time.Second
 
-// ParseSimulated reads the options of the namespace ns, which has the pager sim. loss is between 0 and 1.
+// ParseSimulated parses and validates the options of the namespace ns, whose pager is sim. loss is between 0 and 1.
 func ParseSimulated(ns string, options []byte) (peer string, delay time.Duration, loss float64, err error) {
 	var s Simulated
 	if len(options) > 0 {
@@ -251,7 +252,7 @@ func ParseSimulated(ns string, options []byte) (peer string, delay time.Duration
 	return peer, delay, loss / 100, nil
 }
 
-// ensureSimPeer makes the other side of a namespace with the pager sim, if it is not there.
+// ensureSimPeer creates the peer of a namespace with the pager sim, unless it exists.
 func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Pager) error {
 	peer, _, _, err := ParseSimulated(ns, p.Options)
 	if err != nil {
@@ -267,7 +268,8 @@ func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Page
 	return err
 }
 
-// Unsent counts the documents of a namespace with edits that the service which it mirrors does not have yet. It is 0 for other pagers.
+// Unsent counts the documents of a mirrored namespace that have edits which have not reached the other service. It returns 0 for
+// a namespace that is not mirrored.
 func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int, err error) {
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		documents = 0

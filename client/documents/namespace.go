@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// MakeNamespace makes a namespace, if there is none of its name, and else gives that one another pager. Taken means that a table with
-// other values has the name. The documents of a namespace with the pager readonly cannot be changed until it gets another one.
+// MakeNamespace creates a namespace, or changes the pager of an existing one. It fails with Taken if an ordinary table has the
+// name. While the pager is readonly, the documents cannot be changed.
 func (dc *DocumentClient) MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error) {
 	return defineNamespace(ctx, dc.store, name, p)
 }
@@ -50,7 +50,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	}
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p})
 	if err == nil && p.Kind == message.PagerLive {
-		rpc.PublishDirectory(ctx, st) // a leader gives new revs when it hears of it, and that should be before the first edit
+		rpc.PublishDirectory(ctx, st) // a leader assigns new revs when it learns of the pager, which should precede the first edit
 	}
 	if err != nil || p.Kind != kv.PagerReadOnly {
 		return t, err
@@ -62,8 +62,8 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	return t, err
 }
 
-// DropNamespace removes a namespace with all its documents. If it fails on its way, the namespace takes no more changes, and DropNamespace
-// goes on.
+// DropNamespace deletes a namespace and all its documents. If it fails partway, the namespace refuses changes, and calling
+// DropNamespace again completes the deletion.
 func (dc *DocumentClient) DropNamespace(ctx context.Context, name string) error {
 	return dc.store.Drop(ctx, name, dc.store.FindNamespace)
 }

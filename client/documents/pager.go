@@ -8,16 +8,16 @@ import (
 	"dmalloc/message"
 )
 
-// DocumentPager hears which documents are watched through a Heap: V39, V40. Calls come one after another, and watchers wait for them. So they
-// have to return at once, and may not use the Heap.
+// DocumentPager is notified of which documents are watched through a client (V39, V40). Calls do not overlap, and they block the
+// watchers. A method must therefore return at once, and must not use the client.
 type DocumentPager interface {
-	// Watch says that a document is watched now. seen is what the first watcher has of it. It is not called again before Unwatch.
+	// Watch is called when a document gets its first watcher. seen is what that watcher already has.
 	Watch(name string, seen Seen)
-	// Unwatch says that the last watcher has left.
+	// Unwatch is called when the document's last watcher has left.
 	Unwatch(name string)
 }
 
-// pagerNotifier says how many watch a document, and tells those who want to know when the first one comes and when the last one has left.
+// pagerNotifier counts the watchers of each document, and notifies the pagers of the first and the last one.
 type pagerNotifier struct {
 	pagers   []DocumentPager
 	watchers map[string]int // by document
@@ -40,8 +40,8 @@ func (p *pagerNotifier) removeWatcher(name string) {
 	}
 }
 
-// mirrorPager is the DocumentPager of namespaces that mirror those of another service. It has the leader of a document's company ask for the document
-// over there as soon as somebody watches it here, and not when the namespace is listed next.
+// mirrorPager is the DocumentPager for mirrored namespaces. It asks the leader of a document's company to fetch the document from
+// the other service as soon as it is watched, rather than at the next listing of the namespace.
 type mirrorPager struct{ feed *changeFeed }
 
 func (s mirrorPager) Watch(name string, _ Seen) {
@@ -58,9 +58,9 @@ func (s mirrorPager) Watch(name string, _ Seen) {
 	}
 }
 
-func (s mirrorPager) Unwatch(string) {} // the leader forgets by itself what nobody has made
+func (s mirrorPager) Unwatch(string) {} // the leader itself forgets documents that nobody has created
 
-// seek has the leader look for documents. If it does not answer, they are found when the namespace is listed next.
+// seek asks the leader to fetch mirrored documents. If that fails, the next listing of the namespace finds them.
 func (p *poller) seek(keys [][]byte) {
 	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
 	defer cancel()

@@ -18,49 +18,51 @@ import (
 	"dmalloc/message"
 )
 
-// MaxWatched is how many documents one watch has at most.
+// MaxWatched is the largest number of documents in one watch.
 const MaxWatched = 10_000
 
-// Seen is a document to watch, with what is there of it already: the hash and the rev of an earlier event or read, if there was one.
+// Seen names a document to watch. If the caller already has a version of it, Hash and Rev are those of that event or read.
 type Seen struct {
 	Name string // NAMESPACE/ID
 	Hash string
 	Rev  uint64
-	Sync bool // tell nothing of it that was not read from the cluster now
+	Sync bool // report only what is read from the cluster after the watch has started
 }
 
 // The kinds of a DocumentEvent.
 const (
-	DocumentWhole   = "document"  // Document is what it is
-	DocumentChanged = "changes"   // Changes make it of the one at rev From
-	DocumentCurrent = "current"   // what you have is what there is
-	DocumentGone    = "gone"      // it is not there. Rev is not less than those that it had, and less than those that it will have
-	DocumentFell    = "fell_back" // it is live, and its leader has died: all that it was between From and Rev is lost. The next event says what there is, if that shows
-	DocumentState   = "state"     // of all: whether the owners of the documents can be reached, and else since when not
+	DocumentWhole   = "document"  // Document holds the whole document
+	DocumentChanged = "changes"   // applying Changes to the version From gives the document
+	DocumentCurrent = "current"   // the watcher's version is current
+	DocumentGone    = "gone"      // the document does not exist; Rev is at least its last rev, and less than any future one
+	DocumentFell    = "fell_back" // a live document's leader died, and the versions between From and Rev are lost; the next event has the surviving state, if that differs
+	DocumentState   = "state"     // for the whole watch: Fresh says whether the owners are reachable, and SinceMS for how long they have not been
 )
 
-// DocumentEvent says what has become of a document. All watchers share what it points to.
+// DocumentEvent reports the state of a watched document. All watchers share what it points to, so that must not be modified.
 type DocumentEvent struct {
 	Name     string
 	Kind     string
 	Rev      uint64
 	From     uint64
 	Hash     string
-	Edits    []string // ids of the edits that it has: the last 64, or of those the ones that are new since From
+	Edits    []string // IDs of the document's last 64 edits, or of those among them that are new since From
 	Changes  []document.Change
 	Document *document.Document
-	Fresh    bool  // it is the newest. Otherwise it may be old, and an event follows when that is known
-	SinceMS  int64 // for how long the owners could not be reached
+	Fresh    bool  // this is the newest version; if false it may be stale, and an event follows once that is known
+	SinceMS  int64 // for how many milliseconds the owners have been unreachable
 
 	shared *sharedEvent
 }
 
-// WatchDocuments tells f what has become of documents until ctx ends or f fails. First it says of each what it is, or that what you have is
-// what there is. Then f gets the newest state whenever it has changed: states may be skipped, but never the last one, and revs grow. Nothing
-// is told that could be taken back.
+// WatchDocuments calls f with the events of documents until ctx ends or f fails. The first event for each document has its state,
+// or confirms that the caller's version is current. After that, f gets the newest state whenever it changes. States may be
+// skipped, but never the last one, and revs increase. A reported state is never rolled back, except that of a live document (see
+// DocumentFell).
 //
-// A slow f holds nobody up. Owners may die, hang, or be cut off: if none of a company answers for three seconds, an event of the kind state
-// says so, and another one when that is over. Nothing is missed.
+// A slow f delays no other watcher and no writer. Owners may crash, hang or be partitioned away without an event being missed. If
+// no owner of a company replies for three seconds, f gets an event of the kind DocumentState, and another one when contact is
+// restored.
 func (dc *DocumentClient) WatchDocuments(ctx context.Context, seen []Seen, f func(DocumentEvent) error) error {
 	w, err := dc.OpenDocuments(ctx, seen)
 	if err != nil {
@@ -81,15 +83,15 @@ func (dc *DocumentClient) WatchDocuments(ctx context.Context, seen []Seen, f fun
 	}
 }
 
-// DocumentWatch returns the news of documents one at a time, where WatchDocuments would call a function. Only one goroutine may use it at a time.
+// DocumentWatch is the pull form of WatchDocuments: the caller fetches events with Next. Only one goroutine may use it at a time.
 type DocumentWatch struct {
 	feed    *changeFeed
 	watcher watch.Watcher
-	seen    []Seen // each document once
+	seen    []Seen // without duplicates
 	wake    chan struct{}
 }
 
-// OpenDocuments begins to watch documents. Close has to be called.
+// OpenDocuments starts to watch documents. The caller must call Close.
 func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*DocumentWatch, error) {
 	if dc.store.InTx(ctx) || kv.SnapshotOf(ctx) != nil {
 		return nil, message.Errorf(message.InvalidArgument, "documents cannot be watched in a transaction or a snapshot")
@@ -101,7 +103,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	locations := make([]watch.Seen, 0, len(seen))
 	names, namespaces := make(map[string]bool, len(seen)), map[string]string{}
 	for _, s := range seen {
-		if names[s.Name] { // V12: watching twice is watching once
+		if names[s.Name] { // V12: a duplicate name is watched once
 			continue
 		}
 		names[s.Name] = true
@@ -120,10 +122,10 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	return w, nil
 }
 
-// News has something when Next may have, too.
+// News returns a channel that receives a value when Next may have an event.
 func (w *DocumentWatch) News() <-chan struct{} { return w.wake }
 
-// Next is the next event, if there is one now.
+// Next returns the next event, or false if there is none yet. It does not block.
 func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 	cf := w.feed
 	cf.mu.Lock()
@@ -143,10 +145,10 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 	return memo.event(&e), true
 }
 
-// Close ends the watch. When the last watcher of a company has left, its owners are not asked any more.
+// Close ends the watch. The client stops polling a company when its last watcher has left.
 func (w *DocumentWatch) Close() { w.feed.unsubscribe(w) }
 
-// eventCache is what is made of a state once for all who are told of it.
+// eventCache holds the events that were built from one state of a document, so that each is built once for all watchers.
 type eventCache struct {
 	mu     sync.Mutex
 	events map[eventKey]*sharedEvent
@@ -159,7 +161,7 @@ type eventKey struct {
 	fresh bool
 }
 
-// sharedEvent is an event that many watchers get.
+// sharedEvent is an event and its JSON, shared by the watchers that receive it.
 type sharedEvent struct {
 	buildOnce  sync.Once
 	event      DocumentEvent
@@ -195,7 +197,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 	return x
 }
 
-// buildEvent makes an event that people and programs understand.
+// buildEvent converts an event of the Board. It sends a diff if possible, and otherwise the whole document.
 func buildEvent(e *watch.Event) DocumentEvent {
 	x := DocumentEvent{Name: e.Name, Rev: e.State.Rev, Hash: e.Hash, Fresh: e.Fresh}
 	switch e.Kind {
@@ -207,7 +209,7 @@ func buildEvent(e *watch.Event) DocumentEvent {
 		return x
 	}
 	to, err := document.ParseStored(e.State.Stored)
-	if err != nil { // the Board has read it
+	if err != nil { // cannot happen: the Board has parsed it before
 		return x
 	}
 	x.Edits = to.Edits()
@@ -220,7 +222,7 @@ func buildEvent(e *watch.Event) DocumentEvent {
 		return x
 	}
 	changes := document.Diff(&from.Document, &to.Document)
-	if !document.Equal(document.Replay(&from.Document, changes), &to.Document) { // no change says another type or link back
+	if !document.Equal(document.Replay(&from.Document, changes), &to.Document) { // changes cannot express another document type or back link
 		return x
 	}
 	known := from.Edits()
@@ -229,8 +231,8 @@ func buildEvent(e *watch.Event) DocumentEvent {
 	return x
 }
 
-// MarshalJSON writes the event without its kind, as streams over HTTP have it. All who are told the same get the same bytes: do not change
-// them.
+// MarshalJSON encodes the event without its kind, as HTTP event streams send it. All watchers of the same event get the same
+// slice, so it must not be modified.
 func (e DocumentEvent) MarshalJSON() ([]byte, error) {
 	t := e.shared
 	if t == nil {
@@ -281,7 +283,7 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 	return append(b, '}')
 }
 
-// Watched lists the documents that are watched through this client, by name.
+// Watched lists the documents that are watched through this client, sorted by name.
 func (dc *DocumentClient) Watched() []message.Watched {
 	cf := dc.feed
 	cf.mu.Lock()
@@ -295,16 +297,16 @@ func (dc *DocumentClient) Watched() []message.Watched {
 	return all
 }
 
-// DocumentWatchers says who watches a document: through a node, as browsers do, or through this client.
+// DocumentWatchers counts the watchers of a document on one node, such as browsers, or in this client.
 type DocumentWatchers struct {
 	Node     *message.NodeID `json:"node"` // nil: this client
 	Watchers int             `json:"watchers"`
-	Rev      uint64          `json:"rev,string"` // that is known there; 0: none, or the document is not there
-	Fresh    bool            `json:"fresh"`      // it is the newest
+	Rev      uint64          `json:"rev,string"` // the version known there; 0 if there is none, or the document does not exist
+	Fresh    bool            `json:"fresh"`      // that version is the newest
 }
 
-// WhoWatches asks all nodes how many watch a document through them. Nodes that do not answer are left out, and so are other programs, which
-// ask the owners themselves.
+// WhoWatches asks every node how many watch a document through it. The result omits nodes that do not reply, and other programs,
+// which poll the owners directly.
 func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []DocumentWatchers, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -332,7 +334,7 @@ func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []Do
 	}
 	wg.Wait()
 	slices.SortFunc(all, func(a, b DocumentWatchers) int { return int(*a.Node) - int(*b.Node) })
-	if !dc.feed.cfg.InNode { // a node's own client is among them
+	if !dc.feed.cfg.InNode { // a node's own client was counted above
 		for _, w := range dc.Watched() {
 			if w.Name == name {
 				all = append(all, DocumentWatchers{nil, w.Watchers, w.Rev, w.Fresh})

@@ -20,20 +20,21 @@ import (
 	"dmalloc/message"
 )
 
-// A value by content that is too large for one is stored in pieces, each under the number of its upload and its place:
+// A content-addressed value that exceeds message.MaxValue is split into chunks, each stored under its upload ID and its index:
 //
-//	TABLE/pieces/UPLOAD/0 ... TABLE/pieces/UPLOAD/n    first
-//	TABLE/keys/SHA-256 of the whole ──▶ manifest       when all are there
+//	TABLE/chunks/UPLOAD/0 ... TABLE/chunks/UPLOAD/n    written first
+//	TABLE/keys/SHA-256 of the value ──▶ manifest       written when all chunks are stored
 //
-// An upload is one client's, so what is removed has all its pieces to itself. Of one that broke off only pieces stay: see TableTidy.
+// Uploads never share chunks, so deleting a value needs no reference counts. A failed upload can leave only chunks, which
+// TableTidy collects.
 const (
-	chunkedFlag  = 1 << 16 // in the type of such a value
-	uploadIDSize = 16      // its beginning in milliseconds since 1970, and 8 random bytes
-	// abandonedUploadAge is how old the pieces are, without a value that they belong to, that TableTidy removes.
+	chunkedFlag  = 1 << 16 // set in the type number of a chunked value
+	uploadIDSize = 16      // the start time in Unix milliseconds, and 8 random bytes
+	// abandonedUploadAge is the age after which TableTidy deletes chunks that no manifest refers to.
 	abandonedUploadAge = time.Hour
 )
 
-// manifest is what is stored of a value in pieces: upload, size, and each piece's SHA-256.
+// manifest is stored under the key of a chunked value. It has the upload ID, the total size, and the SHA-256 of each chunk.
 type manifest struct {
 	uploadID    [uploadIDSize]byte
 	size        uint64
@@ -64,7 +65,7 @@ func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
 	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.uploadID[:]...), uint32(i))
 }
 
-// maxChunks is how many fit into a manifest.
+// maxChunks is the number of chunk hashes that fit into a manifest.
 const maxChunks = (message.MaxValue - uploadIDSize - 8) / sha256.Size
 
 // MaxContentSize is the size limit of a value of type bytes in a table with keys by content.
@@ -82,8 +83,8 @@ func checkFileSize(from io.Reader) error {
 	return nil
 }
 
-// TableLoad is TablePut for a value as a file has it: bytes as they are if that is the type of the values, otherwise JSON. With keys
-// by content and values of type bytes it may have up to 31 GB.
+// TableLoad is TablePut for a value that is read from a stream. The stream holds raw bytes if the table's values have the type
+// bytes, and JSON otherwise. In a content-addressed table of bytes, a value may have up to [MaxContentSize] bytes (31 GB).
 func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (row TableRow, err error) {
 	if err := checkFileSize(from); err != nil {
 		return row, err
@@ -93,11 +94,11 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 		return row, err
 	}
 	st := tc.store
-	if st.Key() != nil && !st.InTx(ctx) { // the caller has not seen the value, so its id cannot tell two values apart
+	if st.Key() != nil && !st.InTx(ctx) { // the caller has not seen the value, so its key cannot tell two values apart
 		sum := sha256.Sum256(first)
 		st = idempotency.Subkey(st, string(sum[:]))
 	}
-	begun := false // then the rest of the value is read, and nothing is done twice
+	begun := false // the stream can be read only once, so an upload must not start again
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
@@ -133,7 +134,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 	return row, err
 }
 
-// putChunked stores a value in pieces.
+// putChunked uploads a value in chunks, and then stores its manifest.
 func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
 	if st.InTx(ctx) {
 		return row, message.Errorf(message.InvalidArgument, "a value of more than %d bytes cannot be stored in a transaction; store it before, and its key in the transaction", message.MaxValue)
@@ -148,7 +149,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 	defer func() {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
-		switch { // TableTidy removes what stays
+		switch { // TableTidy collects what this leaves
 		case stored == nil:
 			_ = deleteChunks(cleanup, st, s, &m)
 		case err == nil:
@@ -171,12 +172,12 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		}
 		whole.Write(chunk[:n])
 		m.size += uint64(n)
-		if chunkErr != nil { // only the value's hash tells whether this is a repetition
+		if chunkErr != nil { // read on: only the value's hash tells whether this is a retry
 			continue
 		}
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
 		_, chunkErr = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind, kv.AnyVersion)
-		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a piece, whose key the user has never seen
+		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a chunk, whose key the user has never seen
 			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
 				"free space, or store a smaller value; `companies` shows their usage", message.RoughSize(m.size-uint64(n)))
 		}
@@ -210,7 +211,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 	return row, err
 }
 
-// putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its pieces.
+// putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its chunks.
 func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, kind, when uint64) (uint64, error) {
 	if when == kv.NoVersion {
 		return st.Put(ctx, s, stored, m.encode(), kind|chunkedFlag, kv.NoVersion)
@@ -235,7 +236,7 @@ func deleteChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) 
 	return nil
 }
 
-// TableSave writes a value to w as a file has it: see TableLoad.
+// TableSave writes a value to w, in the format that TableLoad reads.
 func (tc *TableClient) TableSave(ctx context.Context, name, key string, w io.Writer) (row TableRow, err error) {
 	return tc.TableSend(ctx, name, key, func(TableRow) {}, w)
 }
@@ -296,7 +297,8 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 	return nil
 }
 
-// TableTidy removes what uploads have left in a table that broke off more than an hour ago, and says how many pieces that were.
+// TableTidy garbage-collects the chunks of failed uploads that started more than an hour ago. It returns the number of chunks
+// that it deleted.
 func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		used := map[[uploadIDSize]byte]bool{}
@@ -305,7 +307,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 		if err != nil || len(rows) == 0 {
 			return err
 		}
-		keys, err := tc.store.ScanSpace(ctx, s, kv.SpaceKeys) // behind the pieces: one that has got its value since is old enough to be in it
+		keys, err := tc.store.ScanSpace(ctx, s, kv.SpaceKeys) // after the chunks, so that it includes every upload that completed during the first scan
 		if err != nil {
 			return err
 		}
@@ -336,8 +338,8 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 	return removed, err
 }
 
-// deleteUnreferencedChunks removes the pieces of an upload, unless the key refers to them. A remembered answer does not tell: it may be
-// about the upload of another attempt.
+// deleteUnreferencedChunks deletes the chunks of an upload, unless the key refers to them. It reads the key, because a remembered
+// reply may be about the upload of another attempt.
 func deleteUnreferencedChunks(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	k, err := st.ReadKey(ctx, s.CompanyOf(stored), stored)
 	if err != nil || k.Version != 0 && string(k.Data) == string(m.encode()) {

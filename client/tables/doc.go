@@ -1,2 +1,21 @@
-// Package tables implements typed key-value tables.
+// Package tables implements typed key-value tables and a content-addressed store on a dmalloc cluster.
+//
+// Programs use it through package client: a client.Heap has all methods of [TableClient], and client.TableOf and client.ContentOf
+// return the generic handles.
+//
+// A table has a key type and a list of value types, of which the newest is used for writes. Its keys are hash-sharded over the
+// companies (shards, each replicated by one Raft group). Every key has a version, and a change can be made conditional on it
+// (compare-and-swap). There are three interfaces to the same data:
+//
+//	TableGet, TablePut, TableList, …    keys as text and values as JSON, for the shell and HTTP (json.go)
+//	Table[K, V]                         keys and values as Go types (typed.go)
+//	Content[V], Ref[V]                  immutable objects under their SHA-256, loaded lazily and cached (ref.go)
+//
+// A read or change of one key is linearizable, and each page of a listing shows one instant. A call takes part in a transaction
+// if its context is a client.Tx, and reads a snapshot if its context comes from client.WithPast.
+//
+// A content-addressed value that exceeds one message is stored as chunks and a manifest (chunks.go). The manifest is written
+// last, so a reader never sees a partial upload. [Ref] states the invariant of the object cache (A1).
+//
+// This package encodes keys and values. Package client/internal/kv routes them, and handles conditions, transactions and retries.
 package tables

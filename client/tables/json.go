@@ -11,21 +11,22 @@ import (
 	"dmalloc/message"
 )
 
-// TableRow is a key of a table, as people write it, and its value as JSON.
+// TableRow is one row of a table, with its key as text and its value as JSON.
 type TableRow struct {
 	Key     string          `json:"key"`
-	Value   json.RawMessage `json:"value,omitempty"` // not in lists
-	Version uint64          `json:"version"`         // grows with each change; 0: a transaction will set it
-	Type    uint64          `json:"type"`            // of the value, by its number in the table
-	Size    uint64          `json:"size"`            // bytes of the value, as it is stored
+	Value   json.RawMessage `json:"value,omitempty"` // omitted in listings
+	Version uint64          `json:"version"`         // grows with each change; 0 if the caller's transaction will set the key
+	Type    uint64          `json:"type"`            // the number of the value's type in the table
+	Size    uint64          `json:"size"`            // stored size of the value in bytes
 
-	Bytes    []byte    `json:"-"` // of the value, if it has the type bytes; in JSON it is base64
-	manifest *manifest // of a value in pieces
+	Bytes    []byte    `json:"-"` // the raw value if its type is bytes; Value then has it in base64
+	manifest *manifest // nil unless the value is chunked
 }
 
-// TableGet reads a key. Missing means that it is not there, or that there is no such table.
+// TableGet reads a key. It fails with Missing if the key or the table does not exist.
 //
-// This and the other methods for tables are a part of a transaction if ctx is its Tx.
+// Like the other methods that read or change keys, it takes part in a transaction if ctx is a client.Tx, and reads a snapshot if
+// ctx comes from client.WithPast.
 func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		k, found, err := getRow(ctx, tc.store, s, key)
@@ -48,7 +49,7 @@ func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row Tabl
 	return row, err
 }
 
-// getRow finds a key, and says of it what a row has, but for the value.
+// getRow reads a key, and returns its stored value and a row that has everything but the value.
 func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
 	b, err := s.KeyCodec.Parse(key)
 	if err != nil {
@@ -76,8 +77,9 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 	return k, row, nil
 }
 
-// TablePut sets a key to a value, which is JSON, if the key has the version when: AnyVersion, ExistingVersion, NoVersion, or one that was read.
-// Conflict means that it has another one, which the row then has. In a table with keys by content the key is empty or that of the value.
+// TablePut sets a key to a JSON value if the key meets the condition when: client.AnyVersion, client.ExistingVersion,
+// client.NoVersion, or a version that was read. Otherwise it fails with Conflict, and the row has the key's actual version. In a
+// content-addressed table, key must be empty or the hash of the value.
 func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
@@ -98,7 +100,7 @@ func valueTooLargeError(size int) error {
 	return message.Errorf(message.InvalidArgument, "the value has %d bytes, and at most %d are possible", size, message.MaxValue)
 }
 
-// putValue puts a value that is encoded.
+// putValue stores a value that is already encoded.
 func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64) (row TableRow, err error) {
 	if len(v) > message.MaxValue {
 		return row, valueTooLargeError(len(v))
@@ -148,7 +150,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 	})
 }
 
-// TableRemove removes a key, if it has the version when. Missing means that it is not there.
+// TableRemove deletes a key if it meets the condition when. It fails with Missing if the key does not exist.
 func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when uint64) error {
 	if when == kv.ExistingVersion { // a removal always requires that
 		when = kv.AnyVersion
@@ -165,7 +167,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 			if err != nil {
 				return err
 			}
-			b, _ := s.KeyCodec.Parse(key) // lookUp has found it
+			b, _ := s.KeyCodec.Parse(key) // getRow has validated the key
 			stored, _ := s.StoredKey(kv.SpaceKeys, b)
 			if when != kv.AnyVersion && k.Version != when {
 				return kv.VersionConflict(k.Version, when)
@@ -187,11 +189,12 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 	})
 }
 
-// MaxTableList is how many keys TableList lists at once.
+// MaxTableList is the largest number of keys on one page of a listing.
 const MaxTableList = kv.MaxPage
 
-// TableList lists keys in their order, from one on or from where it would be; "" is the first. The keys have no values. next is the
-// key after the last one, empty at the end. The page shows the table as it was at one instant.
+// TableList lists up to limit keys in order, starting at the first key that is not less than from; "" starts at the beginning.
+// The rows have no values. next is the key that follows the page, or empty at the end. Each page shows the table as it was at one
+// instant.
 func (tc *TableClient) TableList(ctx context.Context, name, from string, limit int) (rows []TableRow, next string, err error) {
 	if limit < 1 || limit > MaxTableList {
 		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, limit)
@@ -225,7 +228,7 @@ func (tc *TableClient) TableList(ctx context.Context, name, from string, limit i
 	return rows, next, err
 }
 
-// TablePlace is the company that has a key, whether it is there or not.
+// TablePlace returns the company that stores a key, whether or not the key exists.
 func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c message.CompanyID, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		b, err := s.KeyCodec.Parse(key)
@@ -260,7 +263,7 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 	return deleteUnreferencedChunks(ctx, st, s, stored, &m)
 }
 
-// listWithSizes is listPage with the full size and the plain type of each value that is stored in pieces.
+// listWithSizes is ListPage with the total size and the plain type number of each chunked value.
 func listWithSizes(ctx context.Context, st *kv.Store, s *kv.Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
 page:
 	for {

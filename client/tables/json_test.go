@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Keys of a table lie in all companies, and are listed in order. Conditions, types and transactions hold over all nodes.
+// A table's keys are spread over all companies, and are listed in order. Conditions, types and transactions work through any
+// node.
 func TestTables(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Smoke(t, 3, testcluster.Latest)

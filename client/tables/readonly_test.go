@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// V24: a namespace with the pager readonly refuses every change with advice, also through nodes that have not heard of it. Another pager
-// ends that, and nothing is lost.
+// V24: a read-only namespace refuses every change and says what to do, also through nodes with a stale directory. Setting another
+// pager makes it writable again, and no document is lost.
 func TestReadonlyNamespace(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t, 3, testcluster.Latest)
@@ -59,7 +59,7 @@ func TestReadonlyNamespace(t *testing.T) {
 				}
 			}
 		}
-		err := b.Atomically(ctx, func(tx *client.Tx) error { // which may read
+		err := b.Atomically(ctx, func(tx *client.Tx) error { // a transaction may still read
 			now, _, err := b.Document(tx, "news/monday")
 			if err == nil && fixture.Texts(now) != fixture.Texts(d) {
 				t.Errorf("%s", fixture.Texts(now))

@@ -15,33 +15,35 @@ import (
 	"dmalloc/message"
 )
 
-// Content is a table with keys by content, whose values are of type V. Objects that a program has are shared: see Ref. Many goroutines
-// may use it at once.
+// Content is a typed handle for a content-addressed table: the key of each object is the SHA-256 of its encoding. It caches the
+// objects that it has loaded; see [Ref]. It is safe for concurrent use.
 type Content[V any] struct {
 	tc         *TableClient
 	name       string
 	shards     [cacheShards]cacheShard[V]
-	shardLimit int64 // strong bytes of a shard
+	shardLimit int64 // bytes of objects that each shard keeps alive
 }
 
 const (
 	cacheShards = 64
-	// DefaultRefs is how many bytes of objects that nobody uses a Content keeps for the next who asks.
+	// DefaultRefs is the default size, in bytes, of a Content's cache of objects that are not in use.
 	DefaultRefs = 64 << 20
 )
 
-// Ref leads to an object by its content. The zero value leads nowhere. A Ref in a value is stored as the key that it is.
+// Ref is a lazily loaded reference to an immutable object in a content-addressed table. The zero value is a null reference. A Ref
+// inside a value is stored as the object's key.
 //
-//	A1  While somebody has an object, Get returns the same one. What is kept beyond that has at most so many bytes as the Content was
-//	    made with.
+//	A1  While the program holds an object, Get returns the same pointer. The objects that are cached beyond that do not
+//	    exceed the Content's cache size.
 type Ref[V any] struct {
 	key     table.Digest
 	content *Content[V]
 }
 
-// ContentOf is a table that was made with MakeTable, or with kv in the shell. It keeps up to so many bytes of stored objects that nobody
-// uses; 0 means DefaultRefs. Make one for a table, and one for a type: a Ref inside a value belongs to the one that was made last for its
-// type.
+// ContentOf returns a handle for an existing content-addressed table. Programs call client.ContentOf. The handle caches up to
+// cacheBytes of objects that are not in use, measured as they are stored; 0 means DefaultRefs.
+//
+// Create one Content per table and per type: a Ref inside a decoded value is bound to the newest Content for its type.
 func ContentOf[V any](tc *TableClient, name string, cacheBytes int64) *Content[V] {
 	if cacheBytes == 0 {
 		cacheBytes = DefaultRefs
@@ -51,7 +53,7 @@ func ContentOf[V any](tc *TableClient, name string, cacheBytes int64) *Content[V
 	return c
 }
 
-// Put stores an object, unless it is there, and returns where it is. The object stays the caller's.
+// Put stores an object unless it already exists, and returns a reference to it. It does not retain v.
 func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 	err = c.tc.store.WithTable(ctx, c.name, func(s *kv.Schema) error {
 		t, kind := s.NewestType()
@@ -72,15 +74,15 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 	return r, err
 }
 
-// Ref leads to the object with a key: 64 hexadecimal digits.
+// Ref returns a reference to the object with a key of 64 hexadecimal digits. It sends nothing.
 func (c *Content[V]) Ref(key string) (Ref[V], error) {
 	r := Ref[V]{content: c}
 	err := r.UnmarshalText([]byte(key))
 	return r, err
 }
 
-// Get returns the object, loaded when it is asked for. It is shared by all who ask, so it must not be changed. It never gets old: a
-// second Get sends nothing. Missing means that it was removed from the table.
+// Get returns the object, and loads it unless it is cached. All callers share the object, so it must not be modified. A cached
+// object never becomes stale, so Get then sends nothing. It fails with Missing if the object has been removed from the table.
 func (r Ref[V]) Get(ctx context.Context) (*V, error) {
 	if r.content == nil {
 		if r.IsZero() {
@@ -98,14 +100,14 @@ func (r Ref[V]) Get(ctx context.Context) (*V, error) {
 			return r.load(ctx, shard, e)
 		}
 		select {
-		case <-e.loaded: // or the load has failed, perhaps because its caller's time was over
+		case <-e.loaded: // try again: the load may have failed, perhaps because its caller's context ended
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-// Raw returns the object as it is stored: as it is for bytes, else in CBOR.
+// Raw returns the object's stored encoding: the bytes themselves for the type bytes, and CBOR otherwise.
 func (r Ref[V]) Raw(ctx context.Context) ([]byte, error) {
 	if r.content == nil {
 		return nil, message.Errorf(message.InvalidArgument, "the reference leads nowhere")
@@ -114,7 +116,7 @@ func (r Ref[V]) Raw(ctx context.Context) ([]byte, error) {
 	return b, err
 }
 
-// read loads what is stored, and checks it by its digest.
+// read loads an object's encoding, and verifies it against its key.
 func (c *Content[V]) read(ctx context.Context, key table.Digest) (b []byte, t *table.Type, err error) {
 	err = c.tc.store.WithTable(ctx, c.name, func(s *kv.Schema) error {
 		k, row, err := getRow(ctx, c.tc.store, s, key.String())
@@ -155,25 +157,26 @@ func (r Ref[V]) load(ctx context.Context, shard *cacheShard[V], e *cacheEntry[V]
 	return &b.value, nil
 }
 
-// cachedObject has an object. It is larger than what the runtime puts together with others, which would keep it alive.
+// cachedObject holds a decoded object. It is padded so that the runtime's tiny allocator does not batch it with other objects,
+// which would keep it alive.
 type cachedObject[V any] struct {
 	value V
-	size  int64 // as it is stored
+	size  int64 // stored size
 	_     uintptr
 }
 
-// cacheEntry is an object that somebody has, or loads.
+// cacheEntry is an object that is being loaded or may still be alive.
 type cacheEntry[V any] struct {
-	object     weak.Pointer[cachedObject[V]] // good once it is loaded
+	object     weak.Pointer[cachedObject[V]] // valid once ready is set
 	referenced atomic.Bool
 	ready      atomic.Bool
-	loaded     chan struct{} // closed when the load is over
+	loaded     chan struct{} // closed when the load has ended
 }
 
-// cacheShard has the objects by key, and a ring of those that are kept while nobody uses them: one that was used since the hand came by last
-// stays for another round.
+// cacheShard finds live objects through weak pointers. Its ring holds strong pointers to a bounded set of them, and evicts by the
+// CLOCK algorithm: an object that was used since the hand last passed stays for another round.
 type cacheShard[V any] struct {
-	mu      sync.RWMutex // guards what follows
+	mu      sync.RWMutex // guards the fields below
 	entries map[table.Digest]*cacheEntry[V]
 	ring    []clockSlot[V]
 	hand    int
@@ -185,7 +188,7 @@ type clockSlot[V any] struct {
 	entry *cacheEntry[V]
 }
 
-// get is the object of a key, nil if nobody has it.
+// get returns the cached object of a key, or nil.
 func (s *cacheShard[V]) get(key table.Digest) *cachedObject[V] {
 	s.mu.RLock()
 	e := s.entries[key]
@@ -200,7 +203,7 @@ func (s *cacheShard[V]) get(key table.Digest) *cachedObject[V] {
 	return b
 }
 
-// startLoad is that of a key while it is loaded. mine says that the caller has to do that.
+// startLoad returns the entry of a key, and creates it if necessary. mustLoad is true for the one caller that must load it.
 func (s *cacheShard[V]) startLoad(key table.Digest) (e *cacheEntry[V], mustLoad bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,7 +218,7 @@ func (s *cacheShard[V]) startLoad(key table.Digest) (e *cacheEntry[V], mustLoad 
 	return e, true
 }
 
-// finishLoad ends a load; b is nil if it has failed.
+// finishLoad completes a load. b is nil if the load has failed.
 func (s *cacheShard[V]) finishLoad(key table.Digest, e *cacheEntry[V], b *cachedObject[V], limit int64) {
 	defer close(e.loaded)
 	s.mu.Lock()
@@ -230,7 +233,7 @@ func (s *cacheShard[V]) finishLoad(key table.Digest, e *cacheEntry[V], b *cached
 	s.retain(clockSlot[V]{b, e}, limit)
 }
 
-// removeCollected removes the entry of an object that was collected, unless another one has come in its place.
+// removeCollected removes the entry of a garbage-collected object, unless a newer entry has replaced it.
 func (s *cacheShard[V]) removeCollected(key table.Digest, e *cacheEntry[V]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,7 +242,7 @@ func (s *cacheShard[V]) removeCollected(key table.Digest, e *cacheEntry[V]) {
 	}
 }
 
-// retain has an object stay, and lets go of others that are in the way.
+// retain adds an object to the ring, and evicts others to stay within limit.
 func (s *cacheShard[V]) retain(k clockSlot[V], limit int64) {
 	if k.box.size > limit {
 		return

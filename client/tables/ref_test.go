@@ -19,7 +19,7 @@ func fill(s *cacheShard[[4]int], key table.Digest, size, most int64) *cachedObje
 	return b
 }
 
-// What is kept stays in bounds, and what was used stays longer (A1).
+// The cache stays within its limit, and keeps an object that is in constant use (A1).
 func TestRefCacheIsBounded(t *testing.T) {
 	var s cacheShard[[4]int]
 	first := table.Digest{255}
@@ -39,14 +39,14 @@ func TestRefCacheIsBounded(t *testing.T) {
 	}
 }
 
-// An object that was collected goes, and takes nothing with it that has come in its place (A1).
+// The cleanup of a collected object does not remove the entry that has replaced it (A1).
 func TestRefSuccessor(t *testing.T) {
 	var s cacheShard[[4]int]
 	key := table.Digest{7}
 	old, _ := s.startLoad(key)
-	s.finishLoad(key, old, nil, 0) // given up
+	s.finishLoad(key, old, nil, 0) // the load failed
 	b := fill(&s, key, 1, 0)
-	s.removeCollected(key, old) // late
+	s.removeCollected(key, old) // the cleanup runs late
 	if s.get(key) != b {
 		t.Error("the object is there, and is not found")
 	}

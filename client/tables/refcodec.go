@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// IsZero says that the reference leads nowhere.
+// IsZero reports whether r is a null reference.
 func (r Ref[V]) IsZero() bool { return r.key.IsZero() }
 
-// String is the key: 64 hexadecimal digits, or nothing.
+// String returns the key as 64 hexadecimal digits, or "" for a null reference.
 func (r Ref[V]) String() string {
 	if r.IsZero() {
 		return ""
@@ -21,10 +21,10 @@ func (r Ref[V]) String() string {
 	return r.key.String()
 }
 
-// MarshalText is for JSON.
+// MarshalText encodes the reference as String does. JSON uses it.
 func (r Ref[V]) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText decodes the output of MarshalText.
 func (r *Ref[V]) UnmarshalText(b []byte) error {
 	var key [sha256.Size]byte
 	if n, err := hex.Decode(key[:], b[:min(len(b), 2*len(key))]); err != nil || len(b) != 0 && (n != len(key) || len(b) != 2*n) {
@@ -36,10 +36,10 @@ func (r *Ref[V]) UnmarshalText(b []byte) error {
 
 var (
 	cborNull      = []byte{0xf6}
-	cborKeyPrefix = []byte{0x58, sha256.Size} // before as many bytes
+	cborKeyPrefix = []byte{0x58, sha256.Size} // the head of a byte string of that length
 )
 
-// MarshalCBOR is how a reference is stored in a value.
+// MarshalCBOR encodes the reference as it is stored inside a value.
 func (r Ref[V]) MarshalCBOR() ([]byte, error) {
 	if r.IsZero() {
 		return cborNull, nil
@@ -47,7 +47,7 @@ func (r Ref[V]) MarshalCBOR() ([]byte, error) {
 	return append(bytes.Clone(cborKeyPrefix), r.key[:]...), nil
 }
 
-// UnmarshalCBOR reads what MarshalCBOR wrote.
+// UnmarshalCBOR decodes the output of MarshalCBOR.
 func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 	if bytes.Equal(b, cborNull) {
 		r.key = [sha256.Size]byte{}
@@ -60,7 +60,7 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 	return nil
 }
 
-// refBinder is a *Ref of any type.
+// refBinder is implemented by *Ref of every type.
 type refBinder interface{ bindTo(tc *TableClient) }
 
 func (r *Ref[V]) bindTo(tc *TableClient) {
@@ -71,7 +71,7 @@ func (r *Ref[V]) bindTo(tc *TableClient) {
 
 var refBinderType = reflect.TypeFor[refBinder]()
 
-// hasRefsCache knows of types whether there are references in their values.
+// hasRefsCache records, by reflect.Type, whether values of the type can contain references.
 var hasRefsCache sync.Map
 
 func hasRefs(t reflect.Type) bool {
@@ -104,7 +104,7 @@ func searchForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// bindRefs has the references in a value that was read lead to the tables of their types.
+// bindRefs binds each reference in a decoded value to the Content for its type.
 func (tc *TableClient) bindRefs(v reflect.Value) {
 	if !hasRefs(v.Type()) {
 		return

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// A snapshot has the tables as they were, also those that are gone since, and values in pieces.
+// A snapshot has the tables as they were, including tables that were dropped since, and chunked values.
 func TestTablesInSnapshot(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t, 3, testcluster.Latest)

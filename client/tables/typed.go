@@ -11,25 +11,25 @@ import (
 	"dmalloc/message"
 )
 
-// Table is a table whose keys and values are of Go's types. K is a string, a whole number, []byte, or a struct with a field of those for
-// each column; V is anything that fits the table's type, by its json tags. Many goroutines may use it at once.
+// Table is a typed handle for a table. K is a string, an integer, []byte, or a struct with one such field per key column. V is
+// any type that matches the table's value type by its json tags. A Table is safe for concurrent use.
 //
-// In a transaction the methods take its Tx in place of a context: see Heap.Atomically.
+// To take part in a transaction, pass its client.Tx as the context.
 type Table[K, V any] struct {
 	tc   *TableClient
 	name string
 }
 
-// TableOf is a table that was made with MakeTable, or with kv in the shell.
+// TableOf returns a handle for an existing table. Programs call client.TableOf.
 func TableOf[K, V any](tc *TableClient, name string) *Table[K, V] { return &Table[K, V]{tc, name} }
 
-// Get reads a value. Missing means that the key is not there.
+// Get reads the value of a key. It fails with Missing if the key does not exist.
 func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
 	v, _, err := t.GetVersion(ctx, key)
 	return v, err
 }
 
-// GetVersion is Get, with the version for PutIf.
+// GetVersion is Get, but also returns the version to pass to PutIf.
 func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
@@ -58,14 +58,14 @@ func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint6
 	return v, version, err
 }
 
-// Put sets a key to a value, whatever it has.
+// Put sets a key unconditionally.
 func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 	_, err := t.PutIf(ctx, key, v, kv.AnyVersion)
 	return err
 }
 
-// PutIf does that if the key has the version when, or is not there with NoVersion, and returns the new one; Conflict means that it has
-// another. In a transaction there is no new one until the commit.
+// PutIf sets a key if it has the version when, or if it does not exist and when is client.NoVersion. It returns the new version,
+// or fails with Conflict. In a transaction it returns 0, because versions are assigned at commit.
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
@@ -86,7 +86,7 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 	return version, err
 }
 
-// Remove removes a key, if it is there.
+// Remove deletes a key if it exists.
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	return t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
@@ -97,11 +97,12 @@ func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	})
 }
 
-// Keys lists the keys in their order, from one on. Each page of MaxTableList keys is from one instant; in a transaction, the whole list is.
+// Keys iterates over the keys in order, starting at from. Each page of MaxTableList keys is from one instant; in a transaction,
+// the whole list is.
 func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		listed := false
-		var iterErr error // after the first key nothing is begun anew
+		var iterErr error // kept from WithTable, which must not start again once a key has been yielded
 		err := t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 			begin, err := storedKey(s, from)
 			if err != nil {
@@ -143,7 +144,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 	}
 }
 
-// nonNil is never nil, which removes a key.
+// nonNil turns nil into an empty slice, because a nil value would delete the key.
 func nonNil(b []byte) []byte {
 	if b == nil {
 		return []byte{}
@@ -163,9 +164,9 @@ func storedKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	return s.StoredKey(kv.SpaceKeys, b)
 }
 
-// columnsOf are the columns of a key, as package table takes them.
+// columnsOf converts a key to the column values that package table encodes.
 func columnsOf(key any) ([]any, error) {
-	switch k := key.(type) { // the usual ones without reflection
+	switch k := key.(type) { // the common types need no reflection
 	case string:
 		return []any{k}, nil
 	case int:
@@ -209,7 +210,7 @@ func columnOf(v reflect.Value) (any, bool) {
 	return nil, false
 }
 
-// keyOf makes a key of its columns. They are of K's kinds, for a key of K has said where the list begins. fits is false if a
+// keyOf builds a key from its columns. Their kinds match K, because a K was encoded to start the listing. fits is false if a
 // number is too large for its Go type.
 func keyOf[K any](columns []any) (key K, fits bool) {
 	v := reflect.ValueOf(&key).Elem()

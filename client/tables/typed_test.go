@@ -25,7 +25,7 @@ type link struct {
 	Next client.Ref[link] `json:"next"`
 }
 
-// Go's types go into tables and come back, in transactions, too. References lead from one object to the next.
+// Go values round-trip through tables, also in transactions. References link one object to the next.
 func TestTypedTables(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t, 3, testcluster.Latest)

@@ -25,6 +25,7 @@ func (k Value) Meets(when uint64) bool {
 }
 
 var (
+	// ErrConcurrentChange means that a compare-and-swap lost a race. The caller may read again and retry.
 	ErrConcurrentChange = message.Errorf(message.Conflict, "the key was changed after it was read; nothing was done")
 	errAbsent           = message.Errorf(message.Conflict, "the key does not exist, and the change requires that it does; nothing was done")
 )
@@ -47,7 +48,7 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 
 // SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
 // errOvertaken or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
-// the remembered refusal, takes the same path as the first attempt (see keyed.go).
+// the remembered refusal, takes the same path as the first attempt.
 func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
 	marker := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
 	items := []message.Item{marker, {Kind: message.CheckKey, Key: change.Key, Value: read}}
@@ -69,7 +70,8 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	return 0, nil, s.explainOutOfMemory(err, a, c, change.Key)
 }
 
-// ChangeKey makes a change of one key if that has the version when, and returns the new one with what the company said of it.
+// ChangeKey applies one change to a key that meets the condition when. It returns the new version, and the company's report if
+// the change is a document edit. With Conflict it returns the version that it found.
 func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, when uint64, change message.Item) (version uint64, report []byte, err error) {
 	if when == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
@@ -103,7 +105,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 				return 0, nil, s.droppedError()
 			}
 		}
-		if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a transaction has it, and will soon be over
+		if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a prepared transaction locks the key, and will end soon
 			return 0, nil, err
 		}
 	}
@@ -118,6 +120,7 @@ func (s *Schema) explainOutOfMemory(err error, a *message.Message, c message.Com
 		s.DescribeKey(key), c, message.SizeText(a.Value), c)
 }
 
+// VersionConflict returns the error for a key that has the version actual and so does not meet the condition when.
 func VersionConflict(actual, when uint64) error {
 	switch {
 	case when == ExistingVersion:

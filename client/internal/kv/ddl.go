@@ -15,8 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// MakeTable makes a table, if there is none of its name, and else gives the values of that one a newer type. Name, Key and one of
-// Types are needed. Taken means that there is a table of that name whose keys or values are others.
+// MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable.
 func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table, error) {
 	if st.InTx(ctx) {
 		return t, message.Errorf(message.InvalidArgument, "a table cannot be made in a transaction; make it before")
@@ -48,9 +47,11 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 	return s.Table, nil
 }
 
-// dropBatch is how many keys of a table go in one entry.
+// dropBatch is the number of keys that one log entry deletes when a table is dropped.
 const dropBatch = 512
 
+// Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. After a failure
+// the table refuses changes, and Drop can be called again.
 func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
 	if st.InTx(ctx) {
 		return message.Errorf(message.InvalidArgument, "a table cannot be removed in a transaction")
@@ -59,7 +60,8 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	if err != nil {
 		return err
 	}
-	// d was read before changeOnce found the request undecided, so it cannot have a table that was created after the removal.
+	// d was read before idempotency.Once found the request undecided, so it cannot have a table that was created after the
+	// removal.
 	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
 		s, err := find(d, name)
 		if err != nil {
@@ -75,7 +77,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	})
 }
 
-// deleteAllKeys removes the keys of a table from a company, once nobody can set any more.
+// deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.
 func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema) error {
 	marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped}
 	if err := st.changeWithRetry(ctx, c, marker); err != nil {
@@ -97,7 +99,7 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 	}
 }
 
-// changeWithRetry changes keys, and waits for transactions that have them.
+// changeWithRetry changes keys, and retries while prepared transactions lock them.
 func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items ...message.Item) error {
 	for {
 		_, err := st.ChangeKeys(ctx, c, items...)
@@ -107,7 +109,7 @@ func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items
 	}
 }
 
-// DefineOnce is idempotency.Decide for a change that creates or redefines a table or a namespace.
+// DefineOnce is [idempotency.Decide] for a change that creates or redefines a table or a namespace.
 func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table, error)) (message.Table, error) {
 	return idempotency.Decide(ctx, st, message.TABLEADD, run, func(st *Store, data []byte) (t message.Table, err error) {
 		if err := json.Unmarshal(data, &t); err != nil {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the changes of table keys and documents for a keyed request. See keyed.go for the rules.
+// This file has the changes that run under an idempotency key. Package idempotency states the rules that they follow.
 
 // impossibleVersion is a version that no key has. A check for it always fails, unless the company remembers another answer.
 const impossibleVersion = math.MaxUint64 - 1
@@ -46,8 +46,9 @@ type markerError struct{ error }
 
 func (r markerError) Unwrap() error { return r.error }
 
-// withSchemaIdempotent is onShelf for a keyed request whose table is not pinned. A namespace needs no pin, because a document's company
-// follows from its name. Each message that f sends has a number, so f runs again only for reasons that a repetition shares.
+// withSchemaIdempotent is withSchema for a keyed request whose table is not pinned. A namespace needs no pin, because a
+// document's company follows from its name. Each message that f sends has a number, so f runs again only for reasons that a retry
+// shares.
 func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	d, fresh, refusals := st.Directory(), false, 0
 	for {
@@ -93,8 +94,8 @@ func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
 	return nil
 }
 
-// changeChecked sends a CHANGE whose first item checks the table's mark, and waits for transactions that lock its keys. failed is
-// the number, from 1, of another check that does not hold, or 0.
+// changeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. failed
+// is the number, from 1, of another check that does not hold, or 0.
 func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
 	for {
 		a, err = st.ChangeKeys(ctx, c, items...)
@@ -114,7 +115,7 @@ func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Sche
 	}
 }
 
-// changeKeyIdempotent is changeKey for a keyed request.
+// changeKeyIdempotent is ChangeKey for a keyed request.
 func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, when uint64, items []message.Item) (version uint64, report []byte, err error) {
 	key := items[len(items)-1].Key
 	a, failed, err := st.changeChecked(ctx, c, s, items)
@@ -166,7 +167,8 @@ func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte,
 	}
 }
 
-// MayRepeat says that a request may have been done already, so its condition is for the company to judge: it remembers the answer.
+// MayRepeat reports whether an earlier attempt may already have applied the request. Its condition must then be evaluated by the
+// company, which remembers its first reply, and not by the client.
 func (st *Store) MayRepeat(ctx context.Context) bool { return st.Repeatable() && !st.InTx(ctx) }
 
 // StillBlocked is the error of a keyed request that timed out while it waited for other transactions. err is the last refusal.

@@ -7,17 +7,17 @@ import (
 	"dmalloc/message"
 )
 
-// What follows are keys with values as companies have them, below what tables make of them. A key begins with the id of its table.
+// The methods in this file send one request to one company. They take stored keys, and ignore schemas and markers.
 
-// Value is what a company has for a key.
+// Value is the state of a key. The key exists if Version is not 0 or Pending is set.
 type Value struct {
 	Data    []byte
-	Kind    uint64 // of the value, as its table counts types
-	Version uint64 // 0: there is none
-	Pending bool   // this transaction will set it, so it has no version yet
+	Kind    uint64 // the number of the value's type in its table
+	Version uint64 // 0 if the key has no committed value
+	Pending bool   // the caller's transaction will set the key, so it has no version yet
 }
 
-// ReadKey reads the value of a key.
+// ReadKey sends a GET for a stored key. ctx must not carry a transaction or a snapshot.
 func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (Value, error) {
 	m := message.New(message.GET)
 	m.Data = key
@@ -31,7 +31,7 @@ func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (
 	return Value{Data: a.Data, Kind: a.Value, Version: a.Length}, nil
 }
 
-// scanKeys lists the keys from one on and before another, most of them at most. more says that it stopped before the end.
+// scanKeys sends a SCAN for up to limit keys in [from, before). more reports that it stopped before the end.
 func (st *Store) scanKeys(ctx context.Context, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
 	m := message.New(message.SCAN)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)})
@@ -48,7 +48,7 @@ func (st *Store) scanKeys(ctx context.Context, c message.CompanyID, from, before
 	return rows, a.Length == 1, nil
 }
 
-// ChangeKeys has one company check and change keys, all or nothing. Length of the answer is the version that what was set has.
+// ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version.
 func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
 	m := message.New(message.CHANGE)
 	for i := range items {

@@ -23,7 +23,7 @@ import (
 // lockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
 const lockBackoff = 2 * time.Millisecond
 
-// keyRange is the keys from one key up to, and not including, another.
+// keyRange is the half-open range [from, before).
 type keyRange struct{ from, before []byte }
 
 // check is the item that holds while the range begins with these rows, of which there are at most limit.
@@ -35,7 +35,8 @@ func (r keyRange) check(rows []message.Row, limit int) []byte {
 	return message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: r.from, Last: r.before, Size: uint64(limit), Data: sum.Sum(nil)})
 }
 
-// ListPage returns up to most keys of a table, starting at from, and the key that follows them, which is nil at the end.
+// ListPage returns up to pageSize keys of a table as of one instant, starting at the stored key from. next is the key that
+// follows them, or nil at the end.
 func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
 	r := keyRange{from, append([]byte(s.Prefix), from[len(s.Prefix)]+1)} // to the end of the key space of from
 	if scope.Active(ctx) {                                               // a snapshot does not change, and a transaction validates what it has read when it commits
@@ -49,8 +50,8 @@ func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize 
 	return rows[:pageSize], rows[pageSize].Key, nil
 }
 
-// scanAtomic returns the first most+1 rows of a range as of one instant. size is how many of them make up the page. It is less
-// than most only for a busy page that exceeds one message, in a cluster with a single company.
+// scanAtomic returns the first pageSize+1 rows of a range as of one instant. size is how many of them make up the page. It is
+// less than pageSize only for a busy page that exceeds one message, in a cluster with a single company.
 func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, pageSize int) (rows []message.Row, size int, err error) {
 	companies := s.companyIDs()
 	if len(companies) == 1 { // one reply is atomic

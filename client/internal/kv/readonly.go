@@ -8,18 +8,18 @@ import (
 	"dmalloc/message"
 )
 
-// A namespace with the pager readonly is only read (V24). Each of its companies has a mark that every change of a key checks, so once
-// MakeNamespace has returned, nobody can change a document, not even a client that has not heard of it yet.
+// A namespace with the pager readonly refuses changes (V24). Each of its companies has a marker that every change checks. So once
+// MakeNamespace has returned, even a client with a stale directory cannot change a document.
 
-// PagerReadOnly is the kind of such a pager.
+// PagerReadOnly is the pager of a read-only namespace.
 const PagerReadOnly = "readonly"
 
-// readOnlyError refuses a change, and says how to make it possible.
+// readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
 	return message.Errorf(message.Forbidden, "the namespace %s is read-only, and nothing was changed; ns add %s cluster makes it one that can be changed", s.Name, s.Name)
 }
 
-// CheckWritable refuses to change a namespace that is only read.
+// CheckWritable fails if the schema is that of a read-only namespace.
 func (s *Schema) CheckWritable() error {
 	if s.Pager != nil && s.Pager.Kind == PagerReadOnly {
 		return s.readOnlyError()
@@ -27,15 +27,15 @@ func (s *Schema) CheckWritable() error {
 	return nil
 }
 
-// SetReadOnly marks a namespace as one that is only read.
+// SetReadOnly sets the read-only marker of a namespace in all its companies.
 func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
 	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
 		return message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerReadOnly}, k.Version == 0
 	})
 }
 
-// ClearReadOnly takes such marks away. It does so before the directory says that the namespace can be changed: whoever is in between is refused,
-// and MakeNamespace can be repeated.
+// ClearReadOnly removes the read-only markers of a namespace. Call it before the directory declares the namespace writable: a
+// change in between is still refused, and the whole operation can be repeated after a failure.
 func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 	d, err := st.Decided(ctx)
 	if err != nil {
@@ -43,14 +43,14 @@ func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 	}
 	s, err := st.FindNamespace(d, name)
 	if err != nil || s.CheckWritable() == nil {
-		return nil // there is none to take away
+		return nil // there are no markers
 	}
 	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
 		return message.Item{Kind: message.DropKey, Key: s.MarkerKey()}, k.Kind == markerReadOnly && k.Version != 0
 	})
 }
 
-// updateMarkers changes the mark in all companies of a namespace where change says so.
+// updateMarkers calls change with the marker of each company, and applies the returned item by compare-and-swap if it is needed.
 func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool)) error {
 	return wait.Each(s.companyIDs(), func(c message.CompanyID) error {
 		for {
@@ -66,7 +66,7 @@ func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marke
 				return nil
 			}
 			_, err = st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: marker.Version}, x)
-			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a transaction relies on it
+			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a conflict means that a transaction depends on the marker
 				return err
 			}
 		}

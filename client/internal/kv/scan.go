@@ -12,7 +12,7 @@ import (
 // MaxPage is the largest number of keys on one page of a listing.
 const MaxPage = 4096
 
-// scanMerged lists keys of all companies, in order and most of them at most.
+// scanMerged scans all companies, and returns the first limit keys of a range in order. It does not make the scans atomic.
 func (st *Store) scanMerged(ctx context.Context, s *Schema, from, before []byte, limit int) ([]message.Row, error) {
 	companies := make([]message.CompanyID, s.Companies-1)
 	for i := range companies {
@@ -26,7 +26,7 @@ func (st *Store) scanMerged(ctx context.Context, s *Schema, from, before []byte,
 	var err error
 	if !st.InTx(ctx) && SnapshotOf(ctx) == nil {
 		err = wait.Each(companies, one)
-	} else { // only one goroutine may use it
+	} else { // a transaction or a snapshot allows only one goroutine
 		for _, c := range companies {
 			if err = one(c); err != nil {
 				break
@@ -39,7 +39,7 @@ func (st *Store) scanMerged(ctx context.Context, s *Schema, from, before []byte,
 	return mergeRows(parts, limit), nil
 }
 
-// ScanCompany lists the keys of one company.
+// ScanCompany returns up to limit keys in [from, before) that one company has, in the view of ctx.
 func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) (all []message.Row, err error) {
 	v := st.viewOf(ctx)
 	for {
@@ -51,7 +51,7 @@ func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID
 	}
 }
 
-// ScanSpace lists all keys of a space.
+// ScanSpace returns all keys in one key space of a table. It does not make the scans atomic.
 func (st *Store) ScanSpace(ctx context.Context, s *Schema, space byte) (all []message.Row, err error) {
 	from, before := append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)
 	for {

@@ -7,37 +7,38 @@ import (
 	"dmalloc/message"
 )
 
-// AnyVersion, ExistingVersion and NoVersion are conditions of TablePut and TableRemove, beside the version that the key is to have.
+// Conditions of a change. Any other number is the version that the key must have.
 const (
-	AnyVersion      = math.MaxUint64          // whatever is there
-	ExistingVersion = message.ExistingVersion // only if the key exists, at any version
-	NoVersion       = 0                       // only if the key is not there
+	AnyVersion      = math.MaxUint64          // no condition
+	ExistingVersion = message.ExistingVersion // the key must exist, at any version
+	NoVersion       = 0                       // the key must not exist
 )
 
-// Schema is a table as the directory has it, with all that is read from its texts.
+// Schema is a table's definition in the directory, with its key and value types parsed. It is immutable.
 type Schema struct {
 	message.Table
+	// Prefix is the table's ID in binary. Every stored key begins with it.
 	Prefix        string
-	KeyCodec      table.Key
+	KeyCodec      table.Key // converts keys between text, columns and bytes
 	types         []*table.Type
-	markerVersion uint64 // the version that a change expects of the mark: 0, except in formerNamespace
+	markerVersion uint64 // the version that a change expects of the marker: 0, except in droppedNamespace
 }
 
-// A company has a table's keys behind its id and one of these bytes.
+// Key spaces. A stored key is the table's ID, one of these bytes, and the encoded key.
 const (
-	spaceMarker = 0 // one key, the mark: while it is there, no other key of the table is changed
+	spaceMarker = 0 // a single key, the marker; while it exists, no other key of the table can be changed
 	SpaceKeys   = message.TableKeys
-	SpaceChunks = 2 // of values by content that are too large for one
-	SpaceNotes  = 3 // about documents: see mirror.go
+	SpaceChunks = 2 // chunks of large content-addressed values
+	SpaceNotes  = 3 // sync notes of mirrored documents
 )
 
-// What the mark says by the type of its value.
+// The type number of the marker's value says why changes are refused.
 const (
-	markerDropped  = 1 // the table is being removed
-	markerReadOnly = 2 // it is a namespace that is only read
+	markerDropped  = 1 // the table is being dropped
+	markerReadOnly = 2 // the namespace is read-only
 )
 
-// droppedError is that a table was removed, and perhaps made again under another id.
+// droppedError reports that the table has been dropped. It may have been created again with another ID.
 func (s *Schema) droppedError() error {
 	if s.markerVersion != 0 {
 		return message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(s.Name))
@@ -48,12 +49,12 @@ func (s *Schema) droppedError() error {
 	return message.Errorf(message.Missing, "the table is being removed; kv drop %s ends that, and then another can have its name", s.Name)
 }
 
-// NewestType is the type of values that are put now, and its number.
+// NewestType returns the type of newly written values, and its number.
 func (s *Schema) NewestType() (*table.Type, uint64) {
 	return s.types[len(s.types)-1], uint64(len(s.types))
 }
 
-// StoredKey is a key as companies have it.
+// StoredKey prefixes an encoded key with the table's ID and a key space.
 func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 	b := append(append([]byte(s.Prefix), space), key...)
 	if len(b) > message.MaxKey {
@@ -62,8 +63,8 @@ func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 	return b, nil
 }
 
-// CompanyOf is the company that has a key. A document's follows from its name, not from the table's id. So it is the same in a namespace that was
-// removed and made again, and its versions go on growing (DIRECTORY16).
+// CompanyOf returns the company that stores a key. For a document it hashes the namespace's name instead of its ID. The document
+// therefore stays in its company if the namespace is dropped and created again, and its versions keep growing (DIRECTORY16).
 func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	if s.Pager != nil {
 		stored = append([]byte(s.Name), stored[len(s.Prefix):]...)
@@ -71,7 +72,7 @@ func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	return table.Place(stored, s.Companies)
 }
 
-// companyIDs are the companies that may have keys of the table.
+// companyIDs returns the companies over which the table is sharded.
 func (s *Schema) companyIDs() []message.CompanyID {
 	all := make([]message.CompanyID, 0, s.Companies)
 	for c := 1; c < s.Companies; c++ {
@@ -80,9 +81,10 @@ func (s *Schema) companyIDs() []message.CompanyID {
 	return all
 }
 
+// MarkerKey returns the stored key of the table's marker, which is the same in every company.
 func (s *Schema) MarkerKey() []byte { return append([]byte(s.Prefix), spaceMarker) }
 
-// DescribeKey is a key, with its table, as people write it.
+// DescribeKey formats a stored key as TABLE/KEY for an error message.
 func (s *Schema) DescribeKey(stored []byte) string {
 	key, err := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
 	if err != nil {
@@ -91,7 +93,7 @@ func (s *Schema) DescribeKey(stored []byte) string {
 	return message.Quote(s.Name + "/" + key)
 }
 
-// RefuseNamespace refuses to change a document as if it were any value.
+// RefuseNamespace fails for a namespace, whose documents must not be changed through the methods for tables.
 func (s *Schema) RefuseNamespace() error {
 	if s.Pager != nil {
 		return message.Errorf(message.InvalidArgument, "%s is a namespace, and kv only reads its documents; doc changes them", s.Name)
@@ -99,7 +101,7 @@ func (s *Schema) RefuseNamespace() error {
 	return nil
 }
 
-// TypeOf is the type that has a number. One that this client does not know yet is in a newer directory.
+// TypeOf returns the value type with a number. Missing means that the schema is stale: a newer directory has the type.
 func (s *Schema) TypeOf(kind uint64) (*table.Type, error) {
 	if kind == 0 || kind > uint64(len(s.types)) {
 		return nil, message.Errorf(message.Missing, "the table %s has no type %d", s.Name, kind)

@@ -75,7 +75,7 @@ func (st *Store) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller 
 	return st.Host.WithCommitPoint(p).(Host).Store()
 }
 
-// findSchema is a table of a directory, nil if it has none of that name.
+// findSchema returns the schema of a table or a namespace in d. It returns the same pointer while the definition is unchanged.
 func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) {
 	t := d.Table(name)
 	if t == nil {
@@ -106,7 +106,9 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 	return s, nil
 }
 
-// WithTable has f work with a table as this client knows it. If that does not work out, and the table has changed since, f does it again.
+// WithTable calls f with the schema of a table. It starts with the cached directory. If f fails in a way that a stale schema
+// would explain, and the current directory has another definition, it calls f again. Under an idempotency key it uses the schema
+// that the first attempt saw.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
 	if !idempotency.CanPin(st) || SnapshotOf(ctx) != nil {
 		return st.withSchema(ctx, name, st.findSchema, f)
@@ -123,7 +125,7 @@ func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) e
 	return f(s)
 }
 
-// withSchema is inTable for tables that find finds in a directory.
+// withSchema is WithTable without pinning. find looks up the schema in a directory.
 func (st *Store) withSchema(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
@@ -154,7 +156,7 @@ func (st *Store) withSchema(ctx context.Context, name string, find func(*message
 	return f(now)
 }
 
-// FindTable is a table that is no namespace.
+// FindTable returns the schema of a table in d. It refuses a namespace.
 func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 	s, err := st.findSchema(d, name)
 	if err == nil && s.Pager != nil {
@@ -163,7 +165,7 @@ func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 	return s, err
 }
 
-// withSnapshotSchema has f work with a table as a snapshot has it.
+// withSnapshotSchema calls f with the schema that a table had in a snapshot.
 func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
 	if message.CodeOf(err) == message.Missing {
@@ -175,7 +177,7 @@ func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory,
 	return f(s)
 }
 
-// FindNamespace is a namespace of a directory.
+// FindNamespace returns the schema of a namespace in d. It refuses an ordinary table.
 func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, error) {
 	switch t := d.Table(name); {
 	case t == nil:
@@ -186,7 +188,7 @@ func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, erro
 	return st.findSchema(d, name)
 }
 
-// samePager compares what two copies of the directory say.
+// samePager reports whether two pager definitions are equal.
 func samePager(a, b *message.Pager) bool {
 	return a == b || a != nil && b != nil && a.Kind == b.Kind && bytes.Equal(a.Options, b.Options)
 }

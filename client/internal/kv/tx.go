@@ -71,7 +71,7 @@ func (tx *Tx) scan(_ context.Context, s *Schema, c message.CompanyID, from, befo
 	return tx.scanKeys(c, from, before, limit)
 }
 
-// lastWrite finds the last change of this transaction to a key.
+// lastWrite returns the transaction's last change of a key.
 func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 	for i := tx.log.Len() - 1; i >= 0; i-- {
 		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && company == c && string(x.Key) == string(key) {
@@ -81,7 +81,7 @@ func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 	return message.Item{}, false
 }
 
-// ReadKey reads the value of a key, with what this transaction has changed.
+// ReadKey reads a stored key. It sees the transaction's own changes; any other read is validated at commit.
 func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
 	if x, ok := tx.lastWrite(c, key); ok {
 		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey}, nil
@@ -93,15 +93,17 @@ func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
 	return k, err
 }
 
-// CheckKey has the transaction fail with Conflict unless a key has this version when it commits; 0: there is none.
+// CheckKey makes the commit fail with Conflict unless a key has this version. Version 0 means that it must not exist.
 func (tx *Tx) CheckKey(c message.CompanyID, key []byte, version uint64) {
 	tx.add(c, message.Item{Kind: message.CheckKey, Key: key, Value: version})
 }
 
+// SetKey buffers a write of a stored key. kind is the number of the value's type.
 func (tx *Tx) SetKey(c message.CompanyID, key, value []byte, kind uint64) {
 	tx.add(c, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value})
 }
 
+// DropKey buffers the deletion of a stored key.
 func (tx *Tx) DropKey(c message.CompanyID, key []byte) {
 	tx.add(c, message.Item{Kind: message.DropKey, Key: key})
 }
@@ -111,8 +113,8 @@ func (tx *Tx) add(c message.CompanyID, x message.Item) {
 	tx.log.Append(c, x)
 }
 
-// scanKeys lists keys as Heap.scanKeys does, with what this transaction has changed. Of a key that it has set, the row has the
-// version 0. Nobody can add a key among them, or remove one, before the transaction commits.
+// scanKeys is Store.scanKeys with the transaction's own changes applied. The row of a key that it has set has version 0. The
+// range is validated at commit, which prevents phantoms.
 func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
 	rows, more, err := tx.store.scanKeys(tx.log.Context(), c, from, before, limit)
 	if err != nil {
@@ -123,7 +125,7 @@ func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, limit uint64) (
 		h.Write(message.AppendRow(nil, r.Key, r.Version))
 	}
 	x := message.Item{Kind: message.CheckKeys, Key: from, Last: slices.Clone(before), Size: uint64(len(rows)) + 1, Data: h.Sum(nil)}
-	if more { // it is known up to the last row
+	if more { // the scan covers the range only up to the last row
 		x.Size = uint64(len(rows))
 		end = append(slices.Clone(rows[len(rows)-1].Key), 0)
 	}
@@ -153,21 +155,21 @@ func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, limit uint64) (
 	return rows, more, nil
 }
 
-// checkMarker has the transaction fail if a table that it uses is removed.
+// checkMarker makes the commit fail if a table that the transaction uses is dropped or becomes read-only.
 func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	marker := s.MarkerKey()
 	switch {
 	case tx.touches(c, marker):
 	case s.CheckWritable() == nil:
 		tx.CheckKey(c, marker, 0)
-	default: // it has one, and the namespace cannot be removed while it has
+	default: // a read-only namespace has a marker, and cannot be dropped while it has one
 		if _, err := tx.ReadKey(c, marker); err != nil {
 			tx.CheckKey(c, marker, 0)
 		}
 	}
 }
 
-// ReadVersion is the version of a key when this transaction read it.
+// ReadVersion returns the version that a key had when the transaction first read it, or 0.
 func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
 	for i := range tx.log.Len() {
 		if company, y := tx.log.At(i); y.Kind == message.CheckKey && company == c && bytes.Equal(y.Key, key) {
