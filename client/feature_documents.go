@@ -10,25 +10,20 @@ import (
 )
 
 // documentClient holds the methods that Heap gets from package documents.
-type documentClient = documents.DocumentClient
+type documentClient struct{ documents.DocumentClient }
 
-// bindDocuments connects documentClient to h. A derived Heap shares the change feed of from.
+// bindDocuments connects the document methods to h. A derived Heap shares the change feed of from.
 func (h *Heap) bindDocuments(from *Heap) {
 	if from != nil {
-		h.documentClient = documents.Derive(&from.documentClient, &h.keys)
+		h.DocumentClient = documents.Derive(&from.DocumentClient, &h.keys)
 		return
 	}
-	h.documentClient = documents.New(&h.keys, documents.Config{Transport: caller{h}, Leaders: &h.leaders.LeaderCache,
+	h.DocumentClient = documents.New(&h.keys, documents.Config{Transport: caller{h}, Leaders: caller{h}.Leaders(),
 		Pager: h.cfg.Pager, Home: h.cfg.Home, HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil})
 }
 
-// These methods make caller a documents.Transport.
-
+// NodeTimeout completes caller as a documents.Transport.
 func (c caller) NodeTimeout(n message.NodeID) time.Duration { return c.h.patience(n) }
-
-func (c caller) SendAsync(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
-	return c.h.start(to, m, done)
-}
 
 // The types of package [documents].
 type (

@@ -11,15 +11,12 @@ import (
 )
 
 // tableClient holds the methods that Heap gets from package tables.
-type tableClient struct {
-	tables.TableClient
-	keys kv.Store
-}
+type tableClient struct{ tables.TableClient }
 
-// bindTables connects tableClient to h. A derived Heap shares no state with its origin.
+// bindTables connects the table methods to h. A derived Heap shares no state with its origin.
 func (h *Heap) bindTables(*Heap) {
 	h.keys.Host = caller{h}
-	h.tableClient.TableClient = tables.New(&h.keys)
+	h.TableClient = tables.New(&h.keys)
 }
 
 // The types of package [tables].
@@ -46,13 +43,13 @@ const (
 
 // TableOf returns a typed handle for an existing table. See [tables.TableOf].
 func TableOf[K, V any](h *Heap, name string) *Table[K, V] {
-	return tables.TableOf[K, V](&h.tableClient.TableClient, name)
+	return tables.TableOf[K, V](&h.TableClient, name)
 }
 
 // ContentOf returns a typed handle for an existing content-addressed table. It caches up to cacheBytes of objects that are
 // not in use; 0 means DefaultRefs. See [tables.ContentOf].
 func ContentOf[V any](h *Heap, name string, cacheBytes int64) *Content[V] {
-	return tables.ContentOf[V](&h.tableClient.TableClient, name, cacheBytes)
+	return tables.ContentOf[V](&h.TableClient, name, cacheBytes)
 }
 
 // These methods make caller a kv.Host.
@@ -101,10 +98,6 @@ func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn mess
 
 func (c caller) ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error) {
 	return c.h.still(ctx, companies, checks)
-}
-
-func (caller) WithoutReceipts(ctx context.Context) context.Context {
-	return context.WithValue(ctx, receiptsKey{}, nil)
 }
 
 // txLog is a transaction as a kv.TxLog.

@@ -16,8 +16,8 @@ type DocumentClient struct {
 
 // Transport is what the change feed needs for long polls, which go to one replica and bypass the client's retries.
 type Transport interface {
-	// SendAsync sends m to a node and calls done with the reply. It returns at once; cancel gives up the request.
-	SendAsync(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+	// Start sends m to a node and calls done with the reply. It returns at once; cancel gives up the request.
+	Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
 	// LastHeard returns when anything last arrived from a node.
 	LastHeard(n message.NodeID) time.Time
 	// NodeTimeout returns how long a node may be silent, given its measured round-trip time.

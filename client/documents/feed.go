@@ -268,7 +268,7 @@ func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*me
 	}
 	done := make(chan outcome, 1)
 	begin := time.Now()
-	defer transport.SendAsync(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
+	defer transport.Start(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
 	for {
@@ -286,7 +286,7 @@ func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*me
 			case quiet > pingInterval:
 				alive := message.New(message.TEST)
 				alive.Target, alive.Final = to, to
-				defer transport.SendAsync(to, alive, func(*message.Message, error) {})()
+				defer transport.Start(to, alive, func(*message.Message, error) {})()
 			}
 		case <-p.ctx.Done():
 			return nil, p.ctx.Err()

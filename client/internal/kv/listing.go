@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/proofs"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -101,7 +102,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 // it expires like any prepared transaction, and a snapshot or a restore ends it.
 func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
 	st = idempotency.Unkeyed(st)
-	ctx = st.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
+	ctx = proofs.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
 	companies := s.companyIDs()
 	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
 	for i := range locks {

@@ -52,8 +52,6 @@ type Transactor interface {
 	AbortTx(ctx context.Context, c message.CompanyID, txn message.Txn) error
 	// ValidateReads reports whether the encoded checks of all companies held at one instant. It logs nothing.
 	ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error)
-	// WithoutReceipts returns a context whose requests collect no receipts.
-	WithoutReceipts(ctx context.Context) context.Context
 }
 
 // Store reads and changes the keys of tables with the identity of one client. It is safe for concurrent use once Host is set.

@@ -6,7 +6,6 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/message"
 )
 
 // WithPast returns a context in which reads of memory, names, tables and documents see a snapshot. All other methods refuse that
@@ -35,15 +34,3 @@ func txOf(ctx context.Context) *Tx {
 	tx, _ := ctx.Value(scope.Key{}).(*Tx)
 	return tx
 }
-
-// Forwarders for defineOnce and New, until these no longer use them.
-
-type shelf struct{ message.Table }
-
-func (*shelf) writable() error                                   { panic("unused") }
-func (*Heap) shelved(*message.Directory, string) (*shelf, error) { panic("unused") }
-func (*Heap) seal(context.Context, *shelf) error                 { panic("unused") }
-
-type watching struct{}
-
-func newWatching(*Heap) *watching { return nil }
