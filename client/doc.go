@@ -6,28 +6,65 @@
 //	err = c.ReadAt(ctx, buf, a.Address)
 //	err = c.Free(ctx, a.Address)
 //
-// What Dial returns has all methods of [Heap]:
+// Dial returns a [Conn], which embeds a [Heap]. A Heap is safe for concurrent use.
 //
-//	memory      Malloc MallocWith Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
-//	at once     Atomically Begin Transact
-//	names       MallocNamed Name Unname Named Names
-//	tables      MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy
-//	            and, with Go's types, TableOf, ContentOf and Ref
-//	documents   MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
-//	            WatchDocuments OpenDocuments Watched WhoWatches
-//	leases      Lease Sync Release Leases
-//	programs    Map MapAt Unmap AcceptLoss Maps Page Hot
-//	registers   ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters
-//	            and, where they are signed, Writer Writers ShutOut AdmitWriter Liars Forgive
-//	jobs        RunJob AddJob DropJob Jobs
-//	snapshots   Snap SnapWithout Snapshots KeptSnapshots FindSnapshot CheckSnapshot DropSnapshot Past Restore Schedule SaveSnapshot LoadSnapshot
-//	receipts    Receipt Keys Checkpoint Leaf Continues
-//	cluster     Status Picture WatchPicture Nodes Companies Directory Elections Chronicle Stats Verify Graph WatchGraph SQL Log Home
-//	repair      Lead LeadAll LeadFreely Recover Failover TookOver
-//	this client Idempotent Again InDoubt SetNotice SetTrace
+// # The core and the feature packages
 //
-// Its field Control starts, stops and breaks the processes of nodes ([Control]). The methods of its field ForNodes serve the
-// cluster's own processes; programs need none of them.
+// This package implements memory, transactions, and the routing and retrying of requests:
+//
+//	memory        Malloc MallocWith MallocNamed Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
+//	transactions  Atomically Begin Transact
+//	this client   Idempotent Again InDoubt Home SetNotice SetTrace
+//
+// Every other method of Heap comes from an embedded type in a package below client. Programs import only this package, which
+// has aliases for the types of the others. The documentation of a method is in its own package; for example, run
+// `go doc dmalloc/client/tables TableClient.TablePut`.
+//
+// [tables.TableClient] has sharded key-value tables. [TableOf], [ContentOf] and [Ref] give them Go types.
+//
+//	MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy
+//
+// [documents.DocumentClient] has collaboratively edited documents and their change feed.
+//
+//	MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
+//	WatchDocuments OpenDocuments Watched WhoWatches
+//
+// [registers.RegisterClient] has leaderless quorum registers. The second line is for signed registers.
+//
+//	ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters
+//	Writer Writers ShutOut AdmitWriter Liars Forgive
+//
+// [snapshots.SnapshotClient] has consistent snapshots, backup and restore.
+//
+//	Snap SnapWithout Snapshots KeptSnapshots FindSnapshot CheckSnapshot DropSnapshot Past Restore Schedule SaveSnapshot LoadSnapshot
+//
+// [names.NameClient] gives allocations names.
+//
+//	Name Unname Named Names
+//
+// [leases.LeaseClient] lets the user's node cache pages.
+//
+//	Lease Sync Release Leases
+//
+// [mapped.MapClient] manages distributed shared memory, which programs open with package mem.
+//
+//	Map MapAt Unmap AcceptLoss Maps Page Hot
+//
+// [jobs.JobClient] runs WebAssembly functions on the nodes.
+//
+//	RunJob AddJob DropJob Jobs
+//
+// [proofs.ProofClient] fetches Merkle proofs of changes (receipts).
+//
+//	Receipt Keys Checkpoint Leaf Continues
+//
+// [admin.AdminClient] inspects and repairs the cluster.
+//
+//	Status Picture WatchPicture Nodes Companies Directory Elections Chronicle Stats Verify Graph WatchGraph SQL Log
+//	Lead LeadAll LeadFreely Recover Failover TookOver
+//
+// The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve
+// the cluster's own processes; programs need none of them.
 //
 // # Time
 //
@@ -84,13 +121,23 @@
 // If the holder may have kept a write and does not answer, no other node can tell: the call fails with Timeout, and the
 // outcome is unknown.
 //
-// # How a request finds its node
+// # Reading the source
 //
-// A request goes to the owner that is believed to lead its company. An owner that gives no sign of life for the length of an
-// attempt ([Config].Attempt) is passed over for the next one, and a refusal that names the leader is followed. The file
-// request.go has the way of a request, attempt.go one copy of it, holder.go the way through a lease, and quorum.go the
-// operations on registers, which have no leader. Where nodes hand out small blocks by themselves (docs/design/runs.md), Malloc
-// asks the user's node first: once, and a block that comes too late is given to the next Malloc.
+// A request goes to the cached leader of its company (a shard, replicated by one Raft group). The client follows redirects, and
+// tries the next owner (replica) if one does not respond within [Config].Attempt. If nodes allocate small blocks themselves
+// (docs/design/runs.md), Malloc first asks the user's node once; a block that arrives too late is kept for the next Malloc.
 //
-// Next: package owner, which is at the other end.
+//	heap.go                      Heap, and the numbering of requests for deduplication
+//	request.go, attempt.go       retries with backoff; one transmission and its reply
+//	holder.go                    routing through the holder of a lease
+//	memory.go, alloc.go          reads, writes and atomic operations; allocation
+//	tx.go, steps.go              optimistic transactions and two-phase commit; their retries under an idempotency key
+//	keyed.go                     Idempotent, on top of internal/idempotency
+//	caller.go, feature_*.go      the adapter that the feature packages use, and their aliases
+//
+// A feature package never imports this one. It gets an interface that extends internal/rpc.Caller, which the type caller
+// implements. To add a method to a feature, declare it on the feature's client type and list it above. To add a feature, embed
+// its client in Heap and set it in Heap.bind.
+//
+// Package internal/server/owner is at the other end of a request.
 package client
