@@ -32,15 +32,9 @@ func (c caller) SetDirectory(d *message.Directory)                       { c.h.s
 func (c caller) Decided(ctx context.Context) (*message.Directory, error) { return c.h.decided(ctx) }
 func (c caller) Refresh(ctx context.Context)                             { c.h.refresh(ctx) }
 func (c caller) Home() message.NodeID                                    { return c.h.Home() }
+func (c caller) Key() *idempotency.Key                                   { return c.h.key }
 func (c caller) WithoutKey() idempotency.Caller                          { return caller{c.h.unkeyed()} }
 func (c caller) WithKey(id message.ClientID) idempotency.Caller          { return caller{c.h.Idempotent(id)} }
-
-func (c caller) Key() *idempotency.Key {
-	if c.h.key == nil {
-		return nil
-	}
-	return &c.h.key.Key
-}
 
 func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
 	h := c.h.derive(idempotency.NewID(), false)

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/admin"
+	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/jobs"
@@ -16,6 +18,8 @@ import (
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
 	"dmalloc/client/registers"
+	"dmalloc/client/snapshots"
+	"dmalloc/client/tables"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -102,11 +106,11 @@ func (c Config) WithDefaults() Config {
 type Heap struct {
 	ForNodes // for the cluster's own processes; programs do not need it
 
-	tableClient
-	documentClient
-	snapshotClient
+	tables.TableClient
+	documents.DocumentClient
+	snapshots.SnapshotClient
 	registers.RegisterClient
-	adminClient
+	admin.AdminClient
 	names.NameClient
 	leases.LeaseClient
 	mapped.MapClient
@@ -114,6 +118,7 @@ type Heap struct {
 	proofs.ProofClient
 
 	registerClient registers.RegisterClient // until bindRegisters sets RegisterClient
+	adminClient    admin.AdminClient        // likewise
 
 	cfg Config
 	id  message.ClientID
@@ -134,7 +139,7 @@ type Heap struct {
 
 	seqs    sequence
 	steps   *steps                   // of the one transaction that it is for; nil: of any
-	key     *requestKey              // of a Heap from Idempotent; nil otherwise
+	key     *idempotency.Key         // of a Heap from Idempotent; nil otherwise
 	commits *idempotency.CommitPoint // of the Heap that decideOnce gives to a change; nil otherwise
 	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	pace    *pace
@@ -176,6 +181,9 @@ func (h *Heap) bind(from *Heap) {
 	h.bindSnapshots(from)
 	h.bindRegisters(from)
 	h.bindAdmin(from)
+	if h.adminClient != (admin.AdminClient{}) {
+		h.AdminClient = h.adminClient
+	}
 	if h.registerClient != (registers.RegisterClient{}) {
 		h.RegisterClient = h.registerClient
 	}

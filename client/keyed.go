@@ -18,7 +18,7 @@ import (
 // applied each time they are called.
 func (h *Heap) Idempotent(id message.ClientID) *Heap {
 	k := h.derive(id, true)
-	k.key = newRequestKey(id)
+	k.key = &idempotency.Key{ID: id}
 	return k
 }
 

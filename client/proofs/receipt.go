@@ -19,13 +19,13 @@ type Receipts struct {
 	leaves []LeafID
 }
 
-type ContextKey struct{}
+type receiptsKey struct{}
 
 // WithReceipts returns a context whose changes can be proved at any later time with [ProofClient.Receipt]. Each change takes
 // slightly longer, and uses 64 bytes and a line of text on the disks of its company's owners.
 func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
 	r := new(Receipts)
-	return context.WithValue(ctx, ContextKey{}, r), r
+	return context.WithValue(ctx, receiptsKey{}, r), r
 }
 
 // Leaves lists the changes so far. A write of more than 1 MiB has several leaves. A transaction has one, in the company that
@@ -69,7 +69,7 @@ func Request(ctx context.Context, m *message.Message) *Receipts {
 	if !m.Op.Spec().Receipt {
 		return nil
 	}
-	r, _ := ctx.Value(ContextKey{}).(*Receipts)
+	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
 	if r != nil {
 		m.Flags |= message.Receipt
 	}
@@ -77,7 +77,7 @@ func Request(ctx context.Context, m *message.Message) *Receipts {
 }
 
 // Requested reports whether ctx asks for receipts.
-func Requested(ctx context.Context) bool { return ctx.Value(ContextKey{}) != nil }
+func Requested(ctx context.Context) bool { return ctx.Value(receiptsKey{}) != nil }
 
 // Collect adds the leaf that the reply a names to r. Both r and a may be nil.
 func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
@@ -150,5 +150,5 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 
 // WithoutReceipts returns a context whose changes get no receipts, even if those of ctx do.
 func WithoutReceipts(ctx context.Context) context.Context {
-	return context.WithValue(ctx, ContextKey{}, nil)
+	return context.WithValue(ctx, receiptsKey{}, nil)
 }
