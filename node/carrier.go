@@ -10,8 +10,6 @@ import (
 // The methods in this file make host a client.Carrier. The node's own client reaches this node without a socket, and the
 // others through the transport.
 
-type carrier = host
-
 func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	if to != h.n.cfg.ID {
 		return h.n.transport.Ask(to, m, s, tag)
