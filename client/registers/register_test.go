@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/testing/allocs"
+	"dmalloc/internal/testing/slow"
 
 	"github.com/anishathalye/porcupine"
 
@@ -212,6 +213,7 @@ func TestRegisterAt(t *testing.T) {
 
 // A minority that is away or frozen costs nothing but time; without a majority the refusal says what is known.
 func TestRegisterWithoutReplicas(t *testing.T) {
+	slow.Skip(t)
 	k := newReplicaSet(t, 3, 3)
 	h := k.client()
 	for what, down := range map[string]map[message.NodeID]bool{"away": k.away, "frozen": k.frozen} {
@@ -245,6 +247,7 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 }
 
 func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
+	slow.Skip(t)
 	k := newReplicaSet(t, 3, 3)
 	open := func(attempt time.Duration) *client.Heap {
 		h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
@@ -384,6 +387,7 @@ func (w *historyRecorder) work(h *client.Heap, n int) {
 
 // The history stays linearizable while replicas fail, messages are lost and the membership changes.
 func TestRegistersLinearizable(t *testing.T) {
+	slow.Skip(t)
 	k := newReplicaSet(t, 5, 3)
 	k.loss = 0.02
 	w := &historyRecorder{begin: time.Now()}
