@@ -9,8 +9,6 @@ import (
 	"dmalloc/message"
 )
 
-type snapshotClient struct{ snapshots.SnapshotClient }
-
 // The results of the snapshot methods, and the reader of chunks. Package snapshots documents them.
 type (
 	Snapped       = snapshots.CreateResult
