@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/registers"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -24,7 +25,7 @@ type Conn struct {
 
 // Close ends the connections.
 func (c *Conn) Close() error {
-	c.leave()
+	registers.Close(c.RegisterClient)
 	c.after.all.Wait() // two seconds at most
 	if c.Control != nil {
 		c.Control.Close()

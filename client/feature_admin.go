@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"dmalloc/client/admin"
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/client/registers"
 	"dmalloc/internal/core/ring"
 	"dmalloc/message"
@@ -43,9 +41,7 @@ func (f ForNodes) CheckUpgrade(ctx context.Context) error {
 	return admin.CheckUpgrade(ctx, caller{f.h})
 }
 
-type adminClient = admin.AdminClient
-
-func (h *Heap) bindAdmin(*Heap) { h.adminClient = admin.New(adminBackend{caller{h}}) }
+func (h *Heap) bindAdmin(*Heap) { h.AdminClient = admin.New(adminBackend{caller{h}}) }
 
 // adminBackend implements admin.Backend. It overrides the methods that derive a Caller, because package idempotency needs
 // them to return the same dynamic type.
@@ -67,8 +63,6 @@ func (b adminBackend) Launcher() admin.Launcher {
 	return admin.Launcher{States: b.h.cfg.States, Faults: b.h.cfg.Faults, Chronicle: b.h.cfg.Chronicle}
 }
 
-func (b adminBackend) Leaders() *rpc.LeaderCache                  { return &b.h.leaders.LeaderCache }
-func (b adminBackend) LastHeard(n message.NodeID) time.Time       { return b.h.cfg.Carrier.Heard(n) }
 func (b adminBackend) Notify(text string)                         { b.h.say(text) }
 func (b adminBackend) ConnectedNode() message.NodeID              { return b.h.cfg.Home }
 func (b adminBackend) StartNode() message.NodeID                  { return b.h.startNode() }
@@ -76,10 +70,10 @@ func (b adminBackend) InNode() bool                               { return b.h.c
 func (b adminBackend) ChooseHome(alive func(message.NodeID) bool) { b.h.house(alive) }
 func (b adminBackend) ReportRuns(ctx context.Context)             { b.h.told(ctx) }
 func (b adminBackend) KnownLiars(ctx context.Context) []Liar {
-	return registers.KnownLiars(ctx, b.h.registerClient)
+	return registers.KnownLiars(ctx, b.h.RegisterClient)
 }
 func (b adminBackend) TakeReadCounts() (one, two uint64) {
-	return registers.TakeReadCounts(b.h.registerClient)
+	return registers.TakeReadCounts(b.h.RegisterClient)
 }
 
 func (b adminBackend) ListAllocations(ctx context.Context, c message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
