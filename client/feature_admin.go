@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"dmalloc/client/admin"
-	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/registers"
 	"dmalloc/internal/core/ring"
 	"dmalloc/message"
@@ -33,7 +32,7 @@ func Lacking(d *message.Directory, id message.CompanyID, alive func(message.Node
 
 // Survey reports what survives of a company that has lost its majority. See [admin.Survey].
 func (f ForNodes) Survey(ctx context.Context, company message.CompanyID) (Recovery, error) {
-	return admin.Survey(ctx, adminBackend{caller{f.h}}, company)
+	return admin.Survey(ctx, caller{f.h}, company)
 }
 
 // CheckUpgrade checks that every node supports the newest format. See [admin.CheckUpgrade].
@@ -41,41 +40,28 @@ func (f ForNodes) CheckUpgrade(ctx context.Context) error {
 	return admin.CheckUpgrade(ctx, caller{f.h})
 }
 
-func (h *Heap) bindAdmin(*Heap) { h.AdminClient = admin.New(adminBackend{caller{h}}) }
+func (h *Heap) bindAdmin(*Heap) { h.AdminClient = admin.New(caller{h}) }
 
-// adminBackend implements admin.Backend. It overrides the methods that derive a Caller, because package idempotency needs
-// them to return the same dynamic type.
-type adminBackend struct{ caller }
+// The methods below complete admin.Backend.
 
-func (b adminBackend) WithoutKey() idempotency.Caller {
-	return adminBackend{b.caller.WithoutKey().(caller)}
+func (c caller) Launcher() admin.Launcher {
+	return admin.Launcher{States: c.h.cfg.States, Faults: c.h.cfg.Faults, Chronicle: c.h.cfg.Chronicle}
 }
 
-func (b adminBackend) WithKey(id message.ClientID) idempotency.Caller {
-	return adminBackend{b.caller.WithKey(id).(caller)}
+func (c caller) Notify(text string)                         { c.h.say(text) }
+func (c caller) ConnectedNode() message.NodeID              { return c.h.cfg.Home }
+func (c caller) InNode() bool                               { return c.h.cfg.Runs != nil }
+func (c caller) ChooseHome(alive func(message.NodeID) bool) { c.h.house(alive) }
+func (c caller) ReportRuns(ctx context.Context)             { c.h.told(ctx) }
+
+func (c caller) KnownLiars(ctx context.Context) []Liar {
+	return registers.KnownLiars(ctx, c.h.RegisterClient)
 }
 
-func (b adminBackend) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
-	return adminBackend{b.caller.WithCommitPoint(p).(caller)}
+func (c caller) TakeReadCounts() (one, two uint64) {
+	return registers.TakeReadCounts(c.h.RegisterClient)
 }
 
-func (b adminBackend) Launcher() admin.Launcher {
-	return admin.Launcher{States: b.h.cfg.States, Faults: b.h.cfg.Faults, Chronicle: b.h.cfg.Chronicle}
-}
-
-func (b adminBackend) Notify(text string)                         { b.h.say(text) }
-func (b adminBackend) ConnectedNode() message.NodeID              { return b.h.cfg.Home }
-func (b adminBackend) StartNode() message.NodeID                  { return b.h.startNode() }
-func (b adminBackend) InNode() bool                               { return b.h.cfg.Runs != nil }
-func (b adminBackend) ChooseHome(alive func(message.NodeID) bool) { b.h.house(alive) }
-func (b adminBackend) ReportRuns(ctx context.Context)             { b.h.told(ctx) }
-func (b adminBackend) KnownLiars(ctx context.Context) []Liar {
-	return registers.KnownLiars(ctx, b.h.RegisterClient)
-}
-func (b adminBackend) TakeReadCounts() (one, two uint64) {
-	return registers.TakeReadCounts(b.h.RegisterClient)
-}
-
-func (b adminBackend) ListAllocations(ctx context.Context, c message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
-	return b.h.tablePage(ctx, c, from, min(limit, tablePage))
+func (c caller) ListAllocations(ctx context.Context, id message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
+	return c.h.tablePage(ctx, id, from, min(limit, tablePage))
 }

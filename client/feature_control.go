@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"dmalloc/client/control"
 	"dmalloc/internal/core/health"
@@ -47,18 +46,13 @@ func newControl(address string, cluster uint64, o Options) *Control {
 }
 
 // SetNodes lets c relay its requests through the nodes that h knows when it cannot reach the launcher directly.
-func (c *Control) SetNodes(h *Heap) { c.Client.SetNodes(controlNodes{caller{h}}) }
+func (c *Control) SetNodes(h *Heap) { c.Client.SetNodes(caller{h}) }
 
 // StillLeaving returns the error for a node that is still being drained when ctx ends.
 func StillLeaving(ctx context.Context, r Removal) error { return control.StillLeaving(ctx, r) }
 
-// controlNodes implements control.Nodes.
-type controlNodes struct{ caller }
-
-func (c controlNodes) ConnectedNode() message.NodeID          { return c.h.cfg.Home }
-func (c controlNodes) Timeout(n message.NodeID) time.Duration { return c.h.patience(n) }
-
-func (c controlNodes) Send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func()) {
+// Send completes control.Nodes.
+func (c caller) Send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func()) {
 	id := c.h.cfg.Carrier.Ask(to, m, s, 0)
 	return func() { c.h.cfg.Carrier.Forget(id) }
 }

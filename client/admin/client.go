@@ -33,8 +33,8 @@ type Backend interface {
 
 	// ConnectedNode returns the node that the user connected to, whether or not it is up, or message.NoNode.
 	ConnectedNode() message.NodeID
-	// StartNode is ConnectedNode, but node 0 instead of message.NoNode.
-	StartNode() message.NodeID
+	// FirstNode is ConnectedNode, but node 0 instead of message.NoNode.
+	FirstNode() message.NodeID
 	// InNode reports whether this client runs inside the process of ConnectedNode.
 	InNode() bool
 	// ChooseHome makes Home return the first node that is alive, counting from ConnectedNode.

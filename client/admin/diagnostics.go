@@ -20,7 +20,7 @@ import (
 func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, timeout time.Duration) (*message.Message, error) {
 	d := ac.backend.Directory()
 	var last error
-	around := d.From(ac.backend.StartNode())
+	around := d.From(ac.backend.FirstNode())
 	for i := range around {
 		n := around[i].ID
 		wait := timeout
@@ -120,7 +120,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // report this client's reads, which no node has counted yet
 		m := message.New(message.STATS)
 		m.Seq, m.Low = one, two
-		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.StartNode())[0].ID, m, rpc.StatusWait)
+		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.FirstNode())[0].ID, m, rpc.StatusWait)
 	}
 	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, a *message.Message) {
 		var s message.NodeStats

@@ -21,8 +21,8 @@ type Nodes interface {
 	ConnectedNode() message.NodeID
 	// Send sends m to a node once and returns immediately. s receives signs of life and the reply, until cancel is called.
 	Send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func())
-	// Timeout returns how long a node may take to give its first sign of life.
-	Timeout(n message.NodeID) time.Duration
+	// NodeTimeout returns how long a node may take to give its first sign of life.
+	NodeTimeout(n message.NodeID) time.Duration
 }
 
 // relay sends requests to the launcher through the nodes. Only nodes that the launcher started can forward them, and any
@@ -172,7 +172,7 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 	})
 	defer r.nodes.Send(to, &own, sink)()
 	begin, resendAfter := time.Now(), rpc.MaxResendInterval
-	timer := time.NewTimer(r.nodes.Timeout(to) << round)
+	timer := time.NewTimer(r.nodes.NodeTimeout(to) << round)
 	defer timer.Stop()
 	for accepted := false; ; {
 		select {
