@@ -2,7 +2,6 @@ package node
 
 import (
 	"slices"
-	"testing"
 )
 
 // SeedsSettled reports whether no local replica still depends on its seed, and none is waiting to hear from a leader.
@@ -14,14 +13,4 @@ func (n *Node) SeedsSettled() bool {
 	n.unheard.mu.Lock()
 	defer n.unheard.mu.Unlock()
 	return !seeded && len(n.unheard.since) == 0
-}
-
-func must[T any](t testing.TB) func(T, error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
 }
