@@ -1,5 +1,5 @@
 // Package live has the documents of live namespaces that the leader of a company answers from its memory. It has no clock and sends nothing:
-// package node hands in requests, and what becomes of the rows that it puts into the log.
+// package documents hands in requests, and what becomes of the rows that it puts into the log.
 //
 //	request ─▶ Judge ─▶ leader still? ─▶ Accept ─▶ answer, feed
 //	                                        └─▶ queue ─▶ Out ──PAGEOUT──▶ log ─▶ Kept
@@ -9,5 +9,5 @@
 //	LIVE3  What the log has instead is never replaced by what was made of something older (V20): such a document is forgotten.
 //	LIVE4  A repeated request gets its first outcome. Answers reach the log's client table together with their document.
 //
-// Next: livecompany.go of package node, which drives it.
+// Next: cache.go of internal/server/documents, which drives it.
 package live

@@ -15,5 +15,5 @@
 // The leader of a company does this for the documents that the company has. Two that believe to lead do no harm: a note changes in a
 // transaction, and edits have ids.
 //
-// Next: package client/copy, which decides and talks; node/mirror.go, which starts and stops mirrors.
+// Next: package client/copy, which decides and talks; internal/server/documents, which starts and stops mirrors.
 package mirror

@@ -30,5 +30,5 @@
 //
 // Beside it a Ledger keeps the leaves and hashes that prove receipts, in files of its own.
 //
-// Next: package node, which draws and fetches the pieces.
+// Next: internal/server/snapshots, which writes and fetches the pieces.
 package store
