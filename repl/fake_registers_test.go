@@ -161,13 +161,13 @@ func (s *stuck) ListRegisters(ctx context.Context, node message.NodeID, _ uint64
 	return s.fake.ListRegisters(ctx, node, 0, most)
 }
 
-// slow takes an hour to move registers, or never begins.
-type slow struct {
+// slowHeap takes an hour to move registers, or never begins.
+type slowHeap struct {
 	*fake
 	begins bool
 }
 
-func (s *slow) SpreadRegisters(ctx context.Context, _ []message.NodeID, progress func(string)) error {
+func (s *slowHeap) SpreadRegisters(ctx context.Context, _ []message.NodeID, progress func(string)) error {
 	if s.begins {
 		progress("moving")
 	}

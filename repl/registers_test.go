@@ -177,7 +177,7 @@ func TestOneRound(t *testing.T) {
 func TestSpreadTakesItsTime(t *testing.T) {
 	for _, begins := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &slow{fake: newFake(), begins: begins}
+			f := &slowHeap{fake: newFake(), begins: begins}
 			var out, errs bytes.Buffer
 			status := Run(t.Context(), Options{Heap: f, In: strings.NewReader(""), Out: &out, Err: &errs, Commands: []string{"reg spread 0 1"}})
 			switch {
