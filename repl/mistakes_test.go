@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 func TestFileNameIsNoSnapshotNote(t *testing.T) {
@@ -92,6 +94,7 @@ func TestReadsCreateNoFileByMistake(t *testing.T) {
 }
 
 func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
+	slow.Skip(t)
 	t.Chdir(t.TempDir())
 	// run reports whether the line asked a question, and whether the backup is intact. A script has no answer.
 	run := func(line, answer string) (asked, intact bool) {

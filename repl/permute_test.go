@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dmalloc/internal/testing/slow"
 )
 
 var permuteSeed = flag.Uint64("permute.seed", 1, "the seed of the tests that permute arguments")
@@ -113,6 +115,7 @@ func meaning(line string) (string, error) {
 
 // Options mean the same in any order, at any place before a tail, and as --name=VALUE.
 func TestOptionsMayAppearAnywhere(t *testing.T) {
+	slow.Skip(t)
 	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
 		for _, f := range named(v.forms, parseForm) {
 			s := sampleOf(v.name, f)
@@ -144,6 +147,7 @@ func TestOptionsMayAppearAnywhere(t *testing.T) {
 
 // Quotes around an argument or a value change nothing, or are refused. Only a quoted SIZE becomes something else: a FILE.
 func TestQuotesKeepTheMeaning(t *testing.T) {
+	slow.Skip(t)
 	eachVerb(t, func(t *testing.T, v verb, _ *rand.Rand) {
 		for _, f := range named(v.forms, parseForm) {
 			s := sampleOf(v.name, f)
@@ -189,6 +193,7 @@ func mutate(r *rand.Rand, words, options []string) []string {
 // No arrangement of a command's arguments causes a panic in it, in completion or in hints. A line that fits no form gets
 // the usage, and does nothing.
 func TestPermutedArguments(t *testing.T) {
+	slow.Skip(t)
 	eachVerb(t, func(t *testing.T, v verb, r *rand.Rand) {
 		var seeds [][]string
 		var options []string

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -243,6 +244,7 @@ func TestNobodyReadsTheOutput(t *testing.T) {
 
 // 25,000 allocations: page by page, never all at once, in each format (REPL6).
 func TestLongTable(t *testing.T) {
+	slow.Skip(t)
 	f := newFake()
 	const n = 25_000
 	for range n {
@@ -363,6 +365,7 @@ func TestScriptsKeepNoHistory(t *testing.T) {
 }
 
 func TestPast(t *testing.T) {
+	slow.Skip(t)
 	file := filepath.Join(t.TempDir(), "deep", "er", "h")
 	p, err := loadPast(file)
 	if err != nil {

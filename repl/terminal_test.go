@@ -16,6 +16,7 @@ import (
 	"github.com/creack/pty"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -276,6 +277,7 @@ func TestInteractive(t *testing.T) {
 
 // The prompt is marked while the user sits still, and unmarked again; nothing that was typed is lost.
 func TestPromptIsMarked(t *testing.T) {
+	slow.Skip(t)
 	p := sitDown(t, os.DevNull, "NO_COLOR=1")
 	p.sees("dmalloc n0> ")
 	p.types("pause 1\r")
@@ -297,6 +299,7 @@ func TestPromptIsMarked(t *testing.T) {
 
 // A spinner shows that a command is alive, and goes without a trace.
 func TestSpinner(t *testing.T) {
+	slow.Skip(t)
 	p := sitDown(t, os.DevNull)
 	p.sees(promptShown)
 	p.types("sleep 1.3\r")
@@ -430,6 +433,7 @@ func TestDumb(t *testing.T) {
 // What is said breaks between words, and what is to be copied stays whole; progress keeps to its line, and a notice
 // that comes meanwhile has one of its own.
 func TestNarrow(t *testing.T) {
+	slow.Skip(t)
 	p := sitDown(t, os.DevNull, "NO_COLOR=1")
 	p.sees("dmalloc n0> ")
 	if err := pty.Setsize(p.tty, &pty.Winsize{Rows: 24, Cols: 40}); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/charmbracelet/x/vt"
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // viewer looks at a whole screen, not at the bytes that draw it.
@@ -119,6 +121,7 @@ func (v *viewer) state() unix.Termios {
 
 // The shell lends its terminal to the view and gets it back. Each key does what the foot says.
 func TestTop(t *testing.T) {
+	slow.Skip(t)
 	v := lookAt(t, "1")
 	v.sees(`dmalloc n0> `)
 	v.types("echo before\r")

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // Text that a command stores is the rest of its line, byte for byte, whatever it looks like.
@@ -37,6 +39,7 @@ func TestTextStaysAsItIs(t *testing.T) {
 
 // What people type and paste means what they meant, in a file, in a pipe and at a terminal.
 func TestTyped(t *testing.T) {
+	slow.Skip(t)
 	const first, second = "0x500000001000\n", "0x500000001070\n"
 	for _, c := range []struct{ in, out, says string }{
 		// A ';' ends a command that takes no text, and a # begins a comment.

@@ -8,10 +8,12 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/testing/slow"
 )
 
 // A moment of the past is shown as it was, and what is remembered has its bounds (TOP4).
 func TestPast(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var p past
 		var kept []picture.State
@@ -50,6 +52,7 @@ func TestPast(t *testing.T) {
 
 // However much a cluster has to say, its past takes no more memory than it may (TOP4), but for the last part.
 func TestPastIsBounded(t *testing.T) {
+	slow.Skip(t)
 	var p past
 	for i := range partLength + 8 {
 		s := picture.State{AtMS: noon + int64(1000*i), Verdict: strings.Repeat(string(rune('a'+i%26)), 1<<20)}

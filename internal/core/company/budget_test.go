@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -44,6 +45,7 @@ func (d *driver) applyFormat(format int, messages ...*message.Message) []Result 
 
 // BUDGET2: an entry of an older format is applied in full, but does not keep a large report for each of its edits.
 func TestReportsOfAnEntryAreBounded(t *testing.T) {
+	slow.Skip(t)
 	d, size := withLargeDocument(t), 0
 	for i, r := range d.applyFormat(0, refusedRemovals(100)...) {
 		if size += len(r.Data); r.Code != message.Done || len(r.Data) == 0 {
@@ -57,6 +59,7 @@ func TestReportsOfAnEntryAreBounded(t *testing.T) {
 
 // BUDGET1: requests beyond the budget are postponed. They succeed in later entries, with their full reports.
 func TestWorkOfAnEntryIsBounded(t *testing.T) {
+	slow.Skip(t)
 	d := withLargeDocument(t)
 	block := d.do(malloc(1 << 20)).Address
 	zeros := sha256.Sum256(make([]byte, 1<<20))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -162,6 +163,7 @@ func TestClientsAreForgotten(t *testing.T) {
 }
 
 func TestManyClients(t *testing.T) {
+	slow.Skip(t)
 	d := &driver{Company: newTest(1)}
 	m := msg(message.FREE, func(m *message.Message) { m.Address = 1 })
 	for i := range MaxClients + 10 {
@@ -229,6 +231,7 @@ func TestSnapshotIsOneMoment(t *testing.T) {
 }
 
 func TestLoadRefuses(t *testing.T) {
+	slow.Skip(t)
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100000)).Address
 	d.do(write(a, bytes.Repeat([]byte("x"), 90000)))

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -35,6 +36,7 @@ func documentOf(t fataler, c *Company, key string) (*document.Stored, uint64) {
 
 // Documents have what edits made of them, however often each edit came, and after each save and load: EDIT1, EDIT2.
 func TestEdits(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all, versions := &driver{Company: newTest(1)}, map[string][]string{}, map[string]uint64{}
 		var sent []*message.Message // edits that were done, to be sent again

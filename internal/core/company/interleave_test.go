@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -249,6 +250,7 @@ func (w *world) end(t *testing.T, path []int) {
 }
 
 func TestEveryInterleaving(t *testing.T) {
+	slow.Skip(t)
 	replay := func(path []int) *world {
 		w := newWorld()
 		for _, n := range path {

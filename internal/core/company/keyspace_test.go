@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -107,6 +108,7 @@ func TestUsedCountsWholeStretches(t *testing.T) {
 }
 
 func TestKeyCostIsCloseToRealMemory(t *testing.T) {
+	slow.Skip(t)
 	heapInUse := func() float64 {
 		var m runtime.MemStats
 		runtime.GC()
@@ -128,6 +130,7 @@ func TestKeyCostIsCloseToRealMemory(t *testing.T) {
 
 // KEYS2 and KEYS3, in a full company and in one that an upgrade has left far over its capacity.
 func TestFullCompanyAcceptsWhatDoesNotGrow(t *testing.T) {
+	slow.Skip(t)
 	for _, oldKeys := range []int{0, 6000} {
 		start := &driver{Company: newTest(1)}
 		allocation := start.do(malloc(9000)).Address
@@ -310,6 +313,7 @@ func TestWriteBackAfterUpgrade(t *testing.T) {
 // Random changes of a small company: only growth is refused, Room is exact, and a replica that keeps loading snapshots agrees with
 // one that never does.
 func TestNearlyFullCompanyAgainstModel(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{ID: 1, Capacity: 2*stretchSize + uint64(rapid.IntRange(0, 6000).Draw(t, "spare"))}
 		d, replica := &driver{Company: New(cfg)}, &driver{Company: New(cfg)}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/block"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -324,6 +325,7 @@ func (m *model) compareReads(t *rapid.T, c *Company) {
 }
 
 func TestAgainstModel(t *testing.T) {
+	slow.Skip(t)
 	const capacity = 96 << 10
 	cfg := Config{ID: 1, Capacity: capacity}
 	rapid.Check(t, func(t *rapid.T) {

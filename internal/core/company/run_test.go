@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -361,6 +362,7 @@ func (w *runWorld) act(n int) bool {
 
 // RUN1, RUN4, RUN5, RUN7: no block is handed out twice, none that was comes back, and all others do.
 func TestEveryInterleavingOfRuns(t *testing.T) {
+	slow.Skip(t)
 	const most = 3_000 // states, the nearest first; behind them chance decides
 	replay := func(path []int) *runWorld {
 		w := newRunWorld()
@@ -455,6 +457,7 @@ func drawRun(t *rapid.T, c *Company) *message.Message {
 
 // Whatever is asked: the invariants hold, what is listed is what is counted, and a snapshot goes on as its company does.
 func TestRunsInSnapshots(t *testing.T) {
+	slow.Skip(t)
 	cfg := Config{ID: 1, Capacity: 64 << 10}
 	rapid.Check(t, func(t *rapid.T) {
 		d := &driver{Company: New(cfg)}

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -22,6 +23,7 @@ type values map[string]struct {
 // Tables have what was put into them, in every company that was saved and loaded, whatever transactions are under way: TABLE1 to
 // TABLE3, which Verify checks.
 func TestTables(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all := &driver{Company: newTest(1)}, values{}
 		seq, pledged, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -132,6 +133,7 @@ func TestStaleIsNotRemembered(t *testing.T) {
 }
 
 func TestAnswersAreBounded(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct{ size, fit int }{{1, maxAnswers}, {message.MaxData, maxAnswerBytes / message.MaxData}} {
 		s, data := stateOfFormat(6), string(make([]byte, c.size))
 		for seq := range uint64(c.fit) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -34,6 +35,7 @@ func TestLeastMemory(t *testing.T) {
 
 // DIRECTORY10: whatever is asked for, DIRECTORY can be answered, the snapshot read, and the cluster can go on with its work.
 func TestDirectoryFits(t *testing.T) {
+	slow.Skip(t)
 	s := planned(5)
 	fits := func() {
 		t.Helper()

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -51,6 +52,7 @@ func TestUpgrade(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
+	slow.Skip(t)
 	for _, format := range []int{withNames, Latest} {
 		t.Run(fmt.Sprint("format", format), func(t *testing.T) { testNames(t, format) })
 	}

@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // The minifier can break correct source, for example by moving a destructuring declaration before a constant that its
 // default value uses. So the tests of the API also run against the script that nodes serve.
 func TestClientMinified(t *testing.T) {
+	slow.Skip(t)
 	node, err := exec.LookPath("node")
 	if err != nil {
 		t.Skip("Node.js is not installed")

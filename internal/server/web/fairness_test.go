@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -127,6 +128,7 @@ func TestDeclaredLengthsCostNoMemory(t *testing.T) {
 
 // WEB11: stalled requests leave room for another address or token at once, and soon give way to their own caller, which may be a proxy.
 func TestStalledRequestsLeaveRoom(t *testing.T) {
+	slow.Skip(t)
 	part := strings.Repeat("x", 300<<10)
 	for name, stalled := range map[string]string{
 		"small uploads":        head("PUT /v1/tables/t/s", "a", 5) + "1",
@@ -185,6 +187,7 @@ func TestOnlySlowTransfersAreEvicted(t *testing.T) {
 
 // WEB11: callers without a token cannot keep connections, and do not cost a caller with a token its own.
 func TestStrangersHoldNothing(t *testing.T) {
+	slow.Skip(t)
 	for name, text := range map[string]string{
 		"silent":        "",
 		"half a header": "GET /healthz HTTP/1.1\r\nHo",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/certs"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -36,6 +37,7 @@ func getHTTP2(t *testing.T, hc *http.Client, url string) int {
 
 // WEB11: the stalled streams of one connection give way, and the connection survives.
 func TestStalledHTTP2StreamsGiveWay(t *testing.T) {
+	slow.Skip(t)
 	dir, address := secured(t, func(c *Config) {
 		c.Limits = Limits{Open: 2, Stall: time.Hour}
 		if _, err := c.Heap.(*fakeHeap).Malloc(context.Background(), message.MaxData); err != nil {
@@ -55,6 +57,7 @@ func TestStalledHTTP2StreamsGiveWay(t *testing.T) {
 
 // WEB11: neither unfinished handshakes nor connections with streams use up the connections.
 func TestHandshakesAndStreamsLeaveConnections(t *testing.T) {
+	slow.Skip(t)
 	const limit = 4
 	dir, address := secured(t, func(c *Config) { c.Limits.Connections = limit })
 	for range limit {

@@ -6,10 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // Every route with entity tags gives the results of RFC 9110, section 13. TAG stands for the current tag.
 func TestPreconditionsOnEveryRoute(t *testing.T) {
+	slow.Skip(t)
 	const date = "Thu, 01 Jan 1970 00:00:00 GMT"
 	bodies := map[string]string{"PUT": `[{"n":1}]`, "PATCH": `{"changes":[["+",0,{"n":2}]]}`}
 	for _, row := range []struct {

@@ -18,11 +18,13 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // Any bytes come back as they were written, however their text is escaped, and at any length up to the largest.
 func TestValuesComeBack(t *testing.T) {
+	slow.Skip(t)
 	s, h := newServer(t, nil)
 	check := func(t rapid.TB, body string, value []byte) {
 		if w := ask(s, "POST", "/write", body); w.Code != 200 {
@@ -69,6 +71,7 @@ func TestValuesComeBack(t *testing.T) {
 
 // Bodies of unknown length are read like others, and end at the same limits.
 func TestBodiesOfUnknownLength(t *testing.T) {
+	slow.Skip(t)
 	s, h, address := listen(t, nil)
 	value := strings.Repeat("x", message.MaxData)
 	for _, row := range []struct {
@@ -241,6 +244,7 @@ func TestTooManyRegisterRequests(t *testing.T) {
 
 // WEB3: a body is charged by its size. Large ones do not wait for each other with a part each.
 func TestLargeBodiesAreChargedBySize(t *testing.T) {
+	slow.Skip(t)
 	s, h := newServer(t, func(c *Config) { c.Limits.Transfers = 3 })
 	body := `{"addr":1,"value":"` + strings.Repeat(`\u0000`, message.MaxData/3) + `"}` // 2 MiB and a little
 	held := occupy(t, s.transfers, 1<<20)
@@ -282,6 +286,7 @@ func TestPatience(t *testing.T) {
 
 // A body that stops or is too long by its Content-Length is refused before anything is done.
 func TestSlowAndLongWrites(t *testing.T) {
+	slow.Skip(t)
 	_, h, address := listen(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
 	for request, want := range map[string]string{
 		"POST /write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30\r\n\r\n{\"addr\":1,":                             " 408 ",

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -118,6 +119,7 @@ func TestLargeTransfers(t *testing.T) {
 
 // A body over the limit is refused by its Content-Length, before it is sent.
 func TestBodyOverTheLimit(t *testing.T) {
+	slow.Skip(t)
 	_, h, address := listen(t, func(c *Config) { c.Limits.Body, c.Limits.Stall = 10, 200*time.Millisecond })
 	for _, request := range []string{
 		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n",
@@ -159,6 +161,7 @@ func TestHalfWay(t *testing.T) {
 
 // WEB2: who sends no more of a body is told so.
 func TestSlowBody(t *testing.T) {
+	slow.Skip(t)
 	// The answer, too, must be written within this time, also on a busy machine.
 	_, h, address := listen(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
 	for _, request := range []string{

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -41,6 +42,7 @@ func openStream(t *testing.T, p *pipes, seen []client.Seen) (net.Conn, *http.Res
 }
 
 func TestWatchedDocumentsAreBounded(t *testing.T) {
+	slow.Skip(t)
 	slowly(t, func(t *testing.T, h *fakeHeap, p *pipes) {
 		status := func(prefix int) (net.Conn, int, string) {
 			c, a := openStream(t, p, manyDocuments(prefix))
@@ -75,6 +77,7 @@ func TestWatchedDocumentsAreBounded(t *testing.T) {
 }
 
 func TestWatchBudgetLeavesRoomForOthers(t *testing.T) {
+	slow.Skip(t)
 	b, greedy, other := newWatchBudget(), identity{token: &holder{}}, identity{token: &holder{}}
 	var releases []func()
 	for i := 0; ; i++ {
