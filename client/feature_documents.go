@@ -9,9 +9,6 @@ import (
 	"dmalloc/message"
 )
 
-// documentClient holds the methods that Heap gets from package documents.
-type documentClient struct{ documents.DocumentClient }
-
 // bindDocuments connects the document methods to h. A derived Heap shares the change feed of from.
 func (h *Heap) bindDocuments(from *Heap) {
 	if from != nil {

@@ -10,9 +10,6 @@ import (
 	"dmalloc/message"
 )
 
-// tableClient holds the methods that Heap gets from package tables.
-type tableClient struct{ tables.TableClient }
-
 // bindTables connects the table methods to h. A derived Heap shares no state with its origin.
 func (h *Heap) bindTables(*Heap) {
 	h.keys.Host = caller{h}
