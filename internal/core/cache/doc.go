@@ -51,5 +51,5 @@
 // The package starts no goroutine and reads no clock. Time is an argument: what CLOCK_BOOTTIME has counted since some start, as
 // package internal/sys/boottime reads it. Where a function takes a Clock, the moment of reading matters.
 //
-// Next: package node, which sends the messages.
+// Next: package holder, which sends the messages.
 package cache

@@ -1,5 +1,6 @@
 // Package lease decides which node may keep copies of which pages of a company, and when that right may be taken away.
-// docs/design/leases.md explains leases as a whole. Package cache is the holder's side, and package node sends the messages.
+// docs/design/leases.md explains leases as a whole. Package cache is the holder's side, and packages lessor and holder
+// send the messages.
 //
 //	            apply (every owner, no clock)                  the leader only (its clock, as an argument)
 //	LEASE ────▶ Table.Grant ──▶ granted ─────────────────────▶ Watch.Seen

@@ -13,5 +13,5 @@
 // The package sends nothing, writes no file and has no clock. Its caller gives the time, and writes down what Take says before
 // it answers a user (RUN2). One goroutine at a time may use it.
 //
-// Next: package node, runs.go, which has the messages, the file and the lock.
+// Next: package holder, whose Allocator has the messages, the file and the lock.
 package run
