@@ -9,10 +9,10 @@ import (
 
 func (h *Heap) bindRegisters(from *Heap) {
 	if from != nil {
-		h.registerClient = registers.Derive(from.RegisterClient, caller{h})
+		h.RegisterClient = registers.Derive(from.RegisterClient, caller{h})
 		return
 	}
-	h.registerClient = registers.New(caller{h}, registers.Config{Transport: h.cfg.Carrier, Home: h.cfg.Home,
+	h.RegisterClient = registers.New(caller{h}, registers.Config{Transport: h.cfg.Carrier, Home: h.cfg.Home,
 		HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil, Suspected: h.cfg.Doubt, Hedge: h.cfg.Hedge})
 }
 
@@ -44,5 +44,3 @@ func (f ForNodes) AuditRegister(ctx context.Context, id message.RegisterID) {
 func (f ForNodes) CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error) {
 	return registers.CopyRegister(ctx, f.h.RegisterClient, id, epoch)
 }
-
-func (h *Heap) leave() { registers.Close(h.RegisterClient) }
