@@ -1,23 +1,21 @@
-// Package lint is a test that holds the house together: which package may import which, what the pure core keeps
-// away from, and how every package introduces itself. It reads the source with go/parser, files behind build tags
-// too, and needs neither the go command nor a package that compiles.
+// Package lint is an architecture test. It enforces the layers and the feature boundaries that
+// docs/design/architecture.md describes. It reads the source with go/parser, including files behind build tags, and needs
+// neither the go command nor code that compiles.
 //
-//	cmd/dmalloc ─▶ repl ─▶ internal/lab ─▶ internal/server ─▶ client ─▶ internal/transport, certs
-//	           └─▶ internal/cluster ──────────────────────────▶ │                  │
-//	           └─▶ node ─▶ internal/server                      ▼                  ▼
-//	                                     pure: internal/core, block, election, dotgen ─▶ message
+//	LINT1   imports  A package imports only from its own layer and the layers below (see groups in rules_test.go).
+//	LINT2   aliases  client, certs and message declare an alias for each internal type that their API mentions.
+//	LINT3   pure     The core starts no goroutine and uses no I/O, clock or randomness. Only cache and page have locks.
+//	LINT4   heavy    Each large dependency is imported by one package.
+//	LINT5   comment  Every package has its comment in doc.go; a command has it in main.go.
+//	LINT6   labels   The label of an invariant in a doc.go begins with the package's name, and is unique.
+//	LINT7   name     No package is called util.
+//	LINT8   length   No file has more than 600 lines.
+//	LINT9   size     A package has at most 3,000 lines; client has at most 7,000 and node 5,000. boundaries_test.go
+//	                 lists the other exceptions.
+//	LINT10  methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
+//	LINT11  node     No type but the adapter for service.Host holds a *Node.
 //
-//	LINT1  arrows   A package imports only packages of its own group and of groups further in (rules_test.go has them).
-//	LINT2  aliases  client, certs and message have a name for each internal type that their API mentions.
-//	LINT3  pure     The core starts no goroutine and imports nothing that could wait, roll dice or touch the world. Only
-//	                cache has a lock.
-//	LINT4  heavy    Each heavy dependency is imported by one package.
-//	LINT5  comment  Every package has its comment in doc.go; a command has it in main.go.
-//	LINT6  labels   Promises in a doc.go begin with the package's name, and no two have the same name.
-//	LINT7  name     No package is called util.
-//	LINT8  length   No file has over 600 lines, tests aside.
+// Test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
 //
-// Test files may import whatever they like. Each complaint says what to do about it.
-//
-// It does not see whether code depends on the order of a map; tests of the pure packages do.
+// The test cannot see whether code depends on the iteration order of a map; the tests of the pure packages check that.
 package lint

@@ -7,7 +7,7 @@ import (
 	"testing/fstest"
 )
 
-func TestHouse(t *testing.T) {
+func TestRepository(t *testing.T) {
 	all, err := read(os.DirFS("../../.."))
 	if err != nil {
 		t.Fatal(err)
@@ -31,8 +31,8 @@ func tree(files map[string]string) fstest.MapFS {
 	return m
 }
 
-// house is a tree that no rule complains about.
-func house() map[string]string {
+// validTree is a tree that no rule complains about.
+func validTree() map[string]string {
 	return map[string]string{
 		"message/doc.go":                   "// Package message is said.\npackage message\n",
 		"message/code.go":                  "package message\nimport (\n\"net/http\"\n\"time\"\n)\nconst OK = http.StatusOK\nconst Second = time.Second\nfunc f(time clock) { time.Now() }\ntype clock struct{}\nfunc (clock) Now() {}\n",
@@ -43,6 +43,10 @@ func house() map[string]string {
 		"internal/server/owner/log/doc.go": "// Package log keeps.\npackage log\nimport _ \"github.com/lni/dragonboat/v4/config\"\n",
 		"client/names.go":                  "package client\nimport \"dmalloc/internal/core/ring\"\ntype Move = ring.Move\nfunc F(*Move, ring.Move) { f(ring.Plan{}) }\nfunc f(ring.Plan) {}\ntype t struct{}\nfunc (t) F(ring.Plan) {}\n",
 		"client/doc.go":                    "// Package client calls.\npackage client\n",
+		"client/heap.go":                   "package client\ntype Heap struct{}\n" + strings.Repeat("func (*Heap) f() {}\n", 130),
+		"client/internal/rpc/doc.go":       "// Package rpc calls.\npackage rpc\ntype Caller interface{ Do() }\n",
+		"internal/server/service/doc.go":   "// Package service serves.\npackage service\ntype Host interface{ ID() }\n",
+		"node/host.go":                     "package node\ntype Node struct{}\ntype host struct{ n *Node }\ntype row struct {\nNode message.Node\ndo func(*Node)\n}\n",
 		"certs/doc.go":                     "// Package certs certifies.\npackage certs\n",
 		"repl/doc.go":                      "// Package repl reads.\npackage repl\n",
 		"internal/server/web/doc.go":       "// Package web serves.\npackage web\n",
@@ -66,19 +70,19 @@ func TestRulesFire(t *testing.T) {
 		rule, path, text string
 		says             string
 	}{
-		{"arrows", "message/x.go", "package message\nimport _ \"dmalloc/internal/core/company\"\n", "message/x.go: imports dmalloc/internal/core/company, which is not further in"},
-		{"arrows", "node/x.go", "//go:build planted\n\npackage node\nimport _ \"dmalloc/cmd/dmalloc\"\n", "not further in"},
-		{"arrows", "internal/core/company/x.go", "package company\nimport _ \"dmalloc/internal/transport\"\n", "not further in"},
-		{"arrows", "internal/server/web/x.go", "package web\nimport _ \"dmalloc/internal/lab/sim\"\n", "not further in"},
-		{"arrows", "repl/x.go", "package repl\nimport _ \"dmalloc/node\"\n", "not further in"},
-		{"arrows", "internal/core/company/x.go", "package company\nimport _ \"dmalloc/nowhere\"\n", "not further in"},
-		{"arrows", "internal/testing/lint/x.go", "package lint\nimport _ \"dmalloc/message\"\n", "not further in"},
-		{"arrows", "attic/doc.go", "// Package attic is new.\npackage attic\n", "the room attic belongs to no group"},
+		{"imports", "message/x.go", "package message\nimport _ \"dmalloc/internal/core/company\"\n", "message/x.go: imports dmalloc/internal/core/company, which is not further in"},
+		{"imports", "node/x.go", "//go:build planted\n\npackage node\nimport _ \"dmalloc/cmd/dmalloc\"\n", "not further in"},
+		{"imports", "internal/core/company/x.go", "package company\nimport _ \"dmalloc/internal/transport\"\n", "not further in"},
+		{"imports", "internal/server/web/x.go", "package web\nimport _ \"dmalloc/internal/lab/sim\"\n", "not further in"},
+		{"imports", "repl/x.go", "package repl\nimport _ \"dmalloc/node\"\n", "not further in"},
+		{"imports", "internal/core/company/x.go", "package company\nimport _ \"dmalloc/nowhere\"\n", "not further in"},
+		{"imports", "internal/testing/lint/x.go", "package lint\nimport _ \"dmalloc/message\"\n", "not further in"},
+		{"imports", "attic/doc.go", "// Package attic is new.\npackage attic\n", "the package attic belongs to no group"},
 		{"aliases", "client/x.go", "package client\nimport \"dmalloc/internal/core/ring\"\nfunc F() ring.Change { panic(0) }\n", "names dmalloc/internal/core/ring.Change"},
 		{"aliases", "client/x.go", "package client\nimport r \"dmalloc/internal/core/ring\"\ntype T struct { C []r.Change; d r.Plan }\n", "names dmalloc/internal/core/ring.Change"},
 		{"aliases", "certs/x.go", "package certs\nimport \"dmalloc/internal/core/ring\"\ntype T struct{}\nfunc (*T) F(ring.Change) {}\n", "names dmalloc/internal/core/ring.Change"},
-		{"labels", "node/doc.go", "// Package node runs.\n//\n//\tN1  It runs.\npackage node\n", "the promise N1 is not named after its room; call it NODE1"},
-		{"labels", "internal/server/node/doc.go", "// Package node runs, too.\n//\n//\tNODE1  It runs.\npackage node\n", "has a promise NODE1, too"},
+		{"labels", "node/doc.go", "// Package node runs.\n//\n//\tN1  It runs.\npackage node\n", "the invariant N1 is not named after its package; call it NODE1"},
+		{"labels", "internal/server/node/doc.go", "// Package node runs, too.\n//\n//\tNODE1  It runs.\npackage node\n", "has an invariant NODE1, too"},
 		{"pure", "internal/core/company/x.go", "package company\nfunc f() { go f() }\n", "go statement"},
 		{"pure", "internal/core/company/x.go", "package company\nimport _ \"os\"\n", "imports os"},
 		{"pure", "internal/core/company/x.go", "package company\nimport _ \"os/exec\"\n", "imports os/exec"},
@@ -96,7 +100,7 @@ func TestRulesFire(t *testing.T) {
 		{"pure", "internal/core/cache/doc.go", "// Package cache keeps.\npackage cache\nimport _ \"sync\"\nfunc f() { go f() }\n", "go statement"},
 		{"pure", "internal/core/cache/doc.go", "// Package cache keeps.\npackage cache\nimport (\n\"sync\"\n\"time\"\n)\nvar now, mu = time.Now, sync.Mutex{}\n", "uses time.Now"},
 		{"pure", "internal/core/directory/doc.go", "// Package directory knows.\npackage directory\nimport _ \"os\"\n", "internal/core/directory is pure"},
-		{"heavy", "node/x.go", "package node\nimport _ \"github.com/lni/dragonboat/v4/config\"\n", "whose one room is internal/server/owner"},
+		{"heavy", "node/x.go", "package node\nimport _ \"github.com/lni/dragonboat/v4/config\"\n", "only internal/server/owner may import"},
 		{"heavy", "node/x.go", "package node\nimport _ \"github.com/mattn/go-sqlite3\"\n", "internal/server/pagetable"},
 		{"heavy", "node/x.go", "package node\nimport _ \"github.com/chzyer/readline\"\n", "repl"},
 		{"heavy", "node/x.go", "package node\nimport _ \"charm.land/bubbletea/v2\"\n", "repl"},
@@ -105,8 +109,8 @@ func TestRulesFire(t *testing.T) {
 		{"heavy", "node/x.go", "package node\nimport _ \"github.com/hashicorp/memberlist\"\n", "internal/server/member"},
 		{"heavy", "node/x.go", "package node\nimport _ \"github.com/tetratelabs/wazero\"\n", "internal/server/job"},
 		{"heavy", "node/x.go", "package node\nimport _ \"github.com/spf13/cobra\"\n", "cmd/dmalloc"},
-		{"heavy", "node/x.go", "package node\nimport _ \"google.golang.org/grpc/codes\"\n", "whose one room is internal/lab/bench"},
-		{"heavy", "node/x.go", "package node\nimport _ \"google.golang.org/protobuf/proto\"\n", "whose one room is internal/lab/bench"},
+		{"heavy", "node/x.go", "package node\nimport _ \"google.golang.org/grpc/codes\"\n", "only internal/lab/bench may import"},
+		{"heavy", "node/x.go", "package node\nimport _ \"google.golang.org/protobuf/proto\"\n", "only internal/lab/bench may import"},
 		{"comment", "internal/server/job/job.go", "// Package job is not in doc.go.\npackage job\n", "internal/server/job: no package comment in doc.go"},
 		{"comment", "client/doc.go", "// Something else.\npackage client\n", "client: no package comment"},
 		{"comment", "client/doc.go", "//go:build linux\n\npackage client\n", "client: no package comment"},
@@ -114,8 +118,15 @@ func TestRulesFire(t *testing.T) {
 		{"name", "node/util/doc.go", "// Package util has everything.\npackage util\n", "package util says nothing"},
 		{"name", "node/x_test.go", "package utils_test\n", "package utils says nothing"},
 		{"length", "node/x.go", "package node\n" + strings.Repeat("\n", 600), "has 601 lines"},
+		{"methods", "client/x.go", "package client\nfunc (h *Heap) g() {}\n", "Heap has 131 methods, over 130"},
+		{"methods", "client/heap.go", "package client\n", "has no type Heap"},
+		{"methods", "client/internal/rpc/doc.go", "// Package rpc calls.\npackage rpc\ntype Caller interface {\n" + strings.Repeat("Do()\n", 9) + "}\n", "Caller has 9 methods"},
+		{"methods", "internal/server/service/doc.go", "// Package service serves.\npackage service\ntype Host interface{ All }\n", "Host embeds an interface"},
+		{"node", "node/x.go", "package node\ntype cache struct{ n *Node }\n", "cache holds the whole Node"},
+		{"node", "node/x.go", "package node\ntype cache struct{ host }\n", "cache holds the whole Node"},
+		{"node", "node/x.go", "package node\ntype cache Node\n", "cache holds the whole Node"},
 	} {
-		files := house()
+		files := validTree()
 		files[broken.path] = broken.text
 		all, err := read(tree(files))
 		if err != nil {
@@ -130,13 +141,25 @@ func TestRulesFire(t *testing.T) {
 	}
 }
 
-func TestGoodHouse(t *testing.T) {
-	all, err := read(tree(house()))
+func TestPackageSizes(t *testing.T) {
+	for dir, limit := range map[string]int{"client": 7000, "node": 5000, "client/tables": 3000, "internal/server/new": 3000} {
+		all := []source{{path: dir + "/a.go", lines: limit}, {path: dir + "/a_test.go", test: true, lines: 1}, {path: dir + "/below/a.go", lines: 1}}
+		if got := sizes(all); len(got) > 0 {
+			t.Errorf("%s at its limit: %s", dir, got)
+		}
+		if got := sizes(append(all, source{path: dir + "/b.go", lines: 1})); len(got) != 1 {
+			t.Errorf("%s one line over its limit: %q, want one complaint", dir, got)
+		}
+	}
+}
+
+func TestValidTree(t *testing.T) {
+	all, err := read(tree(validTree()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(all) != len(house())-4 {
-		t.Errorf("%d of %d files were read; 4 are not to be looked at", len(all), len(house()))
+	if len(all) != len(validTree())-4 {
+		t.Errorf("%d of %d files were read; 4 are not to be looked at", len(all), len(validTree()))
 	}
 	for _, r := range rules() {
 		for _, complaint := range r.check(all) {

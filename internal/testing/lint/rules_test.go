@@ -12,14 +12,14 @@ import (
 
 const module = "dmalloc"
 
-// group is a part of the house, and what its rooms may import beside each other.
+// group is a layer, and what its packages may import beside each other.
 type group struct {
 	name    string
 	below   []string // the directories that it has, with all below them
-	imports []string // the groups that its rooms may import, beside their own
+	imports []string // the groups that its packages may import, beside their own
 }
 
-// groups are the parts of the house, from the innermost out. A new room belongs into the directory of its kind:
+// groups are the layers, from the innermost out. A new package belongs into the directory of its kind:
 // internal/core, internal/server or internal/lab; a public Go package below client.
 var groups = []group{
 	{"message", []string{"message"}, nil},
@@ -39,11 +39,11 @@ var groups = []group{
 // pureGroups hold the pure core.
 var pureGroups = []string{"message", "core"}
 
-// public are the rooms that programs in other modules import.
+// public are the packages that programs in other modules import.
 var public = []string{"client", "certs", "message"}
 
-// heavy names the one room of each dependency, by the beginning of its import paths.
-var heavy = []struct{ prefix, room string }{
+// heavy names the one package of each dependency, by the beginning of its import paths.
+var heavy = []struct{ prefix, unit string }{
 	{"github.com/lni/dragonboat", "internal/server/owner"},
 	{"github.com/mattn/go-sqlite3", "internal/server/pagetable"},
 	{"github.com/chzyer/readline", "repl"},
@@ -60,12 +60,12 @@ var heavy = []struct{ prefix, room string }{
 	{"google.golang.org/protobuf", "internal/lab/bench"},
 }
 
-// impure are the imports, with all below them, that a pure room does without, and what it does instead.
+// impure are the imports, with all below them, that a pure package does without, and what it does instead.
 var impure = []struct{ prefix, instead string }{
 	{"os", "take the bytes as an argument and return those to keep"},
 	{"net", "return the messages to send"},
-	{"syscall", "leave the system to the rooms around"},
-	{"C", "leave the system to the rooms around"},
+	{"syscall", "leave the system to the packages around"},
+	{"C", "leave the system to the packages around"},
 	{"math/rand", "take random numbers as an argument"},
 	{"crypto/rand", "take random numbers as an argument"},
 	{"sync", "let one goroutine of the caller own the value"},
@@ -74,7 +74,7 @@ var impure = []struct{ prefix, instead string }{
 	{"database", "return rows"},
 }
 
-// locked are the pure rooms that may have a lock, because what they do is too small to be handed to one goroutine.
+// locked are the pure packages that may have a lock, because what they do is too small to be handed to one goroutine.
 var locked = []string{"internal/core/cache", "internal/core/page"}
 
 // partlyPure is an import whose names are judged one by one.
@@ -84,7 +84,7 @@ type partlyPure struct {
 	instead string
 }
 
-// partly are the imports of which a pure room may use some names: types and constants.
+// partly are the imports of which a pure package may use some names: types and constants.
 var partly = []partlyPure{
 	{"time", func(name string) bool {
 		return !slices.Contains([]string{".", "Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Local", "LoadLocation"}, name)
@@ -106,20 +106,23 @@ type rule struct {
 
 func rules() []rule {
 	return []rule{
-		{"arrows", arrows},
+		{"imports", imports},
 		{"aliases", aliases},
 		{"pure", pure},
-		{"heavy", heavyRooms},
+		{"heavy", heavyImports},
 		{"comment", comments},
 		{"labels", labels},
 		{"name", names},
 		{"length", lengths},
+		{"size", sizes},
+		{"methods", methods},
+		{"node", nodeHolders},
 	}
 }
 
 // groupOf returns the group that lists the closest directory at or above a package, or nil if there is none.
-func groupOf(room string) *group {
-	for dir := room; dir != "."; dir = path.Dir(dir) {
+func groupOf(unit string) *group {
+	for dir := unit; dir != "."; dir = path.Dir(dir) {
 		if i := slices.IndexFunc(groups, func(g group) bool { return slices.Contains(g.below, dir) }); i >= 0 {
 			return &groups[i]
 		}
@@ -132,14 +135,14 @@ func within(imported, prefix string) bool {
 	return imported == prefix || strings.HasPrefix(imported, prefix+"/")
 }
 
-func arrows(all []source) (complaints []string) {
+func imports(all []source) (complaints []string) {
 	unknown := map[string]bool{}
 	for _, s := range all {
-		from := groupOf(s.room)
+		from := groupOf(s.unit)
 		if from == nil {
-			if !unknown[s.room] {
-				unknown[s.room] = true
-				complaints = append(complaints, fmt.Sprintf("%s: the room %s belongs to no group; move it below internal/core, internal/server, internal/lab or client", s.path, s.room))
+			if !unknown[s.unit] {
+				unknown[s.unit] = true
+				complaints = append(complaints, fmt.Sprintf("%s: the package %s belongs to no group; move it below internal/core, internal/server, internal/lab or client", s.path, s.unit))
 			}
 			continue
 		}
@@ -152,7 +155,7 @@ func arrows(all []source) (complaints []string) {
 			}
 			to := groupOf(strings.TrimPrefix(imported, module+"/"))
 			if to == nil || to != from && !slices.Contains(from.imports, to.name) {
-				complaints = append(complaints, fmt.Sprintf("%s: imports %s, which is not further in; own a small interface here and let a room further out hand in what has it", s.path, imported))
+				complaints = append(complaints, fmt.Sprintf("%s: imports %s, which is not further in; own a small interface here and let a package further out hand in what has it", s.path, imported))
 			}
 		}
 	}
@@ -162,11 +165,11 @@ func arrows(all []source) (complaints []string) {
 // aliases wants a name in the package itself for each type of an internal package that a public API mentions:
 // other modules cannot import the package that has the type.
 func aliases(all []source) (complaints []string) {
-	type use struct{ path, room, of string }
+	type use struct{ path, unit, of string }
 	var uses []use
-	named := map[string]bool{} // room and the type that it has a name for
+	named := map[string]bool{} // package and the type that it has a name for
 	for _, s := range all {
-		if s.test || !slices.Contains(public, s.room) {
+		if s.test || !slices.Contains(public, s.unit) || strings.Contains(s.path, "/internal/") {
 			continue
 		}
 		hidden := map[string]string{} // the local name of an internal package: its path
@@ -184,7 +187,7 @@ func aliases(all []source) (complaints []string) {
 				ast.Inspect(part, func(n ast.Node) bool {
 					if sel, ok := n.(*ast.SelectorExpr); ok {
 						if x, ok := sel.X.(*ast.Ident); ok && hidden[x.Name] != "" {
-							uses = append(uses, use{s.path, s.room, hidden[x.Name] + "." + sel.Sel.Name})
+							uses = append(uses, use{s.path, s.unit, hidden[x.Name] + "." + sel.Sel.Name})
 						}
 					}
 					return true
@@ -195,7 +198,7 @@ func aliases(all []source) (complaints []string) {
 					if t, ok := spec.(*ast.TypeSpec); ok && t.Assign.IsValid() && t.Name.IsExported() {
 						if sel, ok := t.Type.(*ast.SelectorExpr); ok {
 							if x, ok := sel.X.(*ast.Ident); ok {
-								named[s.room+" "+hidden[x.Name]+"."+sel.Sel.Name] = true
+								named[s.unit+" "+hidden[x.Name]+"."+sel.Sel.Name] = true
 							}
 						}
 					}
@@ -204,8 +207,8 @@ func aliases(all []source) (complaints []string) {
 		}
 	}
 	for _, u := range uses {
-		if !named[u.room+" "+u.of] {
-			complaints = append(complaints, fmt.Sprintf("%s: the API names %s, which other modules cannot import; give it a name in %s: type X = …", u.path, u.of, u.room))
+		if !named[u.unit+" "+u.of] {
+			complaints = append(complaints, fmt.Sprintf("%s: the API names %s, which other modules cannot import; give it a name in %s: type X = …", u.path, u.of, u.unit))
 		}
 	}
 	return complaints
@@ -258,11 +261,11 @@ func receiver(d *ast.FuncDecl) (name *ast.Ident) {
 
 func pure(all []source) (complaints []string) {
 	for _, s := range all {
-		if g := groupOf(s.room); s.test || g == nil || !slices.Contains(pureGroups, g.name) {
+		if g := groupOf(s.unit); s.test || g == nil || !slices.Contains(pureGroups, g.name) {
 			continue
 		}
 		complain := func(what, instead string) {
-			complaints = append(complaints, fmt.Sprintf("%s: %s, but %s is pure; %s", s.path, what, s.room, instead))
+			complaints = append(complaints, fmt.Sprintf("%s: %s, but %s is pure; %s", s.path, what, s.unit, instead))
 		}
 		for _, spec := range s.file.Imports {
 			imported, _ := strconv.Unquote(spec.Path.Value)
@@ -276,7 +279,7 @@ func pure(all []source) (complaints []string) {
 				continue
 			}
 			for _, p := range impure {
-				if within(imported, p.prefix) && !(p.prefix == "sync" && slices.Contains(locked, s.room)) {
+				if within(imported, p.prefix) && !(p.prefix == "sync" && slices.Contains(locked, s.unit)) {
 					complain("imports "+imported, p.instead)
 				}
 			}
@@ -313,15 +316,15 @@ func (s *source) used(spec *ast.ImportSpec, imported string) (names []string) {
 	return slices.Compact(names)
 }
 
-func heavyRooms(all []source) (complaints []string) {
+func heavyImports(all []source) (complaints []string) {
 	for _, s := range all {
 		if s.test {
 			continue
 		}
 		for _, imported := range s.imports() {
 			for _, h := range heavy {
-				if within(imported, h.prefix) && s.room != h.room {
-					complaints = append(complaints, fmt.Sprintf("%s: imports %s, whose one room is %s; ask that room for what is needed, through an interface of this one", s.path, imported, h.room))
+				if within(imported, h.prefix) && s.unit != h.unit {
+					complaints = append(complaints, fmt.Sprintf("%s: imports %s, which only %s may import; get what you need from that package, through an interface that you declare here", s.path, imported, h.unit))
 				}
 			}
 		}
@@ -348,16 +351,16 @@ func comments(all []source) (complaints []string) {
 	}
 	for _, dir := range directories {
 		if !has[dir] {
-			complaints = append(complaints, fmt.Sprintf("%s: no package comment in doc.go (main.go of a command); say there what the room is for, draw it, and name its invariants, beginning with \"Package NAME \"", dir))
+			complaints = append(complaints, fmt.Sprintf("%s: no package comment in doc.go (main.go of a command); say there what the package is for, draw it, and name its invariants, beginning with \"Package NAME \"", dir))
 		}
 	}
 	return complaints
 }
 
-// label is the name of a promise where doc.go makes it, and what the promise is.
+// label is the name of an invariant where doc.go makes it, and what the invariant is.
 var label = regexp.MustCompile(`(?m)^\s*([A-Z]+)([0-9]+)  \S`)
 
-// labels wants each promise of a doc.go to be named after its room, so that one search leads to the promise, its
+// labels wants each invariant of a doc.go to be named after its package, so that one search leads to the invariant, its
 // check and its test.
 func labels(all []source) (complaints []string) {
 	of := map[string]string{}
@@ -368,10 +371,10 @@ func labels(all []source) (complaints []string) {
 		for _, m := range label.FindAllStringSubmatch(s.file.Doc.Text(), -1) {
 			name := m[1] + m[2]
 			if want := strings.ToUpper(s.file.Name.Name); m[1] != want && !slices.Contains(elsewhere, m[1]) {
-				complaints = append(complaints, fmt.Sprintf("%s: the promise %s is not named after its room; call it %s%s", s.path, name, want, m[2]))
+				complaints = append(complaints, fmt.Sprintf("%s: the invariant %s is not named after its package; call it %s%s", s.path, name, want, m[2]))
 			}
 			if of[name] != "" {
-				complaints = append(complaints, fmt.Sprintf("%s: %s has a promise %s, too", s.path, of[name], name))
+				complaints = append(complaints, fmt.Sprintf("%s: %s has an invariant %s, too", s.path, of[name], name))
 			}
 			of[name] = s.path
 		}
@@ -390,7 +393,7 @@ func names(all []source) (complaints []string) {
 	for _, s := range all {
 		name := strings.TrimSuffix(s.file.Name.Name, "_test")
 		if name == "util" || name == "utils" || slices.Contains(strings.Split(s.path, "/"), "util") {
-			complaints = append(complaints, fmt.Sprintf("%s: package %s says nothing; put each function where it is used, or into a room with a name of its own", s.path, name))
+			complaints = append(complaints, fmt.Sprintf("%s: package %s says nothing; put each function where it is used, or into a package with a name of its own", s.path, name))
 		}
 	}
 	return complaints

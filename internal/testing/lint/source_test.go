@@ -16,19 +16,19 @@ import (
 // source is one Go file.
 type source struct {
 	path  string // from the root of the repository, with slashes
-	room  string
+	unit  string
 	test  bool
 	lines int
 	file  *ast.File
 }
 
-// roomOf is the room that a directory belongs to: its first word, two below cmd and internal, and three below the
-// groups of internal.
-func roomOf(dir string) string {
+// unitOf returns the top-level package that a directory belongs to. The rules treat it and the packages below it as one
+// unit. Its path has one element, two below cmd and internal, and three below the groups of internal.
+func unitOf(dir string) string {
 	words, length := strings.Split(dir, "/"), 1
 	if words[0] == "cmd" || words[0] == "internal" {
 		length = 2
-		if len(words) > 1 && slices.Contains([]string{"core", "server", "lab"}, words[1]) {
+		if len(words) > 1 && slices.Contains([]string{"core", "server", "lab", "sys", "testing", "preload"}, words[1]) {
 			length = 3
 		}
 	}
@@ -71,7 +71,7 @@ func read(tree fs.FS) (all []source, err error) {
 		if err != nil {
 			return err
 		}
-		all = append(all, source{path: name, room: roomOf(path.Dir(name)), test: strings.HasSuffix(name, "_test.go"), lines: bytes.Count(b, []byte("\n")), file: f})
+		all = append(all, source{path: name, unit: unitOf(path.Dir(name)), test: strings.HasSuffix(name, "_test.go"), lines: bytes.Count(b, []byte("\n")), file: f})
 		return nil
 	})
 	return all, err

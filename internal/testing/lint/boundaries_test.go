@@ -1,0 +1,130 @@
+package lint
+
+import (
+	"fmt"
+	"go/ast"
+	"maps"
+	"path"
+	"slices"
+)
+
+// maxPackageLines limits the size of a package, without its tests.
+const maxPackageLines = 3000
+
+// packageLimits replaces maxPackageLines for the packages that features must not grow into.
+var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 14900, "internal/core/company": 6850}
+
+// largePackages are older than maxPackageLines and exempt from it. Do not add to this list.
+var largePackages = []string{"cmd/dmalloc", "message", "internal/cluster", "internal/transport", "internal/lab/drill", "internal/lab/sim",
+	"internal/server/mapd", "internal/server/owner", "internal/server/web"}
+
+func sizes(all []source) (complaints []string) {
+	lines := map[string]int{}
+	for _, s := range all {
+		if !s.test {
+			lines[path.Dir(s.path)] += s.lines
+		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(lines)) {
+		limit, ok := packageLimits[dir]
+		if !ok {
+			limit = maxPackageLines
+		}
+		if lines[dir] > limit && !slices.Contains(largePackages, dir) {
+			complaints = append(complaints, fmt.Sprintf("%s: has %d lines, over %d; move a feature into a package of its own", dir, lines[dir], limit))
+		}
+	}
+	return complaints
+}
+
+// methodLimits bounds the types that connect features to the core. Methods that a struct gets by embedding do not count.
+var methodLimits = []struct {
+	dir, name string
+	limit     int
+	instead   string
+}{
+	{"client", "Heap", 130, "declare the method in a feature package, whose client Heap embeds"},
+	{"client/internal/rpc", "Caller", 8, "declare an interface in the feature that needs the method"},
+	{"internal/server/service", "Host", 15, "pass it to the constructor of the service that needs it"},
+}
+
+func methods(all []source) (complaints []string) {
+	for _, m := range methodLimits {
+		count, found := 0, false
+		for _, s := range all {
+			if s.test || path.Dir(s.path) != m.dir {
+				continue
+			}
+			for _, decl := range s.file.Decls {
+				if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && receiver(f).Name == m.name {
+					count++
+				}
+			}
+			for _, t := range s.types() {
+				if t.Name.Name != m.name {
+					continue
+				}
+				found = true
+				if i, ok := t.Type.(*ast.InterfaceType); ok {
+					count += len(i.Methods.List)
+					if slices.ContainsFunc(i.Methods.List, func(f *ast.Field) bool { return len(f.Names) == 0 }) {
+						complaints = append(complaints, fmt.Sprintf("%s: %s embeds an interface, which hides methods from its limit; list them", s.path, m.name))
+					}
+				}
+			}
+		}
+		switch {
+		case !found:
+			complaints = append(complaints, fmt.Sprintf("%s: has no type %s; update methodLimits", m.dir, m.name))
+		case count > m.limit:
+			complaints = append(complaints, fmt.Sprintf("%s: %s has %d methods, over %d; %s", m.dir, m.name, count, m.limit, m.instead))
+		}
+	}
+	return complaints
+}
+
+// hostAdapter is the type in package node that implements service.Host.
+const hostAdapter = "host"
+
+// nodeHolders reports the types in package node that contain a Node or the adapter, and so can reach every private field.
+// Other packages need no check: the imports rule keeps them from importing node.
+func nodeHolders(all []source) (complaints []string) {
+	for _, s := range all {
+		if s.test || path.Dir(s.path) != "node" {
+			continue
+		}
+		for _, t := range s.types() {
+			if t.Name.Name != "Node" && t.Name.Name != hostAdapter && containsNode(t.Type) {
+				complaints = append(complaints, fmt.Sprintf("%s: %s holds the whole Node; make it a service below internal/server that uses service.Host", s.path, t.Name.Name))
+			}
+		}
+	}
+	return complaints
+}
+
+func containsNode(typ ast.Expr) (found bool) {
+	ast.Inspect(typ, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.SelectorExpr, *ast.FuncType: // message.Node is another type, and a parameter is not stored
+			return false
+		case *ast.Field:
+			found = found || containsNode(n.Type)
+			return false
+		case *ast.Ident:
+			found = found || n.Name == "Node" || n.Name == hostAdapter
+		}
+		return true
+	})
+	return found
+}
+
+// types returns the type declarations of a file.
+func (s *source) types() (all []*ast.TypeSpec) {
+	ast.Inspect(s.file, func(n ast.Node) bool {
+		if t, ok := n.(*ast.TypeSpec); ok {
+			all = append(all, t)
+		}
+		return true
+	})
+	return all
+}
