@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// notes keeps what an entry has made of the document, for those who ask: node/feed.go.
+// notes keeps what an entry has made of the document, for those who ask: internal/server/documents/feed.go.
 func (o *owner) notes(a *company.Applied) {
 	if o.heap == nil || o.g.w.faults&Documents == 0 || o.g.id != o.g.w.sheet.company {
 		return
