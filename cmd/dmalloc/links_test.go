@@ -78,17 +78,17 @@ func hasAnchor(page, anchor string) bool {
 	return false
 }
 
-// The map of the code has a row for each package.
-func TestMap(t *testing.T) {
+// The architecture page has a row for each package.
+func TestArchitectureListsEveryPackage(t *testing.T) {
 	t.Parallel()
-	rows := string(read(t, "../../docs/design/rooms.md"))
+	rows := string(read(t, "../../docs/design/architecture.md"))
 	err := filepath.WalkDir("../..", func(file string, entry fs.DirEntry, err error) error {
 		if entry.IsDir() && (entry.Name() == "testdata" || entry.Name() == ".git") {
 			return filepath.SkipDir
 		}
 		if entry.Name() == "doc.go" || entry.Name() == "main.go" {
 			if dir := strings.TrimPrefix(filepath.ToSlash(filepath.Dir(file)), "../../"); !strings.Contains(rows, "\n| `"+dir+"` | ") {
-				t.Errorf("docs/design/rooms.md has no row for %s; say in it what the package holds", dir)
+				t.Errorf("docs/design/architecture.md has no row for %s; say in it what the package holds", dir)
 			}
 		}
 		return err
