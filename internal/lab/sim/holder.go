@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// holder is a node's side of the leases that it has: what package node does around package cache.
+// holder is a node's side of the leases that it has: what package holder does around package cache.
 //
 //	client ──▶ read:  copy ─▶ clock ─▶ answer, or READ with the token ─▶ Filled ─▶ the same again
 //	       ──▶ write: Begin ─▶ pieces ─▶ WRITE with the token ─▶ End ─▶ answer, or Absorb ─▶ answer

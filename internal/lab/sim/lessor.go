@@ -25,7 +25,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100
 }
 
-// watches feeds the watch with what an entry did: package node's lessor around lease.Watch.
+// watches feeds the watch with what an entry did: what package lessor does around lease.Watch.
 func (o *owner) watches(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return

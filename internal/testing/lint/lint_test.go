@@ -80,6 +80,7 @@ func TestRulesFire(t *testing.T) {
 		{"imports", "attic/doc.go", "// Package attic is new.\npackage attic\n", "the package attic belongs to no group"},
 		{"aliases", "client/x.go", "package client\nimport \"dmalloc/internal/core/ring\"\nfunc F() ring.Change { panic(0) }\n", "names dmalloc/internal/core/ring.Change"},
 		{"aliases", "client/x.go", "package client\nimport r \"dmalloc/internal/core/ring\"\ntype T struct { C []r.Change; d r.Plan }\n", "names dmalloc/internal/core/ring.Change"},
+		{"aliases", "client/tables/doc.go", "// Package tables stores.\npackage tables\nimport \"dmalloc/internal/core/ring\"\ntype Backend interface{ F(ring.Plan) }\ntype Row struct{ C ring.Change }\n", "ring.Change"},
 		{"aliases", "certs/x.go", "package certs\nimport \"dmalloc/internal/core/ring\"\ntype T struct{}\nfunc (*T) F(ring.Change) {}\n", "names dmalloc/internal/core/ring.Change"},
 		{"labels", "node/doc.go", "// Package node runs.\n//\n//\tN1  It runs.\npackage node\n", "the invariant N1 is not named after its package; call it NODE1"},
 		{"labels", "internal/server/node/doc.go", "// Package node runs, too.\n//\n//\tNODE1  It runs.\npackage node\n", "has an invariant NODE1, too"},

@@ -3,6 +3,7 @@ package lint
 import (
 	"fmt"
 	"go/ast"
+	"go/token"
 	"path"
 	"regexp"
 	"slices"
@@ -183,6 +184,9 @@ func aliases(all []source) (complaints []string) {
 			}
 		}
 		for _, decl := range s.file.Decls {
+			if isWiring(path.Dir(s.path), decl) {
+				continue
+			}
 			for _, part := range exported(decl) {
 				ast.Inspect(part, func(n ast.Node) bool {
 					if sel, ok := n.(*ast.SelectorExpr); ok {
@@ -212,6 +216,16 @@ func aliases(all []source) (complaints []string) {
 		}
 	}
 	return complaints
+}
+
+// isWiring reports whether decl is the Backend or Config of a feature package. Only package client provides those.
+func isWiring(dir string, decl ast.Decl) bool {
+	d, ok := decl.(*ast.GenDecl)
+	if !ok || d.Tok != token.TYPE || len(d.Specs) != 1 || path.Dir(dir) != "client" || dir == "client/copy" || dir == "client/mem" {
+		return false
+	}
+	name := d.Specs[0].(*ast.TypeSpec).Name.Name
+	return name == "Backend" || name == "Config"
 }
 
 // exported are the parts of a declaration that another package sees: signatures, and the exported fields and
