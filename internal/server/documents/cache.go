@@ -191,7 +191,7 @@ func (c *cache) confirmLeadership(q *request) {
 	})
 }
 
-// bypass sends q to the log, or reads from the replica, after the dirty documents are written back (LIVENODE1). A read
+// bypass sends q to the log, or reads from the replica, after the dirty documents are written back (DOCUMENTS1). A read
 // does not block other requests.
 func (c *cache) bypass(q *request) {
 	if !q.m.Op.Logged() {

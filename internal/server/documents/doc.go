@@ -15,9 +15,9 @@
 //	GET, LOOK, CHANGE of one document ─▶ cache.serve ─▶ live.Set ─▶ reply, feed           live.go, cache.go, serve.go
 //	any other request for such keys ─▶ cache.bypass ─▶ PAGEOUT ─▶ the ordinary path       writeback.go
 //
-//	LIVENODE1  Nothing is served from memory while a change to keys of a live namespace is on its way through the log.
-//	LIVENODE2  A reply needs the leader's lease, which is checked after the work. So two leaders never serve at once.
-//	LIVENODE3  The company has space for every document that was acknowledged from memory: see space.go.
+//	DOCUMENTS1  Nothing is served from memory while a change to keys of a live namespace is on its way through the log.
+//	DOCUMENTS2  A reply needs the leader's lease, which is checked after the work. So two leaders never serve at once.
+//	DOCUMENTS3  The company has space for every document that was acknowledged from memory: see space.go.
 //
 // The node writes the cache back before it transfers leadership and before it stops (shutdown.go).
 //

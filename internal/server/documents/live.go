@@ -61,7 +61,7 @@ func (s *Service) liveNamespaces() *namespaceSet {
 }
 
 // beginChange counts a change as in flight until endChange. Its namespace may become live before the change is applied,
-// and the cache must then wait for it (LIVENODE1).
+// and the cache must then wait for it (DOCUMENTS1).
 func (s *Service) beginChange(id message.CompanyID) changeGroup {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -301,7 +301,7 @@ func keyInMemory(n *node.Node, id message.CompanyID) (key []byte) {
 }
 
 // A transaction over several companies changes a live document with FULFIL, long after its PLEDGE. The leader may have answered from
-// memory in between. Watchers still hear of the change, and the next edit gets a greater version and stays: LIVENODE1.
+// memory in between. Watchers still hear of the change, and the next edit gets a greater version and stays: DOCUMENTS1.
 func TestLiveDocumentInATransaction(t *testing.T) {
 	t.Parallel()
 	h, ctx := testcluster.NewLive(t)
@@ -347,7 +347,7 @@ func TestLiveDocumentInATransaction(t *testing.T) {
 }
 
 // A change that came before its namespace was live may wait for a lease or a snapshot on its way to the log. Nothing is answered from
-// memory until it has ended: LIVENODE1.
+// memory until it has ended: DOCUMENTS1.
 func TestLiveWaitsForEarlierChanges(t *testing.T) {
 	t.Parallel()
 	h := testcluster.New(t, 1, testcluster.Latest)

@@ -68,13 +68,13 @@ func (c *cache) serveChange(q *request) bool {
 		step = c.set.Judge(q.m, q.items, q.changed, c.loggedVersion)
 	}
 	switch {
-	case !c.hasSpace(step.Space): // LIVENODE3
+	case !c.hasSpace(step.Space): // DOCUMENTS3
 		return false
 	case step.Lacks:
 		c.enqueue(q)
 		c.startWriteBack()
 		return true
-	case !c.r.Holds(): // LIVENODE2
+	case !c.r.Holds(): // DOCUMENTS2
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}

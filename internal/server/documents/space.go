@@ -8,14 +8,14 @@ import (
 )
 
 // The leader reserves space for the live documents that it has acknowledged and not written back. The reservation needs no
-// replicated state, because those documents do not outlive the leader either. Two checks keep it (LIVENODE3):
+// replicated state, because those documents do not outlive the leader either. Two checks keep it (DOCUMENTS3):
 //
 //   - A change is answered from memory only if the company has space for all dirty documents and for all requests on their way
 //     to the log. Otherwise the change goes through the log, which stores or refuses it.
 //   - A request that takes space waits for the write-back, unless there is enough for both.
 
 // Propose sends a request to the log of r's company. If the request could take space that is reserved for dirty
-// documents, it waits for their write-back first (LIVENODE3).
+// documents, it waits for their write-back first (DOCUMENTS3).
 func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Reply) {
 	var space uint64
 	if s.used.Load() || s.liveIDs() != nil {

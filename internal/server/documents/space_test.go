@@ -28,7 +28,7 @@ func loggedDocuments(ctx context.Context, t *testing.T, heap *client.Heap) int {
 	return len(rows)
 }
 
-// A full company refuses changes of live documents, and stores all that it has acknowledged before: LIVENODE3.
+// A full company refuses changes of live documents, and stores all that it has acknowledged before: DOCUMENTS3.
 func TestLiveWritesInAFullHeap(t *testing.T) {
 	t.Parallel()
 	for _, format := range []int{5, directory.Latest} {
@@ -61,7 +61,7 @@ func TestLiveWritesInAFullHeap(t *testing.T) {
 	}
 }
 
-// Allocations cannot take the space that an acknowledged document needs before it is written back: LIVENODE3.
+// Allocations cannot take the space that an acknowledged document needs before it is written back: DOCUMENTS3.
 func TestLiveDocumentKeepsItsSpace(t *testing.T) {
 	t.Parallel()
 	h, ctx := testcluster.NewSmallLive(t, directory.Latest)

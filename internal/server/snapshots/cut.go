@@ -42,7 +42,7 @@ type cutResult struct {
 }
 
 // enqueueCuts queues the cuts that an entry has made. It runs on the apply goroutine, so it refuses a cut when the
-// queue is full (SNAPSERVER1).
+// queue is full (SNAPSHOTS1).
 func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 	for _, m := range applied.Cuts {
 		if !s.cfg.Open() { // log replay at start must not write old cuts again

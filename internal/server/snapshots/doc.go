@@ -14,9 +14,9 @@
 // state of restored companies (seed.go) and takes scheduled snapshots (schedule.go). [Offline] and [Inspect] read the
 // stores of stopped nodes.
 //
-//	SNAPSERVER1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
-//	SNAPSERVER2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed.
-//	SNAPSERVER3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
+//	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
+//	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed.
+//	SNAPSHOTS3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
 //
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot
 // runs at a time. Next: package store, which keeps the chunks on disk.

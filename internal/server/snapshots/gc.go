@@ -70,7 +70,7 @@ func (s *Service) reconcile() time.Duration {
 }
 
 // collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what this process has just
-// stored, which may not be listed yet (SNAPSERVER2).
+// stored, which may not be listed yet (SNAPSHOTS2).
 func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	labels, err := st.Labels()
 	if err != nil {

@@ -56,7 +56,7 @@ func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err 
 }
 
 // resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. It refuses unless
-// other nodes hold every snapshot in full (SNAPSERVER3).
+// other nodes hold every snapshot in full (SNAPSHOTS3).
 func (s *Service) resetStore(ctx context.Context, why error) error {
 	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID())
 	if err != nil {
