@@ -44,7 +44,7 @@ func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
 
 // Several features use the methods below.
 
-func (c caller) Leaders() *rpc.LeaderCache                      { return &c.h.leaders.LeaderCache }
+func (c caller) Leaders() *rpc.LeaderCache                      { return c.h.leaders }
 func (c caller) Holder() message.NodeID                         { return c.h.holder() }
 func (c caller) Repeatable() bool                               { return c.h.seqs.pinned }
 func (c caller) LastHeard(n message.NodeID) time.Time           { return c.h.cfg.Carrier.Heard(n) }

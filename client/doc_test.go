@@ -9,7 +9,7 @@ import (
 	"dmalloc/client"
 )
 
-// The package comment lists every method of a Heap that programs use.
+// The package comment lists every method of a Heap that programs use, and links to each embedded feature client.
 func TestDocListsMethods(t *testing.T) {
 	text, err := os.ReadFile("doc.go")
 	if err != nil {
@@ -19,6 +19,11 @@ func TestDocListsMethods(t *testing.T) {
 	have := map[string]bool{}
 	for _, w := range words {
 		have[w] = true
+	}
+	for field := range reflect.TypeFor[client.Heap]().Fields() {
+		if link := "[" + field.Type.String() + "]"; field.Anonymous && field.Name != "ForNodes" && !have[link] {
+			t.Errorf("doc.go does not link to %s", link)
+		}
 	}
 	forNodes := reflect.TypeFor[client.ForNodes]()
 	for m := range reflect.TypeFor[*client.Heap]().Methods() {

@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/jobs"
 	"dmalloc/client/leases"
 	"dmalloc/client/mapped"
@@ -118,7 +119,6 @@ type Heap struct {
 	proofs.ProofClient
 
 	registerClient registers.RegisterClient // until bindRegisters sets RegisterClient
-	adminClient    admin.AdminClient        // likewise
 
 	cfg Config
 	id  message.ClientID
@@ -143,7 +143,7 @@ type Heap struct {
 	commits *idempotency.CommitPoint // of the Heap that decideOnce gives to a change; nil otherwise
 	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	pace    *pace
-	leaders *leaders
+	leaders *rpc.LeaderCache
 	leases  *leases.Cache
 	guest   *guest
 	ongoing ongoing
@@ -158,7 +158,7 @@ type room struct {
 
 // New makes a Heap from a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
-	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &leaders{}, rooms: map[message.CompanyID]room{}}
+	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &rpc.LeaderCache{}, rooms: map[message.CompanyID]room{}}
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("draw a client id: %w", err)
 	}
@@ -181,9 +181,6 @@ func (h *Heap) bind(from *Heap) {
 	h.bindSnapshots(from)
 	h.bindRegisters(from)
 	h.bindAdmin(from)
-	if h.adminClient != (admin.AdminClient{}) {
-		h.AdminClient = h.adminClient
-	}
 	if h.registerClient != (registers.RegisterClient{}) {
 		h.RegisterClient = h.registerClient
 	}

@@ -24,7 +24,7 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 	calls := map[string]func(context.Context, *client.Heap){
 		"ForNodes":       func(ctx context.Context, h *client.Heap) { _ = h.Change(ctx, message.SCHEDULE, message.Schedule{}) },
 		"NameClient":     func(ctx context.Context, h *client.Heap) { _ = h.Unname(ctx, "x") },
-		"LeaseClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.Lease(ctx, block, "r", time.Millisecond) },
+		"LeaseClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.Lease(ctx, block, "r", time.Second) },
 		"MapClient":      func(ctx context.Context, h *client.Heap) { _ = h.Unmap(ctx, block) },
 		"JobClient":      func(ctx context.Context, h *client.Heap) { _ = h.DropJob(ctx, "x") },
 		"ProofClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.Keys(ctx) },
@@ -56,7 +56,9 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 					id = e.Message.Client
 				}
 			})
-			call(c.ctx, h)
+			ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
+			defer cancel()
+			call(ctx, h)
 			mu.Lock()
 			defer mu.Unlock()
 			if !traced {

@@ -1,5 +1,0 @@
-package client
-
-import "dmalloc/client/internal/rpc"
-
-type leaders struct{ rpc.LeaderCache }
