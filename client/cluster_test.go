@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -22,6 +23,7 @@ type testCluster struct {
 
 func startCluster(t *testing.T, format, companies int, memory uint64) *testCluster {
 	t.Helper()
+	slow.Skip(t)
 	listener := ok(net.Listen("tcp", "127.0.0.1:0"))(t)
 	s := message.Settings{Cluster: "00000000000000ac", Version: format, Nodes: 1, Replicas: 1, Companies: companies, Memory: memory, Acks: "majority",
 		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: 1, LogShards: 1, Executors: 1, ReplaceAfter: -1}

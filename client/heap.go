@@ -118,8 +118,6 @@ type Heap struct {
 	jobs.JobClient
 	proofs.ProofClient
 
-	registerClient registers.RegisterClient // until bindRegisters sets RegisterClient
-
 	cfg Config
 	id  message.ClientID
 
@@ -181,9 +179,6 @@ func (h *Heap) bind(from *Heap) {
 	h.bindSnapshots(from)
 	h.bindRegisters(from)
 	h.bindAdmin(from)
-	if h.registerClient != (registers.RegisterClient{}) {
-		h.RegisterClient = h.registerClient
-	}
 }
 
 // Home is the user's node: the one that Dial has connected to or, while that one does not answer, the next that does.
