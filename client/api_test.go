@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 var rewrite = flag.Bool("rewrite", false, "add what the public packages export to testdata/api.txt, at a release")
@@ -24,6 +26,7 @@ const apiFile = "testdata/api.txt"
 // message. api.txt lists these names with their types, one per line. A type may move to another package if an alias stays,
 // and a method may move into an embedded type. Names added since the last release are not listed and may still change.
 func TestAPI(t *testing.T) {
+	slow.Skip(t)
 	packages := load(t, "dmalloc/client", "dmalloc/client/copy", "dmalloc/client/mem", "dmalloc/certs", "dmalloc/message")
 	names := aliases(packages)
 	have := map[string]bool{}

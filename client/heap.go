@@ -107,6 +107,7 @@ func (c Config) WithDefaults() Config {
 type Heap struct {
 	ForNodes // for the cluster's own processes; programs do not need it
 
+	// Each feature's methods are documented in its own package.
 	tables.TableClient
 	documents.DocumentClient
 	snapshots.SnapshotClient
@@ -138,7 +139,7 @@ type Heap struct {
 	seqs    sequence
 	steps   *steps                   // of the one transaction that it is for; nil: of any
 	key     *idempotency.Key         // of a Heap from Idempotent; nil otherwise
-	commits *idempotency.CommitPoint // of the Heap that decideOnce gives to a change; nil otherwise
+	commits *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
 	parent  *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	pace    *pace
 	leaders *rpc.LeaderCache

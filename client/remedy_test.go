@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // An error names what was broken on purpose and ends it. Only a read says that nothing was read, and a command that waits says
 // so once, however many requests it makes.
 func TestGivingUpSaysWhatHelps(t *testing.T) {
+	slow.Skip(t)
 	leaderless := func(m *message.Message) *message.Message { return m.Answer(message.NotLeader, "") }
 	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: leaderless, 1: leaderless, 2: leaderless})
 	faults := []Fault{{ID: 1, Kind: "partition", Fault: "partition 0|1|2"}}

@@ -78,7 +78,7 @@ func TestTransactOnce(t *testing.T) {
 // A session reads what it has changed, and others do not before it commits; if they change what it has read, nothing is done.
 func TestSession(t *testing.T) {
 	t.Parallel()
-	c := testcluster.New(t, 3, testcluster.Latest)
+	c := testcluster.Smoke(t, 3, testcluster.Latest)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	words, heap := fixture.NewCounters(ctx, t, c.Heap()), c.Heap()

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"dmalloc/client/leases"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // A company that came after this client last saw the directory is no reason to say that nothing is there.
 func TestCompanyThatIsNew(t *testing.T) {
+	slow.Skip(t)
 	d := three()
 	d.Epoch, d.Companies = 2, append(d.Companies, message.Company{ID: 2, Base: message.CompanyID(2).Base(), Limit: message.CompanyID(2).Limit(), Capacity: 1 << 20,
 		Owners: []message.Owner{{Node: 1, Replica: 1}}})
@@ -55,6 +57,7 @@ func TestCompanyThatIsNew(t *testing.T) {
 // What lists all companies lists the new one, whether the directory's company answers or not; and what concerns one
 // address of it finds it.
 func TestViewsOfCompanyThatIsNew(t *testing.T) {
+	slow.Skip(t)
 	d := three()
 	d.Epoch, d.Companies = 2, append(d.Companies, message.Company{ID: 2, Base: message.CompanyID(2).Base(), Limit: message.CompanyID(2).Limit(), Capacity: 1 << 20,
 		Owners: []message.Owner{{Node: 1, Replica: 1}}})
