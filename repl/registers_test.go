@@ -14,11 +14,13 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // 2500 registers, the last with the largest number: page by page, each once, in each format (REPL6).
 func TestLongListOfRegisters(t *testing.T) {
+	slow.Skip(t)
 	f := newFake()
 	const n = 2500
 	for i := range uint64(n - 1) {
@@ -127,6 +129,7 @@ func TestJobArgsInCommands(t *testing.T) {
 
 // A file that may not be is refused before anything is sent.
 func TestLargeFiles(t *testing.T) {
+	slow.Skip(t)
 	t.Chdir(t.TempDir())
 	for name, size := range map[string]int64{"value": message.MaxData, "value+1": message.MaxData + 1, "module": message.MaxJobModule, "module+1": message.MaxJobModule + 1} {
 		if err := os.WriteFile(name, nil, 0o600); err != nil {

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // Everything arrives, in order, and each side's failure ends both.
 func TestRelay(t *testing.T) {
+	slow.Skip(t)
 	for _, size := range []uint64{0, 1, relayed, relayed + 1, 3*relayed + 7} {
 		var got uint64
 		err := relay(size, func(at uint64, p []byte) error {

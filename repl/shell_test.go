@@ -141,6 +141,7 @@ func TestCancel(t *testing.T) {
 
 // A long line is a command like any other; one over the limit is refused, and the next one runs.
 func TestLongLines(t *testing.T) {
+	slow.Skip(t)
 	data := strings.Repeat("x", 1<<20)
 	in := "m 1MiB\nw _ 1048576 " + data + "\nr _+1048570 6\n" + strings.Repeat("y", maxLine+1) + "\necho still here\n"
 	status, out, err := runOn(t, newFake(), Options{In: strings.NewReader(in)})
@@ -329,6 +330,7 @@ func TestFiles(t *testing.T) {
 
 // Over a piece, everything is streamed: hex dump, base64 through a spool, rows.
 func TestLargeRead(t *testing.T) {
+	slow.Skip(t)
 	f := newFake()
 	runOn(t, f, Options{Commands: []string{"m 10MiB; w _+9999990 3 end"}})
 	_, out, _ := runOn(t, f, Options{Commands: []string{"r 0x500000001000 10000000"}})

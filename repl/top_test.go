@@ -178,6 +178,7 @@ func TestTop(t *testing.T) {
 
 // The terminal is given back, whatever ends the program.
 func TestTopEnds(t *testing.T) {
+	slow.Skip(t)
 	for name, end := range map[string]func(v *viewer){
 		"q":       func(v *viewer) { v.types("q") },
 		"Ctrl-C":  func(v *viewer) { v.types("\x03") },

@@ -262,6 +262,7 @@ func TestFullCompanyAcceptsRemovalsFromDocuments(t *testing.T) {
 
 // KEYS3: the reserve is bounded and does not raise the capacity. KEYS2 holds when it is used up.
 func TestReserveIsBounded(t *testing.T) {
+	slow.Skip(t)
 	const size, capacity = 8 * stretchSize, 8 << 20
 	d := &driver{Company: New(Config{ID: 1, Capacity: capacity})}
 	for i := range 12 {

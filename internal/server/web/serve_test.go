@@ -74,6 +74,7 @@ func do(t *testing.T, method, url string, body io.Reader) (int, []byte, error) {
 }
 
 func TestLargeTransfers(t *testing.T) {
+	slow.Skip(t)
 	_, h, address := listen(t, nil)
 	size := 3*message.MaxData + 5
 	if _, err := h.Malloc(context.Background(), uint64(size)); err != nil {
@@ -190,6 +191,7 @@ func TestSlowBody(t *testing.T) {
 
 // What is no HTTP costs only its connection.
 func TestRandomBytes(t *testing.T) {
+	slow.Skip(t)
 	_, _, address := listen(t, nil)
 	for seed := range uint64(50) {
 		dice := rand.New(rand.NewPCG(seed, 1))

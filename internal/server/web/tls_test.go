@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/certs"
+	"dmalloc/internal/testing/slow"
 )
 
 // secured is a server with the certificate of node 0, its address, and a client's configuration.
@@ -86,6 +87,7 @@ func TestSecure(t *testing.T) {
 
 // WEB2, WEB3: a handshake that does not come ends, without anybody else waiting for it.
 func TestSilentHandshake(t *testing.T) {
+	slow.Skip(t)
 	dir, address := secured(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
 	var silent []net.Conn
 	for range 20 {
