@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 )
 
 // maxPackageLines limits the size of a package, without its tests.
@@ -116,6 +117,18 @@ func containsNode(typ ast.Expr) (found bool) {
 		return true
 	})
 	return found
+}
+
+// clusterTests keeps the cluster tests of a client feature in a directory of their own. The go command recompiles everything
+// between a package and its external tests, which for these packages is the whole client and server.
+func clusterTests(all []source) (complaints []string) {
+	for _, s := range all {
+		dir := path.Dir(s.path)
+		if strings.HasPrefix(dir, "client/") && path.Base(dir) != "integration" && slices.Contains(s.imports(), module+"/internal/testing/testcluster") {
+			complaints = append(complaints, fmt.Sprintf("%s: imports testcluster, so testing %s recompiles the client and the server; move the file to %s/integration", s.path, dir, dir))
+		}
+	}
+	return complaints
 }
 
 // types returns the type declarations of a file.

@@ -14,6 +14,7 @@
 //	                 lists the other exceptions.
 //	LINT10  methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
 //	LINT11  node     No type but the adapter for service.Host holds a *Node.
+//	LINT12  tests    The cluster tests of a client feature are in its subdirectory integration, which keeps builds fast.
 //
 // Test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
 //

@@ -125,6 +125,7 @@ func TestRulesFire(t *testing.T) {
 		{"methods", "internal/server/service/doc.go", "// Package service serves.\npackage service\ntype Host interface{ All }\n", "Host embeds an interface"},
 		{"node", "node/x.go", "package node\ntype cache struct{ n *Node }\n", "cache holds the whole Node"},
 		{"node", "node/x.go", "package node\ntype cache struct{ host }\n", "cache holds the whole Node"},
+		{"tests", "client/tables/x_test.go", "package tables_test\nimport _ \"dmalloc/internal/testing/testcluster\"\n", "move the file to client/tables/integration"},
 		{"node", "node/x.go", "package node\ntype cache Node\n", "cache holds the whole Node"},
 	} {
 		files := validTree()

@@ -118,6 +118,7 @@ func rules() []rule {
 		{"size", sizes},
 		{"methods", methods},
 		{"node", nodeHolders},
+		{"tests", clusterTests},
 	}
 }
 

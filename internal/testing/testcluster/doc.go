@@ -5,5 +5,6 @@
 //	a, err := c.Heap().Malloc(ctx, 64)
 //	c.Stop(0)
 //
-// The package imports node and client, so tests that use it belong in an external test package (package x_test).
+// The package imports node and client, so tests that use it belong in an external test package (package x_test). For a
+// package below client, put them in its subdirectory integration: see LINT12.
 package testcluster

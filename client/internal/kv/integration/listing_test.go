@@ -1,4 +1,4 @@
-package kv_test
+package integration_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package registers_test
+package integration_test
 
 import (
 	"context"

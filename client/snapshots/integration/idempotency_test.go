@@ -1,4 +1,4 @@
-package snapshots_test
+package integration_test
 
 import (
 	"net/http"
