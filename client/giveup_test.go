@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -18,6 +19,7 @@ func refusing(code message.Code, text string) func(m *message.Message) *message.
 
 // The client blames a leader or a majority only when it has evidence.
 func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
+	slow.Skip(t)
 	const (
 		nobody = message.NoNode
 		rounds = 16 // requests, enough to ask every owner

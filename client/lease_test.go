@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client/leases"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -317,6 +318,7 @@ func TestHolderOfAnotherSession(t *testing.T) {
 // What a lease forbids is asked again under its number until the caller's time ends; then the error says who
 // holds it, and for how long at most.
 func TestWaitsForALease(t *testing.T) {
+	slow.Skip(t)
 	standing := []message.Lease{{Company: 1, Address: leasedPage, Size: message.PageSize, Mode: "w", Token: 17, Holder: 1, LeftMS: 1500}}
 	n := 3
 	leased := func(m *message.Message) *message.Message {

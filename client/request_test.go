@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -157,6 +158,7 @@ func TestWaitsOutAnElection(t *testing.T) {
 
 // When nobody can serve, the error says what is known.
 func TestHonestAtTheEnd(t *testing.T) {
+	slow.Skip(t)
 	for name, c := range map[string]struct {
 		nodes map[message.NodeID]func(m *message.Message) *message.Message
 		code  message.Code

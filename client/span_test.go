@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -116,6 +117,7 @@ const spanSize = 20*message.PageSize + 100 // over three companies of 8 pages
 // The coordinator of an allocation that spans companies may die at any of its messages, before or after
 // that was done: the owners end what it began, and either the whole allocation exists or nothing of it.
 func TestCoordinatorDies(t *testing.T) {
+	slow.Skip(t)
 	for dies := 1; dies <= 9; dies++ {
 		for _, after := range []bool{false, true} {
 			t.Run(fmt.Sprintf("at %d after=%v", dies, after), func(t *testing.T) {

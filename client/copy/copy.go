@@ -16,6 +16,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -177,7 +178,7 @@ func (c *Copy) Watch(names ...string) error {
 	}
 	more, err := c.watch(names)
 	if more {
-		signal(c.renew)
+		wait.Signal(c.renew)
 	}
 	return err
 }
@@ -235,7 +236,7 @@ func wrongName(name string) error {
 
 // Forget has the copy keep documents no longer. It fails if one has edits that are not saved; Discard gives them up.
 func (c *Copy) Forget(names ...string) error {
-	defer signal(c.renew)
+	defer wait.Signal(c.renew)
 	for _, name := range names {
 		if err := c.forget(name); err != nil {
 			return err
@@ -410,7 +411,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 	c.mu.Lock()
 	next := c.stream.number + 1
 	c.mu.Unlock()
-	signal(c.renew)
+	wait.Signal(c.renew)
 	for {
 		c.mu.Lock()
 		moved, lost, waiting := c.moved, c.stream.lost, c.waiting

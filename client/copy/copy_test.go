@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -31,7 +32,7 @@ func (h *heard) event(e Event) {
 	h.mu.Lock()
 	h.all = append(h.all, e)
 	h.mu.Unlock()
-	signal(h.c)
+	wait.Signal(h.c)
 }
 
 // wait waits for an event, and takes all up to it.

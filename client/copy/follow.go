@@ -43,10 +43,6 @@ type said struct {
 	client.DocumentEvent
 }
 
-func signal(c chan struct{}) {
-	wait.Signal(c)
-}
-
 // pause waits, with jitter or until early, and says whether there is still something to do.
 func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 	t := time.NewTimer(d/2 + rand.N(d/2+1))
@@ -118,7 +114,7 @@ func (c *Copy) connect() error {
 			select {
 			case <-list.C:
 				if _, more, _ := c.list(ctx); more { // an error means nothing: it is asked for again
-					signal(c.renew)
+					wait.Signal(c.renew)
 				}
 				continue
 			case <-ctx.Done():
@@ -341,7 +337,7 @@ func (c *Copy) hearOne(e said) {
 		err = c.redo(e.Name, e.Edits)
 	}
 	if x := c.find(e.Name); x != nil && x.Stale {
-		signal(c.renew)
+		wait.Signal(c.renew)
 	}
 	c.mu.Lock()
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/offline"
+	"dmalloc/internal/sys/wait"
 )
 
 // Kind says what an Event is about.
@@ -102,7 +103,7 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 func (c *Copy) move() {
 	close(c.moved)
 	c.moved = make(chan struct{})
-	signal(c.alarm)
+	wait.Signal(c.alarm)
 }
 
 // tell tells the program what has become of the copy.

@@ -18,7 +18,7 @@ func TestLinks(t *testing.T) {
 	blocks := regexp.MustCompile("(?ms)^```.*?^```")
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	path := regexp.MustCompile("`([a-z]+/[^`\\s]*)`")
-	pages := []string{"../../README.md"}
+	pages := []string{"../../README.md", "../../CONTRIBUTING.md"}
 	err := filepath.WalkDir("../../docs", func(file string, _ fs.DirEntry, err error) error {
 		if filepath.Ext(file) == ".md" {
 			pages = append(pages, file)

@@ -12,7 +12,7 @@ import (
 // quickTests are the tests that -short runs. The others need the built program, and most start a cluster of processes.
 var quickTests = []string{
 	"TestArchitectureListsEveryPackage", "TestLinks", "TestProtocolNumbers",
-	"TestCommandsDocument", "TestDrawings", "TestErrorsDocument", "TestHostsAtStake", "TestJournal", "TestMessagesNameRealCommands",
+	"TestCommandsDocument", "TestDrawings", "TestErrorsDocument", "TestHostsAtStake", "TestMessagesNameRealCommands",
 	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPath", "TestVersionIsOneOfPackages", "TestWitnessRemembers",
 }
 

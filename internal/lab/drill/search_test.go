@@ -9,6 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -195,6 +196,7 @@ func story(t *rapid.T, word bool) (ops []Op) {
 
 // The search says of small histories what trying every order of a concrete cell says.
 func TestSearchAgainstEveryOrder(t *testing.T) {
+	slow.Skip(t) // under -short, rapid draws too few histories for the counts below
 	said := map[bool]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		for range 20 {

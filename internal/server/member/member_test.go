@@ -14,6 +14,7 @@ import (
 
 // A node that is killed is suspected, then dead; started anew, it is alive to all, and they to it.
 func TestDeadAndBack(t *testing.T) {
+	slow.Skip(t)
 	for _, count := range []int{2, 3, 10} {
 		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) {
 			t.Parallel()
@@ -106,6 +107,7 @@ func TestFlapping(t *testing.T) {
 // A link that is cut one way, or slow, accuses nobody: others are asked to probe. Rounds of probes are counted
 // instead of seconds: when each has been probed several times, nobody must have doubted anybody for good.
 func TestBadLinkAccusesNobody(t *testing.T) {
+	slow.Skip(t)
 	links := map[string]func(*world){
 		"cut one way": func(w *world) { w.setCut(true, [2]message.NodeID{0, 1}) },
 		"cut":         func(w *world) { w.setCut(true, [2]message.NodeID{0, 1}, [2]message.NodeID{1, 0}) },

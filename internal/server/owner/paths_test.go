@@ -10,6 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -52,6 +53,7 @@ func must(t *testing.T, err error) {
 // A node sends its snapshot to a new replica wherever its directory is now. Format 5 stores real paths, as released
 // programs do.
 func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
+	slow.Skip(t)
 	changes := map[string]func(t *testing.T, dir string) string{
 		"unchanged": func(_ *testing.T, dir string) string { return dir },
 		"moved": func(t *testing.T, dir string) string {

@@ -9,6 +9,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -47,6 +48,7 @@ func (f *slowLog) Seek(offset int64, whence int) (int64, error) {
 
 // A company restarts although reading the last record of each log takes longer than an election timeout.
 func TestRestartWithALargeLastRecord(t *testing.T) {
+	slow.Skip(t)
 	for name, c := range map[string]struct {
 		copies    int
 		committed bool
