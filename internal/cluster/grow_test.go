@@ -105,6 +105,7 @@ func growing(t *testing.T, c Config, r **roll) *Launcher {
 }
 
 func TestNodesComeAndGo(t *testing.T) {
+	slow.Skip(t)
 	play(t)
 	data := t.TempDir()
 	var r *roll

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -71,6 +72,7 @@ func (b fakeBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 
 // Money moves while nodes die, and the drill finds a transaction that is lost, done by half, or done twice.
 func TestBankOfADrill(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops it", Lost}, {"does half", Unsound}, {"does it twice", Twice}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(5, correct)

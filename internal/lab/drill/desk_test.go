@@ -12,6 +12,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -141,6 +142,7 @@ func (d deskAt) WatchDocuments(ctx context.Context, seen []client.Seen, f func(c
 
 // Documents are edited while nodes die, and the drill finds edits that are lost, done twice, or not told, and watchers that go back.
 func TestDocumentsOfADrill(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"drops an edit", Lost}, {"brings an entry back", Twice}, {"does not tell the end", Lost}, {"goes back", Stale}, {"forgets an edit", Lost}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(5, correct)

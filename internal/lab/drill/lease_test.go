@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -31,6 +32,7 @@ func TestTokensGrow(t *testing.T) {
 }
 
 func TestClientsTakeLeases(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct {
 		leases      Leasing
 		writeBack   bool

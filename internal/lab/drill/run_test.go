@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -56,6 +57,7 @@ func TestCorrectHeapPasses(t *testing.T) {
 
 // Each promise that is broken is found, with the check that is named for it.
 func TestBrokenHeapsFail(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct {
 		bug    bug
 		checks []string

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -153,6 +154,7 @@ func TestNodesComeAndGo(t *testing.T) {
 
 // What nodes that come and go take does not count: the rest of a plan is done all the same.
 func TestPlanStandsStillForMoves(t *testing.T) {
+	slow.Skip(t)
 	w, cfg := newWorld(5, correct), testConfig()
 	w.long, cfg.Replicas, cfg.Kinds = 8*time.Second, 3, []Kind{Join, Leave, Pause}
 	res := drillWorld(t, w, cfg)
@@ -163,6 +165,7 @@ func TestPlanStandsStillForMoves(t *testing.T) {
 
 // A node's files are not thrown away while a company lacks an owner, and the drill says so.
 func TestDamageWaitsForOwners(t *testing.T) {
+	slow.Skip(t)
 	for _, lacks := range []bool{false, true} {
 		w, cfg := newWorld(5, correct), testConfig()
 		cfg.ReplaceAfter, cfg.Replicas, cfg.Length, w.lacks = time.Second, 3, 0, lacks

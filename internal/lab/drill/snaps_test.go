@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -109,6 +110,7 @@ func (f *fakeAlbum) DropSnapshot(_ context.Context, id string) error {
 
 // A drill takes snapshots, restores one, and leaves neither a snapshot nor an allocation of its own. Those of others stay.
 func TestSnapshotsOfADrill(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct{ wrong, check string }{{"", ""}, {"too early", Torn}, {"forgotten", Lost}, {"gone", Lost}, {"half", Restoring}, {"undo is late", Restoring}} {
 		w := newWorld(5, correct)
 		w.blocks[w.room(100)] = []byte(strings.Repeat("x", 100))

@@ -4,10 +4,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // A world whose nodes absorb writes, and lose them when they are killed, passes; one that forgets them otherwise fails.
 func TestDrillOfAbsorbingWorld(t *testing.T) {
+	slow.Skip(t)
 	for _, b := range []bug{correct, dropsAbsorbed} {
 		w, cfg := newWorld(5, b), testConfig()
 		w.back, cfg.WriteBack = true, true

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -100,6 +101,7 @@ func TestCommandIsPartOfTheVerdict(t *testing.T) {
 }
 
 func TestHeapIsStillCheckedBesideACommand(t *testing.T) {
+	slow.Skip(t)
 	// The drill ends with the program, and the bugs strike rarely, so the program has to run for many operations.
 	cfg := testConfig()
 	cfg.Length = 20 * time.Second
