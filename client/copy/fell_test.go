@@ -1,9 +1,11 @@
 package copy
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 )
@@ -68,15 +70,25 @@ func TestFellBack(t *testing.T) {
 	}
 
 	// The next one dies, too. What was made again is not lost a second time.
-	logged = log()
-	set(a, "at", "at3")
-	sync1(t, a)
-	fall(logged)
-	h.set(false) // tells those who watch
-	for h.read(t, name).Entries[0].Sig != "at3" {
+	// The copy learns of it from the stream that is open, or from the next one.
+	for _, disconnect := range []bool{false, true} {
+		sig := fmt.Sprint("at-", disconnect)
+		logged = log()
+		set(a, "at", sig)
 		sync1(t, a)
-	}
-	if kinds := heard.kinds(); slices.Contains(kinds, string(Lost)) {
-		t.Errorf("told: %v", kinds)
+		if disconnect {
+			h.set(true)
+			heard.wait(t, Offline, "")
+		}
+		fall(logged)
+		h.set(false) // wakes the watchers
+		for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != sig; sync1(t, a) {
+			if time.Now().After(deadline) {
+				t.Fatalf("the lost edit %s was not repeated", sig)
+			}
+		}
+		if kinds := heard.kinds(); slices.Contains(kinds, string(Lost)) {
+			t.Errorf("told: %v", kinds)
+		}
 	}
 }

@@ -176,7 +176,8 @@ func (h *hub) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 		falls = h.falls
 		for _, s := range seen {
 			x := h.docs[s.Name]
-			if fell {
+			// Like a node, the hub also tells a new stream if the version that it starts from is lost.
+			if lost := h.lost[s.Name]; fell || first && lost[0] < s.Rev && s.Rev < lost[1] {
 				events = append(events, client.DocumentEvent{Name: s.Name, Kind: "fell_back", From: h.lost[s.Name][0], Rev: h.lost[s.Name][1]})
 			}
 			if !first && told[s.Name] == x.version {
