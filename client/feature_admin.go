@@ -32,12 +32,12 @@ func Lacking(d *message.Directory, id message.CompanyID, alive func(message.Node
 
 // Survey reports what survives of a company that has lost its majority. See [admin.Survey].
 func (f ForNodes) Survey(ctx context.Context, company message.CompanyID) (Recovery, error) {
-	return admin.Survey(ctx, caller{f.h}, company)
+	return admin.Survey(ctx, caller(f), company)
 }
 
 // CheckUpgrade checks that every node supports the newest format. See [admin.CheckUpgrade].
 func (f ForNodes) CheckUpgrade(ctx context.Context) error {
-	return admin.CheckUpgrade(ctx, caller{f.h})
+	return admin.CheckUpgrade(ctx, caller(f))
 }
 
 func (h *Heap) bindAdmin(*Heap) { h.AdminClient = admin.New(caller{h}) }

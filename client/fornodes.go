@@ -18,7 +18,7 @@ type ForNodes struct{ h *Heap }
 // Change has the directory log a change: op is BOOT, RETIRE, REPLACE or another operation on the directory, and v its
 // description, which is sent as JSON.
 func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
-	return rpc.Change(ctx, caller{f.h}, op, v)
+	return rpc.Change(ctx, caller(f), op, v)
 }
 
 // directly has the directory do a message.
@@ -52,7 +52,7 @@ func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
 func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, error) {
 	m := message.New(message.ADMIT)
 	m.Data = message.JSON(n)
-	a, err := rpc.Ask(ctx, caller{f.h}, 0, m)
+	a, err := rpc.Ask(ctx, caller(f), 0, m)
 	if err != nil {
 		return message.NoNode, err
 	}
@@ -79,26 +79,26 @@ func (h *Heap) ofNode(ctx context.Context, op message.Op, n message.NodeID) erro
 
 // Knows says whether a node has a directory at least as new as d.
 func (f ForNodes) Knows(ctx context.Context, n message.NodeID, d *message.Directory) bool {
-	return rpc.Knows(ctx, caller{f.h}, n, d)
+	return rpc.Knows(ctx, caller(f), n, d)
 }
 
 // RegistersMoved tells the directory that the registers have moved as the change of an epoch asked for.
 func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 	m := message.New(message.REGDONE)
 	m.Value = epoch
-	_, err := rpc.Ask(ctx, caller{f.h}, 0, m)
+	_, err := rpc.Ask(ctx, caller(f), 0, m)
 	return err
 }
 
 // Ask sends one node a message about the node itself, such as STATUS, and waits for the answer until ctx ends.
 // Unavailable means that the node does not answer.
 func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
-	return rpc.AskNode(ctx, caller{f.h}, n, m)
+	return rpc.AskNode(ctx, caller(f), n, m)
 }
 
 // Replica is what a node says of one of its replicas; the zero value if it does not answer.
 func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (said message.ReplicaStatus) {
-	for _, r := range rpc.NodeStatus(ctx, caller{f.h}, node).Replicas {
+	for _, r := range rpc.NodeStatus(ctx, caller(f), node).Replicas {
 		if r.Company == company && r.Replica == replica {
 			return r
 		}
@@ -115,7 +115,7 @@ func (f ForNodes) Applied(ctx context.Context, node message.NodeID, company mess
 func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica uint64) (is bool, err error) {
 	m := message.New(message.MEMBER)
 	m.Value = replica
-	a, err := rpc.Ask(ctx, caller{f.h}, company, m)
+	a, err := rpc.Ask(ctx, caller(f), company, m)
 	if err == nil {
 		err = json.Unmarshal(a.Data, &is)
 	}
@@ -141,7 +141,7 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	m := message.New(message.OUTCOME)
 	m.Txn, m.Length = txn, uint64(message.AcksMajority) // it is the client's answer that waits for all owners
-	answer, err := rpc.Ask(ctx, caller{f.h}, home, m)
+	answer, err := rpc.Ask(ctx, caller(f), home, m)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 		}
 	}
 	end.Txn = txn
-	_, err = rpc.Ask(ctx, caller{f.h}, company, end)
+	_, err = rpc.Ask(ctx, caller(f), company, end)
 	return err
 }
 
@@ -186,7 +186,7 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	err := wait.Each(parts, func(b message.Block) error {
 		m := message.New(message.DROP)
 		m.Txn = txn
-		_, err := rpc.Ask(ctx, caller{f.h}, b.Company, m)
+		_, err := rpc.Ask(ctx, caller(f), b.Company, m)
 		return err
 	})
 	if err != nil {
@@ -194,7 +194,7 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	}
 	m := message.New(message.FINISH)
 	m.Txn, m.Address = txn, a
-	_, err = rpc.Ask(ctx, caller{f.h}, home, m)
+	_, err = rpc.Ask(ctx, caller(f), home, m)
 	return err
 }
 
@@ -212,7 +212,7 @@ func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
 	}
 	m := message.New(message.UPGRADE)
 	m.Value = directory.Latest
-	a, err := rpc.Ask(ctx, caller{f.h}, 0, m)
+	a, err := rpc.Ask(ctx, caller(f), 0, m)
 	if err != nil {
 		return 0, err
 	}

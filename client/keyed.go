@@ -53,10 +53,10 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Allocation{}, err
 	}
-	if !idempotency.CanPin(caller{f.h}) {
+	if !idempotency.CanPin(caller(f)) {
 		return f.h.unkeyed().Lookup(ctx, a)
 	}
-	return idempotency.PinLookup(ctx, caller{f.h}, "allocation "+a.String(), func() (x message.Allocation, _ *message.Company, err error) {
+	return idempotency.PinLookup(ctx, caller(f), "allocation "+a.String(), func() (x message.Allocation, _ *message.Company, err error) {
 		d, err := f.h.decided(ctx)
 		if err != nil {
 			return x, nil, err
@@ -72,7 +72,7 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	return idempotency.Pin(ctx, caller{f.h}, "caller: "+label, lookUp)
+	return idempotency.Pin(ctx, caller(f), "caller: "+label, lookUp)
 }
 
 // CanRemember says whether a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
@@ -84,5 +84,5 @@ func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 	if register && f.h.directory().Settings.Signed {
 		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because only the node that signed a write can repeat it; nothing was written; send it without the key")
 	}
-	return rpc.Supports(ctx, caller{f.h}, directory.CanDeduplicate)
+	return rpc.Supports(ctx, caller(f), directory.CanDeduplicate)
 }
