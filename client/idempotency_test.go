@@ -146,8 +146,10 @@ func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
 		wg.Go(func() { answers[node] = a.Send(node, request, headers...) })
 	}
 	wg.Wait()
-	for node, w := range answers { // attempts can obstruct each other; that is no outcome, and the client must repeat the request
-		if w.Code == http.StatusServiceUnavailable {
+	// Attempts can obstruct each other, and one that overlaps a restore can exceed the time limit of a step. Neither answer
+	// is an outcome (docs/retries.md): the client must repeat the request, and that one repetition must give the outcome.
+	for node, w := range answers {
+		if w.Code == http.StatusServiceUnavailable || w.Code == http.StatusGatewayTimeout {
 			answers[node] = a.Send(node, request, headers...)
 		}
 	}
