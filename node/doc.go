@@ -47,7 +47,7 @@
 //	goroutine           started by   waits for                  bound
 //	page table flusher  Start        changes, then quiet        dirty set of package pagetable
 //	announce            Start        the directory's company    1
-//	watch               Start        a tick of half a second    1; runs the Tick hooks, mend and settle in turn
+//	watch               Start        a tick of half a second    1; runs Tick hooks, repairs replica sets, resolves transactions
 //	even                watch        one leader transfer        1, on the directory's leader
 //	Service.Run         Start        see the service            1 for each service that has one
 //	Host.Go             a service    see the service            set by the service

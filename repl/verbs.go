@@ -26,7 +26,7 @@ type verb struct {
 	run      func(s *Shell, c *call) (result, error)
 	effects  []effect // what it changes: one element for each form, or one for all
 	long     bool     // takes the time it needs; its pieces have deadlines of their own
-	whole    bool     // is only known by its whole name: what a shortened word means, it means for ever
+	whole    bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
 
 	subcommands []subcommand // set by with
 }

@@ -341,7 +341,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 	})
 }
 
-// flushLease writes back the dirty pieces of a lease that is no longer used. What is still dirty when ctx ends is lost.
+// flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
 func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.Piece) {
 	h.flush(ctx, pieces)
 	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
