@@ -109,10 +109,10 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 
 	flipBits(t, h.Nodes[1], "*.blob", 40000)
 	if x := check(1); x.Mended == 0 || x.Lost != 0 {
-		t.Errorf("damaged pieces were not mended: %+v", x)
+		t.Errorf("damaged chunks were not repaired: %+v", x)
 	}
 	if x := check(1); x.Mended != 0 {
-		t.Errorf("they were not mended for good: %+v", x)
+		t.Errorf("the repair did not last: %+v", x)
 	}
 
 	h.Wait("the snapshot to be whole again", whole)
