@@ -110,7 +110,9 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		w.seen = append(w.seen, s)
 		err := withDocument(ctx, dc.store, s.Name, func(x *location) error {
 			namespaces[x.Name] = incarnation(x.Schema)
-			locations = append(locations, watch.Seen{Company: x.feedID(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: s.Sync})
+			// A cached version of a live document may have been lost with its leader, so it is not reported until it is confirmed.
+			confirm := s.Sync || isLiveNamespace(x.Schema)
+			locations = append(locations, watch.Seen{Company: x.feedID(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: confirm})
 			return nil
 		})
 		if err != nil {

@@ -150,9 +150,7 @@ func TestLiveLeaderDies(t *testing.T) {
 	w := fixture.NewWatcher(ctx, t, b, "cursors/ann", same)
 	lost := fixture.SetEntry(ctx, t, b, "cursors/ann", "at", "lost")
 	w.Until(ctx, "what will be lost", func() bool { return w.Revs["cursors/ann"] == lost.Rev && w.Revs[same] != 0 })
-	testcluster.Private[context.CancelFunc](n)()
-	serviceOf(n).DropCompanies() // as if it were killed: nothing is written back
-	h.Stop(n.Status().ID)
+	crash(h, n)
 	w.Until(ctx, "what is there instead", func() bool { return fixture.Texts(w.Docs["cursors/ann"]) == "kept" })
 	if w.Events[client.DocumentFell] != 1 || w.Revs["cursors/ann"] <= lost.Rev {
 		t.Errorf("%v at %v, after %d", w.Events, w.Revs, lost.Rev)
