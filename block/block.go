@@ -6,12 +6,9 @@ import (
 	"math"
 	"strings"
 
-	"github.com/google/btree"
-
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
-
-const degree = 32 // of the trees: 31 to 63 extents a node
 
 // Footprint is the space that size bytes take: whole units of 16 bytes below a page, whole pages from a
 // page on. What would not fit in 64 bits is MaxUint64, which no window can give.
@@ -63,10 +60,10 @@ type Space struct {
 	high        message.Addr
 	free        uint64
 	whole       uint64 // bytes of the pages of which all is free
-	byAddr      *btree.BTreeG[Extent]
-	bySize      *btree.BTreeG[Extent]
-	byPages     *btree.BTreeG[Extent] // Extent.pages of those that have some, not the extents themselves
-	byEdges     *btree.BTreeG[Extent] // Extent.edges of all
+	byAddr      ordered.Tree[Extent]
+	bySize      ordered.Tree[Extent]
+	byPages     ordered.Tree[Extent] // Extent.pages of those that have some, not the extents themselves
+	byEdges     ordered.Tree[Extent] // Extent.edges of all
 }
 
 func addrLess(a, b Extent) bool { return a.Addr < b.Addr }
@@ -85,8 +82,8 @@ func New(base, limit message.Addr) *Space {
 		base = math.MaxUint64 &^ mask
 	}
 	base, limit = (base+mask)&^mask, limit&^mask
-	s := &Space{base: base, limit: max(base, limit), high: base, byAddr: btree.NewG(degree, addrLess),
-		bySize: btree.NewG(degree, sizeLess), byPages: btree.NewG(degree, sizeLess), byEdges: btree.NewG(degree, sizeLess)}
+	s := &Space{base: base, limit: max(base, limit), high: base, byAddr: ordered.New(addrLess),
+		bySize: ordered.New(sizeLess), byPages: ordered.New(sizeLess), byEdges: ordered.New(sizeLess)}
 	s.insert(Extent{s.base, uint64(s.limit - s.base)})
 	return s
 }
@@ -147,8 +144,8 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	return best.Addr, true
 }
 
-func first(t *btree.BTreeG[Extent], least Extent) (e Extent, ok bool) {
-	t.AscendGreaterOrEqual(least, func(x Extent) bool {
+func first(t ordered.Tree[Extent], least Extent) (e Extent, ok bool) {
+	ordered.AscendFrom(t, least, func(x Extent) bool {
 		e, ok = x, true
 		return false
 	})
@@ -221,7 +218,7 @@ func (s *Space) Len() int { return s.byAddr.Len() }
 
 // Contains finds the free extent that holds a.
 func (s *Space) Contains(a message.Addr) (e Extent, ok bool) {
-	s.byAddr.DescendLessOrEqual(Extent{Addr: a}, func(x Extent) bool {
+	ordered.DescendFrom(s.byAddr, Extent{Addr: a}, func(x Extent) bool {
 		e, ok = x, a < x.End()
 		return false
 	})
@@ -275,7 +272,7 @@ func (s *Space) Raise(high message.Addr) error {
 
 // All lists the free extents by address.
 func (s *Space) All() iter.Seq[Extent] {
-	return func(yield func(Extent) bool) { s.byAddr.Ascend(yield) }
+	return func(yield func(Extent) bool) { ordered.Ascend(s.byAddr, yield) }
 }
 
 // String lists the free extents, one a line.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -15,7 +16,7 @@ func (c *Company) pledged(m *message.Message, off, n uint64, change bool) (refus
 		return nil
 	}
 	first, pages := pagesOf(off, n)
-	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
+	ordered.AscendRange(c.locks, lock{page: first}, lock{page: first + pages}, func(l lock) bool {
 		seen := l.page > first && c.locks.Has(lock{l.page - 1, l.by}) // compare with a pledge once, not for each of its pages
 		if l.by.txn != m.Txn && !seen && l.by.touches(off, n, change) {
 			code := message.Retry
@@ -37,7 +38,7 @@ func (c *Company) doubt(a *message.Message, off uint64) {
 	var last *pledge
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*pledge]bool{}
-	c.locks.AscendRange(lock{page: first}, lock{page: first + pages}, func(l lock) bool {
+	ordered.AscendRange(c.locks, lock{page: first}, lock{page: first + pages}, func(l lock) bool {
 		if l.by != last && !doubts[l.by] && l.by.touches(off, a.Size, false) {
 			doubts[l.by] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})

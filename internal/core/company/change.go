@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -89,7 +90,7 @@ func decisionLess(a, b *decision) bool { return a.txn.Less(b.txn) }
 func (c *Company) look(m *message.Message) *message.Message {
 	if m.Txn.IsZero() && len(m.Data) == 0 {
 		a := (&Result{Index: c.index}).Answer(m)
-		c.pledges.Ascend(func(p *pledge) bool {
+		ordered.Ascend(c.pledges, func(p *pledge) bool {
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: p.txn, Home: p.home})
 			return true
 		})
@@ -509,7 +510,7 @@ func (c *Company) loadChanges(r *reader) {
 // verifyChanges checks CHANGE2 and CHANGE3.
 func (c *Company) verifyChanges() (err error) {
 	locks := 0
-	c.pledges.Ascend(func(p *pledge) bool {
+	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		items, wrong := message.ParseItems(p.data)
 		pages := map[uint64]bool{}
 		for i := range items {
@@ -535,7 +536,7 @@ func (c *Company) verifyChanges() (err error) {
 	if err == nil && locks != c.locks.Len() {
 		err = defect("CHANGE2: %d pages are locked, and transactions are about %d", c.locks.Len(), locks)
 	}
-	c.decided.Ascend(func(d *decision) bool {
+	ordered.Ascend(c.decided, func(d *decision) bool {
 		if c.ended.has(d.txn) && err == nil {
 			err = defect("CHANGE3: transaction %s was decided and has ended", d.txn)
 		}

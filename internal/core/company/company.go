@@ -1,16 +1,14 @@
 package company
 
 import (
-	"github.com/google/btree"
-
 	"dmalloc/block"
 	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/page"
 	"dmalloc/message"
 )
 
 const (
-	treeDegree = 32
 	expiry     = uint64(message.ClientExpiry / 1e6) // milliseconds of the company's clock
 	maxElapsed = 60_000                             // milliseconds that one batch moves the clock at most
 )
@@ -60,26 +58,26 @@ type Company struct {
 	clock uint64 // milliseconds that the batches said have passed
 
 	space   *block.Space
-	records *btree.BTreeG[record] // by address
-	ties    *btree.BTreeG[*tie]   // by address
-	byTxn   *btree.BTreeG[*tie]
+	records ordered.Tree[record] // by address
+	ties    ordered.Tree[*tie]   // by address
+	byTxn   ordered.Tree[*tie]
 	pages   *page.Store
 	leases  *lease.Table
-	maps    *btree.BTreeG[*message.Mapping] // by address; never changed, only replaced
-	runs    *btree.BTreeG[*run]             // by node and number
-	settled *btree.BTreeG[settled]          // by node
-	lastRun uint64                          // the greatest number that a run got
+	maps    ordered.Tree[*message.Mapping] // by address; never changed, only replaced
+	runs    ordered.Tree[*run]             // by node and number
+	settled ordered.Tree[settled]          // by node
+	lastRun uint64                         // the greatest number that a run got
 	clients clients
 	ended   ended
 	lead    lead
 	hold    hold
 	tags    tags
 	tables  tables
-	pledges *btree.BTreeG[*pledge]   // by transaction
-	locks   *btree.BTreeG[lock]      // what they are about, by page
-	decided *btree.BTreeG[*decision] // by transaction
-	ledger  ledger                   // of what has a receipt
-	chosen  bool                     // for some allocation it was chosen how many owners must have its changes
+	pledges ordered.Tree[*pledge]   // by transaction
+	locks   ordered.Tree[lock]      // what they are about, by page
+	decided ordered.Tree[*decision] // by transaction
+	ledger  ledger                  // of what has a receipt
+	chosen  bool                    // for some allocation it was chosen how many owners must have its changes
 
 	used     uint64 // bytes asked for that are backed here
 	charged  uint64 // their footprints
@@ -100,22 +98,22 @@ func New(cfg Config) *Company {
 	return &Company{
 		cfg:     cfg,
 		space:   block.New(cfg.first(), cfg.Limit),
-		records: btree.NewG(treeDegree, recordLess),
-		ties:    btree.NewG(treeDegree, tieLess),
-		byTxn:   btree.NewG(treeDegree, txnLess),
+		records: ordered.New(recordLess),
+		ties:    ordered.New(tieLess),
+		byTxn:   ordered.New(txnLess),
 		pages:   page.New(cfg.Arena),
 		leases:  lease.New(),
 		maps:    newMaps(),
-		runs:    btree.NewG(treeDegree, runLess),
-		settled: btree.NewG(treeDegree, settledLess),
+		runs:    ordered.New(runLess),
+		settled: ordered.New(settledLess),
 		clients: newClients(),
 		ended:   newEnded(),
 		lead:    lead{node: message.NoNode},
 		tags:    newTags(),
 		tables:  newTables(cfg),
-		pledges: btree.NewG(treeDegree, pledgeLess),
-		locks:   btree.NewG(treeDegree, lockLess),
-		decided: btree.NewG(treeDegree, decisionLess),
+		pledges: ordered.New(pledgeLess),
+		locks:   ordered.New(lockLess),
+		decided: ordered.New(decisionLess),
 	}
 }
 
@@ -220,18 +218,18 @@ func (p Pending) Key() PendingKey { return PendingKey{p.Txn, p.State} }
 // Pending lists what is not at its end, by transaction. The owner that leads drives it there.
 func (c *Company) Pending() []Pending {
 	var all []Pending
-	c.byTxn.Ascend(func(t *tie) bool {
+	ordered.Ascend(c.byTxn, func(t *tie) bool {
 		if r, _ := c.recordAt(t.at); r.state == message.Reserved || r.state == message.Freeing {
 			all = append(all, Pending{Txn: t.txn, State: r.state, Address: c.addr(t.at), HomeCompany: t.company, Home: t.home,
 				Blocks: append([]message.Block(nil), t.blocks...)})
 		}
 		return true
 	})
-	c.pledges.Ascend(func(p *pledge) bool {
+	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		all = append(all, Pending{Txn: p.txn, State: message.Reserved, HomeCompany: p.home})
 		return true
 	})
-	c.decided.Ascend(func(d *decision) bool {
+	ordered.Ascend(c.decided, func(d *decision) bool {
 		all = append(all, Pending{Txn: d.txn, State: message.Allocated, HomeCompany: c.cfg.ID, Others: d.others})
 		return true
 	})

@@ -1,8 +1,7 @@
 package company
 
 import (
-	"github.com/google/btree"
-
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -18,15 +17,15 @@ type end struct {
 }
 
 type ended struct {
-	byTxn *btree.BTreeG[end]
-	byAge *btree.BTreeG[end]
+	byTxn ordered.Tree[end]
+	byAge ordered.Tree[end]
 	next  uint64
 }
 
 func newEnded() ended {
 	return ended{
-		byTxn: btree.NewG(treeDegree, func(a, b end) bool { return a.txn.Less(b.txn) }),
-		byAge: btree.NewG(treeDegree, func(a, b end) bool { return a.number < b.number }),
+		byTxn: ordered.New(func(a, b end) bool { return a.txn.Less(b.txn) }),
+		byAge: ordered.New(func(a, b end) bool { return a.number < b.number }),
 	}
 }
 

@@ -4,10 +4,9 @@ import (
 	"encoding/json"
 	"io"
 
-	"github.com/google/btree"
-
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/page"
 	"dmalloc/message"
 )
@@ -54,7 +53,7 @@ func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error
 	if im.State, err = w.stream.End(); err != nil {
 		return fail(err)
 	}
-	plain.records.Ascend(func(r record) bool {
+	ordered.Ascend(plain.records, func(r record) bool {
 		if r.homed() {
 			im.Allocations++
 			im.Size += r.size
@@ -79,12 +78,12 @@ func (s *Snapshot) plain() *Snapshot {
 	p.index, p.lead, p.leases, p.hold = 0, lead{node: message.NoNode}, lease.New(), hold{}
 	p.maps = newMaps()
 	p.omitPendingNames()
-	p.runs, p.settled, p.lastRun = btree.NewG(treeDegree, runLess), btree.NewG(treeDegree, settledLess), 0
+	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0
 	if s.runs.Len() == 0 {
 		return &p
 	}
-	p.records = p.records.Clone()
-	s.runs.Ascend(func(x *run) bool {
+	p.records = ordered.Clone(p.records)
+	ordered.Ascend(s.runs, func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {
 			r, _ := s.records.Get(record{at: at})
 			if i+x.next >= x.end || r.mark == dropped {

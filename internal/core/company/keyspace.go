@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -188,11 +189,11 @@ func (c *Company) shrinkValue(from, to block.Extent) {
 // verifyKeyCosts checks the sum of the keys' costs, and that prepared transactions can overwrite the values that they plan to.
 func (c *Company) verifyKeyCosts() (err error) {
 	var sum uint64
-	c.tables.cells.Ascend(func(k *cell) bool {
+	ordered.Ascend(c.tables.cells, func(k *cell) bool {
 		sum += keyCost(k.key)
 		return true
 	})
-	c.pledges.Ascend(func(p *pledge) bool {
+	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)
 		places := p.places

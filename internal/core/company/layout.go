@@ -1,9 +1,8 @@
 package company
 
 import (
-	"github.com/google/btree"
-
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -11,12 +10,12 @@ import (
 type Layout struct {
 	cfg     Config
 	left    uint64 // of the capacity
-	records *btree.BTreeG[record]
+	records ordered.Tree[record]
 }
 
 // Layout keeps the records as they are now, at the cost of a few words. Like Snapshot, it needs the company for itself.
 func (c *Company) Layout() *Layout {
-	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(withKeyCosts)), c.records.Clone()}
+	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(withKeyCosts)), ordered.Clone(c.records)}
 }
 
 // Space sums the layout up. It walks all records, and may run beside the company's Apply.
@@ -32,7 +31,7 @@ func (l *Layout) Space() message.Layout {
 	var cells [message.MostCells]uint64
 	end, widest := uint64(message.PageSize), uint64(0) // offsets from the base
 	last := -1
-	l.records.Ascend(func(r record) bool {
+	ordered.Ascend(l.records, func(r record) bool {
 		at := uint64(r.at) * message.Alignment
 		if at > end {
 			s.Holes++

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -240,7 +241,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 		}
 		out = append(out, c.shown(l))
 	}
-	c.maps.AscendGreaterOrEqual(&message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
+	ordered.AscendFrom(c.maps, &message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
 		if x.Attended() && (x.Address > c.pageAddr(first) || x.Token >= token) {
 			out = append(out, c.asLease(x))
 		}

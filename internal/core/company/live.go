@@ -3,6 +3,7 @@ package company
 import (
 	"strings"
 
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -76,7 +77,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 // renewTable gives all keys of a table new versions, and adds a row for each to said, as long as there is room.
 func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
 	var all []*cell
-	c.tables.cells.AscendGreaterOrEqual(&cell{key: id}, func(k *cell) bool {
+	ordered.AscendFrom(c.tables.cells, &cell{key: id}, func(k *cell) bool {
 		if !strings.HasPrefix(k.key, id) {
 			return false
 		}

@@ -3,10 +3,9 @@ package company
 import (
 	"encoding/json"
 
-	"github.com/google/btree"
-
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -24,8 +23,8 @@ const (
 	maxMapping = 512 << 10 // and of a Mapping
 )
 
-func newMaps() *btree.BTreeG[*message.Mapping] {
-	return btree.NewG(treeDegree, func(a, b *message.Mapping) bool { return a.Address < b.Address })
+func newMaps() ordered.Tree[*message.Mapping] {
+	return ordered.New(func(a, b *message.Mapping) bool { return a.Address < b.Address })
 }
 
 // Mapping is the one that has an address, nil if there is none. The caller may keep it, and must not change it.
@@ -33,7 +32,7 @@ func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 	if c.maps.Len() == 0 {
 		return nil
 	}
-	c.maps.DescendLessOrEqual(&message.Mapping{Address: a}, func(x *message.Mapping) bool {
+	ordered.DescendFrom(c.maps, &message.Mapping{Address: a}, func(x *message.Mapping) bool {
 		if uint64(a-x.Address) < x.Size {
 			found = x
 		}
@@ -44,7 +43,7 @@ func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 
 // Mappings lists them by address.
 func (c *Company) Mappings() (all []*message.Mapping) {
-	c.maps.Ascend(func(x *message.Mapping) bool {
+	ordered.Ascend(c.maps, func(x *message.Mapping) bool {
 		all = append(all, x)
 		return true
 	})
@@ -57,7 +56,7 @@ func (c *Company) lent(op message.Op, off, n uint64, most message.Loan) (refused
 		return nil
 	}
 	a := c.cfg.Base + message.Addr(off)
-	c.maps.DescendLessOrEqual(&message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
+	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
 		if !grant.Met(x, message.Recall{First: first, End: end, Loan: most}) {
 			refused = c.mapped(op, x, uint64(most))
@@ -212,7 +211,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 		c.pages.ReadAt(c.off(m.Address), a.Data[:min(m.Size, x.Size-uint64(m.Address-x.Address))])
 	default:
 		all, size := []json.RawMessage{}, 0
-		c.maps.AscendGreaterOrEqual(&message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
+		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
 			if size > message.MaxData-maxMapping {
 				a.Value = uint64(x.Address)
 				return false
@@ -234,7 +233,7 @@ func (c *Company) orphanMaps(token uint64) {
 
 func (s *Snapshot) writeMaps(w *writer) {
 	w.num(uint64(s.maps.Len()))
-	s.maps.Ascend(func(x *message.Mapping) bool {
+	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
 		w.text(string(message.JSON(x)))
 		return w.err == nil
 	})

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -95,7 +96,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 		}
 	}
 	near := "allocate first, or list the allocations with t"
-	c.records.DescendLessOrEqual(record{at: c.at(a)}, func(r record) bool {
+	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
 		if r.state == message.Tabled && uint64(a-c.addr(r.at)) < r.size {
 			near = "tables keep their values there; read and change them with kv"
 		}

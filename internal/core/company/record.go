@@ -2,6 +2,7 @@ package company
 
 import (
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -67,7 +68,7 @@ func (c *Company) holder(a message.Addr) (found record, ok bool) {
 	if !c.cfg.inside(a) {
 		return record{}, false
 	}
-	c.records.DescendLessOrEqual(record{at: c.at(a)}, func(r record) bool {
+	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
 		found, ok = r, uint64(a-c.addr(r.at)) < block.Footprint(r.size)
 		return false
 	})
@@ -86,7 +87,7 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 			return
 		}
 	}
-	c.records.AscendGreaterOrEqual(record{at: at}, f)
+	ordered.AscendFrom(c.records, record{at: at}, f)
 }
 
 // backed is how many bytes of the record lie here.

@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -70,7 +71,7 @@ func (c *Company) runOf(node message.NodeID, session, number uint64) (*run, bool
 
 // runsOf lists the runs of a node.
 func (c *Company) runsOf(node message.NodeID) (all []*run) {
-	c.runs.AscendGreaterOrEqual(&run{node: node}, func(x *run) bool {
+	ordered.AscendFrom(c.runs, &run{node: node}, func(x *run) bool {
 		if x.node == node {
 			all = append(all, x)
 		}
@@ -81,7 +82,7 @@ func (c *Company) runsOf(node message.NodeID) (all []*run) {
 
 // runAt finds the run of which a block is a part.
 func (c *Company) runAt(at uint32) (found *run) {
-	c.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(c.runs, func(x *run) bool {
 		if i, ok := slices.BinarySearch(x.blocks, at); ok && i >= x.next {
 			found = x
 		}
@@ -366,7 +367,7 @@ type Run struct {
 
 // Runs lists them by node and number.
 func (c *Company) Runs() (all []Run) {
-	c.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(c.runs, func(x *run) bool {
 		all = append(all, Run{x.node, x.session, x.number, x.size, len(x.blocks) - x.next, x.end - x.next})
 		return true
 	})
@@ -376,13 +377,13 @@ func (c *Company) Runs() (all []Run) {
 // verifyRuns checks that runs and the marks of their blocks say the same.
 func (c *Company) verifyRuns() (err error) {
 	marked, listed := 0, 0
-	c.records.Ascend(func(r record) bool {
+	ordered.Ascend(c.records, func(r record) bool {
 		if r.mark != noMark && r.mark != unconfirmed {
 			marked++
 		}
 		return true
 	})
-	c.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(c.runs, func(x *run) bool {
 		if x.number > c.lastRun || x.heard > c.clock || x.session <= c.settledTo(x.node) || x.next > x.end || x.end-x.next > message.MaxOpen || x.next >= len(x.blocks) || x.end > len(x.blocks) {
 			err = defect("RUN4: run %d of node %s in session %d has %d blocks, open from %d to %d", x.number, x.node, x.session, len(x.blocks), x.next, x.end)
 			return false

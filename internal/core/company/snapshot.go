@@ -3,9 +3,8 @@ package company
 import (
 	"io"
 
-	"github.com/google/btree"
-
 	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/page"
 	"dmalloc/message"
 )
@@ -28,22 +27,22 @@ type Snapshot struct {
 	clock   uint64
 	lead    lead
 	high    message.Addr
-	records *btree.BTreeG[record]
-	ties    *btree.BTreeG[*tie]
+	records ordered.Tree[record]
+	ties    ordered.Tree[*tie]
 	clients []client
-	ended   *btree.BTreeG[end] // by age
+	ended   ordered.Tree[end] // by age
 	leases  *lease.Table
-	maps    *btree.BTreeG[*message.Mapping]
-	runs    *btree.BTreeG[*run]
-	settled *btree.BTreeG[settled]
+	maps    ordered.Tree[*message.Mapping]
+	runs    ordered.Tree[*run]
+	settled ordered.Tree[settled]
 	lastRun uint64
 	hold    hold
 	tags    tags
 	chosen  bool
-	cells   *btree.BTreeG[*cell]
+	cells   ordered.Tree[*cell]
 	newest  uint64 // version of a key
-	pledges *btree.BTreeG[*pledge]
-	decided *btree.BTreeG[*decision]
+	pledges ordered.Tree[*pledge]
+	decided ordered.Tree[*decision]
 	ledger  ledger
 	pages   *page.Snapshot
 }
@@ -59,9 +58,9 @@ func (c *Company) Snapshot() *Snapshot {
 
 func (c *Company) moment() *Snapshot {
 	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
-		records: c.records.Clone(), ties: c.ties.Clone(), clients: c.clients.snapshot(), ended: c.ended.byAge.Clone(), leases: c.leases.Clone(),
-		maps: c.maps.Clone(), runs: c.runs.Clone(), settled: c.settled.Clone(), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
-		cells: c.tables.cells.Clone(), newest: c.tables.newest, pledges: c.pledges.Clone(), decided: c.decided.Clone(), ledger: c.ledger, pages: c.pages.Snapshot()}
+		records: ordered.Clone(c.records), ties: ordered.Clone(c.ties), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
+		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
+		cells: ordered.Clone(c.tables.cells), newest: c.tables.newest, pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
 }
 
 // End says that nobody reads the snapshot any more. Without it an owner with an arena has the pages until the collector comes
@@ -107,7 +106,7 @@ func (s *Snapshot) writeState(w *writer) {
 	s.writeRecords(w)
 	s.writeClients(w)
 	w.num(uint64(s.ended.Len()))
-	s.ended.Ascend(func(x end) bool {
+	ordered.Ascend(s.ended, func(x end) bool {
 		w.txn(x.txn)
 		w.num(x.clock)
 		w.mark()
@@ -159,7 +158,7 @@ func (s *Snapshot) version() uint64 {
 func (s *Snapshot) writeChanges(w *writer) {
 	s.writeCells(w)
 	w.num(uint64(s.pledges.Len()))
-	s.pledges.Ascend(func(p *pledge) bool {
+	ordered.Ascend(s.pledges, func(p *pledge) bool {
 		w.txn(p.txn)
 		w.num(uint64(p.home), uint64(len(p.data)))
 		w.bytes(p.data)
@@ -170,7 +169,7 @@ func (s *Snapshot) writeChanges(w *writer) {
 		return w.err == nil
 	})
 	w.num(uint64(s.decided.Len()))
-	s.decided.Ascend(func(d *decision) bool {
+	ordered.Ascend(s.decided, func(d *decision) bool {
 		w.txn(d.txn)
 		w.num(d.clock, uint64(len(d.others)))
 		for _, id := range d.others {
@@ -182,7 +181,7 @@ func (s *Snapshot) writeChanges(w *writer) {
 
 func (s *Snapshot) writeRuns(w *writer) {
 	w.num(s.lastRun, uint64(s.runs.Len()))
-	s.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(s.runs, func(x *run) bool {
 		w.num(uint64(x.node), x.number, x.session, x.size, x.heard, x.order, uint64(x.next), uint64(x.end), uint64(len(x.blocks)))
 		last := uint32(0)
 		for _, at := range x.blocks {
@@ -192,7 +191,7 @@ func (s *Snapshot) writeRuns(w *writer) {
 		return w.err == nil
 	})
 	w.num(uint64(s.settled.Len()))
-	s.settled.Ascend(func(x settled) bool {
+	ordered.Ascend(s.settled, func(x settled) bool {
 		w.num(uint64(x.node), x.session)
 		return w.err == nil
 	})
@@ -219,7 +218,7 @@ func (s *Snapshot) writeLeases(w *writer) {
 
 func (s *Snapshot) writeTies(w *writer) {
 	w.num(uint64(s.ties.Len()))
-	s.ties.Ascend(func(t *tie) bool {
+	ordered.Ascend(s.ties, func(t *tie) bool {
 		w.txn(t.txn)
 		w.num(uint64(t.at), uint64(t.company), uint64(t.home), uint64(len(t.blocks)))
 		writeBlocks(w, t.blocks)
@@ -243,7 +242,7 @@ const (
 func (s *Snapshot) writeRecords(w *writer) {
 	w.num(uint64(s.records.Len()))
 	var last uint32
-	s.records.Ascend(func(r record) bool {
+	ordered.Ascend(s.records, func(r record) bool {
 		if r.mark == unconfirmed {
 			r.mark = noMark // loadTags restores it
 		}

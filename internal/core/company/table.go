@@ -6,9 +6,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/google/btree"
-
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -52,11 +51,11 @@ func keyLockLess(a, b keyLock) bool {
 
 // tables are a company's keys and where their values lie.
 type tables struct {
-	cells   *btree.BTreeG[*cell]
-	newest  uint64                 // version of all that were ever set. The next has the index of its entry, or one more if that is taken
-	space   *block.Space           // what is free in the stretches
-	locks   *btree.BTreeG[keyLock] // of single keys
-	ranges  *btree.BTreeG[keyLock] // of several; there are few
+	cells   ordered.Tree[*cell]
+	newest  uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
+	space   *block.Space          // what is free in the stretches
+	locks   ordered.Tree[keyLock] // of single keys
+	ranges  ordered.Tree[keyLock] // of several; there are few
 	dropped dropLog
 	read    []byte // memory of valueOf
 	merged  []byte // and of what an edit makes of it
@@ -67,7 +66,7 @@ type tables struct {
 }
 
 func newTables(cfg Config) tables {
-	t := tables{cells: btree.NewG(treeDegree, cellLess), space: block.New(cfg.first(), cfg.Limit), locks: btree.NewG(treeDegree, keyLockLess), ranges: btree.NewG(treeDegree, keyLockLess)}
+	t := tables{cells: ordered.New(cellLess), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.window(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.first(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
 	}
@@ -240,7 +239,7 @@ func (c *Company) digest(x *message.Item) [sha256.Size]byte {
 
 // keysFrom lists the cells from a key on and before another.
 func (c *Company) keysFrom(from, before string, f func(*cell) bool) {
-	c.tables.cells.AscendRange(&cell{key: from}, &cell{key: before}, f)
+	ordered.AscendRange(c.tables.cells, &cell{key: from}, &cell{key: before}, f)
 }
 
 // Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
@@ -351,9 +350,9 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 	if x.Kind != message.CheckKeys {
 		before = from + "\x00"
 	}
-	c.tables.locks.AscendRange(keyLock{from: from}, keyLock{from: before}, against)
+	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, against)
 	if x.Changes() {
-		c.tables.ranges.Ascend(func(l keyLock) bool { return l.from > from || from >= l.before || against(l) })
+		ordered.Ascend(c.tables.ranges, func(l keyLock) bool { return l.from > from || from >= l.before || against(l) })
 	}
 	return refused
 }
@@ -404,7 +403,7 @@ func (c *Company) scan(m *message.Message) *message.Message {
 // doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
 func (c *Company) doubtKeys(a *message.Message, from, before string) {
 	doubts := map[*pledge]bool{}
-	c.tables.locks.AscendRange(keyLock{from: from}, keyLock{from: before}, func(l keyLock) bool {
+	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, func(l keyLock) bool {
 		if l.changes && !doubts[l.by] {
 			doubts[l.by] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
@@ -425,8 +424,8 @@ func (c *Company) Renew(behind uint64) {
 	if c.tables.newest == 0 { // no key was ever set: newest stays 0, so that the snapshot keeps the format without tables
 		return
 	}
-	c.tables.cells, c.tables.newest = btree.NewG(treeDegree, cellLess), max(c.tables.newest, behind)
-	old.Ascend(func(k *cell) bool {
+	c.tables.cells, c.tables.newest = ordered.New(cellLess), max(c.tables.newest, behind)
+	ordered.Ascend(old, func(k *cell) bool {
 		next := *k
 		c.tables.newest++
 		next.version = c.tables.newest
@@ -437,7 +436,7 @@ func (c *Company) Renew(behind uint64) {
 
 func (s *Snapshot) writeCells(w *writer) {
 	w.num(s.newest, uint64(s.cells.Len()))
-	s.cells.Ascend(func(k *cell) bool {
+	ordered.Ascend(s.cells, func(k *cell) bool {
 		w.num(uint64(len(k.key)))
 		w.bytes([]byte(k.key))
 		w.num(uint64(k.at), k.size, k.kind, k.version)
@@ -447,7 +446,7 @@ func (s *Snapshot) writeCells(w *writer) {
 }
 
 func (c *Company) loadCells(r *reader) {
-	c.records.Ascend(func(x record) bool {
+	ordered.Ascend(c.records, func(x record) bool {
 		if x.state == message.Tabled {
 			if err := c.tables.space.Give(c.extentOf(x)); err != nil {
 				r.fail("%v", err)
@@ -476,7 +475,7 @@ func (c *Company) loadCells(r *reader) {
 // verifyTables checks TABLE1 to TABLE3.
 func (c *Company) verifyTables() (err error) {
 	var stretches, values uint64
-	c.records.Ascend(func(r record) bool {
+	ordered.Ascend(c.records, func(r record) bool {
 		if r.state == message.Tabled {
 			stretches += r.size
 			if x, ok := c.tables.space.Contains(c.addr(r.at)); ok && x.End() >= c.extentOf(r).End() {
@@ -485,7 +484,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
-	c.tables.cells.Ascend(func(k *cell) bool {
+	ordered.Ascend(c.tables.cells, func(k *cell) bool {
 		if k.size > 0 {
 			values += block.Footprint(k.size)
 			if r, ok := c.holder(k.at); !ok || r.state != message.Tabled {
@@ -497,7 +496,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return err == nil
 	})
-	c.pledges.Ascend(func(p *pledge) bool {
+	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		items, _ := message.ParseItems(p.data)
 		places := p.places
 		for i := range items {

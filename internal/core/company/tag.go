@@ -6,8 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/google/btree"
-
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -37,18 +36,20 @@ type pendingName struct {
 // tags holds all tags of a company.
 type tags struct {
 	last      uint64 // the greatest tag issued so far
-	byAddress *btree.BTreeG[tag]
-	pending   *btree.BTreeG[*pendingName] // by request; at most message.MaxNames
+	byAddress ordered.Tree[tag]
+	pending   ordered.Tree[*pendingName] // by request; at most message.MaxNames
 }
 
 func newTags() tags {
 	return tags{
-		byAddress: btree.NewG(treeDegree, func(a, b tag) bool { return a.at < b.at }),
-		pending:   btree.NewG(treeDegree, func(a, b *pendingName) bool { return a.request.Less(b.request) }),
+		byAddress: ordered.New(func(a, b tag) bool { return a.at < b.at }),
+		pending:   ordered.New(func(a, b *pendingName) bool { return a.request.Less(b.request) }),
 	}
 }
 
-func (t *tags) clone() tags { return tags{t.last, t.byAddress.Clone(), t.pending.Clone()} }
+func (t *tags) clone() tags {
+	return tags{t.last, ordered.Clone(t.byAddress), ordered.Clone(t.pending)}
+}
 
 // issue gives the allocation a new tag. Log indexes keep growing across a restore, and so do tags.
 func (t *tags) issue(e *entry, at uint32) tag {
@@ -66,7 +67,7 @@ func (t *tags) end(at uint32) {
 }
 
 func (t *tags) pendingAt(at uint32) (found *pendingName) {
-	t.pending.Ascend(func(p *pendingName) bool {
+	ordered.Ascend(t.pending, func(p *pendingName) bool {
 		if p.at == at {
 			found = p
 		}
@@ -86,7 +87,7 @@ func (c *Company) Tag(a message.Addr) uint64 {
 
 // PendingNames lists the named allocations that wait for the directory. The leader completes them.
 func (c *Company) PendingNames() (all []message.Name) {
-	c.tags.pending.Ascend(func(p *pendingName) bool {
+	ordered.Ascend(c.tags.pending, func(p *pendingName) bool {
 		all = append(all, message.Name{Name: p.name, Address: c.addr(p.at), Tag: p.id})
 		return true
 	})
@@ -222,7 +223,7 @@ func (c *Company) tagState(n message.Name) message.TagState {
 	}
 	// A prepared transaction that frees the allocation may have committed in its home company already.
 	state, page := message.TagLive, c.off(n.Address)/message.PageSize
-	c.locks.AscendRange(lock{page: page}, lock{page: page + 1}, func(l lock) bool {
+	ordered.AscendRange(c.locks, lock{page: page}, lock{page: page + 1}, func(l lock) bool {
 		if slices.Contains(message.FreedBy(l.by.data), n.Address) {
 			state = message.TagUndecided
 		}
@@ -263,8 +264,8 @@ func (s *Snapshot) omitPendingNames() {
 	if pending.Len() == 0 {
 		return
 	}
-	s.records, s.ties, s.tags.byAddress, s.tags.pending = s.records.Clone(), s.ties.Clone(), s.tags.byAddress.Clone(), newTags().pending
-	pending.Ascend(func(p *pendingName) bool {
+	s.records, s.ties, s.tags.byAddress, s.tags.pending = ordered.Clone(s.records), ordered.Clone(s.ties), ordered.Clone(s.tags.byAddress), newTags().pending
+	ordered.Ascend(pending, func(p *pendingName) bool {
 		s.records.Delete(record{at: p.at})
 		s.ties.Delete(&tie{at: p.at})
 		s.tags.end(p.at)
@@ -274,13 +275,13 @@ func (s *Snapshot) omitPendingNames() {
 
 func (t *tags) write(w *writer) {
 	w.num(t.last, uint64(t.byAddress.Len()))
-	t.byAddress.Ascend(func(x tag) bool {
+	ordered.Ascend(t.byAddress, func(x tag) bool {
 		w.num(uint64(x.at), x.id)
 		w.mark()
 		return w.err == nil
 	})
 	w.num(uint64(t.pending.Len()))
-	t.pending.Ascend(func(p *pendingName) bool {
+	ordered.Ascend(t.pending, func(p *pendingName) bool {
 		w.txn(p.request)
 		w.num(uint64(p.at), truth(p.receipt))
 		w.text(p.name)
@@ -319,7 +320,7 @@ func (c *Company) loadTags(r *reader) {
 // verifyTags checks TAG1 and TAG2.
 func (c *Company) verifyTags() (err error) {
 	hidden := 0
-	c.tags.byAddress.Ascend(func(x tag) bool {
+	ordered.Ascend(c.tags.byAddress, func(x tag) bool {
 		r, ok := c.recordAt(x.at)
 		switch {
 		case !ok || r.state != message.Allocated || !r.live() && r.mark != unconfirmed || x.id == 0 || x.id > c.tags.last:
@@ -341,11 +342,11 @@ func (c *Company) describeTags() string {
 		return ""
 	}
 	b := fmt.Appendf(nil, "tags %d, last tag %d\n", c.tags.byAddress.Len(), c.tags.last)
-	c.tags.byAddress.Ascend(func(x tag) bool {
+	ordered.Ascend(c.tags.byAddress, func(x tag) bool {
 		b = fmt.Appendf(b, "  %s tag %d\n", c.addr(x.at), x.id)
 		return true
 	})
-	c.tags.pending.Ascend(func(p *pendingName) bool {
+	ordered.Ascend(c.tags.pending, func(p *pendingName) bool {
 		b = fmt.Appendf(b, "  %s waits for the name %s, request %s, receipt %v\n", c.addr(p.at), p.name, p.request, p.receipt)
 		return true
 	})

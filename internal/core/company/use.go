@@ -1,5 +1,7 @@
 package company
 
+import "dmalloc/internal/core/ordered"
+
 // Memory is what a company takes of its owner's memory, in bytes.
 type Memory struct {
 	Pages  uint64 // that exist
@@ -26,11 +28,11 @@ func (c *Company) Memory() Memory {
 	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + tieBytes*uint64(c.ties.Len()) +
 		clientBytes*uint64(len(c.clients.byID)) + answerBytes*uint64(c.clients.answers) + endBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
 	m.Tables += c.tables.keyBytes + freeBytes*uint64(c.tables.space.Len())
-	c.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(c.runs, func(x *run) bool {
 		m.Tables += 4 * uint64(len(x.blocks))
 		return true
 	})
-	c.ties.Ascend(func(t *tie) bool {
+	ordered.Ascend(c.ties, func(t *tie) bool {
 		m.Tables += blockBytes * uint64(len(t.blocks))
 		return true
 	})

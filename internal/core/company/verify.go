@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -38,7 +39,7 @@ func (c *Company) verifyRecords() (err error) {
 	var taken, used, charged, count, held uint64
 	paged := c.cfg.first() // the end of the last page that was counted
 	last := c.cfg.first()
-	c.records.Ascend(func(r record) bool {
+	ordered.Ascend(c.records, func(r record) bool {
 		x := c.extentOf(r)
 		if x.Addr < last || x.End() > c.cfg.Limit || r.size == 0 {
 			err = defect("COMPANY1: the record %s begins before %s, is empty or leaves the window", x, last)
@@ -77,7 +78,7 @@ func (c *Company) verifyRecords() (err error) {
 // verifyTies checks COMPANY4 and COMPANY5.
 func (c *Company) verifyTies() (err error) {
 	tied := 0
-	c.records.Ascend(func(r record) bool {
+	ordered.Ascend(c.records, func(r record) bool {
 		if r.tied() {
 			tied++
 		}
@@ -86,7 +87,7 @@ func (c *Company) verifyTies() (err error) {
 	if tied != c.ties.Len() || tied != c.byTxn.Len() {
 		return defect("COMPANY4: %d extents have ties, there are %d, by transaction %d", tied, c.ties.Len(), c.byTxn.Len())
 	}
-	c.ties.Ascend(func(t *tie) bool {
+	ordered.Ascend(c.ties, func(t *tie) bool {
 		r, ok := c.recordAt(t.at)
 		u, same := c.tieOf(t.txn)
 		switch {
@@ -192,7 +193,7 @@ func (c *Company) String() string {
 	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n", c.cfg.ID, c.cfg.Base, c.cfg.Limit,
 		c.used, c.charged, c.cfg.Capacity, c.room(0), c.count)
 	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n", c.index, c.clock, c.lead.node, c.lead.term, c.lead.index)
-	c.records.Ascend(func(r record) bool {
+	ordered.Ascend(c.records, func(r record) bool {
 		fmt.Fprintf(&b, "  %s %s %d", c.addr(r.at), r.state, r.size)
 		if r.mark != noMark {
 			b.WriteString([...]string{aside: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
@@ -218,7 +219,7 @@ func (c *Company) String() string {
 		}
 		b.WriteByte('\n')
 	}
-	c.ended.byAge.Ascend(func(x end) bool {
+	ordered.Ascend(c.ended.byAge, func(x end) bool {
 		fmt.Fprintf(&b, "ended %s at %d\n", x.txn, x.clock)
 		return true
 	})
@@ -232,11 +233,11 @@ func (c *Company) String() string {
 	for _, x := range c.Mappings() {
 		fmt.Fprintf(&b, "mapping %s\n", message.JSON(x))
 	}
-	c.runs.Ascend(func(x *run) bool {
+	ordered.Ascend(c.runs, func(x *run) bool {
 		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n", x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.heard, x.order)
 		return true
 	})
-	c.settled.Ascend(func(s settled) bool {
+	ordered.Ascend(c.settled, func(s settled) bool {
 		fmt.Fprintf(&b, "node %s is settled to session %d\n", s.node, s.session)
 		return true
 	})

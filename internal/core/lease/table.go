@@ -4,19 +4,16 @@ import (
 	"iter"
 	"math"
 
-	"github.com/google/btree"
-
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
-
-const treeDegree = 32
 
 // Table is the leases of a company.
 type Table struct {
 	last    uint64 // token
 	pages   *tree
-	byToken *btree.BTreeG[Lease]
-	byNode  *btree.BTreeG[Lease] // by node, session and token
+	byToken ordered.Tree[Lease]
+	byNode  ordered.Tree[Lease] // by node, session and token
 }
 
 func byToken(a, b Lease) bool { return a.Token < b.Token }
@@ -33,12 +30,12 @@ func byNode(a, b Lease) bool {
 
 // New makes a table without leases.
 func New() *Table {
-	return &Table{byToken: btree.NewG(treeDegree, byToken), byNode: btree.NewG(treeDegree, byNode)}
+	return &Table{byToken: ordered.New(byToken), byNode: ordered.New(byNode)}
 }
 
 // Clone is a table of its own. It costs no more for many leases than for few.
 func (t *Table) Clone() *Table {
-	return &Table{t.last, t.pages, t.byToken.Clone(), t.byNode.Clone()}
+	return &Table{t.last, t.pages, ordered.Clone(t.byToken), ordered.Clone(t.byNode)}
 }
 
 // Len is how many leases there are.
@@ -64,7 +61,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		return Outcome{Code: message.InvalidArgument}
 	}
 	var out Outcome
-	t.byNode.DescendLessOrEqual(Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}, func(l Lease) bool {
+	ordered.DescendFrom(t.byNode, Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
 			out = Outcome{Code: message.Fenced, Against: []Lease{l}}
 		}
@@ -118,7 +115,7 @@ func (t *Table) End(token uint64) (Lease, bool) {
 
 // EndAll ends the leases of a node in sessions up to the given one, and tells which they were.
 func (t *Table) EndAll(node message.NodeID, session uint64) (ended []Lease) {
-	t.byNode.AscendGreaterOrEqual(Lease{Node: node}, func(l Lease) bool {
+	ordered.AscendFrom(t.byNode, Lease{Node: node}, func(l Lease) bool {
 		if l.Node != node || l.Session > session {
 			return false
 		}

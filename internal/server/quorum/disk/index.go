@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/google/btree"
 
+	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
 
@@ -29,7 +29,7 @@ type index struct {
 	shard  func(message.RegisterID) int
 
 	mu       sync.RWMutex
-	tree     *btree.BTreeG[entry]
+	tree     ordered.Tree[entry]
 	segments map[uint32]*segment
 	digests  []uint64 // by shard, the sum of hashes of (register, tag)
 	counts   []int    // of registers, by shard
@@ -39,7 +39,7 @@ type index struct {
 func newIndex(o Options) *index {
 	return &index{
 		shards: o.Shards, shard: o.Shard,
-		tree:     btree.NewG(32, func(a, b entry) bool { return a.id.Less(b.id) }),
+		tree:     ordered.New(func(a, b entry) bool { return a.id.Less(b.id) }),
 		segments: map[uint32]*segment{},
 		digests:  make([]uint64, o.Shards),
 		counts:   make([]int, o.Shards),
@@ -111,7 +111,7 @@ func (x *index) page(from message.RegisterID, n int) (page []entry, next message
 	page = make([]entry, 0, n)
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	x.tree.AscendGreaterOrEqual(entry{id: from}, func(e entry) bool {
+	ordered.AscendFrom(x.tree, entry{id: from}, func(e entry) bool {
 		if len(page) == n {
 			next, more = e.id, true
 			return false
