@@ -36,8 +36,8 @@
 //	       value 2                          it forgets them now
 //	KEEP   data                             to company 0: the snapshot (Snapshot, JSON) is on the list
 //	FORGET data                             to company 0: the snapshot with that id is not, and nodes delete it
-//	FETCH  data: names, 32 bytes each       to a node: the pieces with these names, as many as fit into the answer's data; value says
-//	                                        how many. Missing: the node does not have the next one
+//	FETCH  data: names, 32 bytes each       to a node: the pieces with these names, as many as it can read quickly and fit into the
+//	                                        answer's data; value says how many. Missing: the node does not have the next one
 //	KEPT   without a token                  what the node has of all snapshots (JSON), or of the one whose id is in data
 //	CHECK  data                             to a node: reads all that it has of the snapshot with that id, and mends from others what is
 //	                                        damaged. The answer is a Checked (JSON)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -15,6 +17,12 @@ const fetchBatchSize = 128
 
 // maxFetchAttempts is how often an unresponsive node is asked for a chunk that no other node has.
 const maxFetchAttempts = 3
+
+// A busy node may have the only copy of a chunk. It is asked again after the others, with a pause, up to maxBusyAttempts times.
+const (
+	busyPause       = 100 * time.Millisecond
+	maxBusyAttempts = 100
+)
 
 // ChunkReader fetches the content-addressed chunks (pieces) of snapshots from the nodes, and verifies their hashes. It asks
 // the first node, and the others for chunks that are missing or damaged there. It implements image.Source.
@@ -61,9 +69,12 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 // fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 	last := message.Errorf(message.Missing, "piece %s of a snapshot is on no node that answers", names[0])
-	queue, silent := slices.Clone(r.nodes), map[message.NodeID]int{}
+	queue, silent, busy := slices.Clone(r.nodes), map[message.NodeID]int{}, map[message.NodeID]int{}
 	for i := 0; i < len(queue); i++ {
 		n := queue[i]
+		if busy[n] > 0 {
+			wait.Sleep(r.ctx, busyPause)
+		}
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
 		a, err := r.sc.backend.Call(r.ctx, n, m, rpc.StatusTimeout)
@@ -72,6 +83,11 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		}
 		if errors.Is(err, rpc.ErrSilent) {
 			if silent[n]++; silent[n] < maxFetchAttempts { // it may have the only copy, and be only briefly partitioned
+				queue = append(queue, n)
+			}
+		}
+		if err == nil && a.Status == message.Busy {
+			if busy[n]++; busy[n] < maxBusyAttempts {
 				queue = append(queue, n)
 			}
 		}

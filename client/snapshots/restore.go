@@ -225,7 +225,7 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
-		inventory := sc.inventory(ctx, d)
+		inventory := sc.inventory(ctx, d, rpc.StatusTimeout)
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
@@ -244,13 +244,13 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 }
 
 // inventory asks every node for its copies of snapshots. The result is indexed by node, and nil for nodes that do not
-// answer.
-func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory) [][]message.Copy {
+// answer within timeout.
+func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory, timeout time.Duration) [][]message.Copy {
 	inventory := make([][]message.Copy, len(d.Nodes))
 	var wg sync.WaitGroup
 	for _, n := range d.Present() {
 		wg.Go(func() {
-			a, err := sc.backend.Call(ctx, n.ID, message.New(message.KEPT), rpc.StatusTimeout)
+			a, err := sc.backend.Call(ctx, n.ID, message.New(message.KEPT), timeout)
 			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &inventory[n.ID]) != nil {
 				inventory[n.ID] = nil
 			}

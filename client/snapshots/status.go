@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -17,27 +18,32 @@ type Status struct {
 	Alone  uint64 `json:"alone"`  // the most bytes that removing it would free on any one node
 }
 
-// inventoryTimeout is how long nodes have to list their copies. A node that does not answer counts as having none.
+// inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
 const inventoryTimeout = 2 * time.Second
+
+// repairTimeout is how long nodes have to list their copies before a repair. They are all reading their snapshots then, and a
+// healthy node that counted as having none would make the repair report the snapshot as lost.
+const repairTimeout = time.Minute
 
 // KeptSnapshots lists the cluster's snapshots, oldest first, with their replication status. It asks every node.
 func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
-	return sc.listWithCopies(ctx, message.NoNode)
+	return sc.listWithCopies(ctx, message.NoNode, rpc.StatusTimeout)
 }
 
-// StatusExcept is like KeptSnapshots, but ignores the copies on one node.
+// StatusExcept is like KeptSnapshots, but ignores the copies on one node, and waits much longer for the others.
 func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID) ([]Status, error) {
-	return sc.listWithCopies(ctx, except)
+	return sc.listWithCopies(ctx, except, repairTimeout)
 }
 
-func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID) ([]Status, error) {
+// listWithCopies counts a node that does not answer within timeout as having no copies.
+func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil || len(d.Snapshots) == 0 {
 		return []Status{}, err
 	}
-	limited, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	limited, cancel := context.WithTimeout(ctx, max(timeout, inventoryTimeout))
 	defer cancel()
-	inventory := sc.inventory(limited, d)
+	inventory := sc.inventory(limited, d, timeout)
 	if except != message.NoNode {
 		inventory[except] = nil
 	}

@@ -1,8 +1,10 @@
 package snapshots
 
 import (
+	"context"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"dmalloc/message"
 )
@@ -23,6 +25,7 @@ func (s *Service) Uploads() int {
 // CloseStore closes the store and returns its directory. The service cannot reopen it before unlock.
 func (s *Service) CloseStore(t *testing.T) (dir string, unlock func()) {
 	t.Helper()
+	defer s.holdQuerySlots()()
 	s.mu.Lock()
 	if err := s.opened.Close(); err != nil {
 		s.mu.Unlock()
@@ -30,4 +33,29 @@ func (s *Service) CloseStore(t *testing.T) (dir string, unlock func()) {
 	}
 	s.opened = nil
 	return filepath.Join(s.host.Dir(), storeDir), s.mu.Unlock
+}
+
+// holdQuerySlots waits for the queries that are running, which may be using the store, and admits no others until release.
+func (s *Service) holdQuerySlots() (release func()) {
+	const slots = 8 // of a node
+	released, got := make(chan struct{}), make(chan bool, 2*slots)
+	for held := 0; held < slots; {
+		m := message.New(message.KEPT)
+		s.host.Slow(m, func(*message.Message) { got <- false }, time.Minute, func(context.Context) (*message.Message, error) {
+			got <- true
+			<-released
+			return m.Answer(message.Done, ""), nil
+		})
+		if <-got {
+			held++
+		} else {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return func() {
+		close(released)
+		for range slots {
+			<-got
+		}
+	}
 }

@@ -14,6 +14,10 @@ import (
 
 const storeTimeout = 30 * time.Second
 
+// fetchBudget is how long a FETCH reads further chunks. Callers wait less than a second, and then look for the chunks
+// elsewhere, so on a slow disk a full reply would never arrive in time.
+const fetchBudget = 200 * time.Millisecond
+
 // handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores.
 func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	if m.Token == 0 {
@@ -140,7 +144,8 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 	return c, s.closeUpload(token)
 }
 
-// handleFetch serves FETCH. It returns as many of the requested chunks as fit into one reply.
+// handleFetch serves FETCH. It returns as many of the requested chunks as fit into one reply and into fetchBudget,
+// and at least one.
 func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 	names, err := image.ParseNames(m.Data)
 	if err != nil || len(names) == 0 {
@@ -148,8 +153,11 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 		return
 	}
 	s.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
-		answer := m.Answer(message.Done, "")
+		answer, begin := m.Answer(message.Done, ""), time.Now()
 		for _, name := range names {
+			if answer.Value > 0 && time.Since(begin) > fetchBudget {
+				break
+			}
 			p, err := s.readChunk(name)
 			if err != nil && answer.Value == 0 {
 				return nil, err

@@ -91,7 +91,8 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole := func() bool {
-		all, err := heap.KeptSnapshots(ctx)
+		// KeptSnapshots gives up on nodes that the race detector slows down, and their abandoned queries would pile up.
+		all, err := heap.KeptElsewhere(ctx, message.NoNode)
 		return err == nil && len(all) == 1 && all[0].Copies == 3
 	}
 	h.Wait("all nodes to have the snapshot", whole)

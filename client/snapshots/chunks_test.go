@@ -1,0 +1,46 @@
+package snapshots
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/message"
+)
+
+// busyHolder is a cluster in which only node 1 has a chunk. That node refuses the first requests as busy.
+type busyHolder struct {
+	Backend
+	chunk    image.Piece
+	refusals int
+}
+
+func (b *busyHolder) Call(_ context.Context, n message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+	if n != 1 {
+		return m.Answer(message.Missing, ""), nil
+	}
+	if b.refusals--; b.refusals >= 0 {
+		return m.Answer(message.Busy, ""), nil
+	}
+	a := m.Answer(message.Done, "")
+	a.Data = image.AppendPiece(nil, b.chunk)
+	return a, nil
+}
+
+func TestChunkReaderWaitsForBusyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		chunk := image.Piece{Kind: image.Bytes, Body: []byte("the only copy")}
+		get := func(refusals int) ([]image.Piece, error) {
+			sc := New(&busyHolder{chunk: chunk, refusals: refusals})
+			return NewChunkReader(t.Context(), sc, []message.NodeID{0, 1, 2}).Get([]image.Name{chunk.Name()})
+		}
+		if got, err := get(maxBusyAttempts - 1); err != nil || got[0].Name() != chunk.Name() {
+			t.Errorf("from a node that is busy for a while: %v, %v", got, err)
+		}
+		if _, err := get(maxBusyAttempts); message.CodeOf(err) != message.Missing {
+			t.Errorf("from a node that stays busy: %v, want the code missing", err)
+		}
+	})
+}

@@ -1,0 +1,50 @@
+package snapshots
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/ring"
+	"dmalloc/message"
+)
+
+// slowNodes is a cluster in which every node has the snapshot "a", and takes delay to say so.
+type slowNodes struct {
+	Backend
+	delay time.Duration
+}
+
+func (slowNodes) Decided(context.Context) (*message.Directory, error) {
+	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
+	d.Snapshots = []message.Snapshot{{ID: "a", Companies: 1}}
+	return d, nil
+}
+
+func (s slowNodes) Call(ctx context.Context, _ message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+	select {
+	case <-time.After(s.delay):
+		a := m.Answer(message.Done, "")
+		a.Data = message.JSON([]message.Copy{{ID: "a", Companies: []message.CompanyID{1}}})
+		return a, nil
+	case <-time.After(wait):
+		return nil, rpc.ErrSilent
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// A repair waits for nodes that are busy with their own check. A listing does not.
+func TestRepairWaitsForSlowNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sc := New(slowNodes{delay: 10 * time.Second})
+		if all, err := StatusExcept(t.Context(), sc, 1); err != nil || all[0].Copies != 2 {
+			t.Errorf("before a repair: %+v, %v; want the copies of the 2 other nodes", all, err)
+		}
+		if all, err := sc.KeptSnapshots(t.Context()); err != nil || all[0].Copies != 0 {
+			t.Errorf("in a listing: %+v, %v; want no copies", all, err)
+		}
+	})
+}
