@@ -234,8 +234,8 @@ func (h *Heap) survey(ctx context.Context) error {
 	return nil
 }
 
-// mallocSpanning runs RESERVE, COMMIT and CONFIRM (package message, section 5). again says that the
-// picture of the room was wrong and a new try makes sense.
+// mallocSpanning runs a two-phase commit with RESERVE, COMMIT and CONFIRM (package message, section 5). again reports that
+// the client's estimate of free space was wrong, so a retry may succeed.
 func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions) (a message.Allocation, again bool, err error) {
 	blocks, err := h.planBlocks(size)
 	if err != nil {

@@ -16,7 +16,8 @@ func (h *Heap) bindTables(*Heap) {
 	h.TableClient = tables.New(&h.keys)
 }
 
-// The types of package [tables].
+// The types of package [tables], which documents their methods: see [tables.Table.Put], for example. The method [Heap.Table] is
+// unrelated; it lists allocations.
 type (
 	TableRow        = tables.TableRow
 	Table[K, V any] = tables.Table[K, V]

@@ -284,8 +284,8 @@ func (r *request) candidates() []message.NodeID {
 	return nodes
 }
 
-// rest pauses after a round in which nobody could do it, says what it waits for and renews the directory. It
-// returns an answer that comes meanwhile and ends the request, and whether there is no time for another round.
+// rest is the backoff after a round in which no owner served the request. It reports the wait and refreshes the directory.
+// It returns a final reply that arrives meanwhile, and whether there is no time for another round.
 func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) {
 	least := r.h.normal()
 	if r.leased {

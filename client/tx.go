@@ -243,7 +243,8 @@ func (tx *Tx) commit() error {
 	}
 }
 
-// commit has companies do their parts of a transaction at one instant.
+// commit applies the parts of a transaction atomically. With several companies it runs a two-phase commit: the others prepare
+// (PLEDGE), and the home company decides.
 func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, changes bool) error {
 	companies := make([]message.CompanyID, 0, len(all))
 	for c := range all {

@@ -1,5 +1,5 @@
-// Package image cuts a state into pieces that are named by what is in them, and finds its way back. Equal bytes have the
-// same name wherever they stand, so what did not change between two images is kept, sent and compared once.
+// Package image splits a state into a tree of content-addressed chunks (pieces), and reassembles it. Equal bytes have the
+// same name wherever they appear, so data that two images share is stored, sent and compared once.
 //
 //	Bytes  a page without the zeros at its end, or a stretch of a stream
 //	Tree   up to 32 pieces by place: 32 pages, 32 trees of those, and so on

@@ -1,5 +1,5 @@
-// Package live has the documents of live namespaces that the leader of a company answers from its memory. It has no clock and sends nothing:
-// package documents hands in requests, and what becomes of the rows that it puts into the log.
+// Package live is the write-back cache from which a company's leader serves the documents of live namespaces. It has no clock
+// and sends nothing: package documents passes in the requests, and the results of the rows that it logs.
 //
 //	request ─▶ Judge ─▶ leader still? ─▶ Accept ─▶ answer, feed
 //	                                        └─▶ queue ─▶ Out ──PAGEOUT──▶ log ─▶ Kept

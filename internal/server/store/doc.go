@@ -1,5 +1,5 @@
-// Package store keeps pieces of snapshots on a node's disk, each once, for as long as something needs it. It is the only
-// package that uses Pebble.
+// Package store is a content-addressed store for the chunks (pieces) of snapshots on a node's disk. It stores each chunk once,
+// for as long as something refers to it. It is the only package that uses Pebble.
 //
 //	Draft ─▶ Put, Have … ─▶ Commit(label, roots)     a label keeps its roots, and they keep what they name
 //	                    └─▶ Drop                     what no label needs is deleted
