@@ -125,7 +125,7 @@
 //
 // A request goes to the cached leader of its company (a shard, replicated by one Raft group). The client follows redirects, and
 // tries the next owner (replica) if one does not respond within [Config].Attempt. If nodes allocate small blocks themselves
-// (docs/design/runs.md), Malloc first asks the user's node once; a block that arrives too late is kept for the next Malloc.
+// (docs/design/preallocation.md), Malloc first asks the user's node once; a block that arrives too late is kept for the next Malloc.
 //
 //	heap.go                      Heap, and the numbering of requests for deduplication
 //	request.go, attempt.go       retries with backoff; one transmission and its reply

@@ -319,7 +319,7 @@
 // # 11. Runs
 //
 // A run is a number of small blocks that a company sets aside for a node, which hands them out by itself.
-// docs/design/runs.md explains runs and has the rules. Two operations are for clients of that node:
+// docs/design/preallocation.md explains runs and has the rules. Two operations are for clients of that node:
 //
 //	TAKE    size bytes, answered like MALLOC, or Busy if the node has nothing set aside: then use MALLOC
 //	TELL    the node tells the companies what it has handed out: of the run of the block at address, or of all if that

@@ -175,7 +175,7 @@
 //
 // The log of a company knows who has an allocation mapped, and which parts of it are lent to programs: Mapping. A request
 // that touches such a part is answered Leased, with one lease that says mapped. The leader lets it wait, and recalls the
-// part from the home. docs/design/mapped.md has the rules, and mapping.go the JSON.
+// part from the home. docs/design/mapped-memory.md has the rules, and mapping.go the JSON.
 //
 //	MAP     company, address, value, data    value is the step, and data a MapStep. token, if not 0, must be the mapping's.
 //	        token, length, size              length is the epoch in which the step was decided. MapSave has bytes in data,

@@ -6,5 +6,5 @@
 // allocation's company ([MapStep]), so a mapped allocation must be stored in a single company.
 //
 // Listings combine that state with the reports of the daemons. The reports are not taken at one instant, and those of
-// unreachable nodes are missing. docs/design/mapped.md has the design.
+// unreachable nodes are missing. docs/design/mapped-memory.md has the design.
 package mapped

@@ -32,7 +32,7 @@
 //	COMPANY3  A byte outside all live blocks is zero: freed memory is zeroed, and new memory reads as zero.
 //	COMPANY4  Each reserved, part and home extent has one tie to its transaction, and a transaction has one tie.
 //	COMPANY5  A transaction that has a tie has not ended. One that has ended gets no tie: a late RESERVE or COMMIT is refused.
-//	RUN1  A block that is set aside for a node is allocated, and belongs to nobody until it is open: docs/design/runs.md has
+//	RUN1  A block that is set aside for a node is allocated, and belongs to nobody until it is open: docs/design/preallocation.md has
 //	    RUN1 to RUN8.
 //	COMPANY6  A client's kept answers lie in [low, low+MaxWindow). A request with a kept answer changes nothing.
 //

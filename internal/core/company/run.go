@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// What follows is section 11 of package message: runs. The rules RUN1 to RUN8 are those of docs/design/runs.md.
+// What follows is section 11 of package message: runs. The rules RUN1 to RUN8 are those of docs/design/preallocation.md.
 
 // mark is what a block of a run is. What is no block of one has none.
 type mark uint8

@@ -1,5 +1,5 @@
 // Package grant decides which node has which page of a shared memory: one writer or many readers a page. It has the three
-// parts of the protocol, and none of their sockets, files and clocks. docs/design/mapped.md explains the whole.
+// parts of the protocol, and none of their sockets, files and clocks. docs/design/mapped-memory.md explains the whole.
 //
 //	the log (Step)        members, epoch, and which units are lent
 //	   ▲ lend, save, return

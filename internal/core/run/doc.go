@@ -1,5 +1,5 @@
 // Package run is a node's side of runs. A run is a set of small blocks that a company has set aside for the node. The node
-// hands them out without a log entry and tells the company later. docs/design/runs.md has the rules, RUN1 to RUN8; package
+// hands them out without a log entry and tells the company later. docs/design/preallocation.md has the rules, RUN1 to RUN8; package
 // company is the other side.
 //
 //	Take ─▶ the next open block, in the order of addresses (RUN1)     nothing open: allocate the usual way

@@ -24,7 +24,7 @@
 //
 // [Allocator] obtains runs of small blocks with one log entry each, and hands the blocks out locally (allocator.go).
 // It records each block in a file before it replies (RUN2, runfile.go), so that after a crash the next process can
-// return exactly the unused blocks (RUN5). Package run decides what to request, and docs/design/runs.md has the rules.
+// return exactly the unused blocks (RUN5). Package run decides what to request, and docs/design/preallocation.md has the rules.
 //
 // # Goroutines and shutdown
 //

@@ -1,5 +1,5 @@
 // Package mapd serves the programs of one node: it answers their faults in shared memory, and keeps the cold parts of their private
-// heaps on other nodes. It is a client of the cluster, in two processes beside the node's. docs/design/mapped.md explains it.
+// heaps on other nodes. It is a client of the cluster, in two processes beside the node's. docs/design/mapped-memory.md explains it.
 //
 //	program ──letters, faults──▶ worker ──links──▶ other workers
 //	                              │  └──MAP, RENEW──▶ the leader of a company

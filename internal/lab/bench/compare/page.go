@@ -128,7 +128,7 @@ const howFair = `
   pipelining on both sides.
 * etcd has its default settings, and syncs. Its client speaks gRPC (google.golang.org/grpc), with messages that are encoded by hand.
 * Raw Dragonboat has the heap's settings for log, engine and elections, and the frames and connections of a node. It writes its log through the
-  system's cache; a node writes around it (design/writes.md). Each operation is a proposal of its own, which its state machine only counts.
+  system's cache; a node writes around it (design/group-commit.md). Each operation is a proposal of its own, which its state machine only counts.
 * Raw Dragonboat is one group: its leader gets all operations and syncs them together. The heap has a company for each node, led by different
   nodes. The row with groups has as many groups, led as the heap's companies are. The rows with one company have a heap with one. etcd is one
   group, too. "In one process" means without frames and connections to clients.
