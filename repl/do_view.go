@@ -43,7 +43,7 @@ func (s *Shell) sql(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{columns: found.Columns, empty: "no rows"}
+	r := result{columns: found.Columns, literal: true, empty: "no rows"}
 	r.fields = []field{{"columns", some(found.Columns)}, {"rows", some(found.Rows)}}
 	if found.More {
 		r.fields = append(r.fields, field{"more", true})

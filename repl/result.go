@@ -29,6 +29,7 @@ type result struct {
 	right   []bool                           // columns of numbers
 	rows    [][]string                       // of plain text; what a terminal must not see is escaped on the way out
 	show    func(column, cell string) string // table: how a cell is shown to people; nil: as it is
+	literal bool                             // table: the user named the columns, so shownCell does not interpret their names
 	note    string                           // table and CSV: said about the result on standard error
 	empty   string                           // table: said if there are no rows
 	printed bool                             // the command printed its rows itself, as they came
@@ -42,6 +43,22 @@ func (r result) shownText() string {
 		return r.text
 	}
 	return escape(r.text, true)
+}
+
+// shownCell returns a cell as a table shows it. Terms, log indexes, versions and revisions appear as GENERATION:NUMBER.
+func (r result) shownCell(column, cell string) string {
+	if n, err := strconv.ParseUint(cell, 10, 64); err == nil && !r.literal {
+		switch column {
+		case "term":
+			return message.TermText(n)
+		case "index", "version", "rev":
+			return message.IndexText(n)
+		}
+	}
+	if r.show != nil {
+		return r.show(column, cell)
+	}
+	return cell
 }
 
 // Escape makes text harmless to a terminal, as the shell does with its own messages (REPL4). Newlines and tabs stay.
