@@ -17,38 +17,38 @@ import (
 func clusterVerbs() []verb {
 	return []verb{
 		{name: "kill", forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, run: (*Shell).kill, effects: []effect{noChange}, long: true,
-			does: "kills a node's process with SIGKILL",
+			does: "kill a node's process with SIGKILL",
 			each: []string{
-				"kills a node's process, or cuts its power",
-				"cuts the power of all nodes at once, and restarts them",
+				"kill a node's process with SIGKILL",
+				"simulate a power failure of the whole cluster",
 			},
-			more:     "It returns when other nodes lead the companies that the node led, and says how long that took. If a company would lose its majority, an interactive shell asks first. With --for, the launcher revives the node after that time. --power simulates a power failure: whatever the node has not synced is dropped or torn. `kill all --power` restarts the nodes after --for, by default after a second, and returns when they have caught up. To stop the cluster, use `exit`.",
+			more:     "The command waits until the companies that the node led have elected new leaders, and reports how long that took. An interactive shell asks for confirmation if a company would lose its majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
 			examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
 		{name: "revive", forms: []string{"ID [--wipe] [--yes]"}, run: (*Shell).revive, effects: []effect{noChange}, long: true,
-			does:     "starts a dead node; returns when it has caught up",
-			more:     "--wipe first deletes what the node keeps on its disk; an interactive shell asks before that.",
+			does:     "restart a dead node and wait until it catches up",
+			more:     "--wipe deletes the node's data before the restart. An interactive shell asks for confirmation first.",
 			examples: []string{"revive 2", "revive 2 --wipe --yes"}},
 		{name: "pause", forms: []string{"ID [--for DURATION] [--machine] [--yes]"}, run: (*Shell).pause, effects: []effect{noChange},
-			does:     "freezes a node's process (SIGSTOP)",
-			more:     "If a company would lose its majority, an interactive shell asks first.",
+			does:     "pause a node's process with SIGSTOP",
+			more:     "An interactive shell asks for confirmation if a company would lose its majority.",
 			examples: []string{"pause 1", "pause 1 --for 5s"}},
 		{name: "resume", forms: []string{"ID"}, run: (*Shell).resume, effects: []effect{noChange},
-			does:     "continues a frozen process (SIGCONT)",
+			does:     "resume a paused node with SIGCONT",
 			examples: []string{"resume 1"}},
 		{name: "nodes", forms: []string{""}, run: (*Shell).nodes, effects: []effect{noChange},
-			does:     "lists the nodes, and says which are alive",
-			more:     "Each row has the process id, addresses and memory of the node. leads lists the companies that a node leads, and owns those that it has a replica of. detector is what the other nodes think of it, and for how long they have thought so.",
+			does:     "list the nodes and their states",
+			more:     "Each row shows a node's process ID, addresses and memory use. The column leads lists the companies that the node leads, and owns lists those of which it stores a replica. The columns detector and for show the state that the other nodes' failure detectors report for it, and for how long. In a narrow terminal they appear below the table, and http may show only the port.",
 			examples: []string{"nodes"}},
 		memoryVerb(),
 		statusVerb(),
 		topVerb(),
 		{name: "companies", forms: []string{""}, run: (*Shell).companies, effects: []effect{noChange},
-			does:     "lists the companies: addresses, owners, leader, use",
-			more:     "A company is a shard of the heap: it holds the addresses from base to limit, and its owners are the nodes with its replicas.",
+			does:     "list companies with owners, leader and usage",
+			more:     "A company is a shard of the heap, replicated by one Raft group. It covers the addresses from base to limit, and its owners are the nodes that store its replicas. After a restore or a recovery, terms are shown as GENERATION:TERM, such as 1:2.",
 			examples: []string{"companies", "comp"}},
 		{name: "leaders", forms: []string{""}, run: (*Shell).leaders, effects: []effect{noChange},
-			does:     "lists the elections: who led which company, and when",
-			more:     "gap_ms is how long the company had no leader before that.",
+			does:     "list each company's leaders, past and present",
+			more:     "Each row is one Raft term. gap_ms is how long the company had no leader before that term began.",
 			examples: []string{"leaders"}},
 		leadVerb(),
 		graphVerb(),
@@ -57,7 +57,7 @@ func clusterVerbs() []verb {
 
 // noControl is the answer where nobody can act on processes.
 func noControl(what string) error {
-	return message.Errorf(message.Unsupported, "this shell cannot %s a node, because it has no launcher; use the shell of `dmalloc up`", what)
+	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", what)
 }
 
 func (s *Shell) kill(c *call) (result, error) {
@@ -90,7 +90,7 @@ func (s *Shell) takeDown(ctx context.Context, id message.NodeID, what string, la
 			return err
 		}
 		if err := s.opt.Control.Return(ctx, id, lasts); err != nil {
-			return fmt.Errorf("node %s %s, but it will not come back by itself: %w", id, what, err)
+			return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, what, err)
 		}
 		return nil
 	})
@@ -98,7 +98,7 @@ func (s *Shell) takeDown(ctx context.Context, id message.NodeID, what string, la
 		return result{}, err
 	}
 	if lasts > 0 {
-		what = fmt.Sprintf("%s, for %v", what, lasts)
+		what = fmt.Sprintf("%s for %v", what, lasts)
 	}
 	r := onNode(id, what)
 	r.fields = append(r.fields, field{"took_over", some(f.TookOver)}, field{"without_leader", some(f.WithoutLeader)})
@@ -106,10 +106,10 @@ func (s *Shell) takeDown(ctx context.Context, id message.NodeID, what string, la
 		r.fields = append(r.fields, field{"left_ms", lasts.Milliseconds()})
 	}
 	for _, x := range f.TookOver {
-		r.text += fmt.Sprintf("%s: node %s leads after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
+		r.text += fmt.Sprintf("%s: node %s took over as leader after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
 	}
 	if n := len(f.WithoutLeader); n > 0 {
-		r.text += noLeader(f.WithoutLeader) + "; `status` says what would bring one back\n"
+		r.text += noLeader(f.WithoutLeader) + "; run `status` to see which nodes to revive\n"
 	}
 	return r, nil
 }
@@ -150,7 +150,7 @@ func (s *Shell) costs(c *call, of func(health.Report) string) string {
 	defer cancel()
 	r, err := s.heap.Status(ctx)
 	if err != nil || r.Cluster.Answering == 0 {
-		return "a company may lose its majority; the cluster did not answer in time"
+		return "a company may lose its majority (the check timed out)"
 	}
 	return of(r)
 }
@@ -168,7 +168,7 @@ func (s *Shell) revive(c *call) (result, error) {
 		return result{}, noControl("revive")
 	}
 	if c.flag("--wipe") {
-		if err := s.confirm(c, "This deletes everything that node "+id.String()+" keeps on its disk."); err != nil {
+		if err := s.confirm(c, "This deletes all data on the disk of node "+id.String()+"."); err != nil {
 			return result{}, err
 		}
 	}
@@ -182,7 +182,7 @@ func (s *Shell) revive(c *call) (result, error) {
 	}
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)
 	s.back(c)
-	return onNode(id, fmt.Sprintf("is back and has caught up, after %v", took)), nil
+	return onNode(id, fmt.Sprintf("restarted and caught up in %v", took)), nil
 }
 
 // whyEvery is how often a command that waits looks at what it waits for.
@@ -222,11 +222,11 @@ func (s *Shell) pause(c *call) (result, error) {
 		return result{}, err
 	}
 	if lost := s.loses(c, id); lost != "" {
-		if err := s.confirm(c, "While node "+id.String()+" is frozen, "+lost+"."); err != nil {
+		if err := s.confirm(c, "While node "+id.String()+" is paused, "+lost+"."); err != nil {
 			return result{}, err
 		}
 	}
-	return s.takeDown(c.ctx, id, "is frozen", lasts, s.downer(c, s.opt.Control.Pause, machines.PauseMachine))
+	return s.takeDown(c.ctx, id, "paused", lasts, s.downer(c, s.opt.Control.Pause, machines.PauseMachine))
 }
 
 func (s *Shell) resume(c *call) (result, error) {
@@ -238,7 +238,7 @@ func (s *Shell) resume(c *call) (result, error) {
 		return result{}, err
 	}
 	s.back(c)
-	return onNode(id, "runs again"), nil
+	return onNode(id, "resumed"), nil
 }
 
 // back has the heap see that a node answers again: it may be the one that the shell is on.
@@ -267,7 +267,7 @@ func (s *Shell) nodes(c *call) (result, error) {
 	}
 	nodes = slices.Clone(some(nodes))
 	r := result{columns: []string{"node", "state", "detector", "for", "pid", "address", "http", "memory", "cache", "leads", "owns"},
-		right: []bool{true, false, false, true, true, false, false, true, true}, empty: "no nodes", show: sizes(message.RoughSize, "memory", "cache")}
+		right: []bool{true, false, false, true, true, false, false, true, true}, empty: "no nodes", narrow: narrowNodes, show: sizes(message.RoughSize, "memory", "cache")}
 	for i := range nodes {
 		n := &nodes[i]
 		n.Leads, n.Owns = some(n.Leads), some(n.Owns)
@@ -305,7 +305,7 @@ func (s *Shell) companies(c *call) (result, error) {
 	}
 	companies = slices.Clone(some(companies))
 	r := result{columns: []string{"company", "base", "limit", "owners", "alive", "leader", "term", "used", "capacity", "allocations"},
-		right: []bool{true, false, false, false, true, true, true, true, true, true}, empty: "no companies", show: s.toPerson(sizes(message.RoughSize, "used", "capacity"))}
+		right: []bool{true, false, false, false, true, true, true, true, true, true}, empty: "no companies", narrow: narrowCompanies, show: s.toPerson(sizes(message.RoughSize, "used", "capacity"))}
 	for i := range companies {
 		x := &companies[i]
 		x.Owners = some(x.Owners)
@@ -322,7 +322,7 @@ func (s *Shell) companies(c *call) (result, error) {
 	var chosen []field
 	if d := s.directoryNow(c); d != nil {
 		if id, some := d.MasterNow(); some {
-			r.note += fmt.Sprintf("node %s is the master: it leads all companies that it owns", id)
+			r.note += fmt.Sprintf("node %s is the master: it leads every company that it owns", id)
 			chosen = []field{{"master", id}}
 		}
 	}
@@ -343,19 +343,19 @@ func lacking(x client.Company) string {
 	if x.Missing == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s is under-replicated: it should have %d live owners and has %d; ", x.ID.Name(), x.Alive+x.Missing, x.Alive)
+	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 }
 
 // moving says what a change of a company's owners is about.
 func moving(id message.CompanyID, m client.Moving) string {
 	if m.Leaving {
-		return fmt.Sprintf("node %s leaves company %s; ", m.Node, id)
+		return fmt.Sprintf("node %s is leaving company %s; ", m.Node, id)
 	}
 	if m.Applied == 0 {
-		return fmt.Sprintf("node %s joins company %s, and has applied nothing yet; ", m.Node, id)
+		return fmt.Sprintf("node %s is joining company %s and has not applied any log entries yet; ", m.Node, id)
 	}
 	// Only the difference is a count: after `recover` or a restore, the indexes include the company's generation.
-	return fmt.Sprintf("node %s joins company %s, and lacks %d of its log entries; ", m.Node, id, m.Of-min(m.Applied, m.Of))
+	return fmt.Sprintf("node %s is joining company %s and is behind by %d log entries; ", m.Node, id, m.Of-min(m.Applied, m.Of))
 }
 
 func (s *Shell) leaders(c *call) (result, error) {
@@ -364,7 +364,7 @@ func (s *Shell) leaders(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{fields: []field{{"leaders", some(tenures)}}, columns: []string{"company", "term", "leader", "from", "to", "gap_ms"},
-		right: []bool{true, true, true, false, false, true}, empty: "no elections so far"}
+		right: []bool{true, true, true, false, false, true}, empty: "no elections yet"}
 	for _, t := range tenures {
 		to, gap := "", ""
 		if t.ToMS != 0 {

@@ -14,8 +14,8 @@ const maxFollowed = 16
 
 func graphVerb() verb {
 	return verb{name: "graph", forms: []string{"FILE [" + graphKinds + "] [--follow]"}, run: (*Shell).graph, effects: []effect{noChange},
-		does:     "draws the heap, cluster or elections into a DOT file",
-		more:     "xdot shows the file, and reloads it by itself. With --follow, the shell goes on, and writes the file anew whenever the picture changes, until the shell ends or the same FILE is drawn without --follow. Up to 30 allocations are boxes with an id each, such as block_0x500000001000; more are drawn in lines, one a company, with neighbours folded.",
+		does:     "write the heap, cluster or elections as a DOT graph",
+		more:     "Render the file with Graphviz, or open it in xdot, which reloads it automatically. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
 		examples: []string{"graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
 }
 
@@ -24,11 +24,11 @@ func (s *Shell) graph(c *call) (result, error) {
 	if len(c.args) > 1 {
 		what = c.args[1].text
 	}
-	if err := oneOf("the picture", what, strings.Split(graphKinds, "|")); err != nil {
+	if err := oneOf("the graph", what, strings.Split(graphKinds, "|")); err != nil {
 		return result{}, err
 	}
 	if s.opt.Grapher == nil {
-		return result{}, message.Errorf(message.Unsupported, "this shell cannot draw; use the shell of `dmalloc up`")
+		return result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
 	}
 	if stop := s.followed[name]; stop != nil {
 		stop()
@@ -43,17 +43,17 @@ func (s *Shell) graph(c *call) (result, error) {
 		if err := WriteFile(name, []byte(dot)); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("%s drawn into %s\n", what, escape(name, false)), fields: append(fields, field{"size", len(dot)})}, nil
+		return result{text: fmt.Sprintf("wrote the %s graph to %s\n", what, escape(name, false)), fields: append(fields, field{"size", len(dot)})}, nil
 	}
 	if len(s.followed) == maxFollowed {
-		return result{}, message.Errorf(message.Busy, "this shell already keeps %d files current; draw one of them without --follow to end that", maxFollowed)
+		return result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
 	}
 	stop, err := KeepCurrent(c.ctx, s.opt.Grapher, s.opt.Watcher, name, what, func(err error) { s.con.say("", err.Error()) })
 	if err != nil {
 		return result{}, err
 	}
 	s.followed[name] = stop
-	return result{text: fmt.Sprintf("%s drawn into %s, which follows every change until this shell ends\n", what, escape(name, false)), fields: append(fields, field{"follow", true})}, nil
+	return result{text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, escape(name, false)), fields: append(fields, field{"follow", true})}, nil
 }
 
 // unfollow ends what --follow and `doc watch` began.
@@ -73,7 +73,7 @@ func (s *Shell) unfollow() {
 // that is the end of it. Only the first drawing is bound by ctx.
 func KeepCurrent(ctx context.Context, draw Grapher, watch GraphWatcher, file, what string, lost func(error)) (stop func(), err error) {
 	if draw == nil || watch == nil {
-		return nil, message.Errorf(message.Unsupported, "this shell cannot follow a picture; use the shell of `dmalloc up`")
+		return nil, message.Errorf(message.Unsupported, "this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
 	}
 	last, err := draw(ctx, what)
 	if err != nil {
@@ -95,7 +95,7 @@ func KeepCurrent(ctx context.Context, draw Grapher, watch GraphWatcher, file, wh
 		defer close(done)
 		if err := catchPanic(func() error { return watch(ctx, what, write) }); err != nil && ctx.Err() == nil {
 			cancel()
-			lost(fmt.Errorf("%s does not follow the changes any longer: %w", file, err))
+			lost(fmt.Errorf("stopped updating %s: %w", file, err))
 		}
 	}()
 	return func() {

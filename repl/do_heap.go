@@ -22,32 +22,33 @@ type Memory interface {
 func heapVerbs() []verb {
 	return []verb{
 		{name: "t", aliases: []string{"table"}, forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, run: (*Shell).table, effects: []effect{noChange}, long: true,
-			does:     "lists the allocations: address, size, blocks, state",
-			more:     "Each block shows its company and the nodes that own it. With ADDRESS, the list starts there. A single number that is too small for an address is a COUNT. If there are leases, the list shows who holds them. A long list is printed as it arrives.",
+			does:     "list allocations with their sizes and blocks",
+			each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
+			more:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
 			examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
 		{name: "m", aliases: []string{"malloc"}, forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--acks majority|all]"}, run: (*Shell).malloc, effects: []effect{provable},
-			does:     "allocates SIZE bytes and prints the address",
-			each:     []string{"allocates SIZE bytes and prints the address", "does the same, and gives the allocation a name"},
-			more:     "New memory reads as zero. With a name, the allocation can be called by it wherever an ADDRESS can stand, in every shell; see `name`. With `--acks all`, each change of this allocation is acknowledged only when every owner has it; with `--acks majority`, when most have it, also in a cluster that was started with `--acks all`.",
+			does:     "allocate SIZE bytes and print the address",
+			each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
+			more:     "New memory is filled with zeros. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
 			examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
 		{name: "f", aliases: []string{"free"}, forms: []string{"ADDRESS"}, run: (*Shell).free, effects: []effect{provable},
-			does:     "frees the allocation that starts at ADDRESS",
-			more:     "If it is free already, the shell prints a warning, changes nothing, and counts the command as failed.",
+			does:     "free the allocation that starts at ADDRESS",
+			more:     "If the allocation is already free, the command prints a warning, changes nothing and counts as failed.",
 			examples: []string{"f 0x500000001000", "f _"}},
 		writeVerb(),
 		readVerb(),
 		dumpVerb(),
 		{name: "cas", forms: []string{"ADDRESS OLD NEW"}, run: (*Shell).compareAndSwap, effects: []effect{provable},
-			does:     "sets 8 bytes to NEW if they are OLD, atomically",
-			more:     "ADDRESS must be a multiple of 8. The 8 bytes are one little-endian number. If they are not OLD, nothing changes, and the shell prints what they are.",
+			does:     "compare and swap 8 bytes atomically",
+			more:     "The 8 bytes at ADDRESS are read as a little-endian integer. If it equals OLD, it is set to NEW. Otherwise nothing changes, and the command prints the current value. ADDRESS must be a multiple of 8.",
 			examples: []string{"cas 0x500000001000 0 1", "cas _ 1 0xff"}},
 		{name: "add", forms: []string{"ADDRESS DELTA"}, run: (*Shell).fetchAdd, effects: []effect{provable},
-			does:     "adds DELTA to 8 bytes atomically; prints the old value",
-			more:     "ADDRESS must be a multiple of 8. The 8 bytes are one little-endian number, which wraps around.",
+			does:     "add to 8 bytes atomically and print the old value",
+			more:     "The 8 bytes at ADDRESS are read as a little-endian integer, which wraps around on overflow. ADDRESS must be a multiple of 8.",
 			examples: []string{"add 0x500000001000 1", "add _+8 -5"}},
 		{name: "who", forms: []string{"ADDRESS"}, run: (*Shell).who, effects: []effect{noChange},
-			does:     "shows the company, owners and leader of an address",
-			more:     "It also shows the allocation that holds the address, with its size and state.",
+			does:     "show the company, owners and leader of an address",
+			more:     "The output includes the allocation that contains the address, with its size and state.",
 			examples: []string{"who 0x500000001000", "who _"}},
 	}
 }
@@ -138,7 +139,7 @@ func (s *Shell) compareAndSwap(c *call) (result, error) {
 	}
 	r := result{fields: []field{{"address", a}, {"swapped", swapped}, {"current", current}, exact("current_text", current)},
 		columns: []string{"address", "swapped", "current"}, rows: [][]string{{plain(a), plain(swapped), plain(current)}}}
-	r.text = fmt.Sprintf("not swapped: it holds %d\n", current)
+	r.text = fmt.Sprintf("not swapped: the current value is %d\n", current)
 	if swapped {
 		r.text = "swapped\n"
 	}
@@ -192,7 +193,7 @@ func (s *Shell) who(c *call) (result, error) {
 	}
 	i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID == id })
 	if !inside || i < 0 {
-		return result{}, message.Errorf(message.NotAllocated, "%s is not in the heap; `companies` shows which addresses are", a)
+		return result{}, message.Errorf(message.NotAllocated, "%s is outside the heap; run `companies` to list the address ranges", a)
 	}
 	x := companies[i]
 	state := "free"
@@ -202,7 +203,7 @@ func (s *Shell) who(c *call) (result, error) {
 	r := result{
 		fields: []field{{"address", a}, {"allocation", allocation}, {"size", size}, {"state", state}, {"company", x.ID},
 			{"owners", some(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
-		show: s.sizeColumn(), columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
+		narrow: narrowWho, show: s.sizeColumn(), columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
 		rows: [][]string{{a.String(), plain(allocation), plain(size), stateText(state, found.Acks), x.ID.String(), list(x.Owners), leader(x.Leader), plain(x.Term)}},
 	}
 	if found.Acks != message.AcksAsSet {
@@ -244,7 +245,7 @@ func (s *Shell) parseFilter(c *call) (f filter, err error) {
 			return f, err
 		}
 		if d, err := s.heap.Directory(c.ctx); err == nil && d.Node(id) == nil {
-			return f, message.Errorf(message.NoSuchNode, "there is no node %s; nodes are 0 to %d", id, len(d.Nodes)-1)
+			return f, message.Errorf(message.NoSuchNode, "node %s does not exist; the nodes are 0 to %d", id, len(d.Nodes)-1)
 		}
 		f.node, args = &id, args[2:]
 	} else if len(args) > 0 {

@@ -14,13 +14,13 @@ const nobody = "-"
 
 func leadVerb() verb {
 	return verb{name: "lead", forms: []string{"COMPANY NODE", "all NODE", "all " + nobody}, run: (*Shell).lead, effects: []effect{noChange},
-		does: "chooses who leads a company, or all of them",
+		does: "transfer the leadership of one or all companies",
 		each: []string{
-			"makes a node the leader of a company that it owns",
-			"has a node lead all that it owns whenever it is there",
-			"ends that choice; leaders stay until an election",
+			"transfer a company's leadership to one of its owners",
+			"make a node the master (the preferred leader)",
+			"clear the master and keep the current leaders",
 		},
-		more:     "The node of `lead all` is the master. A node leads only what it owns. In a cluster that was started with --companies 1 and up to three nodes, one master leads everything. While there is a master, `lead COMPANY NODE` holds until the master starts again.",
+		more:     "A node can lead only the companies that it owns. The master leads all of its companies, and takes them back whenever it returns after a failure. In a cluster of up to three nodes that was started with --companies 1, the master therefore leads everything. While a master is set, the effect of `lead COMPANY NODE` lasts until the master restarts.",
 		examples: []string{"lead 1 2", "lead all 2", "lead all -"}}
 }
 
@@ -45,7 +45,7 @@ func (s *Shell) lead(c *call) (result, error) {
 		return r, nil // it leads, and more need not be known
 	}
 	if master, some := d.MasterNow(); some && master != node && slices.Contains(d.Company(company).OwnerNodes(), master) {
-		r.text = fmt.Sprintf("node %s leads company %s until node %s, the master, starts again\n", node, company, master)
+		r.text = fmt.Sprintf("node %s leads company %s until the master, node %s, restarts\n", node, company, master)
 		r.fields = append(r.fields, field{"master", master})
 	}
 	return r, nil
@@ -56,7 +56,7 @@ func (s *Shell) leadAll(c *call) (result, error) {
 		if err := s.heap.LeadFreely(c.ctx); err != nil {
 			return result{}, err
 		}
-		return result{text: "there is no master; leaders stay until an election\n", fields: []field{{"master", nil}}}, nil
+		return result{text: "no master is set; the current leaders remain until the next election\n", fields: []field{{"master", nil}}}, nil
 	}
 	node, err := parseID(c.args[1].text)
 	if err != nil {
@@ -74,21 +74,17 @@ func masteryText(m client.Mastery) string {
 	var b strings.Builder
 	switch {
 	case len(m.Leads)+len(m.Later) == 0:
-		fmt.Fprintf(&b, "node %s is the master, and owns no company yet", m.Node)
+		fmt.Fprintf(&b, "node %s is the master but does not own a company yet", m.Node)
 	case len(m.Leads) == 0:
-		fmt.Fprintf(&b, "node %s is the master, and will lead %s when it is back", m.Node, companiesText(m.Later))
+		fmt.Fprintf(&b, "node %s is the master and will lead %s when it returns", m.Node, companiesText(m.Later))
 	default:
-		fmt.Fprintf(&b, "node %s leads %s, and will again whenever it is back", m.Node, companiesText(m.Leads))
+		fmt.Fprintf(&b, "node %s is the master and leads %s", m.Node, companiesText(m.Leads))
 		if len(m.Later) > 0 {
-			fmt.Fprintf(&b, "; %s will follow", companiesText(m.Later))
+			fmt.Fprintf(&b, "; it will take over %s later", companiesText(m.Later))
 		}
 	}
 	if len(m.Other) > 0 {
-		are := "are"
-		if len(m.Other) == 1 {
-			are = "is"
-		}
-		fmt.Fprintf(&b, "; %s %s not its own (`up --companies 1` has one master)", companiesText(m.Other), are)
+		fmt.Fprintf(&b, "; it cannot lead %s, which it does not own (see `dmalloc up --companies 1`)", companiesText(m.Other))
 	}
 	return b.String() + "\n"
 }

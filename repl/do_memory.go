@@ -9,8 +9,8 @@ import (
 
 func memoryVerb() verb {
 	return verb{name: "memory", forms: []string{""}, run: (*Shell).memory, effects: []effect{noChange},
-		does:     "shows what each node uses its memory for",
-		more:     "resident is the memory that the operating system counts for the process, and limit is what it should stay below. pages are pages of the heap, up to heap_limit, which is what the node gives to the heap. cache has an upper limit, too: cache_limit. other is the rest: the program, buffers, and garbage that is not collected yet. mapped, where programs run, is what their pages take of the node's machine, outside its process.",
+		does:     "show a breakdown of each node's memory use",
+		more:     "The column resident is the resident set size of the node's process, which should stay below limit. The column pages counts heap pages, up to heap_limit, and cache counts pages cached under leases, up to cache_limit. The column other covers the executable, buffers and uncollected garbage. While programs run on cluster memory, mapped shows the memory that their pages use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the table.",
 		examples: []string{"memory"}}
 }
 
@@ -26,7 +26,7 @@ func (s *Shell) memory(c *call) (result, error) {
 		Mapped uint64 `json:"mapped,omitempty"`
 	}
 	all := []row{}
-	r := result{columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, empty: "no node answers"}
+	r := result{columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, narrow: narrowMemory, empty: "no node is reachable"}
 	rest := func(name string) bool { return name != "pages" && name != "cache" }
 	for _, p := range (message.MemoryUse{}).Parts() {
 		if rest(p.Name) {

@@ -13,8 +13,8 @@ import (
 
 func statusVerb() verb {
 	return verb{name: "status", forms: []string{""}, run: (*Shell).clusterStatus, effects: []effect{noChange},
-		does:     "says whether the cluster is healthy, or what to revive",
-		more:     "The first line is the verdict; then comes what is missing. The shell asks every node directly, so it needs no majority, and takes at most a second.",
+		does:     "report cluster health and which nodes to revive",
+		more:     "The first line summarizes the cluster's health. The settings follow, and then every node and company that has a problem. The shell queries each node directly, so the command works without a majority and takes at most one second.",
 		examples: []string{"status"}}
 }
 
@@ -34,14 +34,14 @@ func statusText(r health.Report) string {
 	var b strings.Builder
 	c := r.Cluster
 	fmt.Fprintf(&b, "%s\n\n", escape(r.Verdict, false))
-	fmt.Fprintf(&b, "cluster %s: %d of %s answer, version %s\nper company %s, per register %s, acks %s\nper node %s for the heap and up to %s of cache%s\ndead nodes are replaced %s\n",
+	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
 		escape(c.ID, false), c.Answering, count(c.Nodes, "node"), escape(strings.Join(c.Versions, ", "), false), count(c.Replicas, "owner"), replicasText(c), escape(c.Acks, false),
 		message.SizeText(c.Memory), message.SizeText(c.Cache), backText(c.WriteBack)+runsText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
-		fmt.Fprintf(&b, "node %s is the master: it leads all companies that it owns\n", *c.Master)
+		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
 	}
 	if c.Snapshots > 0 {
-		fmt.Fprintf(&b, "%s of the heap, the newest of %s\n", count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
+		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	well := 0
@@ -62,18 +62,18 @@ func statusText(r health.Report) string {
 		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, list(x.Owners), escape(x.Why, false))
 	}
 	if g := r.Registers; g.State != health.Healthy {
-		fmt.Fprintf(w, "registers\t%s\tof %s, %d have no quorum and %d lack a replica; missing nodes: %s\n", g.State, count(g.Shards, "shard"), g.Unavailable, g.Degraded, list(g.Down))
+		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, count(g.Shards, "shard"), g.Unavailable, g.Degraded, list(g.Down))
 	}
 	if r.Registers.Moving {
 		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", r.Registers.Epoch)
 	}
 	_ = w.Flush() // into memory
-	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy; the directory counts as a company\n", well, count(len(r.Nodes), "node"), fine, len(r.Companies))
+	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n", well, count(len(r.Nodes), "node"), fine, len(r.Companies))
 	for _, text := range r.Warnings {
 		fmt.Fprintf(&b, "warning: %s\n", escape(text, false))
 	}
 	for _, f := range r.Faults {
-		fmt.Fprintf(&b, "injected fault: %s%s; `%s` ends it\n", escape(f.Fault, false), until(f), f.Ends())
+		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", escape(f.Fault, false), until(f), f.Ends())
 	}
 	return b.String()
 }
@@ -84,12 +84,12 @@ func nodeSays(n health.Node) string {
 	switch {
 	case n.Answers:
 	case n.State == "silent":
-		said = append(said, "its process runs but does not answer: it is cut off or busy")
+		said = append(said, "running but unreachable (partitioned or overloaded)")
 	default:
-		said = append(said, "does not answer")
+		said = append(said, "unreachable")
 	}
 	if n.Detector == "suspect" || n.Detector == "dead" {
-		said = append(said, "the other nodes see it as "+n.Detector)
+		said = append(said, "the failure detector reports it as "+n.Detector)
 	}
 	if n.CatchingUp {
 		said = append(said, "catching up, or waiting for a leader")
@@ -131,7 +131,7 @@ func sets(all [][]message.NodeID) string {
 // replicasText says how a register is kept.
 func replicasText(c health.Cluster) string {
 	if c.Signed {
-		return fmt.Sprintf("%d replicas that sign", c.RegisterReplicas)
+		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
 	}
 	return count(c.RegisterReplicas, "replica")
 }
@@ -139,9 +139,9 @@ func replicasText(c health.Cluster) string {
 // replacedText says when others take the place of a dead node.
 func replacedText(ms int64) string {
 	if ms < 0 {
-		return "never"
+		return "never replaced"
 	}
-	return "after " + (time.Duration(ms) * time.Millisecond).String()
+	return "replaced after " + (time.Duration(ms) * time.Millisecond).String()
 }
 
 // runsText says how many small blocks a node reserves for itself.
@@ -149,13 +149,13 @@ func runsText(blocks int) string {
 	if blocks == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; it reserves %s at a time", count(blocks, "small block"))
+	return fmt.Sprintf("; %s preallocated at a time", count(blocks, "small block"))
 }
 
 // backText says whether a node may cache writes, which die with it.
 func backText(writeBack bool) string {
 	if writeBack {
-		return ", which may hold writes (write-back)"
+		return " (write-back)"
 	}
 	return ""
 }

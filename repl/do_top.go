@@ -18,8 +18,8 @@ import (
 
 func topVerb() verb {
 	return verb{name: "top", whole: true, forms: []string{"[--once]"}, run: (*Shell).top, effects: []effect{noChange}, long: true,
-		does:     "shows the cluster live, on the full screen",
-		more:     "It shows the verdict with what to do, nodes, companies with their elections, and what happened. The last line of the screen lists the keys, and ? explains them; q leaves. Some keys kill, freeze and cut off nodes: b switches them on, and such a fault ends by itself after 30 s. The last ten minutes can be wound back. --once prints one picture and ends, and so does top in a script or with output json or csv.",
+		does:     "show a live, full-screen view of the cluster",
+		more:     "The view shows the cluster's health with advice, the nodes, the companies and their elections, and recent events. The bottom line lists the keys: press ? for help and q to quit. Press b to enable the keys that kill, pause or isolate a node; these faults end after 30 s. You can rewind through the last ten minutes. With --once, in a script, or with JSON or CSV output, the command prints a single frame and returns.",
 		examples: []string{"top --once"}}
 }
 
@@ -41,12 +41,12 @@ func (s *Shell) top(c *call) (result, error) {
 // fullScreen gives the terminal to the view.
 func (s *Shell) fullScreen(ctx context.Context) error {
 	if isDumb() {
-		return message.Errorf(message.Unsupported, "top needs a terminal that knows escape codes, and TERM is dumb; `top --once` prints one picture")
+		return message.Errorf(message.Unsupported, "`top` needs a terminal that supports escape sequences, but TERM is dumb; run `top --once` to print a single frame")
 	}
 	in, ok := s.opt.In.(*os.File)
 	out, also := s.opt.Out.(*os.File)
 	if !ok || !also {
-		return message.Errorf(message.Unsupported, "top needs a terminal; `top --once` prints one picture")
+		return message.Errorf(message.Unsupported, "`top` needs a terminal; run `top --once` to print a single frame")
 	}
 	return top.Run(ctx, top.Options{In: in, Out: out, Watch: s.heap.WatchPicture, Do: s.beside, Colour: s.con.colours(), UTF8: writesUTF8()})
 }

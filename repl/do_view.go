@@ -15,21 +15,21 @@ import (
 func viewVerbs() []verb {
 	return []verb{
 		{name: "sql", forms: []string{"QUERY"}, run: (*Shell).sql, effects: []effect{noChange},
-			does:     "queries this node's page table, read-only",
-			more:     "The page table shows what is or was on this node; `t` shows everything. It has the tables allocations, blocks, leases and log, and what select * from sqlite_master lists.",
+			does:     "run a read-only query on this node's page table",
+			more:     "The page table is a SQLite database on each node. It covers only the companies that this node owns or used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, leases, watches and documents, and its views are allocations and blocks. `sql select sql from sqlite_master` prints their columns.",
 			examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
 		{name: "log", forms: []string{"[COMPANY] [COUNT]"}, run: (*Shell).log, effects: []effect{noChange},
-			does:     "lists the last operations, of one company or of all",
-			more:     "Without COMPANY, it lists those of all companies that this node knows of. S1 means that node 1 led the company at the time. COUNT is 20 by default.",
+			does:     "list the recent operations of one or all companies",
+			more:     "Without COMPANY, the list covers every company that this node knows. COUNT defaults to 20. The prefix S1 means that node 1 was the company's leader at the time.",
 			examples: []string{"log", "log 1", "log 1 100"}},
 		{name: "trace", forms: []string{"[on|off]"}, run: (*Shell).trace, effects: []effect{noChange},
-			does:     "`trace on` prints every message that a command causes",
+			does:     "print every message that a command causes",
 			more:     "Each line shows the time, the operation, source -> target, the final target, and the size.",
 			examples: []string{"trace on", "trace off"}},
 		sysdumpVerb(),
 		{name: "stats", forms: []string{""}, run: (*Shell).stats, effects: []effect{noChange},
-			does:     "shows operations, latencies, and time by stage",
-			more:     "p50 is the median, and p99 is what 99 of 100 operations stay below, in microseconds.",
+			does:     "show operation counts, latencies and counters",
+			more:     "Latencies are in microseconds, for each operation and for each stage of a request. p50 is the median and p99 is the 99th percentile.",
 			examples: []string{"stats"}},
 	}
 }
@@ -37,7 +37,7 @@ func viewVerbs() []verb {
 // sql runs a query that it does not understand.
 func (s *Shell) sql(c *call) (result, error) {
 	if strings.TrimSpace(c.tail) == "" {
-		return result{}, c.usage("QUERY is missing for sql")
+		return result{}, c.usage("missing QUERY for `sql`")
 	}
 	found, err := s.heap.SQL(c.ctx, c.tail)
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Shell) log(c *call) (result, error) {
 			return result{}, err
 		}
 		if count > logMost {
-			return result{}, message.Errorf(message.InvalidArgument, "%d operations are too many at once; the limit is %d", count, logMost)
+			return result{}, message.Errorf(message.InvalidArgument, "COUNT is %d, but the limit is %d", count, logMost)
 		}
 	}
 	lines, err := s.heap.Log(c.ctx, company, all, count)
@@ -93,7 +93,7 @@ func (s *Shell) log(c *call) (result, error) {
 		Line string `json:"line"`
 	}
 	entries := make([]entry, len(lines))
-	r := result{columns: []string{"company", "index", "operation", "size"}, right: []bool{true, true, false, true}, show: s.sizeColumn(), empty: "no operations so far"}
+	r := result{columns: []string{"company", "index", "operation", "size"}, right: []bool{true, true, false, true}, show: s.sizeColumn(), empty: "no operations yet"}
 	for i, l := range lines {
 		entries[i] = entry{l, l.String()}
 		size := ""
@@ -156,7 +156,7 @@ func (s *Shell) stats(c *call) (result, error) {
 	nodes = slices.Clone(some(nodes))
 	slices.SortStableFunc(nodes, func(a, b message.NodeStats) int { return cmp.Compare(a.Node, b.Node) })
 	r := result{fields: []field{{"stats", nodes}}, columns: []string{"node", "kind", "name", "count", "p50_us", "p99_us", "max_us"},
-		right: []bool{true, false, false, true, true, true, true}, empty: "no numbers so far"}
+		right: []bool{true, false, false, true, true, true, true}, narrow: narrowStats, empty: "no statistics yet"}
 	for _, n := range nodes {
 		latencies := func(kind string, of map[string]message.Latency) {
 			for _, name := range slices.Sorted(maps.Keys(of)) {

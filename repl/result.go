@@ -29,6 +29,7 @@ type result struct {
 	right   []bool                           // columns of numbers
 	rows    [][]string                       // of plain text; what a terminal must not see is escaped on the way out
 	show    func(column, cell string) string // table: how a cell is shown to people; nil: as it is
+	narrow  []func(*layout)                  // table: steps that make it fit a narrow terminal
 	literal bool                             // table: the user named the columns, so shownCell does not interpret their names
 	note    string                           // table and CSV: said about the result on standard error
 	empty   string                           // table: said if there are no rows

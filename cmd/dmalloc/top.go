@@ -19,13 +19,13 @@ func topCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
 		Use:   "top [--connect HOST:PORT]",
-		Short: "show a cluster live, on the full screen",
-		Long: `top shows the verdict with what to do, the nodes, the companies with their elections, and what happened. The last line
-of the screen lists the keys, ? explains them, and q leaves. One node that answers is enough; it needs no majority.
+		Short: "show a live, full-screen view of a cluster",
+		Long: `Show a cluster's health with advice, its nodes, its companies and their elections, and recent events. The bottom line
+lists the keys: press ? for help and q to quit. One reachable node is enough; no majority is needed.
 
-  dmalloc top --connect HOST:PORT    any node of the cluster
-  dmalloc top --once                 print one picture and end: for scripts, logs and screen readers
-  dmalloc top --once -o json         print the state that is drawn, as one JSON object`,
+  dmalloc top --connect HOST:PORT    connect to any node of the cluster
+  dmalloc top --once                 print a single frame, for scripts, logs and screen readers
+  dmalloc top --once -o json         print the underlying state as one JSON object`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.check(); err != nil {
@@ -47,10 +47,10 @@ of the screen lists the keys, ? explains them, and q leaves. One node that answe
 		},
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&once, "once", false, "print one picture and end; so does an output that is no terminal")
-	fl.StringVarP(&f.output, "output", "o", "table", "how one picture is printed: table, json or csv")
-	fl.DurationVar(&f.timeout, "timeout", f.timeout, "how long connecting, and a command that a key begins, may take")
-	fl.StringVar(&f.color, "color", "auto", "auto, on or off")
+	fl.BoolVar(&once, "once", false, "print a single frame and exit (the default when the output is not a terminal)")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format of a single frame: table, json or csv")
+	fl.DurationVar(&f.timeout, "timeout", f.timeout, "time limit for connecting, and for each command started with a key")
+	fl.StringVar(&f.color, "color", "auto", "colored output: auto, on or off")
 	fl.StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
 	pathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
