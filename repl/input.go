@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/platform"
 )
 
 // input reads a file such as standard input and can be stopped while it waits, by the end of a context or
@@ -42,25 +44,23 @@ func (i *input) Read(p []byte) (int, error) { return i.ReadFor(p, 0) }
 
 // ReadFor waits so long for bytes, for ever if it is 0. errNothing: none came.
 func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
-	wait := -1
-	if patience > 0 {
-		wait = int(max(patience, time.Millisecond) / time.Millisecond)
+	if patience <= 0 {
+		patience = platform.Forever
 	}
 	for {
-		fds := []unix.PollFd{{Fd: int32(i.wake.Fd()), Events: unix.POLLIN}, {Fd: int32(i.file.Fd()), Events: unix.POLLIN}}
-		n, err := unix.Poll(fds, wait)
+		ready, err := platform.Readable(patience, int(i.wake.Fd()), int(i.file.Fd()))
 		switch {
 		case err == unix.EINTR:
 		case err != nil:
 			return 0, fmt.Errorf("wait for input: %w", err)
-		case n == 0:
+		case ready < 0:
 			return 0, errNothing
-		case fds[0].Revents != 0:
+		case ready == 0:
 			if n, _ := i.wake.Read(make([]byte, 1)); n > 0 {
 				return 0, errInterrupted
 			}
 			return 0, io.EOF
-		case fds[1].Revents != 0:
+		default:
 			return i.file.Read(p)
 		}
 	}
@@ -68,9 +68,8 @@ func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
 
 // Ready says whether Read would return at once.
 func (i *input) Ready() bool {
-	fds := []unix.PollFd{{Fd: int32(i.file.Fd()), Events: unix.POLLIN}}
-	n, err := unix.Poll(fds, 0)
-	return err == nil && n > 0
+	ready, _ := platform.Readable(0, int(i.file.Fd()))
+	return ready == 0
 }
 
 // Interrupt ends the Read that waits, or the next one. Any goroutine may call it.
@@ -78,8 +77,7 @@ func (i *input) Interrupt() { _, _ = i.poke.Write([]byte{0}) } // once it is sto
 
 // Calm forgets an interrupt that was meant for something else.
 func (i *input) Calm() {
-	fds := []unix.PollFd{{Fd: int32(i.wake.Fd()), Events: unix.POLLIN}}
-	if n, err := unix.Poll(fds, 0); err == nil && n > 0 {
+	if ready, _ := platform.Readable(0, int(i.wake.Fd())); ready == 0 {
 		_, _ = i.wake.Read(make([]byte, 1<<10))
 	}
 }

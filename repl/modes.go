@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/internal/sys/platform"
 )
 
 // modes are the states of a terminal: as it was found, while a line is edited, and while a command runs. In the last one
@@ -25,7 +26,7 @@ type modes struct {
 }
 
 func newModes(in *os.File, out io.Writer) (*modes, error) {
-	found, err := unix.IoctlGetTermios(int(in.Fd()), unix.TCGETS)
+	found, err := platform.TerminalMode(int(in.Fd()))
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +87,7 @@ func (m *modes) typed() unix.Termios {
 }
 
 func (m *modes) set(state unix.Termios) error {
-	if err := unix.IoctlSetTermios(m.fd, unix.TCSETS, &state); err != nil {
+	if err := platform.SetTerminalMode(m.fd, &state); err != nil {
 		return fmt.Errorf("set the terminal's state: %w", err)
 	}
 	return nil

@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"dmalloc/certs"
 )
 
@@ -43,7 +41,7 @@ func (m machines) dial(i int) func(ctx context.Context, network, address string)
 				return
 			}
 			defer f.Close()
-			if err = unix.Setns(int(f.Fd()), unix.CLONE_NEWNET); err == nil {
+			if err = enterNetwork(f); err == nil {
 				c, err = new(net.Dialer).DialContext(ctx, network, address)
 			}
 		}()

@@ -7,14 +7,14 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
+	"dmalloc/internal/sys/platform"
 )
 
 // writesTo has flush write to the connection's socket. TLS has a state of its own and may have to wait: there
 // the writer does it all.
 func (q *queue) writesTo(c *conn) {
 	tcp, ok := c.nc.(*net.TCPConn)
-	if !ok {
+	if !ok || !platform.CanWriteNow {
 		return
 	}
 	raw, err := tcp.SyscallConn()
@@ -24,18 +24,7 @@ func (q *queue) writesTo(c *conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.direct = func(b []byte) (n int, all bool) {
-		_ = raw.Control(func(fd uintptr) { // it is not blocking: what does not fit, and every error, is left to the writer
-			for n < len(b) {
-				wrote, err := unix.Write(int(fd), b[n:])
-				if err == unix.EINTR {
-					continue
-				}
-				if err != nil || wrote <= 0 {
-					return
-				}
-				n += wrote
-			}
-		})
+		_ = raw.Control(func(fd uintptr) { n = platform.WriteNow(fd, b) }) // the writer handles the rest, and every error
 		c.t.add(bytesOut, n)
 		return n, n == len(b)
 	}

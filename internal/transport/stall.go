@@ -6,8 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/stall"
 )
 
@@ -89,6 +88,6 @@ func unread(nc net.Conn) bool {
 		return false
 	}
 	n := 0
-	_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) }) // a closed one has none
+	_ = raw.Control(func(fd uintptr) { n, _ = platform.Unread(fd) }) // a closed one has none
 	return n > 0
 }

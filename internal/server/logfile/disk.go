@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/sys/platform"
 )
 
 // logDisk is what a log asks of its file beyond what files do.
@@ -39,31 +40,24 @@ type systemFile interface {
 type diskFile struct{ systemFile }
 
 func (d diskFile) SetDirect(on bool) error {
-	flags, err := unix.FcntlInt(d.Fd(), unix.F_GETFL, 0)
-	if err == nil {
-		if flags &^= unix.O_DIRECT; on {
-			flags |= unix.O_DIRECT
-		}
-		_, err = unix.FcntlInt(d.Fd(), unix.F_SETFL, flags)
-	}
-	return os.NewSyscallError("fcntl", err)
+	return os.NewSyscallError("fcntl", platform.SetDirect(d.Fd(), on))
 }
 
 func (d diskFile) WriteDirect(p, more []byte, at int64, sync bool) error {
 	t, n := powerfs.TrackerOf(d.systemFile), len(p)+len(more)
 	if sync {
-		return t.WriteSync(at, n, func() error { return d.pwritev(p, more, at, unix.RWF_DSYNC) })
+		return t.WriteSync(at, n, func() error { return d.pwritev(p, more, at, true) })
 	}
-	return t.WriteAt(at, n, func() error { return d.pwritev(p, more, at, 0) })
+	return t.WriteAt(at, n, func() error { return d.pwritev(p, more, at, false) })
 }
 
-func (d diskFile) pwritev(p, more []byte, at int64, flags int) error {
+func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 	for len(p)+len(more) > 0 {
 		parts := [][]byte{p, more}
 		if len(more) == 0 {
 			parts = parts[:1]
 		}
-		n, err := unix.Pwritev2(int(d.Fd()), parts, at, flags)
+		n, err := platform.WriteDirect(d.Fd(), parts, at, sync)
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
@@ -88,23 +82,15 @@ func behindWritten(p, more []byte, n int) (left, then []byte) {
 	return p[n:], more
 }
 
-func (d diskFile) Reserve(at, n int64) {
-	_ = unix.Fallocate(int(d.Fd()), unix.FALLOC_FL_KEEP_SIZE, at, n) // the write finds out whether the disk is full
-}
+func (d diskFile) Reserve(at, n int64) { platform.Preallocate(d.Fd(), at, n) }
 
 func (d diskFile) Datasync() error { return powerfs.TrackerOf(d.systemFile).Sync(d.fdatasync) }
 
 func (d diskFile) fdatasync() error {
-	for {
-		err := unix.Fdatasync(int(d.Fd()))
-		switch {
-		case errors.Is(err, unix.EINTR):
-		case err != nil:
-			return &os.PathError{Op: "sync", Path: d.Name(), Err: err}
-		default:
-			return nil
-		}
+	if err := platform.Datasync(d.Fd()); err != nil {
+		return &os.PathError{Op: "sync", Path: d.Name(), Err: err}
 	}
+	return nil
 }
 
 // aligned is memory that begins at a multiple of sector.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -80,7 +81,8 @@ func Open(cfg Config) (*File, error) {
 	if err != nil {
 		return refuse("no file can be made", err)
 	}
-	f := &File{cfg: cfg, file: file, copyOnWrite: !overwriteInPlace(file)}
+	// With copy-on-write, a reservation covers only the first write of a page, so SPILL1 would not hold.
+	f := &File{cfg: cfg, file: file, copyOnWrite: !platform.OverwriteInPlace(file.Fd())}
 	if err := os.Remove(file.Name()); err != nil {
 		return refuse("a file cannot be deleted", errors.Join(err, file.Close()))
 	}
@@ -104,10 +106,10 @@ func Open(cfg Config) (*File, error) {
 }
 
 // InMemory says whether a directory lies in memory, so that nothing is gained by moving pages there.
-func InMemory(dir string) bool {
-	var s unix.Statfs_t
-	return unix.Statfs(dir, &s) == nil && (s.Type == unix.TMPFS_MAGIC || s.Type == unix.RAMFS_MAGIC)
-}
+func InMemory(dir string) bool { return platform.MemoryFileSystem(dir) != "" }
+
+// CopyOnWrite reports whether the file system needs new space for every overwrite. A full disk then ends the process.
+func (f *File) CopyOnWrite() bool { return f.copyOnWrite }
 
 // Arena is where one company takes its pages from.
 type Arena struct {
@@ -123,7 +125,7 @@ func (a *Arena) Take() []byte {
 	p, around := a.take()
 	if around != nil {
 		// The system makes 64 pages at once for a third of what it takes by one fault for each. Where it cannot, it does that.
-		_ = unix.Madvise(around, unix.MADV_POPULATE_WRITE)
+		platform.Prefault(around)
 	}
 	return p
 }
@@ -273,16 +275,11 @@ func (f *File) reserve(k, n int) error {
 	if err := unix.Fstatfs(int(f.file.Fd()), &s); err == nil && s.Bavail*uint64(s.Bsize) < f.cfg.Least+size {
 		return fmt.Errorf("%s are free, of which %s are for others", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.Least))
 	}
-	for {
-		err := unix.Fallocate(int(f.file.Fd()), 0, int64(k)*blockSize, int64(size))
-		switch {
-		case err == unix.EINTR:
-			continue
-		case err == unix.EOPNOTSUPP:
-			return errors.New("its file system cannot reserve room; ext4, xfs and btrfs can")
-		}
-		return err
+	err := platform.Allocate(f.file.Fd(), int64(k)*blockSize, int64(size))
+	if err == unix.EOPNOTSUPP {
+		return errors.New("its file system cannot reserve room; ext4, xfs and btrfs can")
 	}
+	return err
 }
 
 // shrink makes holes of blocks that are free as a whole, but for a few. Where the file system cannot, they stay as they are.
@@ -299,7 +296,7 @@ func (f *File) shrink() {
 		b.left, b.free = 0, [words]uint64{}
 		f.empty--
 		f.mu.Unlock()
-		err := unix.Fallocate(int(f.file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(k)*blockSize, blockSize)
+		err := platform.PunchHole(f.file.Fd(), int64(k)*blockSize, blockSize)
 		f.mu.Lock()
 		if err != nil {
 			f.open(k)

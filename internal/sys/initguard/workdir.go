@@ -5,9 +5,6 @@ import (
 	"syscall"
 )
 
-// oPath is Linux's O_PATH, which package syscall lacks. It opens a directory without the permission to read it.
-const oPath = 0x200000
-
 var (
 	left     bool // the process is not in its working directory
 	original = -1 // a descriptor of that directory; -1 if the user may not search it

@@ -3,9 +3,8 @@ package boottime
 import (
 	"sync/atomic"
 	"time"
-	"unsafe"
 
-	"golang.org/x/sys/unix"
+	"dmalloc/internal/sys/platform"
 )
 
 const (
@@ -16,12 +15,7 @@ const (
 )
 
 // Exact is how long the machine has been up, suspended or not.
-func Exact() time.Duration {
-	var ts unix.Timespec
-	// The call never blocks, so the scheduler need not hear of it. It cannot fail: the clock is older than Go.
-	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0)
-	return time.Duration(ts.Nano())
-}
+func Exact() time.Duration { return platform.Uptime() }
 
 // anchor is one moment on all three clocks.
 type anchor struct {

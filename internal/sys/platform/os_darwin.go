@@ -1,0 +1,21 @@
+package platform
+
+import "golang.org/x/sys/unix"
+
+const (
+	unreadRequest  = 0x4004667f // FIONREAD, which package unix lacks
+	getModeRequest = unix.TIOCGETA
+	setModeRequest = unix.TIOCSETA
+	uptimeClock    = unix.CLOCK_MONOTONIC_RAW // on macOS it keeps running during sleep
+)
+
+// Datasync makes a file's contents durable. On macOS, fsync leaves them in the drive's cache, and only F_FULLFSYNC flushes that.
+func Datasync(fd uintptr) error {
+	return uninterrupted(func() error {
+		_, err := unix.FcntlInt(fd, unix.F_FULLFSYNC, 0)
+		if err == unix.ENOTSUP { // network file systems, for which fsync is the strongest call
+			return unix.Fsync(int(fd))
+		}
+		return err
+	})
+}

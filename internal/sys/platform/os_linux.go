@@ -1,0 +1,15 @@
+package platform
+
+import "golang.org/x/sys/unix"
+
+const (
+	unreadRequest  = unix.TIOCINQ
+	getModeRequest = unix.TCGETS
+	setModeRequest = unix.TCSETS
+	uptimeClock    = unix.CLOCK_BOOTTIME
+)
+
+// Datasync makes a file's contents durable, together with the metadata that is needed to read them.
+func Datasync(fd uintptr) error {
+	return uninterrupted(func() error { return unix.Fdatasync(int(fd)) })
+}
