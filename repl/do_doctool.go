@@ -24,7 +24,7 @@ func (s *Shell) documentTool(c *call) (result, error) {
 	for i := range words {
 		words[i] = c.args[i+1].text
 	}
-	return documentTool(c.ctx, words, func(name string) ([]byte, error) { return readWhole(name, "a file with a document", MostDocumentText) })
+	return documentTool(c.ctx, words, func(name string) ([]byte, error) { return readWhole(name, "a document file", MostDocumentText) })
 }
 
 // toolForms says which tools there are, and what each takes.
@@ -57,7 +57,7 @@ func findTool(name string) (*document.Tool, error) {
 		for i := range all {
 			names[i] = all[i].Name
 		}
-		return nil, message.Errorf(message.InvalidArgument, "doc tool has no %s; it has %s", message.Quote(name), strings.Join(names, ", "))
+		return nil, message.Errorf(message.InvalidArgument, "unknown document tool %s; valid tools: %s", message.Quote(name), strings.Join(names, ", "))
 	}
 	return &all[i], nil
 }
@@ -70,7 +70,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 		switch {
 		case isID && i >= len(words) && id == "?":
 		case i >= len(words):
-			return nil, message.Errorf(message.InvalidArgument, "%s is missing; write doc tool %s", strings.ToUpper(name), t.Form())
+			return nil, message.Errorf(message.InvalidArgument, "%s is missing; usage: doc tool %s", strings.ToUpper(name), t.Form())
 		case isID:
 			in["id"] = document.Input{Text: []byte(words[i])}
 		default:
@@ -82,7 +82,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 		}
 	}
 	if len(words) > len(t.Takes) {
-		return nil, message.Errorf(message.InvalidArgument, "%s is too much; write doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
+		return nil, message.Errorf(message.InvalidArgument, "unexpected argument %s; usage: doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
 	}
 	return t.RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
 }

@@ -32,29 +32,29 @@ type DocumentStore interface {
 
 func documentForms() []subcommand {
 	return []subcommand{
-		{"add DOCUMENT [AT] JSON", "adds an entry, at the end or AT a place", provable, (*Shell).addEntry},
-		{"r DOCUMENT [FILE]", "prints a document, or writes it into a file", noChange, (*Shell).readDocument},
-		{"set DOCUMENT ENTRY JSON", "changes an entry to JSON", provable, (*Shell).setEntry},
-		{"mv DOCUMENT ENTRY AT", "moves an entry", provable, (*Shell).moveEntry},
-		{"rm DOCUMENT [ENTRY] [--yes]", "removes an entry, or the whole document", provable, (*Shell).removeEntry},
-		{"edit DOCUMENT", "opens a document in your editor", provable, (*Shell).editDocument},
-		{"w DOCUMENT JSON", "replaces a document, or makes it", provable, (*Shell).writeDocument},
-		{"load DOCUMENT FILE", "does the same with a file", provable, (*Shell).loadDocument},
-		{"ls [NAMESPACE] [FROM] [COUNT]", "lists documents, 100 or COUNT of them", noChange, (*Shell).listDocuments},
-		{"link DOCUMENT next|head TARGET", "has the document's list go on with another one, or begin with it", provable, (*Shell).linkDocument},
-		{"watch DOCUMENT... [--for DURATION]", "tells what becomes of documents, between the prompts or for DURATION", noChange, (*Shell).watchDocuments},
-		{"unwatch [DOCUMENT...]", "ends that", noChange, (*Shell).unwatchDocuments},
-		{"who DOCUMENT", "shows how many watch a document, and through which nodes", noChange, (*Shell).whoWatches},
-		{"walk DOCUMENT", "prints a document and those that its list goes on with", noChange, (*Shell).walkDocuments},
-		{"tool TOOL FILE...", "compares, changes or hashes documents in files", noChange, (*Shell).documentTool},
+		{"add DOCUMENT [AT] JSON", "add an entry at the end, or at position AT", provable, (*Shell).addEntry},
+		{"r DOCUMENT [FILE]", "print a document, or save it to a file", noChange, (*Shell).readDocument},
+		{"set DOCUMENT ENTRY JSON", "replace an entry with JSON", provable, (*Shell).setEntry},
+		{"mv DOCUMENT ENTRY AT", "move an entry to position AT", provable, (*Shell).moveEntry},
+		{"rm DOCUMENT [ENTRY] [--yes]", "remove an entry, or the whole document", provable, (*Shell).removeEntry},
+		{"edit DOCUMENT", "open a document in your editor", provable, (*Shell).editDocument},
+		{"w DOCUMENT JSON", "create or replace a document", provable, (*Shell).writeDocument},
+		{"load DOCUMENT FILE", "create or replace a document from a file", provable, (*Shell).loadDocument},
+		{"ls [NAMESPACE] [FROM] [COUNT]", "list documents (100 by default)", noChange, (*Shell).listDocuments},
+		{"link DOCUMENT next|head TARGET", "link to the next or first document of a list", provable, (*Shell).linkDocument},
+		{"watch DOCUMENT... [--for DURATION]", "print changes in the background, or for DURATION", noChange, (*Shell).watchDocuments},
+		{"unwatch [DOCUMENT...]", "stop watching documents", noChange, (*Shell).unwatchDocuments},
+		{"who DOCUMENT", "count a document's watchers on each node", noChange, (*Shell).whoWatches},
+		{"walk DOCUMENT", "print a document and follow its next links", noChange, (*Shell).walkDocuments},
+		{"tool TOOL FILE...", "compare, transform or hash document files", noChange, (*Shell).documentTool},
 	}
 }
 
 func documentVerbs() []verb {
 	v := verb{name: "doc", run: (*Shell).subcommand, whole: true, long: true,
-		does: "documents: lists that several people edit at once",
-		more: "A document is a list of entries, each a JSON object. The first `doc add` makes it. All edits go through the log of its company, so everybody sees the same. Of two who change one entry, the later wins, and is told what was there. `doc r` shows how each entry can be named. `doc edit` runs the program in VISUAL or EDITOR, and merges what you change there. " +
-			"With `begin`, several changes are made at one instant. `ns add` makes a namespace.",
+		does: "edit and watch shared JSON documents",
+		more: "A document is a list of JSON objects, called entries, that several clients can edit concurrently. Create a namespace with `ns add`; the first `doc add` then creates the document. Edits are ordered by the log of the document's company, so all clients see the same result. If two clients change the same entry, the later change wins, and its author is shown the value that it replaced. `doc r` shows each entry's position and id, and you can use either as ENTRY. `doc edit` opens the document in $VISUAL or $EDITOR and merges your changes. " +
+			"Use `begin` to apply several changes atomically.",
 		examples: []string{ // they work in this order after ./run.sh 5
 			`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`, "doc r todo/groceries", "doc r todo/groceries groceries.json",
 			`doc set todo/groceries @1 {"text":"oat milk"}`, "doc mv todo/groceries @1 0", "doc rm todo/groceries @0", "doc edit todo/groceries",
@@ -70,7 +70,7 @@ func (c *call) entry(text string) (e client.DocumentEntry, err error) {
 		return e, c.usage("the entry is missing")
 	}
 	if text[0] != '{' {
-		return e, message.Errorf(message.InvalidArgument, `an entry is a JSON object, and %s is none; did you mean {"text":%s}?`, message.Quote(text), encode(strings.Trim(text, `"`)))
+		return e, message.Errorf(message.InvalidArgument, `an entry must be a JSON object, not %s; did you mean {"text":%s}?`, message.Quote(text), encode(strings.Trim(text, `"`)))
 	}
 	err = e.UnmarshalJSON([]byte(text))
 	return e, err
@@ -108,13 +108,13 @@ func (s *Shell) request(ctx context.Context, u unsureEdit) (result, error) {
 	switch {
 	case (code == message.Unavailable || code == message.Timeout) && !s.inside.Load():
 		s.unsure = &u
-		return result{}, &message.Error{Code: code, Text: err.Error() + "; `again` asks for the same change, so that it is done once"}
+		return result{}, &message.Error{Code: code, Text: err.Error() + "; run `again` to retry the change without applying it twice"}
 	case err != nil:
 		return result{}, err
 	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert:
-		return result{}, message.Errorf(message.Taken, "%s has an entry with the _id %s already; `doc set` changes it", name, message.Quote(x.Entry.ID))
+		return result{}, message.Errorf(message.Taken, "%s already has an entry with the _id %s; use `doc set` to change it", name, message.Quote(x.Entry.ID))
 	case len(done.Dropped) > 0:
-		return result{}, message.Errorf(message.Missing, "somebody has removed the entry %s from %s meanwhile; nothing was done", message.Quote(x.Entry.ID), name)
+		return result{}, message.Errorf(message.Missing, "entry %s was removed from %s by another client; nothing was changed", message.Quote(x.Entry.ID), name)
 	}
 	return s.changed(ctx, name, done), nil
 }
@@ -144,21 +144,21 @@ func documentFields(name string, rev uint64, hash string) []field {
 
 // met tells a user whose work a change came upon.
 func met(m client.DocumentMet) string {
-	what, was := "the entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
+	what, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
 		what, was = "the link", message.Quote(m.Link)
 	}
 	if was == "" {
 		was = "{}"
 	}
-	done := "that is replaced now"
+	done := "your change replaced it"
 	switch {
 	case m.Refused:
-		done = "so your change was not made"
+		done = "your change was not applied"
 	case m.Change.Kind == client.DocumentRemove:
-		done = "that is removed now"
+		done = "your change removed it"
 	}
-	return fmt.Sprintf("somebody has changed %s meanwhile, to %s; %s", what, was, done)
+	return fmt.Sprintf("another client had changed %s to %s; %s", what, was, done)
 }
 
 func (s *Shell) addEntry(c *call) (result, error) {
@@ -167,7 +167,7 @@ func (s *Shell) addEntry(c *call) (result, error) {
 	if len(c.args) > 3 {
 		at, ok := parsePlace(c.args[2].text)
 		if !ok {
-			return result{}, c.usage("%s is not a place", message.Quote(c.args[2].text))
+			return result{}, c.usage("invalid position %s", message.Quote(c.args[2].text))
 		}
 		if x.Index = at; at == 0 {
 			x.After = new(string)
@@ -212,7 +212,7 @@ func (s *Shell) setEntry(c *call) (result, error) {
 	return s.onEntry(c, func(d *client.Document, at int) (client.DocumentChange, error) {
 		was := d.Entries[at]
 		if e.ID != "" && e.ID != was.ID {
-			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entry has the _id %s, and JSON says %s; an entry keeps its _id, so leave it out", message.Quote(was.ID), message.Quote(e.ID))
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entry's _id is %s, but the JSON has %s; an _id cannot be changed, so omit it", message.Quote(was.ID), message.Quote(e.ID))
 		}
 		return client.DocumentChange{Kind: client.DocumentModify, Was: was.Sig, Entry: client.DocumentEntry{ID: was.ID, Body: e.Body}}, nil
 	})
@@ -221,11 +221,11 @@ func (s *Shell) setEntry(c *call) (result, error) {
 func (s *Shell) moveEntry(c *call) (result, error) {
 	to, ok := parsePlace(c.args[3].text)
 	if !ok {
-		return result{}, c.usage("%s is not a place", message.Quote(c.args[3].text))
+		return result{}, c.usage("invalid position %s", message.Quote(c.args[3].text))
 	}
 	return s.onEntry(c, func(d *client.Document, at int) (client.DocumentChange, error) {
 		if d.Keyed {
-			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entries of %s have no order, because its _type is hash; nothing was done", c.args[1].text)
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "cannot move an entry: %s is unordered, because its _type is hash; nothing was changed", c.args[1].text)
 		}
 		x := client.DocumentChange{Kind: client.DocumentMove, Index: to, Entry: client.DocumentEntry{ID: d.Entries[at].ID}}
 		if rest := slices.Delete(slices.Clone(d.Entries), at, at+1); to == 0 || len(rest) == 0 {
@@ -246,7 +246,7 @@ func (s *Shell) removeEntry(c *call) (result, error) {
 	}
 	name := c.args[1].text
 	if place.MatchString(c.aside) {
-		return result{}, message.Errorf(message.InvalidArgument, "# begins a comment, so this would remove all of %s; nothing was done; write @%s for an entry", name, c.aside[1:])
+		return result{}, message.Errorf(message.InvalidArgument, "# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry", name, c.aside[1:])
 	}
 	for {
 		r, err := s.dropDocument(c, name)
@@ -266,7 +266,7 @@ func (s *Shell) dropDocument(c *call, name string) (result, error) {
 	}
 	size, back := entries(len(d.Entries)), "doc w "+quoted(name)+" "+string(harmlessJSON(d.AppendJSON(nil, false)))
 	if len(back) > mostUndone {
-		if err := s.confirm(c, "This removes "+name+" with "+size+"."); err != nil {
+		if err := s.confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
 			return result{}, err
 		}
 	}
@@ -279,9 +279,9 @@ func (s *Shell) dropDocument(c *call, name string) (result, error) {
 	if err := s.heap.DropDocument(ctx, name, when); err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("removed %s with %s\n", escape(name, false), size), fields: append(documentFields(name, rev, client.DocumentHash(d)), field{"document", d})}
+	r := result{text: fmt.Sprintf("removed %s (%s)\n", escape(name, false), size), fields: append(documentFields(name, rev, client.DocumentHash(d)), field{"document", d})}
 	if len(d.Entries) > 0 && len(back) <= mostUndone && !s.inside.Load() { // `abort` brings it back there
-		r.text += "this brings it back: " + back + "\n"
+		r.text += "to undo, run: " + back + "\n"
 	}
 	return r, nil
 }
@@ -346,14 +346,14 @@ func (s *Shell) readDocument(c *call) (result, error) {
 			return result{}, err
 		}
 		if d.Index(file) >= 0 || slices.Contains(shortIDs(d), file) {
-			if err := c.notAFile(c.args[2], message.Quote(file)+" is the id of an entry (without it, all entries are printed)"); err != nil {
+			if err := c.notAFile(c.args[2], message.Quote(file)+" is the id of an entry (omit it to print all entries)"); err != nil {
 				return result{}, err
 			}
 		}
 		if err := ReplaceFile(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("read %s into %s\n", escape(name, false), escape(file, false)), fields: append(fields, field{"file", file})}, nil
+		return result{text: fmt.Sprintf("saved %s to %s\n", escape(name, false), escape(file, false)), fields: append(fields, field{"file", file})}, nil
 	}
 	r := result{fields: append(fields, field{"document", d}), note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
 	r.columns, r.rows = documentRows(d)
@@ -381,7 +381,7 @@ func revText(rev uint64) string {
 	if rev == 0 {
 		return ""
 	}
-	return "rev " + plain(rev) + ", "
+	return "rev " + message.IndexText(rev) + ", "
 }
 
 // links says where the lists of a document begin and go on.
@@ -419,9 +419,9 @@ func (s *Shell) listDocuments(c *call) (result, error) {
 		Size uint64 `json:"size"`
 	}
 	var all []row
-	r := result{columns: []string{"document", "rev", "size"}, right: []bool{false, true, true}, show: s.sizeColumn(), empty: "no documents; `doc add NAMESPACE/ID JSON` makes one"}
+	r := result{columns: []string{"document", "rev", "size"}, right: []bool{false, true, true}, show: s.sizeColumn(), empty: "no documents; create one with `doc add NAMESPACE/ID JSON`"}
 	if len(in) == 0 {
-		r.empty = "no namespaces; `ns add LABEL` makes one"
+		r.empty = "no namespaces; create one with `ns add LABEL`"
 	}
 	next := ""
 	for _, ns := range in {
@@ -445,7 +445,7 @@ func (s *Shell) listDocuments(c *call) (result, error) {
 	r.fields = []field{{"documents", some(all)}, {"next", next}}
 	if next != "" {
 		ns, id, _ := strings.Cut(next, "/")
-		r.note = strings.TrimSpace("there are more: doc ls " + ns + " " + quotedID(id))
+		r.note = strings.TrimSpace("for more, run: doc ls " + ns + " " + quotedID(id))
 	}
 	return r, nil
 }
@@ -467,7 +467,7 @@ func target(name, w string) (string, error) {
 	case !there:
 		return w, nil
 	case other != ns:
-		return "", message.Errorf(message.InvalidArgument, "%s is in another namespace than %s, and a list stays in one", message.Quote(w), name)
+		return "", message.Errorf(message.InvalidArgument, "cannot link to %s from %s: linked documents must be in the same namespace", message.Quote(w), name)
 	}
 	return id, nil
 }
@@ -480,7 +480,7 @@ func (s *Shell) linkDocument(c *call) (result, error) {
 	case "head":
 		x.Kind = client.DocumentSetHead
 	default:
-		return result{}, c.usage("a document has the links next and head, not %s", message.Quote(which))
+		return result{}, c.usage("the link must be next or head, not %s", message.Quote(which))
 	}
 	var err error
 	if x.Link, err = target(name, c.args[3].text); err != nil {

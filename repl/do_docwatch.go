@@ -36,10 +36,10 @@ func (s *Shell) watchDocuments(c *call) (result, error) {
 		return s.watchFor(c, names, length)
 	}
 	if s.interrupts == nil {
-		return result{}, c.usage("in a script doc watch needs --for, because nobody reads what comes later, as in doc watch %s --for 5s", names[0])
+		return result{}, c.usage("`doc watch` requires --for in a script, as in `doc watch %s --for 5s`", names[0])
 	}
 	if len(s.watches)+len(names) > maxWatched {
-		return result{}, message.Errorf(message.Busy, "this shell watches %d documents already, and %d are the most; `doc unwatch` ends that", len(s.watches), maxWatched)
+		return result{}, message.Errorf(message.Busy, "this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some", len(s.watches), maxWatched)
 	}
 	for _, name := range names {
 		if s.watches[name] != nil {
@@ -54,14 +54,14 @@ func (s *Shell) watchDocuments(c *call) (result, error) {
 		}
 		s.watches[name] = stop
 	}
-	return result{text: fmt.Sprintf("%s watched; `doc unwatch` ends that\n", areWatched(names)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.watches))}}}, nil
+	return result{text: fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.watches))}}}, nil
 }
 
-func areWatched(names []string) string {
+func watchedNames(names []string) string {
 	if len(names) == 1 {
-		return escape(names[0], false) + " is"
+		return escape(names[0], false)
 	}
-	return fmt.Sprintf("%d documents are", len(names))
+	return fmt.Sprintf("%d documents", len(names))
 }
 
 // watchBetween tells what becomes of a document while the user does something else. It returns when the first event has come.
@@ -85,7 +85,7 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 	go func() {
 		err := catchPanic(func() error { return s.heap.WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
 		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
-			s.con.say(red, fmt.Sprintf("error: the watch on %s has ended: %v", name, err))
+			s.con.say(red, fmt.Sprintf("error: the watch on %s ended: %v", name, err))
 		}
 		done <- err
 	}()
@@ -105,7 +105,7 @@ func (s *Shell) watchBetween(c *call, name string) (stop func(), err error) {
 			stop()
 			return nil, c.ctx.Err()
 		}
-		s.con.say(grey, fmt.Sprintf("note: no owner of %s answers yet", name))
+		s.con.say(grey, fmt.Sprintf("note: no owner of %s has responded yet", name))
 	}
 	return stop, nil
 }
@@ -161,16 +161,16 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 	switch e.Kind {
 	case client.DocumentState:
 		if e.Fresh {
-			return "the owners of the watched documents answer again"
+			return "the owners of the watched documents are reachable again"
 		}
-		return fmt.Sprintf("no owner of a watched document has answered for %.1f s; what was shown may be old", float64(e.SinceMS)/1000)
+		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale", float64(e.SinceMS)/1000)
 	case client.DocumentGone:
 		if v.known[e.Name] = nil; again {
 			return name + " was removed"
 		}
-		return name + " is not there yet"
+		return name + " does not exist yet"
 	case client.DocumentFell:
-		return "what was last told of " + name + " is lost: the leader of its company has died before it was on a disk"
+		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
 	case client.DocumentWhole:
 		v.known[e.Name] = e.Document
 		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
@@ -198,7 +198,7 @@ func changeWords(c *client.DocumentChange, d *client.Document) string {
 	}
 	switch c.Kind {
 	case client.DocumentInsert:
-		return fmt.Sprintf("new at @%d: %s", c.Index, body)
+		return fmt.Sprintf("added at @%d: %s", c.Index, body)
 	case client.DocumentRemove:
 		return fmt.Sprintf("removed from @%d: %s", at, body)
 	case client.DocumentModify:
@@ -211,9 +211,9 @@ func changeWords(c *client.DocumentChange, d *client.Document) string {
 		link = "head"
 	}
 	if c.Link == "" {
-		return "its link " + link + " was removed"
+		return "the " + link + " link was removed"
 	}
-	return fmt.Sprintf("its link %s is now %s", link, escape(c.Link, false))
+	return fmt.Sprintf("the %s link is now %s", link, escape(c.Link, false))
 }
 
 // unwatchDocuments is `doc unwatch`. Without names it ends all.
@@ -221,7 +221,7 @@ func (s *Shell) unwatchDocuments(c *call) (result, error) {
 	var names []string
 	for _, w := range c.args[1:] {
 		if s.watches[w.text] == nil {
-			return result{}, message.Errorf(message.Missing, "this shell does not watch %s; `doc unwatch` alone ends all that it watches", message.Quote(w.text))
+			return result{}, message.Errorf(message.Missing, "this shell is not watching %s; run `doc unwatch` without arguments to stop all watches", message.Quote(w.text))
 		}
 		names = append(names, w.text)
 	}
@@ -234,9 +234,9 @@ func (s *Shell) unwatchDocuments(c *call) (result, error) {
 			delete(s.watches, name)
 		}
 	}
-	text := "no document was watched\n"
+	text := "no documents were being watched\n"
 	if len(names) > 0 {
-		text = fmt.Sprintf("%s watched no longer\n", areWatched(names))
+		text = fmt.Sprintf("stopped watching %s\n", watchedNames(names))
 	}
 	return result{text: text, fields: []field{{"unwatched", append([]string{}, names...)}}}, nil
 }
@@ -248,10 +248,10 @@ func (s *Shell) whoWatches(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{columns: []string{"node", "watchers", "rev", "newest"}, right: []bool{true, true, true, false}, empty: "nobody watches " + escape(name, false),
+	r := result{columns: []string{"node", "watchers", "rev", "newest"}, right: []bool{true, true, true, false}, empty: "no one is watching " + escape(name, false),
 		fields: []field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}}}
 	for _, w := range all {
-		node, rev, newest := "this shell", "", "perhaps not"
+		node, rev, newest := "this shell", "", "unknown"
 		if w.Node != nil {
 			node = w.Node.String()
 		}

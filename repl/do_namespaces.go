@@ -11,17 +11,17 @@ import (
 
 func namespaceForms() []subcommand {
 	return []subcommand{
-		{"add LABEL [PAGER] [--options JSON]", "makes a namespace, or gives one another pager", unprovable, (*Shell).makeNamespace},
-		{"ls", "lists the namespaces", noChange, (*Shell).listNamespaces},
-		{"add LABEL remote --url URL", "mirrors that of another cluster, also offline", unprovable, (*Shell).makeNamespace},
-		{"rm NAMESPACE [--yes]", "removes a namespace with all its documents", unprovable, (*Shell).dropNamespace},
+		{"add LABEL [PAGER] [--options JSON]", "create a namespace, or change its pager", unprovable, (*Shell).makeNamespace},
+		{"ls", "list the namespaces", noChange, (*Shell).listNamespaces},
+		{"add LABEL remote --url URL", "mirror a namespace of another cluster", unprovable, (*Shell).makeNamespace},
+		{"rm NAMESPACE [--yes]", "remove a namespace and all its documents", unprovable, (*Shell).dropNamespace},
 	}
 }
 
 func namespaceVerb() verb {
 	return verb{name: "ns", run: (*Shell).subcommand, whole: true, long: true,
-		does:     "namespaces, which documents are in",
-		more:     "The PAGER of a namespace says what changes of its documents mean. With `cluster`, which is the usual one, a change is acknowledged when a majority has it on disk. With `live` it is answered from memory, and on disks a second later: for cursors, presence and sensors. With `readonly` it is refused. `doc` works with documents.",
+		does:     "manage document namespaces",
+		more:     "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With `cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With `live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another cluster whenever it is reachable. Use `doc` to work with the documents.",
 		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.with(namespaceForms())
 }
 
@@ -76,7 +76,7 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 		return result{}, err
 	}
 	all := named(tables, namespaceOf)
-	r := result{fields: []field{{"namespaces", all}}, columns: []string{"namespace", "pager", "options"}, empty: "no namespaces; `ns add LABEL` makes one"}
+	r := result{fields: []field{{"namespaces", all}}, columns: []string{"namespace", "pager", "options"}, empty: "no namespaces; create one with `ns add LABEL`"}
 	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
 	if mirrors {
 		r.columns = append(r.columns, "unsent")
@@ -101,11 +101,11 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 
 func (s *Shell) dropNamespace(c *call) (result, error) {
 	name := c.args[1].text
-	if err := s.confirm(c, "This removes the namespace "+name+" and all its documents."); err != nil {
+	if err := s.confirm(c, "This will remove namespace "+name+" and all its documents."); err != nil {
 		return result{}, err
 	}
 	if err := s.heap.DropNamespace(c.ctx, name); err != nil {
 		return result{}, err
 	}
-	return result{text: "removed the namespace " + name + "\n", fields: []field{{"name", name}}}, nil
+	return result{text: "removed namespace " + name + "\n", fields: []field{{"name", name}}}, nil
 }

@@ -40,7 +40,7 @@ func TestDocumentTool(t *testing.T) {
 			t.Errorf("%s: %s, %v", words, out.String(), err)
 		}
 	}
-	for words, want := range map[string]string{"merge": "it has hash, index", "diff old.json": "TO is missing; write doc tool diff FROM TO", "hash old.json new.json": `"new.json" is too much`, "synced old.json": "ID is missing"} {
+	for words, want := range map[string]string{"merge": "valid tools: hash, index", "diff old.json": "TO is missing; usage: doc tool diff FROM TO", "hash old.json new.json": `unexpected argument "new.json"`, "synced old.json": "ID is missing"} {
 		if err := DocumentTool(&bytes.Buffer{}, strings.Fields(words), read, false); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", words, err)
 		}

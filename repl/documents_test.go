@@ -28,10 +28,10 @@ func TestDocumentsMet(t *testing.T) {
 		line      string
 		says      string
 	}{
-		{client.DocumentChange{Kind: client.DocumentModify, Entry: other}, `doc set todo/a tea {"text":"black tea"}`, `somebody has changed the entry "tea" meanwhile, to {"text":"green tea"}; that is replaced now`},
-		{client.DocumentChange{Kind: client.DocumentModify, Entry: other}, `doc rm todo/a tea`, `to {"text":"green tea"}; that is removed now`},
-		{client.DocumentChange{Kind: client.DocumentRemove, Entry: other}, `doc set todo/a tea {"text":"black tea"}`, `error: somebody has removed the entry "tea" from todo/a meanwhile; nothing was done`},
-		{client.DocumentChange{Kind: client.DocumentSetNext, Link: "b"}, `doc link todo/a next c`, `somebody has changed the link meanwhile, to "b"; that is replaced now`},
+		{client.DocumentChange{Kind: client.DocumentModify, Entry: other}, `doc set todo/a tea {"text":"black tea"}`, `another client had changed entry "tea" to {"text":"green tea"}; your change replaced it`},
+		{client.DocumentChange{Kind: client.DocumentModify, Entry: other}, `doc rm todo/a tea`, `to {"text":"green tea"}; your change removed it`},
+		{client.DocumentChange{Kind: client.DocumentRemove, Entry: other}, `doc set todo/a tea {"text":"black tea"}`, `error: entry "tea" was removed from todo/a by another client; nothing was changed`},
+		{client.DocumentChange{Kind: client.DocumentSetNext, Link: "b"}, `doc link todo/a next c`, `another client had changed the link to "b"; your change replaced it`},
 	} {
 		transcript(t, f, "table", begin)
 		f.meanwhile = func() { edit(x.meanwhile) }
@@ -116,7 +116,7 @@ doc add todo/a {"text":"milk"}
 again
 again
 doc r todo/a`)
-	if !strings.Contains(said, "cannot be known yet; `again` asks for the same change") || strings.Count(said, "todo/a: 1 entry") != 2 || !strings.Contains(said, "error: ") {
+	if !strings.Contains(said, "cannot be known yet; run `again` to retry the change") || strings.Count(said, "todo/a: 1 entry") != 2 || !strings.Contains(said, "error: ") {
 		t.Error(said)
 	}
 }
@@ -144,10 +144,10 @@ func TestDocumentEditor(t *testing.T) {
 		{"sed -i s/^.*tea.*$/{\"text\":\"rice\"},/", "4 entries", `{"text":"rice"}{"text":"milk"}{"text":"eggs"}{"text":"salt"}`},
 		{"true", "3 entries", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
 		{"false", "nothing was changed", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
-		{"sed -i s/{/(/", "what you wrote is in " + dir, `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
-		{"sed -i s/\"a\"/\"b\"/", "neither _id nor _type", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
-		{"nosuch-editor", "set EDITOR to another one", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
-		{"", "needs a terminal", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
+		{"sed -i s/{/(/", "your edits are saved in " + dir, `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
+		{"sed -i s/\"a\"/\"b\"/", "cannot change the document's _id or _type", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
+		{"nosuch-editor", "set EDITOR to another program", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
+		{"", "requires a terminal", `{"text":"tea"}{"text":"milk"}{"text":"eggs"}`},
 	} {
 		transcript(t, f, "table", begin)
 		t.Setenv("EDITOR", x.does)

@@ -54,16 +54,16 @@ func TestWatchDocuments(t *testing.T) {
 	f := newFake()
 	transcript(t, f, "table", "ns add todo")
 	got := transcript(t, f, "table", "doc watch todo/a todo/a --for 10ms")
-	want := `todo/a is not there yet
+	want := `todo/a does not exist yet
 todo/a has 3 entries
 todo/a: removed from @0: an empty entry
 todo/a: @0 is now {"text":"milk\u001b"}
 todo/a: moved from @1 to @0: {"text":"tea"}
-todo/a: new at @2: {"text":"milk\u001b"}
-todo/a: its link next is now b
-todo/a: its link head was removed
-no owner of a watched document has answered for 2.1 s; what was shown may be old
-the owners of the watched documents answer again
+todo/a: added at @2: {"text":"milk\u001b"}
+todo/a: the next link is now b
+todo/a: the head link was removed
+no owner of a watched document has responded for 2.1 s; the state shown may be stale
+the owners of the watched documents are reachable again
 todo/a was removed
 `
 	if !strings.Contains(got, want) {
@@ -90,18 +90,18 @@ todo/a was removed
 	got = transcript(t, f, "table", "doc who todo/groceries\ndoc who todo/none")
 	want = `      node  watchers  rev  newest
          1         3  812  yes
-this shell         1       perhaps not
+this shell         1       unknown
 `
-	if !strings.Contains(got, want) || !strings.Contains(got, "nobody watches todo/none") {
+	if !strings.Contains(got, want) || !strings.Contains(got, "no one is watching todo/none") {
 		t.Errorf("%s\nwant\n%s", got, want)
 	}
 	for line, says := range map[string]string{
-		"doc watch todo/a":           "in a script doc watch needs --for",
+		"doc watch todo/a":           "requires --for in a script",
 		"doc watch --for 5s":         "doc watch needs DOCUMENT",
 		"doc watch todo/a --for":     "--for needs a value after it",
 		"doc watch none/a --for 5s":  "there is no namespace none",
-		"doc unwatch todo/a":         "does not watch",
-		"doc unwatch":                "no document was watched",
+		"doc unwatch todo/a":         "is not watching",
+		"doc unwatch":                "no documents were being watched",
 		"doc watch todo/a --for 0s":  "use a number above 0",
 		"doc watch todo/a --forever": message.InvalidArgument.String(),
 	} {

@@ -44,7 +44,7 @@ func (s *Shell) editDocument(c *call) (result, error) {
 	}
 	r, err := s.mergeEdited(c, name, file, text, was, rev)
 	if b, lost := os.ReadFile(file); err != nil && lost == nil && !bytes.Equal(b, text) {
-		return result{}, fmt.Errorf("%w; what you wrote is in %s", err, file)
+		return result{}, fmt.Errorf("%w; your edits are saved in %s", err, file)
 	}
 	_ = os.Remove(file)
 	return r, err
@@ -68,7 +68,7 @@ func (s *Shell) mergeEdited(c *call, name, file string, text []byte, was *client
 	}
 	r := s.changed(ctx, name, done)
 	for _, x := range done.Dropped {
-		r.note = strings.TrimPrefix(r.note+"\nsomebody has removed the entry "+message.Quote(x.Entry.ID)+" meanwhile, so your change of it was not made", "\n")
+		r.note = strings.TrimPrefix(r.note+"\nanother client had removed entry "+message.Quote(x.Entry.ID)+"; your change to it was not applied", "\n")
 	}
 	return r, nil
 }
@@ -85,7 +85,7 @@ func (s *Shell) edited(c *call, file string, text []byte, was *client.Document) 
 		}
 		now, err := client.ParseDocument(b)
 		if err == nil && (now.ID != was.ID && now.ID != "" || now.Keyed != was.Keyed) {
-			err = message.Errorf(message.InvalidArgument, "an edit changes entries and links, but neither _id nor _type; `doc w` replaces the whole document")
+			err = message.Errorf(message.InvalidArgument, "an edit cannot change the document's _id or _type, only its entries and links; use `doc w` to replace the whole document")
 		}
 		if err == nil {
 			now.ID = was.ID
@@ -106,12 +106,12 @@ func (s *Shell) runEditor(c *call, file string) error {
 	words := strings.Fields(cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR")))
 	if len(words) == 0 {
 		if s.interrupts == nil {
-			return message.Errorf(message.Unsupported, "doc edit needs a terminal, or a program in EDITOR; `doc r` writes a document into a file, and `doc load` reads one")
+			return message.Errorf(message.Unsupported, "`doc edit` requires a terminal or the EDITOR variable; alternatively, save the document with `doc r` and load it with `doc load`")
 		}
 		words = []string{usualEditor}
 	}
 	if _, err := exec.LookPath(words[0]); err != nil {
-		return message.Errorf(message.InvalidArgument, "the editor %s cannot be run: %v; set EDITOR to another one", message.Quote(words[0]), err)
+		return message.Errorf(message.InvalidArgument, "cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)
 	}
 	cmd := exec.CommandContext(c.ctx, words[0], append(words[1:], file)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it gives the terminal back
@@ -128,7 +128,7 @@ func (s *Shell) runEditor(c *call, file string) error {
 		if c.ctx.Err() != nil {
 			return context.Cause(c.ctx)
 		}
-		return message.Errorf(message.Canceled, "the editor %s ended with %v; nothing was changed", message.Quote(words[0]), err)
+		return message.Errorf(message.Canceled, "the editor %s failed: %v; nothing was changed", message.Quote(words[0]), err)
 	}
 	return nil
 }

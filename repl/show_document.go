@@ -161,7 +161,7 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 		d, rev, err := s.heap.Document(ctx, name)
 		cancel()
 		if message.CodeOf(err) == message.Missing && len(all) > 0 {
-			r.note = fmt.Sprintf("the list breaks off: %s names %s as the next one, and that is not there", all[len(all)-1].Name, name)
+			r.note = fmt.Sprintf("broken link: %s links to %s, which does not exist", all[len(all)-1].Name, name)
 			break
 		}
 		if err != nil {
@@ -182,11 +182,11 @@ func (s *Shell) walkDocuments(c *call) (result, error) {
 			break
 		}
 		if name = ns + "/" + d.Next; seen[name] {
-			r.note = fmt.Sprintf("the list goes round in a circle: %s names %s as the next one", all[len(all)-1].Name, name)
+			r.note = fmt.Sprintf("the list has a cycle: %s links back to %s", all[len(all)-1].Name, name)
 			break
 		}
 		if len(all) == mostWalked {
-			r.note = "there are more: doc walk " + quoted(name)
+			r.note = "for more, run: doc walk " + quoted(name)
 			break
 		}
 	}

@@ -206,7 +206,7 @@ func (c *Copy) watchOne(name string) (more bool, err error) {
 	c.mu.Unlock()
 	ns, id, _ := strings.Cut(name, "/")
 	if id != "" && n >= Most {
-		return false, message.Errorf(message.InvalidArgument, "a copy keeps %d documents at most, so %s does not fit; open another one for it", Most, message.Quote(name))
+		return false, message.Errorf(message.InvalidArgument, "a copy holds at most %d documents, so %s cannot be added; open another copy for it", Most, message.Quote(name))
 	}
 	if id == "" {
 		if err := c.keeper.Follow(ns); err != nil {
@@ -253,7 +253,7 @@ func (c *Copy) forget(name string) error {
 		return nil
 	}
 	if x := c.find(name); x != nil && x.Unsent() > 0 {
-		return message.Errorf(message.Conflict, "%s has %d changes that are not saved; Sync saves them, and Discard gives them up", message.Quote(name), x.Unsent())
+		return message.Errorf(message.Conflict, "%s has %d unsaved changes; call Sync to save them, or Discard to drop them", message.Quote(name), x.Unsent())
 	}
 	if err := c.keeper.Forget(name); err != nil {
 		return err
@@ -294,11 +294,11 @@ func (c *Copy) Document(name string) (*client.Document, error) {
 	x := c.find(name)
 	switch {
 	case x == nil:
-		return nil, message.Errorf(message.Missing, "the copy does not keep the document %s; call Watch first", message.Quote(name))
+		return nil, message.Errorf(message.Missing, "document %s is not in this copy; call Watch first", message.Quote(name))
 	case !x.There() && !x.Asked:
-		return nil, message.Errorf(message.Missing, "the document %s has not come yet; Sync waits for it", message.Quote(name))
+		return nil, message.Errorf(message.Missing, "document %s has not been received yet; call Sync to wait for it", message.Quote(name))
 	case !x.There():
-		return nil, message.Errorf(message.Missing, "there is no document %s; Edit makes it", message.Quote(name))
+		return nil, message.Errorf(message.Missing, "document %s does not exist; call Edit to create it", message.Quote(name))
 	}
 	return x.Shown(), nil
 }
@@ -319,7 +319,7 @@ func (c *Copy) Put(name string, d *client.Document) error {
 func (c *Copy) Drop(name string) error {
 	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
 		if !x.There() {
-			return nil, message.Errorf(message.Missing, "there is no document %s", message.Quote(name))
+			return nil, message.Errorf(message.Missing, "document %s does not exist", message.Quote(name))
 		}
 		return &offline.Step{Kind: offline.Dropped}, nil
 	})
@@ -344,9 +344,9 @@ func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document)
 		}
 		switch {
 		case next.ID != shown.ID:
-			return nil, message.Errorf(message.InvalidArgument, "the document %s cannot get the id %s", message.Quote(name), message.Quote(next.ID))
+			return nil, message.Errorf(message.InvalidArgument, "cannot change the id of document %s to %s", message.Quote(name), message.Quote(next.ID))
 		case next.Keyed != shown.Keyed && x.There() && !x.Gone:
-			return nil, message.Errorf(message.InvalidArgument, "the document %s is there, and cannot change its type", message.Quote(name))
+			return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
 		}
 		next = document.Sign(next, shown, client.NewDocumentID)
 		if err := next.Check(); err != nil {
@@ -430,10 +430,10 @@ func (c *Copy) Sync(ctx context.Context) error {
 	}
 	for _, p := range c.Pending() {
 		if p.Gone {
-			return message.Errorf(message.Missing, "the document %s was removed by others, and %d changes of it are kept here; Put brings it back, and Discard gives them up", message.Quote(p.Name), p.Changes)
+			return message.Errorf(message.Missing, "document %s was deleted by another client, and this copy has %d unsaved changes to it; call Put to create it again, or Discard to drop the changes", message.Quote(p.Name), p.Changes)
 		}
 		if p.Err != nil {
-			return &message.Error{Code: message.CodeOf(p.Err), Text: fmt.Sprintf("%d changes of %s were refused", p.Changes, message.Quote(p.Name)), Err: p.Err}
+			return &message.Error{Code: message.CodeOf(p.Err), Text: fmt.Sprintf("%d changes to %s were rejected", p.Changes, message.Quote(p.Name)), Err: p.Err}
 		}
 	}
 	return nil
@@ -446,9 +446,9 @@ func unfinished(waiting int, lost, why error) error {
 		code = message.Canceled
 	}
 	if lost != nil {
-		return &message.Error{Code: code, Text: fmt.Sprintf("the cluster cannot be reached, so %d documents are not up to date; edits are kept, and sent when it can", waiting), Err: lost}
+		return &message.Error{Code: code, Text: fmt.Sprintf("the cluster is unreachable, so %d documents are not up to date; edits are stored locally and will be sent after reconnecting", waiting), Err: lost}
 	}
-	return message.Errorf(code, "%d documents are not up to date yet; edits are kept, and sent all the same", waiting)
+	return message.Errorf(code, "%d documents are not up to date yet; edits are stored locally and will still be sent", waiting)
 }
 
 func now() int64 { return time.Now().UnixMilli() }

@@ -163,7 +163,7 @@ func TestOffline(t *testing.T) {
 	add(t, c, "todo/new", "one")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := c.Sync(ctx); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "cannot be reached") {
+	if err := c.Sync(ctx); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "is unreachable") {
 		t.Errorf("Sync without a connection: %v", err)
 	}
 	crashed, err := os.ReadFile(path) // as it is while the copy is open
@@ -327,8 +327,8 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for want, f := range map[string]func(d *client.Document) *client.Document{
-		"JSON object": func(d *client.Document) *client.Document { return d.InsertID(Entry(5)) },
-		"cannot get":  func(d *client.Document) *client.Document { return &client.Document{ID: "other"} },
+		"JSON object":          func(d *client.Document) *client.Document { return d.InsertID(Entry(5)) },
+		"cannot change the id": func(d *client.Document) *client.Document { return &client.Document{ID: "other"} },
 		"two entries": func(d *client.Document) *client.Document {
 			d = d.Copy()
 			d.Entries = append(d.Entries, client.DocumentEntry{ID: "x"}, client.DocumentEntry{ID: "x"})

@@ -66,7 +66,7 @@ func openFile(path string, mend bool) (*file, error) {
 	if ok, err := j.lock.TryLock(); err != nil {
 		return nil, err
 	} else if !ok {
-		return nil, message.Errorf(message.Busy, "another process has the copy %s open; close it, or use another file", path)
+		return nil, message.Errorf(message.Busy, "copy %s is open in another process; close it there, or use another file", path)
 	}
 	if err := j.open(mend); err != nil {
 		j.lock.Unlock()
@@ -96,9 +96,9 @@ func (j *file) open(mend bool) (err error) {
 			return j.rewrite()
 		}
 	case strings.HasPrefix(string(head[:n]), version1[:len(version1)-3]):
-		return message.Errorf(message.Unsupported, "the copy %s was written by a newer program: it begins with %s", j.path, message.Quote(string(head[:n])))
+		return message.Errorf(message.Unsupported, "copy %s was written by a newer version of dmalloc: its header is %s", j.path, message.Quote(string(head[:n])))
 	default:
-		return message.Errorf(message.InvalidArgument, "%s is no copy of documents, and is left as it is; choose another file", j.path)
+		return message.Errorf(message.InvalidArgument, "%s is not a document copy file and was not modified; choose another file", j.path)
 	}
 	r := bufio.NewReaderSize(j.f, 1<<20)
 	j.size = int64(len(version1))
@@ -122,7 +122,7 @@ func (j *file) open(mend bool) (err error) {
 	return j.f.Sync() // what was read may be in the cache of a system that has not written it yet
 }
 
-var errDamaged = message.Errorf(message.Corrupt, "a record is damaged")
+var errDamaged = message.Errorf(message.Corrupt, "corrupt record")
 
 // read reads the next record. io.EOF is the end between two.
 func read(r io.Reader) ([]byte, error) {
@@ -225,7 +225,7 @@ func (j *file) damaged(mend bool) error {
 		return j.f.Sync()
 	}
 	if !mend {
-		return message.Errorf(message.Corrupt, "the copy %s is damaged at byte %d, and %d records behind that can be read. Options.Mend opens it without what is damaged, and keeps the file as it is beside it", j.path, j.size, len(good))
+		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Mend to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
 	}
 	for _, payload := range good {
 		if err := j.replay(payload); err != nil && message.CodeOf(err) != message.Corrupt {
@@ -341,7 +341,7 @@ func (j *file) sync(end int64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil {
-		j.broken = message.Errorf(message.Internal, "nobody knows whether the last edits are on the disk; open the copy %s again: %s", j.path, err)
+		j.broken = message.Errorf(message.Internal, "the latest edits may not have reached the disk; reopen copy %s: %s", j.path, err)
 		return j.broken
 	}
 	j.synced = size
@@ -427,6 +427,6 @@ func (j *file) Close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	err = errors.Join(err, j.f.Close(), j.lock.Unlock())
-	j.broken = message.Errorf(message.Canceled, "the copy %s is closed", j.path)
+	j.broken = message.Errorf(message.Canceled, "copy %s is closed", j.path)
 	return err
 }

@@ -145,7 +145,7 @@ func (c *Copy) connect() error {
 	if len(seen) == 0 {
 		<-ctx.Done()
 	} else if err = c.up.WatchDocuments(ctx, seen, c.hear); err == nil {
-		err = message.Errorf(message.Unavailable, "the stream has ended")
+		err = message.Errorf(message.Unavailable, "the stream ended")
 	}
 	switch cause := context.Cause(ctx); cause {
 	case nil:
@@ -157,7 +157,7 @@ func (c *Copy) connect() error {
 	}
 }
 
-var errRenewed = errors.New("another stream has what is missing")
+var errRenewed = errors.New("the stream was replaced by a new one")
 
 // ask finds out which cluster this is, and which versions the documents have in the namespaces that are watched.
 func (c *Copy) ask(ctx context.Context) (revs map[string]uint64, err error) {
@@ -278,7 +278,7 @@ func (c *Copy) hear(e client.DocumentEvent) error {
 		if e.Fresh {
 			c.reach(nil)
 		} else {
-			c.reach(message.Errorf(message.Unavailable, "no majority has answered for %s", time.Duration(e.SinceMS)*time.Millisecond))
+			c.reach(message.Errorf(message.Unavailable, "no majority of owners has responded for %s", time.Duration(e.SinceMS)*time.Millisecond))
 		}
 		return nil
 	}

@@ -51,7 +51,7 @@ func (w *Web) node() (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.nodes) == 0 {
-		return "", message.Errorf(message.InvalidArgument, "there is no address to sync with; give that of a node, such as http://127.0.0.1:8000")
+		return "", message.Errorf(message.InvalidArgument, "no node to sync with; specify the URL of a node, such as http://127.0.0.1:8000")
 	}
 	return w.nodes[0], nil
 }
@@ -92,7 +92,7 @@ func (w *Web) ask(ctx context.Context, method, path string, head http.Header, bo
 	}
 	r, err := http.NewRequestWithContext(ctx, method, node+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%s is no address of a node: %s", message.Quote(node), err)
+		return nil, message.Errorf(message.InvalidArgument, "invalid node URL %s: %s", message.Quote(node), err)
 	}
 	for name, values := range head {
 		r.Header[name] = values
@@ -122,7 +122,7 @@ func (w *Web) ask(ctx context.Context, method, path string, head http.Header, bo
 	}
 	if !known || code == message.Done {
 		w.skip(node)
-		return nil, message.Errorf(message.Unavailable, "%s does not answer as a node does, but with the status %s", node, a.Status)
+		return nil, message.Errorf(message.Unavailable, "%s returned status %s, and the response is not from a dmalloc node", node, a.Status)
 	}
 	if code.HTTPStatus() >= 500 {
 		w.skip(node)
@@ -142,7 +142,7 @@ func (w *Web) get(ctx context.Context, method, path string, head http.Header, bo
 		return err
 	}
 	if err := json.Unmarshal(text, answer); err != nil {
-		return message.Errorf(message.Unavailable, "the answer to %s %s is none of a node: %s", method, path, err)
+		return message.Errorf(message.Unavailable, "invalid response to %s %s: %s", method, path, err)
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func pathOf(name string) string {
 // EditDocument is Heap.EditDocument with the condition client.AnyVersion.
 func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (done client.Edited, err error) {
 	if when != client.AnyVersion {
-		return done, message.Errorf(message.Unsupported, "an edit over HTTP has no condition here")
+		return done, message.Errorf(message.Unsupported, "this HTTP client does not support conditional edits")
 	}
 	id, _ := json.Marshal(e.ID)
 	body := append(append([]byte(`{"changes_id":`), id...), `,"rev":"`...)
@@ -185,7 +185,7 @@ func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, 
 	case client.NoVersion:
 		head.Set("If-None-Match", "*")
 	default:
-		return done, message.Errorf(message.Unsupported, "a document over HTTP is put whatever its version is, or if there is none")
+		return done, message.Errorf(message.Unsupported, "this HTTP client cannot put a document at a specific version; use AnyVersion or NoVersion")
 	}
 	return done, w.get(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, false), &done)
 }
@@ -200,7 +200,7 @@ func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error 
 		}
 		a.Body.Close()
 		if rev := a.Header.Get("Rev"); rev != strconv.FormatUint(when, 10) {
-			return message.Errorf(message.Conflict, "the document %s is at version %s, not %d; nothing was done", message.Quote(name), message.Quote(rev), when)
+			return message.Errorf(message.Conflict, "document %s is at version %s, not %d; nothing was changed", message.Quote(name), message.Quote(rev), when)
 		}
 		head.Set("If-Match", a.Header.Get("ETag"))
 	}
@@ -252,16 +252,16 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 	defer a.Body.Close()
 	if err := events(a.Body, func() { quiet.Reset(silence) }, func(e client.DocumentEvent) error {
 		if e.Kind == client.DocumentState && !e.Fresh && w.leave(node) {
-			return message.Errorf(message.Unavailable, "node %s does not reach the others", node)
+			return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
 		}
 		return f(e)
 	}); err != nil {
 		return because(ctx, err)
 	}
-	return message.Errorf(message.Unavailable, "the node has ended the stream")
+	return message.Errorf(message.Unavailable, "the node closed the stream")
 }
 
-var errSilent = message.Errorf(message.Unavailable, "the node has said nothing for %s", silence)
+var errSilent = message.Errorf(message.Unavailable, "the node has sent nothing for %s", silence)
 
 // because is the reason why a request was broken off, if it was that.
 func because(ctx context.Context, err error) error {
@@ -309,7 +309,7 @@ func events(r io.Reader, alive func(), f func(client.DocumentEvent) error) error
 				data = append(append(data, '\n'), value...)
 			}
 			if len(data) > mostLine {
-				return message.Errorf(message.Unavailable, "an event of the stream has more than %d bytes", mostLine)
+				return message.Errorf(message.Unavailable, "an event in the stream exceeds %d bytes", mostLine)
 			}
 		}
 	}
@@ -338,7 +338,7 @@ func (l *lineReader) next() (line []byte, err error) {
 			l.afterCR, part = part[end] == '\r', part[:end]
 		}
 		if line = append(line, part...); len(line) > mostLine {
-			return nil, message.Errorf(message.Unavailable, "a line of the stream has more than %d bytes", mostLine)
+			return nil, message.Errorf(message.Unavailable, "a line in the stream exceeds %d bytes", mostLine)
 		}
 		if end >= 0 {
 			_, _ = l.r.Discard(end + 1)
@@ -378,7 +378,7 @@ func event(kind string, data []byte) (client.DocumentEvent, error) {
 		SinceMS    int64 `json:"since_ms"`
 	}
 	if err := json.Unmarshal(data, &x); err != nil {
-		return client.DocumentEvent{}, message.Errorf(message.Unavailable, "an event of the stream cannot be read: %s", err)
+		return client.DocumentEvent{}, message.Errorf(message.Unavailable, "cannot decode an event in the stream: %s", err)
 	}
 	return client.DocumentEvent{Name: x.Name, Kind: kind, Rev: x.Rev, From: x.From, Hash: x.Hash, Edits: x.Edits, Changes: x.Changes, Document: (*client.Document)(x.Document), Fresh: x.Fresh, SinceMS: x.SinceMS}, nil
 }

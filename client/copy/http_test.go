@@ -68,7 +68,7 @@ func TestEventsPastTheLimits(t *testing.T) {
 		`{"document":{"entries":[{}` + strings.Repeat(",{}", document.MaxEntries) + `]}}`,
 		`{"changes":[["-","x"]` + strings.Repeat(`,["-","x"]`, document.MaxChangeList) + `]}`,
 	} {
-		if _, err := heardFrom(strings.NewReader("event: document\ndata: " + data + "\n\n")); err == nil || !strings.Contains(err.Error(), "one too many") {
+		if _, err := heardFrom(strings.NewReader("event: document\ndata: " + data + "\n\n")); err == nil || !strings.Contains(err.Error(), "exceeds the limit") {
 			t.Errorf("%.40s: %v", data, err)
 		}
 	}

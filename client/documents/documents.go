@@ -93,20 +93,20 @@ func load(ctx context.Context, st *kv.Store, x *location) (k kv.Value, s *docume
 }
 
 func (x *location) missingError() error {
-	return message.Errorf(message.Missing, "there is no document %s; doc ls %s lists those of the namespace", message.Quote(x.name), x.Name)
+	return message.Errorf(message.Missing, "document %s does not exist; run `doc ls %s` to list the documents", message.Quote(x.name), x.Name)
 }
 
 // conflictError describes a failed version condition.
 func (x *location) conflictError(actual, when uint64) error {
 	switch {
 	case when == kv.ExistingVersion:
-		return message.Errorf(message.Conflict, "the document %s does not exist, and the change requires that it does; nothing was done", message.Quote(x.name))
+		return message.Errorf(message.Conflict, "document %s does not exist, but the change requires an existing document; nothing was changed", message.Quote(x.name))
 	case actual == kv.NoVersion:
-		return message.Errorf(message.Conflict, "the document %s is not there, and version %d was expected; nothing was done", message.Quote(x.name), when)
+		return message.Errorf(message.Conflict, "document %s does not exist, but version %s was expected; nothing was changed", message.Quote(x.name), message.IndexText(when))
 	case when == kv.NoVersion:
-		return message.Errorf(message.Conflict, "the document %s is there already, at version %d; nothing was done, edit it or choose another id", message.Quote(x.name), actual)
+		return message.Errorf(message.Conflict, "document %s already exists, at version %s; nothing was changed; edit it or choose another id", message.Quote(x.name), message.IndexText(actual))
 	}
-	return message.Errorf(message.Conflict, "the document %s is at version %d, not %d; nothing was done, read it again", message.Quote(x.name), actual, when)
+	return message.Errorf(message.Conflict, "document %s is at version %s, not %s; nothing was changed; read it again", message.Quote(x.name), message.IndexText(actual), message.IndexText(when))
 }
 
 // PutDocument creates or replaces a document if it meets the condition when: client.AnyVersion, client.NoVersion,
@@ -115,7 +115,7 @@ func (x *location) conflictError(actual, when uint64) error {
 func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (e Edited, err error) {
 	err = withDocument(ctx, dc.store, name, func(x *location) error {
 		if d.ID != "" && d.ID != x.id {
-			return message.Errorf(message.InvalidArgument, "the document has the _id %s, and is to be put as %s; leave _id out, or change one of them", message.Quote(d.ID), message.Quote(name))
+			return message.Errorf(message.InvalidArgument, "the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
 		}
 		if kv.SnapshotOf(ctx) != nil {
 			return kv.ErrSnapshot
@@ -130,7 +130,7 @@ func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *docum
 				return err
 			}
 			if ctx.Err() != nil { // not a conflict: the caller's condition holds
-				return rpc.Expired(ctx, "other writers kept changing the document "+message.Quote(name), "nothing was changed")
+				return rpc.Expired(ctx, "other writers kept changing document "+message.Quote(name), "nothing was changed")
 			}
 		}
 	})
@@ -342,7 +342,7 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when ui
 // the ID that follows the page, or empty at the end. Each page shows the namespace as it was at one instant.
 func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit int) (rows []DocumentRow, next string, err error) {
 	if limit < 1 || limit > kv.MaxPage {
-		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d documents, not %d", kv.MaxPage, limit)
+		return nil, "", message.Errorf(message.InvalidArgument, "the number of documents to list must be from 1 to %d, not %d", kv.MaxPage, limit)
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		begin, err := s.KeyCodec.From(from)

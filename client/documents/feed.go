@@ -313,7 +313,7 @@ func (p *poller) matchesFeed(a *message.Message) bool {
 
 // errStaleFeed means that the leader and this client disagree about the namespace's pager, or that the leader has changed. Both
 // are temporary.
-var errStaleFeed = message.Errorf(message.Stale, "the namespace has another pager, or the company another leader")
+var errStaleFeed = message.Errorf(message.Stale, "the namespace's pager or the company's leader has changed")
 
 // feedID identifies the feed that reports the document's changes.
 func (x *location) feedID() message.CompanyID {

@@ -195,15 +195,15 @@ func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
 	d := json.NewDecoder(bytes.NewReader(options))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&r); err != nil || r.URL == "" {
-		return r, nil, message.Errorf(message.InvalidArgument, `the pager remote needs the address of another service in its options, such as {"url":"http://hq.example:8000"}, and can have a namespace beside it; this is %s`, message.Quote(string(options)))
+		return r, nil, message.Errorf(message.InvalidArgument, `the remote pager requires the URL of another cluster in its options, such as {"url":"http://hq.example:8000"}, and optionally a "namespace"; got %s`, message.Quote(string(options)))
 	}
 	if r.Namespace != "" && !message.IsName(r.Namespace) {
-		return r, nil, message.Errorf(message.InvalidArgument, "%s cannot be the name of a namespace", message.Quote(r.Namespace))
+		return r, nil, message.Errorf(message.InvalidArgument, "invalid namespace name %s", message.Quote(r.Namespace))
 	}
 	for node := range strings.SplitSeq(r.URL, ",") {
 		u, err := url.Parse(strings.TrimSpace(node))
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-			return r, nil, message.Errorf(message.InvalidArgument, "%s is no address of a node; it is http:// or https://, a host and a port, such as http://hq.example:8000", message.Quote(node))
+			return r, nil, message.Errorf(message.InvalidArgument, "invalid node URL %s: expected http:// or https:// followed by a host and port, such as http://hq.example:8000", message.Quote(node))
 		}
 		nodes = append(nodes, u)
 	}
@@ -230,23 +230,23 @@ func ParseSimulated(ns string, options []byte) (peer string, delay time.Duration
 		d := json.NewDecoder(bytes.NewReader(options))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&s); err != nil {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, `the pager sim takes options such as {"delay":"200ms","loss":"10%%"}, and can have a namespace beside them; this is %s`, message.Quote(string(options)))
+			return "", 0, 0, message.Errorf(message.InvalidArgument, `the sim pager accepts options such as {"delay":"200ms","loss":"10%%"}, and optionally a "namespace"; got %s`, message.Quote(string(options)))
 		}
 	}
 	peer = cmp.Or(s.Namespace, ns+"-far")
 	if !message.IsName(peer) || peer == ns {
-		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the other side of %s; name another namespace in the options, such as {"namespace":"far"}`, message.Quote(peer), ns)
+		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the simulated remote namespace of %s; specify another namespace in the options, such as {"namespace":"far"}`, message.Quote(peer), ns)
 	}
 	if s.Delay != "" {
 		if delay, err = time.ParseDuration(s.Delay); err != nil || delay < 0 || delay > maxSimDelay {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, "%s is no delay: use one of up to %s with its unit, such as 200ms", message.Quote(s.Delay), maxSimDelay)
+			return "", 0, 0, message.Errorf(message.InvalidArgument, "invalid delay %s: expected a duration of up to %s, such as 200ms", message.Quote(s.Delay), maxSimDelay)
 		}
 	}
 	if s.Loss != "" {
 		number, ok := strings.CutSuffix(s.Loss, "%")
 		loss, err = strconv.ParseFloat(number, 64)
 		if !ok || err != nil || !(loss >= 0 && loss <= 100) {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, "%s is no share of messages: use a percentage, such as 10%%", message.Quote(s.Loss))
+			return "", 0, 0, message.Errorf(message.InvalidArgument, "invalid loss rate %s: expected a percentage, such as 10%%", message.Quote(s.Loss))
 		}
 	}
 	return peer, delay, loss / 100, nil

@@ -23,11 +23,11 @@ func defineNamespace(ctx context.Context, st *kv.Store, name string, p message.P
 
 func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pager) (message.Table, error) {
 	if !message.IsName(name) {
-		return message.Table{}, message.Errorf(message.InvalidArgument, "%s cannot be the name of a namespace: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
+		return message.Table{}, message.Errorf(message.InvalidArgument, "invalid namespace name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", message.Quote(name), message.MaxNameLen)
 	}
 	if len(p.Options) > 0 {
 		if err := text.CheckJSON(p.Options); err != nil {
-			return message.Table{}, fmt.Errorf("the options of the pager: %w", err)
+			return message.Table{}, fmt.Errorf("pager options: %w", err)
 		}
 	}
 	if p.Kind == "" {

@@ -97,7 +97,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		return nil, message.Errorf(message.InvalidArgument, "documents cannot be watched in a transaction or a snapshot")
 	}
 	if len(seen) == 0 || len(seen) > MaxWatched {
-		return nil, message.Errorf(message.InvalidArgument, "one watch has 1 to %d documents, not %d", MaxWatched, len(seen))
+		return nil, message.Errorf(message.InvalidArgument, "a watch must have 1 to %d documents, not %d", MaxWatched, len(seen))
 	}
 	w := &DocumentWatch{feed: dc.feed, seen: make([]Seen, 0, len(seen)), wake: make(chan struct{}, 1)}
 	locations := make([]watch.Seen, 0, len(seen))

@@ -17,8 +17,8 @@ import (
 func docCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doc",
-		Short: "compare, change and hash documents in files, without a cluster",
-		Long:  "A cluster's documents are for `doc` in the shell, and for /v1/documents over HTTP. This is about those in files.",
+		Short: "compare, transform and hash document files without a cluster",
+		Long:  "Work with documents that are stored in files. For documents in a cluster, use `doc` in the shell or /v1/documents over HTTP.",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -28,20 +28,20 @@ func docCommand() *cobra.Command {
 
 func docToolCommand() *cobra.Command {
 	var output string
-	about := "A file has a document as JSON, or what this command or the shell has printed of one with -o json. - is standard input.\n"
+	about := "Each FILE contains a document as JSON, or the -o json output of this command or the shell. Use - for standard input.\n"
 	for _, t := range document.Tools() {
 		about += fmt.Sprintf("\n  %-27s%s", t.Form(), t.Does)
 	}
 	cmd := &cobra.Command{
 		Use:   "tool TOOL FILE...",
-		Short: "work on documents in files, as copies and clusters do",
-		Long:  about + "\n\nChanges are a list, as diff prints it. An id is the one under which changes are sent; where it may be missing it is drawn.",
+		Short: "run a diff, merge or hash operation on document files",
+		Long:  about + "\n\nCHANGES is a JSON array, as printed by diff. ID is the id of the edit (changes_id); if it is optional and omitted, one is generated.",
 		Example: "  dmalloc doc tool hash groceries.json\n  dmalloc doc tool diff monday.json friday.json > week.json\n" +
 			"  dmalloc doc tool replay monday.json week.json",
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
-				return usage("-o %s: use table or json", output)
+				return usage("invalid output format %s: expected table or json", output)
 			}
 			err := repl.DocumentTool(os.Stdout, args, readDocument, output == "json")
 			var e exit
@@ -54,7 +54,7 @@ func docToolCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "how the answer is printed: table or json")
+	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table or json")
 	return cmd
 }
 
@@ -70,7 +70,7 @@ func readDocument(name string) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(f, repl.MostDocumentText+1))
 	if err == nil && len(b) > repl.MostDocumentText {
-		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the most that a file with a document may have", name, message.SizeText(repl.MostDocumentText))
+		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(repl.MostDocumentText))
 	}
 	return b, err
 }

@@ -71,7 +71,7 @@ func TestDocuments(t *testing.T) {
 		do   func() error
 	}{
 		{"an older version", message.Conflict, "read it again", func() error { _, err := a.PutDocument(ctx, name, d, rev); return err }},
-		{"it is there", message.Conflict, "there already", func() error { _, err := a.PutDocument(ctx, name, d, client.NoVersion); return err }},
+		{"it is there", message.Conflict, "already exists", func() error { _, err := a.PutDocument(ctx, name, d, client.NoVersion); return err }},
 		{"an edit of an older version", message.Conflict, "read it again", func() error {
 			_, err := a.EditDocument(ctx, name, &client.DocumentEdit{Changes: []client.DocumentChange{insert("x9", "", 0)}}, rev)
 			return err
@@ -87,9 +87,9 @@ func TestDocuments(t *testing.T) {
 		{"an id that no URL can have", message.InvalidArgument, "browsers", func() error { _, _, err := a.Document(ctx, "todo/.."); return err }},
 		{"a / in the id", message.InvalidArgument, "NAMESPACE/ID", func() error { _, _, err := a.Document(ctx, "todo/a/b"); return err }},
 		{"a long id", message.InvalidArgument, "at most 128", func() error { _, _, err := a.Document(ctx, "todo/"+strings.Repeat("x", 129)); return err }},
-		{"another _id", message.InvalidArgument, "leave _id out", func() error { _, err := a.PutDocument(ctx, "todo/other", d, client.AnyVersion); return err }},
+		{"another _id", message.InvalidArgument, "omit _id", func() error { _, err := a.PutDocument(ctx, "todo/other", d, client.AnyVersion); return err }},
 		{"a pager that is none", message.InvalidArgument, "cluster, live", func() error { _, err := a.MakeNamespace(ctx, "todo", message.Pager{Kind: "x"}); return err }},
-		{"a name that is none", message.InvalidArgument, "name of a namespace", func() error { _, err := a.MakeNamespace(ctx, "Todo!", message.Pager{}); return err }},
+		{"a name that is none", message.InvalidArgument, "invalid namespace name", func() error { _, err := a.MakeNamespace(ctx, "Todo!", message.Pager{}); return err }},
 		{"kv put", message.InvalidArgument, "doc", func() error {
 			_, err := a.TablePut(ctx, "todo", "groceries", []byte("1"), client.AnyVersion)
 			return err

@@ -53,20 +53,20 @@ func TestParseRefuses(t *testing.T) {
 		"{\n\"_id\":\"p\",\n  oops}":        "line 3, column 3",
 		`{"_id":"p"} x`:                     "column 13",
 		"{\"_id\":\"caf\xe9\"}":             "not valid UTF-8; save it as UTF-8 (line 1, column 12)",
-		`{"_id":"p","_id":"q"}`:             `the member "_id" is there twice in one object, so one of the two would be lost (line 1, column 12)`,
-		`{"entries":[{"a":1,"\u0061":2}]}`:  `the member "a" is there twice`,
-		`{"entries":[{"x":{"a":1,"a":2}}]}`: `the member "a" is there twice`,
+		`{"_id":"p","_id":"q"}`:             `duplicate field "_id" in one object; one of the values would be lost (line 1, column 12)`,
+		`{"entries":[{"a":1,"\u0061":2}]}`:  `duplicate field "a"`,
+		`{"entries":[{"x":{"a":1,"a":2}}]}`: `duplicate field "a"`,
 		`{"entries":[{"_id":"x"},{"_id":"y"},{"_id":"x"}]}`: `two entries have the _id "x"`,
-		`{"_id":7}`:            `_id is a text in quotes, not "7"`,
-		`{"_id":"\ud800"}`:     "half a character",
-		`{"entries":"milk"}`:   `entries is a list, not "\"milk\""`,
-		`{"__base":"x"}`:       "__base is a document",
+		`{"_id":7}`:            `_id must be a string, not "7"`,
+		`{"_id":"\ud800"}`:     "unpaired surrogate",
+		`{"entries":"milk"}`:   `entries must be an array, not "\"milk\""`,
+		`{"__base":"x"}`:       "__base must be a document",
 		`{“entries”:[]}`:       `unexpected “; JSON strings need straight double quotes (") (line 1, column 2)`,
 		`{"_id":é}`:            `unexpected character 'é' (line 1, column 8)`,
-		`{"title":"x"}`:        `no member "title"`,
+		`{"title":"x"}`:        `unknown document field "title"`,
 		`{"_type":"set"}`:      "array or hash",
-		`7`:                    "a document is an object",
-		`{"entries":["milk"]}`: "an entry is an object",
+		`7`:                    "a document must be an object",
+		`{"entries":["milk"]}`: "an entry must be an object",
 		`{"entries":[` + strings.Repeat("[", 100000):                                    "more than 64 levels",
 		`{"entries":[{"a":` + strings.Repeat("[", 70) + strings.Repeat("]", 70) + `}]}`: "more than 64",
 	} {
@@ -76,16 +76,16 @@ func TestParseRefuses(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		`{"changes":[["?","x"]]}`:         "no kind of change",
-		`{"changes":[["+",-1,{}]]}`:       "a place is missing behind \"+\"; it counts from 0 (line 1, column 18)",
-		`{"changes":[["+",0]]}`:           "has 3 parts, not 2",
-		`{"changes":[["-","x","s","y"]]}`: "more parts",
-		`{"changes":"-"}`:                 "changes is a list",
-		`{"changes":["-"]}`:               "a change is a list",
-		`{"rev":"800"}`:                   "no changes",
-		`{"rev":"x","changes":[]}`:        `digits in quotes, not "x"`,
-		`{"revision":"1","changes":[]}`:   `no member "revision"`,
-		`{"changes":[[]]}`:                "has",
+		`{"changes":[["?","x"]]}`:         "unknown change type",
+		`{"changes":[["+",-1,{}]]}`:       "expected a position after \"+\": an integer, counting from 0 (line 1, column 18)",
+		`{"changes":[["+",0]]}`:           "requires 3 elements, not 2",
+		`{"changes":[["-","x","s","y"]]}`: "too many elements",
+		`{"changes":"-"}`:                 "changes must be an array",
+		`{"changes":["-"]}`:               "a change must be an array",
+		`{"rev":"800"}`:                   `no "changes" field`,
+		`{"rev":"x","changes":[]}`:        `(a string of digits), not "x"`,
+		`{"revision":"1","changes":[]}`:   `unknown edit field "revision"`,
+		`{"changes":[[]]}`:                "requires 2 elements",
 	} {
 		if _, err := ParseRequest([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
@@ -147,7 +147,7 @@ func TestSign(t *testing.T) {
 }
 
 func TestCheck(t *testing.T) {
-	for body, want := range map[string]string{`{"a":1}`: "", `[1]`: "no JSON object", `{"a":}`: "no JSON object", `{"_id":"x"}`: "beside the body", `null`: "no JSON object"} {
+	for body, want := range map[string]string{`{"a":1}`: "", `[1]`: "not a JSON object", `{"a":}`: "not a JSON object", `{"_id":"x"}`: "not in the body", `null`: "not a JSON object"} {
 		e := Entry{ID: "a", Sig: "1", Body: json.RawMessage(body)}
 		for _, err := range []error{(&Document{ID: "p", Entries: []Entry{e}}).Check(), (&Edit{ID: "e", Changes: []Change{{Kind: Insert, Entry: e}}}).Check()} {
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -23,13 +23,13 @@ type quota struct {
 }
 
 var (
-	entryCount = quota{MaxEntries, fmt.Sprintf("entry %d is one too many: %d are the most that a document can have; put the others into another document, and link it with _next", MaxEntries+1, MaxEntries)}
-	editCount  = quota{MaxChanges, fmt.Sprintf("change %d is one too many: %d are the most that an edit can have; split it into several edits, or put the whole document", MaxChanges+1, MaxChanges)}
-	listCount  = quota{MaxChangeList, fmt.Sprintf("change %d is one too many: %d are the most that a list of changes can have; apply it in parts", MaxChangeList+1, MaxChangeList)}
+	entryCount = quota{MaxEntries, fmt.Sprintf("entry %d exceeds the limit of %d entries per document; move some entries to another document and link to it with _next", MaxEntries+1, MaxEntries)}
+	editCount  = quota{MaxChanges, fmt.Sprintf("change %d exceeds the limit of %d changes per edit; split the edit, or replace the whole document", MaxChanges+1, MaxChanges)}
+	listCount  = quota{MaxChangeList, fmt.Sprintf("change %d exceeds the limit of %d changes per list; apply the list in parts", MaxChangeList+1, MaxChangeList)}
 
-	documentSize = quota{MaxContent, fmt.Sprintf("the document is too large: its entries have more than %d bytes; put some into another document, and link it with _next", MaxContent)}
-	editSize     = quota{MaxEditSize, fmt.Sprintf("the edit is too large: its entries have more than %d bytes; split it into several edits, and keep each document below %d bytes", MaxEditSize, MaxContent)}
-	entrySize    = quota{MaxContent, fmt.Sprintf("the entry has more than %d bytes, which is too large for a document; split it over several documents", MaxContent)}
+	documentSize = quota{MaxContent, fmt.Sprintf("the document is too large: its entries exceed %d bytes; move some entries to another document and link to it with _next", MaxContent)}
+	editSize     = quota{MaxEditSize, fmt.Sprintf("the edit is too large: its entries exceed %d bytes; split it into several edits, and keep each document below %d bytes", MaxEditSize, MaxContent)}
+	entrySize    = quota{MaxContent, fmt.Sprintf("the entry is too large: it exceeds the document limit of %d bytes; split it across several documents", MaxContent)}
 )
 
 // fits reports whether n is within q, and fails the walk if not. A nil quota is unlimited.
@@ -65,7 +65,7 @@ func (g *guard) step(entries int) bool {
 		return true
 	}
 	if g.err == nil && entries > MaxEntries+MaxChanges {
-		g.err = invalid("the changes would give the document more than %d entries, which is the limit; put the others into another document, and link it with _next", MaxEntries)
+		g.err = invalid("the changes would exceed the limit of %d entries per document; move some entries to another document and link to it with _next", MaxEntries)
 	}
 	if g.steps++; g.steps%pollEvery == 0 {
 		return g.poll()

@@ -63,7 +63,7 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	for !p.failed && p.at < len(b) {
 		kind, n := p.byte(), p.num()
 		if n >= uint64(len(e.Changes)) {
-			return nil, invalid("an edit with the id %s was done before, and had other changes; draw a new id for each edit", message.Quote(e.ID))
+			return nil, invalid("edit id %s was already used for different changes; generate a new id for each edit", message.Quote(e.ID))
 		}
 		m := Met{Change: e.Changes[n], Refused: kind&rowRefused != 0}
 		switch kind &^ rowRefused {
@@ -80,7 +80,7 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 		r.Met = append(r.Met, m)
 	}
 	if p.failed {
-		return nil, message.Errorf(message.Internal, "the report of an edit is damaged")
+		return nil, message.Errorf(message.Internal, "the edit report is corrupt")
 	}
 	r.Hash = hashText(binary.LittleEndian.Uint32(sum))
 	return r, nil

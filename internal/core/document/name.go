@@ -11,11 +11,11 @@ func SplitName(name string) (ns, id string, err error) {
 	ns, id, _ = strings.Cut(name, "/")
 	switch {
 	case !message.IsName(ns) || id == "" || strings.Contains(id, "/"):
-		err = invalid("%s is no name of a document; it is NAMESPACE/ID, such as todo/groceries, and the id has no /", message.Quote(name))
+		err = invalid("invalid document name %s: expected NAMESPACE/ID, such as todo/groceries, with no / in the id", message.Quote(name))
 	case id == "." || id == "..":
-		err = invalid("%s cannot be the id of a document, because browsers take it out of a URL; choose another one", message.Quote(id))
+		err = invalid("invalid document id %s: browsers remove it from URLs; choose another id", message.Quote(id))
 	case len(id) > MaxID:
-		err = invalid("the id of the document has %d bytes, and at most %d are possible", len(id), MaxID)
+		err = invalid("the document id is %d bytes long, but the limit is %d", len(id), MaxID)
 	default:
 		err = wrongID("the document's id", id)
 	}

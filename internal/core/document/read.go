@@ -41,7 +41,7 @@ func (w *walker) document(isBase bool) *Document {
 		return d
 	case '{':
 	default:
-		w.fail(`a document is an object such as {"_id":"groceries","entries":[{"text":"milk"}]}`)
+		w.fail(`a document must be an object such as {"_id":"groceries","entries":[{"text":"milk"}]}`)
 		return d
 	}
 	w.object(func(name string) {
@@ -60,7 +60,7 @@ func (w *walker) document(isBase bool) *Document {
 				d.Keyed = true
 			case "", "array":
 			default:
-				w.fail("_type is array or hash, not %s", message.Quote(kind))
+				w.fail("_type must be array or hash, not %s", message.Quote(kind))
 			}
 		case "entries":
 			d.Entries = w.entries()
@@ -80,7 +80,7 @@ func (w *walker) document(isBase bool) *Document {
 		case "_hash", "__index", "__base_sync":
 			w.skip()
 		default:
-			w.fail("a document has no member %s; what belongs to it stands in its entries", message.Quote(name))
+			w.fail("unknown document field %s; store your own data in the entries", message.Quote(name))
 		}
 	})
 	if d.Keyed {
@@ -98,7 +98,7 @@ func (w *walker) entries() (all []Entry) {
 		}
 		e := w.entry(id, &size)
 		if e.ID != "" && seen[e.ID] {
-			w.fail("two entries have the _id %s; give each its own, or leave _id out of new ones", message.Quote(e.ID))
+			w.fail("two entries have the _id %s; make each _id unique, or omit it from new entries", message.Quote(e.ID))
 		}
 		seen[e.ID] = true
 		all = append(all, e)
@@ -114,7 +114,7 @@ func (w *walker) entries() (all []Entry) {
 			add(id)
 		})
 	default:
-		w.none("entries", "a list")
+		w.none("entries", "an array")
 	}
 	return all
 }
@@ -124,7 +124,7 @@ func (w *walker) entries() (all []Entry) {
 func (w *walker) entry(id string, size *quota) (e Entry) {
 	e.ID = id
 	if w.peek() != '{' {
-		w.fail(`an entry is an object such as {"text":"milk"}`)
+		w.fail(`an entry must be an object such as {"text":"milk"}`)
 		return e
 	}
 	if size == nil {
@@ -171,7 +171,7 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 // changes reads a list of up to count changes. Their entries are charged to size.
 func (w *walker) changes(count quota, size *quota) (all []Change) {
 	if w.peek() != '[' {
-		w.none("changes", "a list")
+		w.none("changes", "an array")
 		return nil
 	}
 	w.list(func() {
@@ -185,7 +185,7 @@ func (w *walker) changes(count quota, size *quota) (all []Change) {
 // change reads a change as MarshalJSON writes it.
 func (w *walker) change(size *quota) (c Change) {
 	if w.peek() != '[' {
-		w.fail(`a change is a list such as ["-","x1"] or ["+",0,{"text":"milk"}]`)
+		w.fail(`a change must be an array such as ["-","x1"] or ["+",0,{"text":"milk"}]`)
 		return c
 	}
 	i := 0
@@ -194,7 +194,7 @@ func (w *walker) change(size *quota) (c Change) {
 		i++
 	})
 	if least := c.parts(); i < least {
-		w.fail("a change %s has %d parts, not %d", c.Kind, least, i)
+		w.fail("a %s change requires %d elements, not %d", c.Kind, least, i)
 	}
 	return c
 }
@@ -210,30 +210,30 @@ func (c *Change) parts() int {
 func (w *walker) part(c *Change, i int, size *quota) {
 	switch {
 	case i == 0:
-		word := w.text("the kind of a change")
+		word := w.text("the type of a change")
 		for k := Insert; k < kindEnd; k++ {
 			if k.String() == word {
 				c.Kind = k
 			}
 		}
 		if c.Kind == 0 {
-			w.fail("%s is no kind of change; it is +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
+			w.fail("unknown change type %s: expected +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
 		}
 	case i == c.parts():
-		if note := w.text("what the writer of a change saw"); c.Kind == Insert || c.Kind == Move {
+		if note := w.text("the annotation at the end of a change"); c.Kind == Insert || c.Kind == Move {
 			c.After = &note
 		} else {
 			c.Was = note
 		}
 	case i > c.parts():
-		w.fail("a change %s has more parts than it can have", c.Kind)
+		w.fail("a %s change has too many elements", c.Kind)
 	case i == 1 && c.parts() == 3:
 		w.peek()
 		from := w.at
 		n, err := strconv.ParseUint(string(w.skip()), 10, 64)
 		if err != nil {
 			w.at = from
-			w.fail(`a place is missing behind "%s"; it counts from 0`, c.Kind)
+			w.fail(`expected a position after "%s": an integer, counting from 0`, c.Kind)
 		}
 		c.Index = int(min(n, math.MaxInt32))
 	case c.Kind == Insert || c.Kind == Modify:
@@ -276,7 +276,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 	}
 	w, e, there := walker{b: b}, &Edit{}, false
 	if w.peek() != '{' {
-		w.fail(`an edit is an object such as {"changes":[["+",0,{"text":"milk"}]]}`)
+		w.fail(`an edit must be an object such as {"changes":[["+",0,{"text":"milk"}]]}`)
 		return nil, w.err
 	}
 	w.object(func(name string) {
@@ -289,11 +289,11 @@ func ParseRequest(b []byte) (*Edit, error) {
 		case "rev":
 			e.Rev = w.rev()
 		default:
-			w.fail("an edit has no member %s; it has changes, changes_id and rev", message.Quote(name))
+			w.fail("unknown edit field %s; the fields are changes, changes_id and rev", message.Quote(name))
 		}
 	})
 	if !there {
-		w.fail("the edit has no changes")
+		w.fail(`the edit has no "changes" field`)
 	}
 	return e, w.err
 }
@@ -309,7 +309,7 @@ func (w *walker) rev() uint64 {
 	v, err := strconv.ParseUint(s, 10, 64)
 	if err != nil && s != "null" {
 		w.at = from
-		w.fail("rev is the version of a document, digits in quotes, not %s", message.Quote(s))
+		w.fail("rev must be a document version (a string of digits), not %s", message.Quote(s))
 	}
 	return v
 }

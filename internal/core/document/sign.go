@@ -111,12 +111,12 @@ func (e *Entry) checkBody() error {
 	}
 	w := walker{b: e.Body}
 	if !json.Valid(e.Body) || !utf8.Valid(e.Body) || w.peek() != '{' {
-		return invalid("the body of entry %s is no JSON object in UTF-8: %s", message.Quote(e.ID), excerpt(e.Body))
+		return invalid("the body of entry %s is not a JSON object in UTF-8: %s", message.Quote(e.ID), excerpt(e.Body))
 	}
 	var scratch []byte
 	w.object(func(name string) {
 		if name == `"_id"` || name == `"_sig"` {
-			w.fail("the member %s belongs beside the body", name)
+			w.fail("the field %s belongs in Entry.ID or Entry.Sig, not in the body", name)
 		}
 		scratch = w.value(scratch[:0])
 	})

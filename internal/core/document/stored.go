@@ -278,7 +278,7 @@ func (e *Entry) size() int {
 }
 
 func twice(id string) error {
-	return invalid("the document has two entries with the _id %s; give each its own, or leave _id out of new ones", message.Quote(id))
+	return invalid("the document has two entries with the _id %s; make each _id unique, or omit it from new entries", message.Quote(id))
 }
 
 func tooLarge(id string, entries, size int) error {

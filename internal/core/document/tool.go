@@ -20,32 +20,32 @@ type Tool struct {
 // Tools lists all of them.
 func Tools() []Tool {
 	return []Tool{
-		{"hash", []string{"document"}, "hash", "prints the hash of a document",
+		{"hash", []string{"document"}, "hash", "print the hash of a document",
 			func(f *fed) []byte { return appendQuoted(nil, Hash(f.document("document"))) }},
-		{"index", []string{"document"}, "index", "prints where each entry of a document stands",
+		{"index", []string{"document"}, "index", "print the position of each entry",
 			func(f *fed) []byte { return f.document("document").appendIndex(nil) }},
-		{"diff", []string{"from", "to"}, "changes", "prints what makes the second document of the first",
+		{"diff", []string{"from", "to"}, "changes", "print the changes that turn FROM into TO",
 			func(f *fed) []byte {
 				from, to := f.two("from", "to")
 				return AppendChanges(nil, diff(from, markEdited(to, from), &f.guard))
 			}},
-		{"annotate", []string{"document", "changes"}, "changes", "notes in changes what they meet in a document",
+		{"annotate", []string{"document", "changes"}, "changes", "add the state that each change expects to find",
 			func(f *fed) []byte {
 				return AppendChanges(nil, annotate(f.changes(), f.document("document"), &f.guard))
 			}},
-		{"replay", []string{"document", "changes"}, "document", "does changes on a document",
+		{"replay", []string{"document", "changes"}, "document", "apply changes to a document",
 			func(f *fed) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) }},
-		{"commit", []string{"older", "newer", "id?"}, "document", "gives the second one the changes from the first",
+		{"commit", []string{"older", "newer", "id?"}, "document", "record in NEWER its changes since OLDER",
 			func(f *fed) []byte {
 				older, newer := f.two("older", "newer")
 				return f.done(commit(older, markEdited(newer, older), f.id(), &f.guard))
 			}},
-		{"rebase", []string{"newer", "older", "id?"}, "document", "puts the changes of the first one on the second",
+		{"rebase", []string{"newer", "older", "id?"}, "document", "reapply the changes in NEWER on top of OLDER",
 			func(f *fed) []byte {
 				newer, older := f.two("newer", "older")
 				return f.done(rebase(newer, older, f.id(), &f.guard))
 			}},
-		{"synced", []string{"document", "id"}, "document", "drops changes that the cluster has acknowledged",
+		{"synced", []string{"document", "id"}, "document", "drop the changes that the cluster has acknowledged",
 			func(f *fed) []byte { return f.done(MarkSynced(f.document("document"), f.id())) }},
 	}
 }
@@ -142,7 +142,7 @@ func (f *fed) document(name string) (d *Document) {
 
 func (f *fed) two(a, b string) (x, y *Document) {
 	if x, y = f.document(a), f.document(b); x.Keyed != y.Keyed {
-		f.fail("the documents", invalid("only one of them has the _type hash, and no change makes one type of the other"))
+		f.fail("the documents", invalid("only one of them has the _type hash, and changes cannot convert between types"))
 	}
 	return x, y
 }

@@ -65,8 +65,8 @@ func TestTools(t *testing.T) {
 	}{
 		{"hash", map[string]string{"document": `{`}, "document.json: invalid JSON"},
 		{"diff", map[string]string{"from": a, "to": `{"_id":"p","_type":"hash"}`}, "only one of them"},
-		{"hash", map[string]string{"document": "[" + strings.Repeat("{},", MaxEntries) + "{}]"}, "entry 4097 is one too many: 4096 are the most"},
-		{"replay", map[string]string{"document": a, "changes": `{}`}, "changes.json: changes is a list, not"},
+		{"hash", map[string]string{"document": "[" + strings.Repeat("{},", MaxEntries) + "{}]"}, "entry 4097 exceeds the limit of 4096"},
+		{"replay", map[string]string{"document": a, "changes": `{}`}, "changes.json: changes must be an array, not"},
 	} {
 		if _, err := run(x.name, x.in); err == nil || !strings.Contains(err.Error(), x.want) {
 			t.Errorf("%s: %v", x.name, err)

@@ -82,7 +82,7 @@ func (w *walker) object(f func(name string)) {
 		name := w.name()
 		if slices.Contains(seen, name) || more[name] {
 			w.at = from
-			w.fail("the member %s is there twice in one object, so one of the two would be lost", shortName(name))
+			w.fail("duplicate field %s in one object; one of the values would be lost", shortName(name))
 			return
 		}
 		if len(seen) < len(few) {
@@ -256,7 +256,7 @@ func (w *walker) unit() rune {
 // text reads a text, or null as an empty one.
 func (w *walker) text(what string) (s string) {
 	if w.peek() != '"' {
-		w.none(what, "a text in quotes")
+		w.none(what, "a string")
 		return ""
 	}
 	from := w.at
@@ -266,7 +266,7 @@ func (w *walker) text(what string) (s string) {
 	}
 	if err := json.Unmarshal(b, &s); err != nil || strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError) {
 		w.at = from
-		w.fail("%s has half a character in it", what)
+		w.fail("%s contains an unpaired surrogate", what)
 	}
 	return s
 }
@@ -293,6 +293,6 @@ func (w *walker) none(what, is string) {
 	from := w.at
 	if got := w.skip(); string(got) != "null" {
 		w.at = from
-		w.fail("%s is %s, not %s", what, is, excerpt(got))
+		w.fail("%s must be %s, not %s", what, is, excerpt(got))
 	}
 }

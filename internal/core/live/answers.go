@@ -55,7 +55,7 @@ func (u *unlogged) find(m *message.Message) (company.LiveAnswer, bool) {
 		case a.Seq == m.Seq:
 			return a, true
 		case m.Seq < a.Low:
-			return company.LiveAnswer{Code: message.TooOld, Text: "the client has confirmed the reply to this request; nothing was done, use a new number"}, true
+			return company.LiveAnswer{Code: message.TooOld, Text: "the client has already acknowledged the reply to this request; nothing was changed; use a new sequence number"}, true
 		}
 	}
 	return company.LiveAnswer{}, false

@@ -81,7 +81,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 			is = version(y.Key)
 		}
 		if is != y.Value && (y.Value != message.ExistingVersion || is == 0) {
-			a := m.Answer(message.Conflict, "a key that the transaction has read has another version; nothing was done, read it again")
+			a := m.Answer(message.Conflict, "a key was modified after the transaction read it; nothing was changed; read it again")
 			a.Value, a.Index = uint64(i+1), s.clock
 			return refuse(a)
 		}
@@ -92,7 +92,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	case x.Kind == message.DropKey && d.version == 0:
 		return done(0)
 	case d.full && x.Kind != message.DropKey:
-		return refuse(m.Answer(message.OutOfMemory, "the company of the document has no room for it; nothing was done; remove other documents or allocations, or add nodes"))
+		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
 	case s.Left() == 0:
 		return Step{Lacks: true}
 	}
@@ -134,7 +134,7 @@ func (s *Set) Look(m *message.Message, items []message.Item, version func(key []
 			is = version(items[i].Key)
 		}
 		if is != items[i].Value {
-			a := m.Answer(message.Conflict, "a key has another version; read it again")
+			a := m.Answer(message.Conflict, "a key was modified after it was read; read it again")
 			a.Value, a.Index = uint64(i+1), s.clock
 			return a
 		}

@@ -122,7 +122,7 @@ func ParseStep(b []byte) (*Step, error) {
 		s.Whole = p.copy()
 	}
 	if p.failed || len(p.b) > 0 || s.Kind == 0 || s.Kind >= kindEnd || s.Kind == Put && s.Document == nil {
-		return nil, message.Errorf(message.Corrupt, "a step of a copy cannot be read; a newer program may have written it")
+		return nil, message.Errorf(message.Corrupt, "cannot decode a record in the copy file; it may have been written by a newer version of dmalloc")
 	}
 	return s, nil
 }
@@ -177,7 +177,7 @@ func ParseCopy(b []byte) (*Copy, error) {
 	p := &parser{b: b}
 	c := p.copy()
 	if p.failed || len(p.b) > 0 {
-		return nil, message.Errorf(message.Corrupt, "a copy of a document cannot be read; a newer program may have written it")
+		return nil, message.Errorf(message.Corrupt, "cannot decode a document in the copy file; it may have been written by a newer version of dmalloc")
 	}
 	return c, nil
 }

@@ -108,7 +108,7 @@ func (c *cache) serve(q *request) {
 		return
 	}
 	if c.s.host.Context().Err() != nil {
-		c.afterUnlock(func() { q.reply(q.m.Answer(message.Unavailable, "the node is stopping; nothing was done")) })
+		c.afterUnlock(func() { q.reply(q.m.Answer(message.Unavailable, "the node is shutting down; nothing was changed")) })
 		return
 	}
 	_, term, _ := c.r.Leader()
@@ -124,7 +124,7 @@ func (c *cache) serve(q *request) {
 	switch {
 	case time.Now().After(q.deadline):
 		c.afterUnlock(func() {
-			q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s is busy with what its live namespaces wait for; nothing was done, try again", c.r.ID)))
+			q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s is not ready to serve its live namespaces yet; nothing was changed; try again", c.r.ID)))
 		})
 	case q.fromMemory == nil:
 		c.bypass(q)
@@ -156,7 +156,7 @@ func (c *cache) leftCache(x message.Item) bool {
 func (c *cache) enqueue(q *request) {
 	if len(c.queue) >= maxQueued {
 		c.afterUnlock(func() {
-			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("%d requests wait for live namespaces of company %s, as many as can; nothing was done, try again", maxQueued, c.r.ID)))
+			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("the limit of %d queued requests for the live namespaces of company %s has been reached; nothing was changed; try again", maxQueued, c.r.ID)))
 		})
 		return
 	}
@@ -320,7 +320,7 @@ func (c *cache) stop() {
 	c.mu.Lock()
 	defer c.unlock()
 	for _, q := range c.queue {
-		c.afterUnlock(func() { q.reply(q.m.Answer(message.Retry, "the node is stopping; nothing was done")) })
+		c.afterUnlock(func() { q.reply(q.m.Answer(message.Retry, "the node is shutting down; nothing was changed")) })
 	}
 	c.queue = nil
 	c.reset()

@@ -23,11 +23,11 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 		return
 	}
 	if len(m.Data)%message.TableID != 0 || len(m.Data) > message.MaxTables*message.TableID {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED takes up to %d ids of tables, %d bytes each, and not %d bytes", message.MaxTables, message.TableID, len(m.Data))))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED requires up to %d table ids of %d bytes each, but got %d bytes", message.MaxTables, message.TableID, len(m.Data))))
 		return
 	}
 	if m.Value>>message.IndexBits > r.Generation {
-		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has begun anew since what node %s has of it; ask another owner", m.Company, s.host.ID())))
+		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has a newer generation than the replica on node %s; try another owner", m.Company, s.host.ID())))
 		return
 	}
 	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: m.Value}
@@ -42,7 +42,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	select {
 	case s.feeds.slots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has %d open questions for changes, as many as it can; ask another owner of company %s", s.host.ID(), maxPolls, m.Company)))
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending change feed requests; try another owner of company %s", s.host.ID(), maxPolls, m.Company)))
 		return
 	}
 	started := s.host.Go(func() {
@@ -51,7 +51,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	})
 	if !started {
 		<-s.feeds.slots
-		reply(m.Answer(message.Unavailable, "the node is stopping"))
+		reply(m.Answer(message.Unavailable, "the node is shutting down"))
 	}
 }
 
@@ -82,7 +82,7 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 
 func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Message {
 	if next == 0 {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has never had a leader yet, as far as node %s knows", q.r.ID, q.host.ID()))
+		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has not elected a leader yet, according to node %s", q.r.ID, q.host.ID()))
 	}
 	a := q.m.Answer(message.Done, "")
 	a.Data, a.Value, a.Epoch = rows, next, q.host.Directory().Epoch
@@ -107,13 +107,13 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 		case <-timer.C:
 			waits = false
 		case <-q.host.Context().Done():
-			return q.m.Answer(message.Unavailable, "the node is stopping")
+			return q.m.Answer(message.Unavailable, "the node is shutting down")
 		}
 	}
 	ctx, cancel := context.WithTimeout(q.host.Context(), confirmTimeout)
 	defer cancel()
 	if err := q.r.Confirmed(ctx); err != nil {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("no majority confirms to node %s that it has all changes of company %s; ask another owner", q.host.ID(), q.r.ID))
+		return q.m.Answer(message.Unavailable, fmt.Sprintf("node %s cannot confirm with a majority that its replica of company %s is up to date; try another owner", q.host.ID(), q.r.ID))
 	}
 	if a, _ := q.try(); a != nil {
 		return a
@@ -156,7 +156,7 @@ func (c *cache) serveFeed(q *request) bool {
 	select {
 	case s.feeds.slots <- struct{}{}:
 	default:
-		return refuse(message.Busy, fmt.Sprintf("node %s has %d open questions for changes, as many as it can", s.host.ID(), maxPolls))
+		return refuse(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending change feed requests", s.host.ID(), maxPolls))
 	}
 	wait := min(time.Duration(min(q.m.Size, 1<<20))*time.Millisecond, maxPollWait)
 	started := s.host.Go(func() {
@@ -173,7 +173,7 @@ func (c *cache) serveFeed(q *request) bool {
 	})
 	if !started {
 		<-s.feeds.slots
-		return refuse(message.Unavailable, "the node is stopping")
+		return refuse(message.Unavailable, "the node is shutting down")
 	}
 	return true
 }

@@ -14,7 +14,7 @@ const (
 	transferPatience = 2 * time.Second
 )
 
-var errStopping = message.Errorf(message.Unavailable, "this node is stopping; ask another")
+var errStopping = message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 
 // enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.
 func (c *call) enter() error {
@@ -28,7 +28,7 @@ func (c *call) enter() error {
 		return nil
 	}
 	if !r.conn.pin(c.holder) {
-		return message.Errorf(message.Unavailable, "the connection was closed before the request began; nothing was done")
+		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
 	if c.route.always { // nothing limits these, so they must not keep a connection for a slow reader
 		c.answer.unpinEarly = true
@@ -40,7 +40,7 @@ func (c *call) enter() error {
 	if c.place = c.s.open.newShare(r); c.place.tryGrow(1) || c.place.displace() {
 		return nil
 	}
-	return message.Errorf(message.Busy, "this node is busy with %d requests, which is its limit; nothing was done; try again, or ask another node", c.s.open.limit)
+	return message.Errorf(message.Busy, "this node has reached its limit of %d open requests; nothing was changed; retry later or try another node", c.s.open.limit)
 }
 
 // leave releases everything that the request holds.
@@ -72,7 +72,7 @@ func (c *call) beginStream() (end func(), err error) {
 	}
 	end, ok := c.becomeStream(c.s.streams.places)
 	if !ok {
-		return nil, message.Errorf(message.Busy, "this node has %d streams of documents, which is its limit; watch several documents in one stream, or ask another node", c.s.streams.places.limit)
+		return nil, message.Errorf(message.Busy, "this node has reached its limit of %d document streams; watch several documents in one stream, or try another node", c.s.streams.places.limit)
 	}
 	return end, nil
 }
@@ -84,7 +84,7 @@ func (c *call) viewPicture() error {
 	}
 	end, ok := c.becomeStream(c.s.viewers)
 	if !ok {
-		return message.Errorf(message.Busy, "this node shows its picture to %d viewers, which is its limit; watch another node, or ask for GET /v1/picture", mostViewers)
+		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
 	}
 	defer end()
 	return c.watchPicture()

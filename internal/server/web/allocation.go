@@ -46,18 +46,18 @@ type behind struct {
 
 func allocationRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, provable: true, about: "allocate memory; it reads as zero", keyed: true,
-			body: []field{{"size", count, must, "the number of bytes, at least 1"}, {"name", text, may, "a name, which can then stand in place of the address in paths"},
-				{"acks", text, may, "majority or all: how many owners must have each change of this allocation before it is acknowledged; by default as the cluster is set"}}, status: http.StatusCreated, answer: allocated{},
+		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, provable: true, about: "allocate zero-filled memory", keyed: true,
+			body: []field{{"size", count, must, "the number of bytes, at least 1"}, {"name", text, may, "a name for the allocation, which can be used in place of its address"},
+				{"acks", text, may, "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, answer: allocated{},
 			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, handle: (*call).malloc},
-		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, about: "list the allocations, ordered by address, one page at a time",
-			query: []param{{"from", "the first address to list, or the name of an allocation"}, {"limit", "the most to list, 1 to 1000; 100 by default"},
+		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, about: "list allocations in address order, one page at a time",
+			query: []param{{"from", "the address or allocation name to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"},
 				{"company", "only allocations with a block in this company"}, {"node", "only allocations with a block on this node"},
 				{"state", "only allocations in this state: allocated, reserved, part or freeing"}},
 			status: http.StatusOK, answer: page{}, handle: (*call).list},
-		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, about: "show the allocation that holds an address, with its companies, their owners and leaders",
+		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, about: "show the allocation that contains an address, with its companies and their owners and leaders",
 			status: http.StatusOK, answer: described{}, codes: memoryCodes[:1], handle: (*call).describe},
-		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, provable: true, about: "free the allocation that starts at the address", keyed: true,
+		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, provable: true, about: "free the allocation that starts at an address", keyed: true,
 			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handle: (*call).free},
 	}
 }
@@ -77,7 +77,7 @@ func (c *call) malloc() error {
 		return err
 	}
 	if size == 0 {
-		return message.Errorf(message.InvalidArgument, "an allocation needs at least 1 byte")
+		return message.Errorf(message.InvalidArgument, "the size of an allocation must be at least 1 byte")
 	}
 	asked := []any{size}
 	if o.Name != "" {

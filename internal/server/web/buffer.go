@@ -33,7 +33,7 @@ func (c *call) reserve(n int) error {
 	if err == nil || errors.Is(err, errEvicted) {
 		return err
 	}
-	return message.Errorf(message.Busy, "this node has its limit of %d MiB in large transfers; nothing was done; try again, or ask another node", c.s.cfg.Limits.Transfers)
+	return message.Errorf(message.Busy, "this node has reached its limit of %d MiB for large transfers; nothing was changed; retry later or try another node", c.s.cfg.Limits.Transfers)
 }
 
 func (c *call) releaseMemory() { c.memory.release() }

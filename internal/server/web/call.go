@@ -40,14 +40,14 @@ type call struct {
 func (c *call) parseQuery() (err error) {
 	rt := c.route
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
-		return message.Errorf(message.InvalidArgument, "the query %s cannot be read: %v", message.Quote(c.r.URL.RawQuery), err)
+		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.r.URL.RawQuery), err)
 	}
 	for name, values := range c.query {
 		if name != "timeout" && !slices.ContainsFunc(rt.query, func(p param) bool { return p.name == name }) {
-			return message.Errorf(message.InvalidArgument, "%s takes no parameter %s; it takes %s", rt.path, message.Quote(name), rt.parameters())
+			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.path, message.Quote(name), rt.parameters())
 		}
 		if len(values) > 1 {
-			return message.Errorf(message.InvalidArgument, "the parameter %s is given %d times; give it once", message.Quote(name), len(values))
+			return message.Errorf(message.InvalidArgument, "parameter %s appears %d times; specify it only once", message.Quote(name), len(values))
 		}
 	}
 	c.timeout = defaultTimeout
@@ -69,7 +69,7 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 		d, err = time.Duration(n)*time.Second, nil
 	}
 	if err != nil || d <= 0 || d > most {
-		return 0, message.Errorf(message.InvalidArgument, "the timeout %s is not between 1ms and %v; use 2s or 500ms", message.Quote(s), most)
+		return 0, message.Errorf(message.InvalidArgument, "invalid timeout %s: expected a duration between 1ms and %v, such as 2s or 500ms", message.Quote(s), most)
 	}
 	return d, nil
 }
@@ -90,7 +90,7 @@ func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(v, 10, 64)
 	if err != nil || n < least || n > most {
-		return 0, message.Errorf(message.InvalidArgument, "the parameter %s=%s must be a whole number from %d to %d", name, message.Quote(v), least, most)
+		return 0, message.Errorf(message.InvalidArgument, "invalid parameter %s=%s: expected an integer from %d to %d", name, message.Quote(v), least, most)
 	}
 	return n, nil
 }
@@ -134,7 +134,7 @@ func (c *call) words() (b []byte, release func(), err error) {
 	}
 	if b, err = saved.Decode(b); err != nil {
 		release()
-		return nil, nil, message.Errorf(message.InvalidArgument, "the body cannot be read: %v", err)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the request body: %v", err)
 	}
 	return b, release, nil
 }

@@ -27,15 +27,15 @@ var nodeCodes = []message.Code{message.NoSuchNode, message.AlreadyDead, message.
 
 func controlRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and say which nodes lead now what it led",
+		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
 			body:   []field{backAfter, byPower},
 			status: http.StatusOK, answer: downed{}, codes: nodeCodes, handle: (*call).kill},
-		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, unkeyed: launcherState, about: "start a dead node, and wait until it has caught up",
+		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, unkeyed: launcherState, about: "restart a node that is down, and wait until it has caught up",
 			status: http.StatusOK, answer: ordered{}, codes: nodeCodes, patience: maxTimeout, handle: (*call).revive},
-		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, unkeyed: launcherState, about: "freeze a node's process with SIGSTOP, and say which nodes lead now what it led",
+		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, unkeyed: launcherState, about: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
 			body:   []field{backAfter},
 			status: http.StatusOK, answer: downed{}, codes: nodeCodes, handle: (*call).pause},
-		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, unkeyed: launcherState, about: "continue a frozen process with SIGCONT",
+		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, unkeyed: launcherState, about: "resume a paused node with SIGCONT",
 			status: http.StatusOK, answer: ordered{}, codes: nodeCodes, handle: (*call).resume},
 	}
 }
@@ -44,10 +44,10 @@ func controlRoutes() []route {
 func (c *call) node() (message.NodeID, error) {
 	n, err := strconv.ParseUint(c.vars[0], 10, 32)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a node; GET /v1/nodes lists their ids", message.Quote(c.vars[0]))
+		return 0, message.Errorf(message.InvalidArgument, "invalid node id %s; GET /v1/nodes lists the nodes", message.Quote(c.vars[0]))
 	}
 	if n >= message.MaxNodes {
-		return 0, message.Errorf(message.NoSuchNode, "there is no node %d; GET /v1/nodes lists their ids", n)
+		return 0, message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", n)
 	}
 	return message.NodeID(n), nil
 }
@@ -55,7 +55,7 @@ func (c *call) node() (message.NodeID, error) {
 // launched refuses what only a launcher can do where there is none.
 func (c *call) launched() error {
 	if c.s.cfg.Control == nil {
-		return message.Errorf(message.Unsupported, "this cluster has no launcher, and only a launcher can do that to a process; start the cluster with `dmalloc up`")
+		return message.Errorf(message.Unsupported, "this cluster has no launcher, which is required to control node processes; start the cluster with `dmalloc up`")
 	}
 	return nil
 }
@@ -82,10 +82,10 @@ func (c *call) order(what func(client.Launcher, context.Context, message.NodeID)
 }
 
 // backAfter is the member of kill and pause that says when the node is brought back.
-var backAfter = field{"for", text, may, "bring the node back after this time, such as 5s; by default, it stays as it is"}
+var backAfter = field{"for", text, may, "revive or resume the node after this duration, such as 5s (default: never)"}
 
 // byPower is the member of kill that makes it a power failure.
-var byPower = field{"power", flag, may, "simulate a power failure: whatever the node has not synced is dropped or torn"}
+var byPower = field{"power", flag, may, "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
 
 func (c *call) kill() error  { return c.orderFor(client.Launcher.Kill) }
 func (c *call) pause() error { return c.orderFor(client.Launcher.Pause) }
@@ -96,7 +96,7 @@ func failPower(control client.Launcher, ctx context.Context, id message.NodeID) 
 		FailPower(ctx context.Context, id message.NodeID, machine bool) error
 	})
 	if !ok {
-		return message.Errorf(message.Unsupported, "this launcher cannot simulate a power failure; leave out power")
+		return message.Errorf(message.Unsupported, "this launcher cannot simulate a power failure; omit the field power")
 	}
 	return p.FailPower(ctx, id, false)
 }
@@ -125,7 +125,7 @@ func (c *call) orderFor(what func(client.Launcher, context.Context, message.Node
 			return err
 		}
 		if err := c.s.cfg.Control.Return(ctx, n, lasts); err != nil {
-			return fmt.Errorf("node %s is down, but it will not come back by itself: %w", n, err)
+			return fmt.Errorf("node %s is down, but its automatic return could not be scheduled: %w", n, err)
 		}
 		return nil
 	})

@@ -32,7 +32,7 @@ func (c *call) checksums() (all []checksum, err error) {
 			continue
 		}
 		if name != "Content-Digest" && name != "Content-Md5" && c.r.Header.Get("Content-Range") != "" {
-			return nil, message.Errorf(message.InvalidArgument, "%s is of the whole, and the body is a part; nothing was done; send Content-Digest, which is of the body", name)
+			return nil, message.Errorf(message.InvalidArgument, "%s covers the whole resource, but the body is only a part of it; nothing was changed; use Content-Digest, which covers the body", name)
 		}
 		if name == "Content-Md5" {
 			value = "md5=" + value
@@ -47,12 +47,12 @@ func (c *call) checksums() (all []checksum, err error) {
 			sum := checksum{header: name, hash: start()}
 			sum.want, err = base64.StdEncoding.DecodeString(strings.Trim(strings.TrimSpace(text), ":"))
 			if err != nil || len(sum.want) != sum.hash.Size() {
-				return nil, message.Errorf(message.InvalidArgument, "%s is no checksum; nothing was done; write it as Content-Digest: sha-256=:BASE64:", header(name, value))
+				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", header(name, value))
 			}
 			all = append(all, sum)
 		}
 		if len(all) == known {
-			return nil, message.Errorf(message.InvalidArgument, "this node cannot compare %s; nothing was done; use sha-256 or sha-512", header(name, value))
+			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", header(name, value))
 		}
 	}
 	return all, nil
@@ -62,7 +62,7 @@ func (c *call) checksums() (all []checksum, err error) {
 func (u *upload) verify() error {
 	for _, sum := range u.sums {
 		if !bytes.Equal(sum.hash.Sum(nil), sum.want) {
-			return message.Errorf(message.InvalidArgument, "the body is not the one that %s was made of: it was changed on its way, or the checksum is of something else; send it again", sum.header)
+			return message.Errorf(message.InvalidArgument, "the body does not match the checksum in %s: either the body was corrupted in transit or the checksum is wrong; send the request again", sum.header)
 		}
 	}
 	return nil

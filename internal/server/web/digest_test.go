@@ -25,11 +25,11 @@ func TestChecksums(t *testing.T) {
 		{"Repr-Digest: sha-256=:" + b64(sha[:]) + ":", "hello", 200, ""},
 		{"Digest: SHA-256=" + b64(sha[:]), "hello", 200, ""},
 		{"Content-MD5: " + b64(old[:]), "hello", 200, ""},
-		{"Content-Digest: sha-256=:" + b64(sha[:]) + ":", "hallo", 400, "changed on its way"},
-		{"Digest: SHA-256=" + b64(sha[:]), "hello!", 400, "changed on its way"},
-		{"Content-MD5: " + b64(old[:]), "hallo", 400, "changed on its way"},
-		{"Content-Digest: sha-256=:AAAA:", "hello", 400, "is no checksum"},
-		{"Content-MD5: x", "hello", 400, "is no checksum"},
+		{"Content-Digest: sha-256=:" + b64(sha[:]) + ":", "hallo", 400, "corrupted in transit"},
+		{"Digest: SHA-256=" + b64(sha[:]), "hello!", 400, "corrupted in transit"},
+		{"Content-MD5: " + b64(old[:]), "hallo", 400, "corrupted in transit"},
+		{"Content-Digest: sha-256=:AAAA:", "hello", 400, "is not a valid checksum"},
+		{"Content-MD5: x", "hello", 400, "is not a valid checksum"},
 		{"Content-Digest: crc32c=:AAAA:", "hello", 400, "use sha-256"},
 	} {
 		for _, known := range []bool{true, false} {

@@ -16,8 +16,8 @@ import (
 // toolFields are all that document tools take; each takes some of them.
 var toolFields = []field{
 	{"document", anything, may, "for hash, index, annotate, replay and synced: a document"}, {"from", anything, may, "for diff: the first document"}, {"to", anything, may, "for diff: the second document"},
-	{"changes", anything, may, "for annotate and replay: a list of changes, as diff answers it"}, {"older", anything, may, "for commit: the document as it was; for rebase: as it comes from the cluster"},
-	{"newer", anything, may, "for commit and rebase: the document that was edited"}, {"id", text, may, "for commit, rebase and synced: the id that changes are sent under"},
+	{"changes", anything, may, "for annotate and replay: a list of changes, as returned by diff"}, {"older", anything, may, "for commit: the document before the edit; for rebase: the document received from the cluster"},
+	{"newer", anything, may, "for commit and rebase: the edited document"}, {"id", text, may, "for commit, rebase and synced: the id of the edit (changes_id)"},
 }
 
 // toolAnswer has what the tool gives.
@@ -30,7 +30,7 @@ type toolAnswer struct {
 
 func documentToolRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, unkeyed: changesNothing, about: "hash, compare or change documents that you send: tool is hash, index, diff, annotate, replay, commit, rebase or synced. Nothing is stored", most: maxWrite,
+		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", most: maxWrite,
 			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: (*call).documentTool},
 	}
 }
@@ -47,7 +47,7 @@ func (c *call) documentTool() error {
 	tools := document.Tools()
 	i := slices.IndexFunc(tools, func(t document.Tool) bool { return t.Name == c.vars[0] })
 	if i < 0 {
-		return message.Errorf(message.Missing, "there is no document tool %s; there are %s", message.Quote(c.vars[0]), strings.Join(toolNames(), ", "))
+		return message.Errorf(message.Missing, "unknown document tool %s; valid tools: %s", message.Quote(c.vars[0]), strings.Join(toolNames(), ", "))
 	}
 	got, release, err := c.members()
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *call) documentTool() error {
 			if optional {
 				continue
 			}
-			return message.Errorf(message.InvalidArgument, "%s takes %s; %q is missing", tools[i].Name, strings.Join(tools[i].Takes, ", "), name)
+			return message.Errorf(message.InvalidArgument, "%s requires the fields %s; %q is missing", tools[i].Name, strings.Join(tools[i].Takes, ", "), name)
 		}
 		in[name] = document.Input{Called: name, Text: got[name]}
 		if name == "id" {
@@ -76,7 +76,7 @@ func (c *call) documentTool() error {
 	defer cancel()
 	b, err := tools[i].RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return message.Errorf(message.Timeout, "the tool %s did not finish within %v; allow more time with the parameter `timeout`", tools[i].Name, c.timeout)
+		return message.Errorf(message.Timeout, "the tool %s did not finish within %v; increase the timeout parameter", tools[i].Name, c.timeout)
 	}
 	if err != nil {
 		return err

@@ -29,10 +29,10 @@ func TestDocumentToolRefuses(t *testing.T) {
 		many = append(many, fmt.Sprintf(`{"_id":"%d","_sig":"1"}`, i))
 	}
 	for _, x := range []badRequest{
-		{"POST", "/v1/document-tools/merge", `{}`, 404, "missing", "there are hash, index"},
+		{"POST", "/v1/document-tools/merge", `{}`, 404, "missing", "valid tools: hash, index"},
 		{"POST", "/v1/document-tools/diff", `{"from":` + oldPage + `}`, 400, "invalid_argument", `"to" is missing`},
 		{"POST", "/v1/document-tools/hash", `{"document":{"entries":[{"_id":"a"},{"_id":"a"}]}}`, 400, "invalid_argument", `document: two entries have the _id "a"`},
-		{"POST", "/v1/document-tools/hash", `{"document":{"entries":[` + strings.Join(many[1:], ",") + `,{"x":1,"x":2}]}}`, 400, "invalid_argument", "there twice"},
+		{"POST", "/v1/document-tools/hash", `{"document":{"entries":[` + strings.Join(many[1:], ",") + `,{"x":1,"x":2}]}}`, 400, "invalid_argument", "duplicate field"},
 		{"POST", "/v1/document-tools/hash", `{"document":[` + strings.Join(many, ",") + `,{}]}`, 400, "invalid_argument", "entry 4097"},
 		{"POST", "/v1/document-tools/replay", `{"document":[` + strings.Join(many, ",") + `],"changes":[["+",0,{"_id":"x"}]]}`, 400, "invalid_argument", "4097 entries"},
 		{"POST", "/v1/document-tools/replay?timeout=1ms", `{"document":[` + strings.Join(many, ",") + `],"changes":[` + strings.Repeat(`[">",0,"1"],[">",4096,"1"],`, 20000) + `["-","1"]]}`, 504, "timeout", "the tool replay did not finish"},

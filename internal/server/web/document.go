@@ -49,10 +49,10 @@ type documentPage struct {
 
 // documentFields are what a document has in a request: also what its reader gets and a writer need not send.
 var documentFields = []field{
-	{"entries", anything, may, "a list of objects; each may have its _id and its _sig, which changes when the entry does"},
-	{"_id", text, may, "the document's id"}, {"_type", text, may, "array, or hash if the order of the entries means nothing"},
-	{"_head", text, may, "the id of the document that the list begins with"}, {"_next", text, may, "the id of the one that it goes on with"}, {"_prev", text, may, "the id of the one before"},
-	{"_hash", text, may, "is not read: it follows from the rest"}, {"__index", anything, may, "is not read either"},
+	{"entries", anything, may, "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
+	{"_id", text, may, "the document's id"}, {"_type", text, may, "array, or hash if the entries are unordered"},
+	{"_head", text, may, "the id of the first document in a linked list"}, {"_next", text, may, "the id of the next document"}, {"_prev", text, may, "the id of the previous document"},
+	{"_hash", text, may, "ignored; the hash is computed from the document"}, {"__index", anything, may, "ignored; the index is computed from the entries"},
 }
 
 // The shapes of what documents write as JSON in a way of their own.
@@ -75,27 +75,27 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Ou
 
 func documentRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the namespaces, which documents are in",
+		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the document namespaces",
 			status: http.StatusOK, answer: namespaceList{}, handle: (*call).namespaces},
-		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "make a namespace, or give one another pager",
-			body:   []field{{"pager", text, may, "what reading and writing a document mean; cluster by default"}, {"options", anything, may, "an object for the pager"}},
+		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "create a namespace, or change its pager",
+			body:   []field{{"pager", text, may, "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote or sim"}, {"options", anything, may, "an object with options for the pager"}},
 			status: http.StatusOK, answer: namespace{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).makeNamespace},
-		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "remove a namespace with all its documents",
+		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "delete a namespace and all its documents",
 			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: (*call).dropNamespace},
-		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents of a namespace, ordered by id, one page at a time",
-			query:  []param{{"from", "the first id to list, or how it begins"}, {"limit", "the most to list, 1 to 1000; 100 by default"}},
+		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents in a namespace in id order, one page at a time",
+			query:  []param{{"from", "the id or id prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
 			status: http.StatusOK, answer: documentPage{}, codes: documentCodes[:1], handle: (*call).listDocuments},
-		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "make a document under an id that the node draws; the answer and its header Location have it", keyed: true, most: mostDocument,
+		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
 			body: documentFields, status: http.StatusCreated, answer: created{}, codes: documentCodes, handle: (*call).postDocument},
-		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. Its ETag consists of its hash and its version; the header Rev has the version alone", versioned: true,
+		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
 			status: http.StatusOK, answer: client.Document{}, codes: documentCodes[:2], handle: (*call).getDocument},
-		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "make or replace a document. Entries without _id or _sig get them", versioned: true, keyed: true, most: mostDocument,
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
 			body: documentFields, status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).putDocument},
-		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document, which is made if there is none and rev is missing. met in the answer has what they came upon that their writer had not seen, and dropped the changes that could not be made", versioned: true, keyed: true, most: mostDocument,
-			body: []field{{"changes", anything, must, "a list of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", word, may, "the version on which they were made"},
-				{"changes_id", text, may, "a random word of up to 64 bytes. If you repeat the request with the same one, it is done only once"}},
+		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
+			body: []field{{"changes", anything, must, "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", word, may, "the version of the document that the changes are based on"},
+				{"changes_id", text, may, "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
 			status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).patchDocument},
-		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "remove a document", versioned: true, keyed: true,
+		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "delete a document", versioned: true, keyed: true,
 			status: http.StatusNoContent, codes: documentCodes[:2], handle: (*call).dropDocument},
 	}
 }
@@ -298,7 +298,7 @@ func (c *call) postDocument() error {
 	}
 	defer d.release()
 	if d.ID != "" {
-		return message.Errorf(message.InvalidArgument, "the document has the _id %s, and POST draws one; nothing was done; leave it out, or send PUT /v1/documents/%s/%[1]s", message.Quote(d.ID), c.vars[0])
+		return message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(d.ID), c.vars[0])
 	}
 	id := d.draw()
 	ctx, cancel := c.context()

@@ -43,7 +43,7 @@ func (f *fakeDocuments) Namespaces(context.Context) ([]message.Table, error) { r
 func (f *fakeDocuments) Document(_ context.Context, name string) (*client.Document, uint64, error) {
 	x, there := f.stored[name]
 	if !there {
-		return nil, 0, message.Errorf(message.Missing, "there is no document %s", name)
+		return nil, 0, message.Errorf(message.Missing, "document %s does not exist", name)
 	}
 	s, err := document.ParseStored(x.bytes)
 	if err != nil {
@@ -199,13 +199,13 @@ func TestBadDocuments(t *testing.T) {
 	many := strings.Repeat(`{},`, document.MaxEntries) + "{}"
 	for _, x := range []badRequest{
 		{"PUT", "/v1/documents/todo/a", "", 400, "invalid_argument", "the text is empty"},
-		{"PUT", "/v1/documents/todo/a", `{"entries":[1]}`, 400, "invalid_argument", "an entry is an object"},
+		{"PUT", "/v1/documents/todo/a", `{"entries":[1]}`, 400, "invalid_argument", "an entry must be an object"},
 		{"PUT", "/v1/documents/todo/a", "{\"entries\":[\r\n{\"a\":1,\"a\":2}]}", 400, "invalid_argument", "line 2"},
-		{"PUT", "/v1/documents/todo/a", `{"entries":[` + many + `]}`, 400, "invalid_argument", "4096 are the most"},
+		{"PUT", "/v1/documents/todo/a", `{"entries":[` + many + `]}`, 400, "invalid_argument", "limit of 4096"},
 		{"PUT", "/v1/documents/todo/a", strings.Repeat(" ", mostDocument) + "{}", 413, "too_large", "8 MiB"},
-		{"PUT", "/v1/documents/todo/a/b", "{}", 404, "not_found", "nothing at"},
+		{"PUT", "/v1/documents/todo/a/b", "{}", 404, "not_found", "not found; GET /v1"},
 		{"POST", "/v1/documents/todo", `{"_id":"a"}`, 400, "invalid_argument", "PUT /v1/documents/todo/"},
-		{"PATCH", "/v1/documents/todo/a", `{"changes":[["?",0]]}`, 400, "invalid_argument", "is no kind of change"},
+		{"PATCH", "/v1/documents/todo/a", `{"changes":[["?",0]]}`, 400, "invalid_argument", "unknown change type"},
 		{"PATCH", "/v1/documents/todo/a", `{"rev":"800","changes":[["-","x"]]}`, 404, "missing", "not there any more"},
 		{"GET", "/v1/documents/todo?limit=0", "", 400, "invalid_argument", "from 1 to 1000"},
 		{"PUT", "/v1/namespaces/todo", `{"pager":1}`, 400, "invalid_argument", `"pager" must be a string`},

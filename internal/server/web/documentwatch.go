@@ -30,17 +30,17 @@ type DocumentWatch interface {
 const mostWatched = 4 << 20
 
 var (
-	watchedField  = field{"documents", anything, must, `what to watch: a name, or a list of the name with the hash and the rev that you have, such as ["todo/groceries","1064589209","812"]. Up to ` + strconv.Itoa(client.MaxWatched)}
-	errEndOfWatch = errors.New("the watch ends")
+	watchedField  = field{"documents", anything, must, `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
+	errEndOfWatch = errors.New("end of watch")
 )
 
 func documentWatchRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, about: "watch a document as server-sent events: first a document, and then changes whenever it changes, or gone. The data of an event is a JSON object with the document's rev and hash. With a timeout, the stream ends after that time",
-			query:  []param{{"rev", "the version that you have; if it is the newest, the first event is current"}, {"hash", "the hash of the document that you have"}, {"sync", "true: nothing that may be old is told, and if there is no document the answer is 404"}},
+		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
+			query:  []param{{"rev", "the version of your copy; if it is up to date, the first event is a current event"}, {"hash", "the hash of your copy"}, {"sync", "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
 			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocument},
-		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, unkeyed: changesNothing, about: "watch many documents in one stream, whose events are those of GET /v1/documents/{ns}/{id}/watch. Each has the name of its document", most: mostWatched,
-			query: []param{{"sync", "true: nothing that may be old is told"}}, body: []field{watchedField},
+		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", most: mostWatched,
+			query: []param{{"sync", "if true, never send a state that may be stale"}}, body: []field{watchedField},
 			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocuments},
 	}
 }
@@ -53,7 +53,7 @@ func (c *call) wantsNow() (bool, error) {
 	case "true":
 		return true, nil
 	default:
-		return false, message.Errorf(message.InvalidArgument, "the parameter sync=%s must be true or false", message.Quote(v))
+		return false, message.Errorf(message.InvalidArgument, "invalid parameter sync=%s: expected true or false", message.Quote(v))
 	}
 }
 
@@ -106,7 +106,7 @@ func (c *call) watchDocuments() error {
 func parseSeen(b []byte) ([]client.Seen, error) {
 	all, ok := elements(b, client.MaxWatched)
 	if !ok {
-		return nil, message.Errorf(message.InvalidArgument, `"documents" must be a list of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`, client.MaxWatched)
+		return nil, message.Errorf(message.InvalidArgument, `"documents" must be an array of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`, client.MaxWatched)
 	}
 	seen := make([]client.Seen, len(all))
 	for i, x := range all {
@@ -115,7 +115,7 @@ func parseSeen(b []byte) ([]client.Seen, error) {
 			parts, ok = elements(x, 3)
 		}
 		if !ok || len(parts) == 0 {
-			return nil, message.Errorf(message.InvalidArgument, `%s is no document to watch; write its name, or ["todo/groceries","HASH","REV"]`, shown(x))
+			return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, shown(x))
 		}
 		words := [3]string{}
 		for j, p := range parts {
@@ -126,7 +126,7 @@ func parseSeen(b []byte) ([]client.Seen, error) {
 			case j > 0 && p[0] >= '0' && p[0] <= '9':
 				words[j] = string(p)
 			default:
-				return nil, message.Errorf(message.InvalidArgument, `%s is no document to watch; write its name, or ["todo/groceries","HASH","REV"]`, shown(x))
+				return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, shown(x))
 			}
 		}
 		rev, err := parseRev(words[2])
@@ -144,7 +144,7 @@ func parseRev(s string) (uint64, error) {
 	}
 	rev, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "the rev %s is none; it is a string of digits, as events and the header %s have it", message.Quote(s), revHeader)
+		return 0, message.Errorf(message.InvalidArgument, "invalid rev %s: expected a string of digits, as in an event or the %s header", message.Quote(s), revHeader)
 	}
 	return rev, nil
 }
@@ -182,13 +182,13 @@ func (c *call) watch(seen []client.Seen) error {
 	if len(seen) == 1 && seen[0].Sync { // V11: who asks for what is there now, and there is nothing, gets an error
 		first, err = c.firstEvent(ctx, w)
 		if errors.Is(err, errEndOfWatch) {
-			return message.Errorf(message.Unavailable, "no owner of the document has answered in time; try again, or watch without sync=true")
+			return message.Errorf(message.Unavailable, "no owner of the document responded in time; try again, or watch without sync=true")
 		}
 		if err != nil {
 			return err
 		}
 		if first.Kind == client.DocumentGone {
-			return message.Errorf(message.Missing, "there is no document %s; watch without sync=true to hear when it is made", message.Quote(seen[0].Name))
+			return message.Errorf(message.Missing, "document %s does not exist; watch without sync=true to be notified when it is created", message.Quote(seen[0].Name))
 		}
 	}
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
@@ -271,7 +271,7 @@ func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open b
 	if len(text) > smallEvent {
 		release, ok := c.s.watches.holdEvent(c.request.caller, text)
 		if !ok {
-			return false, s.send([]byte(": busy, this node holds too many large events for slow readers; connect again\n\n"))
+			return false, s.send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
 		}
 		defer release()
 	}

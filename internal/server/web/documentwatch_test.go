@@ -197,12 +197,12 @@ func TestParseSeen(t *testing.T) {
 	for _, x := range []struct{ body, want string }{
 		{`{"documents":["todo/a",["todo/b","5","812"],["todo/c",null,7],["todo/d"]]}`, "[{todo/a  0 false} {todo/b 5 812 false} {todo/c  7 false} {todo/d  0 false}]"},
 		{"\ufeff" + `{"documents":[ "todo/a" ]}` + "\r\n", "[{todo/a  0 false}]"},
-		{`{"documents":{"todo/a":1}}`, "must be a list"},
-		{`{"documents":[["todo/a","5","x"]]}`, "is none; it is a string"},
-		{`{"documents":[7]}`, "7 is no document"},
-		{`{"documents":[[]]}`, "an array is no document"},
+		{`{"documents":{"todo/a":1}}`, "must be an array"},
+		{`{"documents":[["todo/a","5","x"]]}`, "expected a string of digits"},
+		{`{"documents":[7]}`, "invalid document to watch, 7"},
+		{`{"documents":[[]]}`, "invalid document to watch, an array"},
 		{`{"documents":["a"]}`, "that is no document"},
-		{`{"documents":["todo/a"],"documents":[]}`, "twice"},
+		{`{"documents":["todo/a"],"documents":[]}`, "duplicate field"},
 		{`{}`, "missing"},
 	} {
 		s, h := newServer(t, nil)

@@ -16,8 +16,8 @@ func TestDoubt(t *testing.T) {
 		headers []string
 		want    string
 	}{
-		{unknown, nil, "GET /v1/allocations lists what was allocated"},
-		{unknown, []string{"Idempotency-Key: k"}, "repeat it with the same Idempotency-Key"},
+		{unknown, nil, "check with GET /v1/allocations first"},
+		{unknown, []string{"Idempotency-Key: k"}, "retry with the same Idempotency-Key"},
 		{message.Errorf(message.Unavailable, "nothing was changed"), nil, ""},
 		{message.Errorf(message.OutOfMemory, "it does not fit"), []string{"Idempotency-Key: k"}, ""},
 	} {

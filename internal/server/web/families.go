@@ -96,7 +96,7 @@ func helpOf(name string) string {
 	if text, ok := help[name]; ok {
 		return text
 	}
-	for prefix, of := range map[string]string{"go_": "The Go runtime's ", "process_": "The process's "} {
+	for prefix, of := range map[string]string{"go_": "Go runtime metric: ", "process_": "Process metric: "} {
 		if rest, ok := strings.CutPrefix(name, prefix); ok {
 			return of + strings.ReplaceAll(strings.TrimSuffix(rest, "_total"), "_", " ") + "."
 		}

@@ -31,13 +31,13 @@ a_seconds_count{op="r"} 2
 # TYPE b_total counter
 b_total{x="1"} 1
 b_total{x="2"} 2
-# HELP dmalloc_boot How many times the node has started.
+# HELP dmalloc_boot Number of times this node has started.
 # TYPE dmalloc_boot gauge
 dmalloc_boot 7
-# HELP dmalloc_transport_connections_open_total The same as dmalloc_transport_connections_open, which replaces it.
+# HELP dmalloc_transport_connections_open_total Deprecated: use dmalloc_transport_connections_open, which has the same value.
 # TYPE dmalloc_transport_connections_open_total untyped
 dmalloc_transport_connections_open_total 3
-# HELP go_gc_cpu_seconds_total The Go runtime's gc cpu seconds.
+# HELP go_gc_cpu_seconds_total Go runtime metric: gc cpu seconds.
 # TYPE go_gc_cpu_seconds_total counter
 go_gc_cpu_seconds_total 9
 # HELP s_seconds s seconds.

@@ -28,17 +28,17 @@ var faultCodes = []message.Code{message.Unsupported}
 
 func faultRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, unkeyed: launcherState, about: "flip bits in the files of a dead node",
-			body:   []field{{"seed", word, may, "the same seed flips the same bits of the same files; random by default"}},
+		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
+			body:   []field{{"seed", word, may, "the random seed; the same seed flips the same bits in the same files (default: random)"}},
 			status: http.StatusOK, answer: damaged{}, codes: nodeCodes, handle: (*call).corrupt},
 		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, about: "list the active faults",
 			status: http.StatusOK, answer: faultList{}, codes: faultCodes, handle: (*call).faults},
-		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, unkeyed: launcherState, about: "start a fault, and wait until the nodes apply it",
-			body:   []field{{"fault", text, must, "a fault as the shell takes it, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists them"}, {"for", text, may, "end the fault after this time, such as 5s"}},
+		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
+			body:   []field{{"fault", text, must, "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"}, {"for", text, may, "heal the fault after this duration, such as 5s"}},
 			status: http.StatusCreated, answer: client.Fault{}, codes: append(faultCodes, message.NoSuchNode), handle: (*call).beginFault},
-		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, unkeyed: launcherState, about: "end all faults",
+		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, unkeyed: launcherState, about: "heal all faults",
 			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
-		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, unkeyed: launcherState, about: "end one fault",
+		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, unkeyed: launcherState, about: "heal one fault",
 			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
 	}
 }
@@ -99,7 +99,7 @@ func (c *call) lasts(f field, got members) (time.Duration, error) {
 	}
 	lasts, err := time.ParseDuration(string(b))
 	if err != nil || lasts <= 0 {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a length for a fault; use a number above 0 with a unit, such as 5s", message.Quote(string(b)))
+		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive number with a unit, such as 5s", message.Quote(string(b)))
 	}
 	return lasts, nil
 }
@@ -110,7 +110,7 @@ func (c *call) heal() error {
 	if len(c.vars) > 0 {
 		n, err := strconv.ParseUint(c.vars[0], 10, 64)
 		if err != nil || n == 0 {
-			return message.Errorf(message.InvalidArgument, "%s is not the number of a fault; GET /v1/faults lists them", message.Quote(c.vars[0]))
+			return message.Errorf(message.InvalidArgument, "invalid fault id %s; GET /v1/faults lists the active faults", message.Quote(c.vars[0]))
 		}
 		which = strconv.FormatUint(n, 10)
 	}

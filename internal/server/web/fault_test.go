@@ -24,13 +24,13 @@ var badFaultRequests = []badRequest{
 	{"POST", "/v1/faults", `{"fault":"slow 0 1 1s","for":5}`, 400, "invalid_argument", "must be a string"},
 	{"POST", "/v1/faults", `{"fault":"slow 0 1 1s","for":"5"}`, 400, "invalid_argument", "such as 5s"},
 	{"POST", "/v1/faults", `{"fault":"slow 0 1 1s","for":"-5s"}`, 400, "invalid_argument", "such as 5s"},
-	{"DELETE", "/v1/faults/0", "", 400, "invalid_argument", "not the number of a fault"},
-	{"DELETE", "/v1/faults/disk", "", 400, "invalid_argument", "not the number of a fault"},
+	{"DELETE", "/v1/faults/0", "", 400, "invalid_argument", "invalid fault id"},
+	{"DELETE", "/v1/faults/disk", "", 400, "invalid_argument", "invalid fault id"},
 	{"DELETE", "/v1/faults/77", "", 400, "invalid_argument", "no fault 77"},
 	{"DELETE", "/v1/faults", "now", 400, "invalid_argument", ""},
 	{"PUT", "/v1/faults", "", 405, "method_not_allowed", ""},
 	{"POST", "/v1/nodes/0/corrupt", "", 409, "already_alive", ""},
-	{"POST", "/v1/nodes/x/corrupt", "", 400, "invalid_argument", "not a node"},
+	{"POST", "/v1/nodes/x/corrupt", "", 400, "invalid_argument", "invalid node id"},
 	{"POST", "/v1/nodes/1/corrupt", `{"seed":-1}`, 400, "invalid_argument", `"seed" must be`},
 }
 

@@ -34,17 +34,17 @@ func (c *call) heed() error {
 	}
 	for _, name := range overrides {
 		if v := h.Get(name); v != "" && !strings.EqualFold(v, c.r.Method) {
-			return message.Errorf(message.InvalidArgument, "this node does not obey %s; nothing was done; send the request with that method", header(name, v))
+			return message.Errorf(message.InvalidArgument, "%s is not supported; nothing was changed; send the request with that method instead", header(name, v))
 		}
 	}
 	if v := h.Get("Range"); v != "" {
-		return message.Errorf(message.InvalidArgument, "%s chooses what is read, and this request changes something; nothing was done; to write a part, send PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100", header("Range", v))
+		return message.Errorf(message.InvalidArgument, "%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100", header("Range", v))
 	}
 	if v := h.Get("Content-Range"); v != "" && !c.route.ranged {
-		return message.Errorf(message.InvalidArgument, "%s takes whole bodies only, and the request says %s; nothing was done", where, header("Content-Range", v))
+		return message.Errorf(message.InvalidArgument, "%s does not accept a partial body (%s); nothing was changed", where, header("Content-Range", v))
 	}
 	if !c.route.keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
-		return message.Errorf(message.InvalidArgument, "%s takes no Idempotency-Key: %s; send the request without the key", where, c.route.unkeyed)
+		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.route.unkeyed)
 	}
 	return c.heedBody()
 }
@@ -59,15 +59,15 @@ func (c *call) heedConditions() error {
 		if len(h[name]) == 0 {
 			continue
 		}
-		why := "only values and documents have versions; other resources have no ETags and no dates; nothing was done; " +
-			"send the request without it, or use POST /v1/memory/{addr}/cas to change 8 bytes only if they are as you expect"
+		why := "only table values and documents have versions, and this resource has no ETag or modification date; nothing was changed; " +
+			"omit the header, or use POST /v1/memory/{addr}/cas to compare and swap 8 bytes"
 		if c.route.versioned {
 			if strings.HasSuffix(name, "-Match") || len(h[superseded[name]]) > 0 {
 				continue
 			}
-			why = "values and documents have no dates and are written whole; nothing was done; use If-Match with the ETag"
+			why = "table values and documents have no modification date and are always written whole; nothing was changed; use If-Match with the ETag"
 		}
-		return preconditionFailed("this node cannot evaluate the condition " + header(name, strings.Join(h[name], ", ")) + ", because " + why)
+		return preconditionFailed("cannot evaluate the condition " + header(name, strings.Join(h[name], ", ")) + ": " + why)
 	}
 	return parsePreconditions(h).checkForChange()
 }
@@ -75,10 +75,10 @@ func (c *call) heedConditions() error {
 // heedRead refuses what would give a reader something else than it asked for.
 func (c *call) heedRead() error {
 	if match := parseTagList(c.r.Header["If-Match"]); match.present && !match.any && !c.route.versioned {
-		return preconditionFailed(header("If-Match", match.text) + " matches nothing, because this resource has no ETag; send the request without it")
+		return preconditionFailed(header("If-Match", match.text) + " cannot match, because this resource has no ETag; omit the header")
 	}
 	if c.r.ContentLength != 0 {
-		return message.Errorf(message.InvalidArgument, "GET %s reads no body; put what you ask for into the query: it takes %s", c.route.path, c.route.parameters())
+		return message.Errorf(message.InvalidArgument, "GET %s does not accept a request body; use the query parameters: %s", c.route.path, c.route.parameters())
 	}
 	return nil
 }
@@ -87,13 +87,13 @@ func (c *call) heedRead() error {
 func (c *call) heedBody() error {
 	for _, v := range c.r.Header.Values("Content-Encoding") {
 		if v = strings.TrimSpace(v); v != "" && !strings.EqualFold(v, "identity") {
-			return &failure{http.StatusUnsupportedMediaType, message.Unsupported.String(), "this node does not decode " + header("Content-Encoding", v) +
-				"; nothing was done; send the body as it is, or leave out the header to keep the encoded bytes"}
+			return &failure{http.StatusUnsupportedMediaType, message.Unsupported.String(), "unsupported encoding in " + header("Content-Encoding", v) +
+				"; nothing was changed; send the body unencoded, or omit the header to store the encoded bytes"}
 		}
 	}
 	kind, _, _ := strings.Cut(c.r.Header.Get("Content-Type"), "/")
 	if strings.EqualFold(strings.TrimSpace(kind), "multipart") {
-		return &failure{http.StatusUnsupportedMediaType, message.Unsupported.String(), "the body is a form of several parts, and this node takes the data itself; nothing was done; with curl, use -T FILE or --data-binary @FILE instead of -F"}
+		return &failure{http.StatusUnsupportedMediaType, message.Unsupported.String(), "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)"}
 	}
 	if len(c.r.Trailer) > 0 {
 		names := make([]string, 0, len(c.r.Trailer))
@@ -101,7 +101,7 @@ func (c *call) heedBody() error {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		return message.Errorf(message.InvalidArgument, "this node reads no trailers, and the request announces %s; nothing was done; send it as a header", message.Quote(strings.Join(names, ", ")))
+		return message.Errorf(message.InvalidArgument, "trailers are not supported, but the request declares %s; nothing was changed; use headers instead", message.Quote(strings.Join(names, ", ")))
 	}
 	var err error
 	c.sums, err = c.checksums()

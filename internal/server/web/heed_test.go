@@ -17,10 +17,10 @@ func TestHeadersAreNotPassedOver(t *testing.T) {
 		status          int
 		says            string
 	}{
-		{put, `If-Match: "abc"`, 412, "have no ETags"},
+		{put, `If-Match: "abc"`, 412, "has no ETag"},
 		{put, "If-Match: *", 412, "If-Match"},
 		{put, "If-None-Match: *", 412, "/cas"},
-		{put, "If-Unmodified-Since: Fri, 18 Dec 2026 10:00:00 GMT", 412, "no dates"},
+		{put, "If-Unmodified-Since: Fri, 18 Dec 2026 10:00:00 GMT", 412, "no ETag or modification date"},
 		{put, "If-Modified-Since: Fri, 18 Dec 2026 10:00:00 GMT", 412, ""},
 		{put, `If-Range: "abc"`, 412, ""},
 		{malloc, "If-None-Match: *", 412, ""},
@@ -28,16 +28,16 @@ func TestHeadersAreNotPassedOver(t *testing.T) {
 		{"POST /write", `If-Match: "abc"`, 412, ""},
 		{"PUT /v1/jobs/m", "If-None-Match: *", 412, ""},
 		{"POST /v1/nodes/0/kill", `If-Match: "abc"`, 412, ""},
-		{"GET /v1/memory/" + first, `If-Match: "abc"`, 412, "matches nothing"},
-		{put, "Content-Encoding: gzip", 415, "leave out the header"},
+		{"GET /v1/memory/" + first, `If-Match: "abc"`, 412, "cannot match"},
+		{put, "Content-Encoding: gzip", 415, "omit the header"},
 		{put, "Content-Encoding: identity, br", 415, ""},
 		{"POST /write", "Content-Encoding: gzip", 415, ""},
 		{put, "Content-Type: multipart/form-data; boundary=x", 415, "--data-binary"},
 		{put, "Range: bytes=20-99", 400, "Content-Range"},
-		{"PUT /v1/jobs/m", "Content-Range: bytes 0-1/2", 400, "whole bodies only"},
+		{"PUT /v1/jobs/m", "Content-Range: bytes 0-1/2", 400, "does not accept a partial body"},
 		{malloc, "X-HTTP-Method-Override: DELETE", 400, "DELETE"},
-		{"POST /v1/nodes", "Idempotency-Key: k", 400, "do not remember keys"},
-		{"POST /v1/faults", "Idempotency-Key: k", 400, "do not remember keys"},
+		{"POST /v1/nodes", "Idempotency-Key: k", 400, "no replicated log in which to store keys"},
+		{"POST /v1/faults", "Idempotency-Key: k", 400, "no replicated log in which to store keys"},
 		{"GET /v1/allocations", "", 400, "limit"}, // with a body
 	} {
 		s, h := newServer(t, nil)

@@ -18,12 +18,12 @@ const maxKey = 255 // bytes of an Idempotency-Key
 
 // Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB10).
 const (
-	changesNothing = "it changes nothing, so it can be repeated as it is"
-	launcherState  = "nodes and faults are managed by the launcher, which has no replicated log, so they do not remember keys"
-	nodeLeases     = "leases and cached writes belong to the node that gets the request, so they do not remember keys"
+	changesNothing = "it changes nothing, so it is always safe to retry"
+	launcherState  = "nodes and faults are managed by the launcher, which has no replicated log in which to store keys"
+	nodeLeases     = "leases and cached writes are local to the node that receives the request, which does not store keys for them"
 	leadership     = "leadership is not stored data and can change at any time"
-	recovery       = "a company without a majority cannot remember a key; a repetition after the recovery is refused and changes nothing"
-	jobRun         = "a job is a program whose writes take effect one by one, so a repeated job runs again"
+	recovery       = "a company without a majority cannot store a key, and a retry after the recovery is rejected and changes nothing"
+	jobRun         = "a job's writes take effect one at a time, so a retry always runs the job again"
 )
 
 // Operation describes a route to those who must cover all of them, such as a drill.
@@ -49,7 +49,7 @@ func (c *call) key() (string, error) {
 		return "", nil
 	}
 	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxKey {
-		return "", message.Errorf(message.InvalidArgument, "the Idempotency-Key must be one header of 1 to %d bytes; use a random one for each request, and repeat the request with the same one", maxKey)
+		return "", message.Errorf(message.InvalidArgument, "invalid Idempotency-Key: expected a single header of 1 to %d bytes; use a new random key for each request, and the same key for its retries", maxKey)
 	}
 	return keys[0], nil
 }

@@ -36,14 +36,14 @@ var jobCodes = []message.Code{message.NoSuchJob}
 
 func jobRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, about: "list the jobs: the built-in ones and the modules",
+		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, about: "list the built-in jobs and uploaded modules",
 			status: http.StatusOK, answer: jobList{}, handle: (*call).listJobs},
 		{method: "POST", path: "/v1/jobs", name: "runJob", scope: full, unkeyed: jobRun, about: "run a job on the node that holds most of its input", most: maxJob,
-			body:   []field{{"job", text, must, "a job that GET /v1/jobs lists"}, {"addresses", addresses, must, "the job's input: registers, heap addresses and names of allocations. It can use no others"}, {"args", anything, may, "arguments for the job, up to 64 KiB; their meaning is up to the job"}},
+			body:   []field{{"job", text, must, "the name of a job, as listed by GET /v1/jobs"}, {"addresses", addresses, must, "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"}, {"args", anything, may, "job-specific arguments, up to 64 KiB"}},
 			status: http.StatusOK, answer: message.JobResult{}, codes: append(jobCodes, message.JobFailed), patience: jobTime, handle: (*call).runJob},
 		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: full, keyed: true, catalog: true, about: "add or replace a job; the body is a WebAssembly module", bytes: true, most: message.MaxJobModule,
 			status: http.StatusOK, answer: message.Job{}, patience: maxTimeout, handle: (*call).addJob},
-		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, keyed: true, catalog: true, about: "remove a job that was added",
+		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, keyed: true, catalog: true, about: "remove an uploaded job",
 			status: http.StatusNoContent, codes: jobCodes, handle: (*call).dropJob},
 	}
 }
@@ -80,7 +80,7 @@ func (c *call) runJob() error {
 		out.Holds = map[message.NodeID]int{}
 	}
 	if err := c.reserve(len(out.Result)); err != nil {
-		return message.Errorf(message.Busy, "the job %s ran, but its result of %d bytes is lost, because this node has too many large transfers; run it again through another node", q.Job, len(out.Result))
+		return message.Errorf(message.Busy, "job %s ran, but its result (%d bytes) was discarded because this node has too many large transfers in progress; run it again on another node", q.Job, len(out.Result))
 	}
 	return c.json(http.StatusOK, out)
 }
@@ -93,7 +93,7 @@ func (c *call) jobRequest() (q message.JobRequest, err error) {
 	}
 	defer release()
 	if len(got["args"]) > message.MaxJobArgs {
-		return q, &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("args has %s, and the limit is %s; write the data into a register, and pass the register's number", message.SizeText(uint64(len(got["args"]))), message.SizeText(message.MaxJobArgs))}
+		return q, &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("args is %s, but the limit is %s; write the data to a register and pass the register's number instead", message.SizeText(uint64(len(got["args"]))), message.SizeText(message.MaxJobArgs))}
 	}
 	name, err := c.route.body[0].string(got)
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *call) jobRequest() (q message.JobRequest, err error) {
 func (c *call) module() (string, error) {
 	name := c.vars[0]
 	if job.Builtin(name) {
-		return "", message.Errorf(message.InvalidArgument, "the job %s is built in and cannot be replaced; choose another name", name)
+		return "", message.Errorf(message.InvalidArgument, "job %s is built in and cannot be replaced; choose another name", name)
 	}
 	return name, message.CheckJobName(name)
 }
@@ -127,7 +127,7 @@ func (c *call) addJob() error {
 	}
 	defer release()
 	if len(b) == 0 {
-		return message.Errorf(message.InvalidArgument, "the module %s is empty; send a WebAssembly module as the body", name)
+		return message.Errorf(message.InvalidArgument, "module %s is empty; send a WebAssembly module as the request body", name)
 	}
 	heap, err := c.heap(sha256.Sum256(b))
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *call) addJob() error {
 		_, err := c.s.cfg.Heap.Jobs(soon)
 		cancel()
 		if message.CodeOf(err) == message.Unavailable {
-			return fmt.Errorf("the job %s was not added: %w", name, err)
+			return fmt.Errorf("cannot add job %s: %w", name, err)
 		}
 	}
 	ctx, cancel := c.context()

@@ -21,9 +21,9 @@ func checkJSON(b []byte, shape string) error {
 	case !json.Valid(b):
 		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", flaw(b), shape)
 	case !utf8.Valid(b):
-		return message.Errorf(message.InvalidArgument, "the body is not UTF-8; save it as UTF-8, and send bytes that are not text as base64")
+		return message.Errorf(message.InvalidArgument, "the body is not valid UTF-8; encode text as UTF-8 and binary data as base64")
 	case halfPair(b):
-		return message.Errorf(message.InvalidArgument, `the body has half of a surrogate pair, as \ud800, which is not a character; send bytes that are not text as base64`)
+		return message.Errorf(message.InvalidArgument, `the body contains an unpaired surrogate, such as \ud800; encode binary data as base64`)
 	}
 	return nil
 }

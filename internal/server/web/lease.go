@@ -19,15 +19,15 @@ type synced struct {
 
 func leaseRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, about: "list the leases of all nodes, ordered by address",
+		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, about: "list the leases of all nodes in address order",
 			status: http.StatusOK, answer: leaseList{}, handle: (*call).leases},
-		{method: "POST", path: "/v1/leases", name: "lease", scope: full, unkeyed: nodeLeases, about: "let this node cache the block that holds an address: r to read it, as other nodes still may; w to write it, exclusively",
-			body:   []field{{"address", spot, must, "an address in the heap, or the name of an allocation"}, {"mode", text, must, "r or w"}, {"length_ms", count, may, "how long the lease lasts, in milliseconds: up to 30000; 10000 by default"}},
+		{method: "POST", path: "/v1/leases", name: "lease", scope: full, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
+			body:   []field{{"address", spot, must, "a heap address or an allocation name"}, {"mode", text, must, "r or w"}, {"length_ms", count, may, "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
 			status: http.StatusCreated, answer: message.Lease{}, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: (*call).lease},
-		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, unkeyed: nodeLeases, about: "give back this node's lease on the page at the address",
+		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
 			status: http.StatusOK, answer: message.Lease{}, codes: []message.Code{message.Fenced}, handle: (*call).release},
-		{method: "POST", path: "/v1/sync", name: "sync", scope: full, unkeyed: nodeLeases, about: "write back what this node has cached under its leases",
-			body:   []field{{"address", spot, may, "write back only the block that holds this address, which may be the name of an allocation"}},
+		{method: "POST", path: "/v1/sync", name: "sync", scope: full, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
+			body:   []field{{"address", spot, may, "write back only the block that contains this address or allocation name"}},
 			status: http.StatusOK, answer: synced{}, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: (*call).sync},
 	}
 }
@@ -58,7 +58,7 @@ func (c *call) leaseAsked() (a message.Addr, mode string, length time.Duration, 
 		return 0, "", 0, err
 	}
 	if mode = string(word); mode != "r" && mode != "w" {
-		return 0, "", 0, message.Errorf(message.InvalidArgument, "a lease cannot have the mode %s; use r to read, or w to write", message.Quote(mode))
+		return 0, "", 0, message.Errorf(message.InvalidArgument, "invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
 	}
 	if got[fields[2].name] != nil {
 		ms, err := fields[2].bits(got)
@@ -66,7 +66,7 @@ func (c *call) leaseAsked() (a message.Addr, mode string, length time.Duration, 
 			return 0, "", 0, err
 		}
 		if ms == 0 || ms > message.MaxLease {
-			return 0, "", 0, message.Errorf(message.InvalidArgument, "a lease cannot last %d ms; \"length_ms\" must be from 1 to %d. You can take the lease again before it ends", ms, message.MaxLease)
+			return 0, "", 0, message.Errorf(message.InvalidArgument, "invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires", ms, message.MaxLease)
 		}
 		length = time.Duration(ms) * time.Millisecond
 	}
@@ -135,7 +135,7 @@ func (c *call) syncAsked() (message.Addr, error) {
 	}
 	a, err := c.addressIn(&f, got)
 	if err == nil && a == 0 {
-		err = message.Errorf(message.InvalidArgument, "0x0 is in no allocation; leave out the address to write back everything")
+		err = message.Errorf(message.InvalidArgument, "0x0 is not allocated; omit the address to write back everything")
 	}
 	return a, err
 }

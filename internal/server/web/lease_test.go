@@ -87,21 +87,21 @@ var badLeaseRequests = []badRequest{
 	{"POST", "/v1/leases", "", 400, "invalid_argument", "not valid JSON"},
 	{"POST", "/v1/leases", "{}", 400, "invalid_argument", `"address" is missing`},
 	{"POST", "/v1/leases", `{"address":"` + first + `"}`, 400, "invalid_argument", `"mode" is missing`},
-	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"rw"}`, 400, "invalid_argument", "cannot have the mode"},
+	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"rw"}`, 400, "invalid_argument", "invalid lease mode"},
 	{"POST", "/v1/leases", `{"address":"` + first + `","mode":1}`, 400, "invalid_argument", "must be a string"},
-	{"POST", "/v1/leases", `{"address":"x","mode":"r"}`, 400, "invalid_argument", "No allocation has this name"},
+	{"POST", "/v1/leases", `{"address":"x","mode":"r"}`, 400, "invalid_argument", "no allocation has this name"},
 	{"POST", "/v1/leases", `{"address":true,"mode":"r"}`, 400, "invalid_argument", "an address or a name"},
 	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length_ms":0}`, 400, "invalid_argument", "1 to 30000"},
 	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length_ms":30001}`, 400, "invalid_argument", "1 to 30000"},
-	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length_ms":"2s"}`, 400, "invalid_argument", "whole number"},
-	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length":5}`, 400, "invalid_argument", "no field"},
+	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length_ms":"2s"}`, 400, "invalid_argument", "must be an integer"},
+	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length":5}`, 400, "invalid_argument", "unknown field"},
 	{"POST", "/v1/leases", `{"address":12,"mode":"r"}`, 404, "not_allocated", ""},
 	{"DELETE", "/v1/leases/" + first, "", 409, "fenced", "no lease"},
 	{"DELETE", "/v1/leases/x", "", 400, "invalid_argument", "not an address"},
 	{"DELETE", "/v1/leases/" + first, "now", 400, "invalid_argument", ""},
 	{"DELETE", "/v1/leases", "", 405, "method_not_allowed", "POST"},
 	{"PUT", "/v1/leases/" + first, "", 405, "method_not_allowed", "DELETE"},
-	{"POST", "/v1/sync", `{"address":0}`, 400, "invalid_argument", "leave out the address"},
+	{"POST", "/v1/sync", `{"address":0}`, 400, "invalid_argument", "omit the address"},
 	{"POST", "/v1/sync", `{"address":12}`, 404, "not_allocated", ""},
 	{"POST", "/v1/sync", `[]`, 400, "invalid_argument", "not a JSON object"},
 	{"GET", "/v1/sync", "", 405, "method_not_allowed", "POST"},
@@ -122,7 +122,7 @@ func TestLeasedElsewhere(t *testing.T) {
 	}
 	for _, request := range [][2]string{{"POST", "/v1/leases"}, {"DELETE", "/v1/leases/" + first}, {"POST", "/v1/sync"}} {
 		w := ask(s, request[0], request[1], `{"address":"`+first+`","mode":"r"}`, "Idempotency-Key: k")
-		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "do not remember keys") {
+		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "does not store keys") {
 			t.Errorf("%v: %d %s", request, w.Code, text)
 		}
 	}

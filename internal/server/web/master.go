@@ -16,13 +16,13 @@ type leading struct {
 
 func masterRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, unkeyed: leadership, about: "make a node the leader of a company that it owns",
+		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, unkeyed: leadership, about: "transfer the leadership of a company to one of its owners",
 			body:   []field{{"node", count, must, "the id of the node"}},
 			status: http.StatusOK, answer: leading{}, codes: memberCodes[:1], handle: (*call).lead},
-		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, keyed: true, catalog: true, about: "choose a master: it leads all companies that it owns, and does so again whenever it is back",
+		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, keyed: true, catalog: true, about: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
 			body:   []field{{"node", count, must, "the id of the node"}},
 			status: http.StatusOK, answer: client.Mastery{}, codes: memberCodes, handle: (*call).setMaster},
-		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, keyed: true, catalog: true, about: "end the choice of a master; leaders stay until an election",
+		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, keyed: true, catalog: true, about: "unset the master; the current leaders remain until the next election",
 			status: http.StatusNoContent, codes: memberCodes[1:], handle: (*call).dropMaster},
 	}
 }
@@ -31,7 +31,7 @@ func masterRoutes() []route {
 func (c *call) company() (message.CompanyID, error) {
 	id, err := strconv.ParseUint(c.vars[0], 10, 32)
 	if err != nil || id > message.MaxCompany {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a company; there are at most %d", message.Quote(c.vars[0]), message.MaxCompany)
+		return 0, message.Errorf(message.InvalidArgument, "invalid company id %s: expected a number up to %d", message.Quote(c.vars[0]), message.MaxCompany)
 	}
 	return message.CompanyID(id), nil
 }
@@ -43,7 +43,7 @@ func (c *call) heir() (message.NodeID, error) {
 		return 0, err
 	}
 	if got["node"] >= message.MaxNodes {
-		return 0, message.Errorf(message.NoSuchNode, "there is no node %d; GET /v1/nodes lists their ids", got["node"])
+		return 0, message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", got["node"])
 	}
 	return message.NodeID(got["node"]), nil
 }

@@ -12,16 +12,16 @@ var goodMasterRequests = []goodRequest{
 }
 
 var badMasterRequests = []badRequest{
-	{"POST", "/v1/companies/x/lead", `{"node":1}`, 400, "invalid_argument", "not a company"},
+	{"POST", "/v1/companies/x/lead", `{"node":1}`, 400, "invalid_argument", "invalid company id"},
 	{"POST", "/v1/companies/2/lead", "", 400, "invalid_argument", ""},
 	{"POST", "/v1/companies/2/lead", `{"node":7}`, 404, "no_such_node", "node 7"},
 	{"PUT", "/v1/master", `{}`, 400, "invalid_argument", "missing"},
-	{"PUT", "/v1/master", `{"node":"one"}`, 400, "invalid_argument", "whole number"},
+	{"PUT", "/v1/master", `{"node":"one"}`, 400, "invalid_argument", "must be an integer"},
 	{"PUT", "/v1/master", `{"node":18446744073709551615}`, 404, "no_such_node", ""},
 	{"GET", "/v1/master", "", 405, "method_not_allowed", ""},
 	{"POST", "/v1/monkey", `{"every":2}`, 400, "invalid_argument", "a string"},
 	{"POST", "/v1/monkey", `{"every":"soon"}`, 400, "invalid_argument", "soon"},
-	{"POST", "/v1/monkey", `{"seed":"x"}`, 400, "invalid_argument", "whole number"},
+	{"POST", "/v1/monkey", `{"seed":"x"}`, 400, "invalid_argument", "must be an integer"},
 	{"POST", "/v1/monkey", `{"at":"everybody"}`, 400, "invalid_argument", "everybody"},
 	{"PUT", "/v1/monkey", "", 405, "method_not_allowed", ""},
 }

@@ -15,10 +15,10 @@ var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 
 func memberRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Companies move to it afterwards",
-			body:   []field{{"host", text, may, "the host to start it on; by default, one with a free slot"}},
+		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Replicas move to it in the background",
+			body:   []field{{"host", text, may, "the host on which to start the node (default: a host with a free slot)"}},
 			status: http.StatusCreated, answer: client.Node{}, codes: memberCodes, patience: memberTime, handle: (*call).addNode},
-		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, unkeyed: launcherState, about: "move the data of a node to the others, end the node, and wait for that. If the request ends early, the node still leaves",
+		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, unkeyed: launcherState, about: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
 			status: http.StatusOK, answer: client.Removal{}, codes: memberCodes, patience: memberTime, handle: (*call).removeNode},
 	}
 }

@@ -46,15 +46,15 @@ var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, mess
 
 func memoryRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, about: "read bytes; each piece of 1 MiB is linearizable. With Range, the answer is 206 and that part", ranged: true,
-			query:  []param{{"size", "the number of bytes: 100, 4k, 1MiB; by default, up to the end of the allocation"}},
+		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
+			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: (*call).read},
-		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, provable: true, about: "write the bytes of the body; each piece of 1 MiB is linearizable. A body over 1 MiB needs a Content-Length. With Content-Range, the bytes go that far behind the address", keyed: true, ranged: true,
+		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, provable: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
 			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: (*call).write},
-		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, provable: true, about: "compare and swap: set 8 bytes to new if they are old. They are one little-endian number, at an address that is a multiple of 8", keyed: true,
-			body:   []field{{"old", word, must, "the value that must be there now"}, {"new", word, must, "the value to write"}},
+		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, provable: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
+			body:   []field{{"old", word, must, "the expected current value"}, {"new", word, must, "the value to write"}},
 			status: http.StatusOK, answer: swapped{}, codes: memoryCodes, handle: (*call).compareAndSwap},
-		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, provable: true, about: "add a number to 8 bytes, atomically. They are one little-endian number, which wraps around, at an address that is a multiple of 8", keyed: true,
+		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, provable: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
 			body:   []field{{"delta", delta, must, "the number to add; it may be negative"}},
 			status: http.StatusOK, answer: added{}, codes: memoryCodes, handle: (*call).fetchAdd},
 	}
@@ -79,7 +79,7 @@ func (c *call) read() error {
 			return err
 		}
 		if size == 0 {
-			return message.Errorf(message.InvalidArgument, "a read at %s needs at least 1 byte", a)
+			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 	}
 	asked := c.rangeAsked()
@@ -177,7 +177,7 @@ func (c *call) write() error {
 	length, most := c.r.ContentLength, c.s.cfg.Limits.Body
 	switch {
 	case length == 0:
-		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", message.Quote(c.vars[0]))
+		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.vars[0]))
 	case length > most:
 		return tooLarge(most)
 	}
@@ -234,9 +234,9 @@ func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want in
 	case err != nil:
 		return err
 	case n == 0:
-		return message.Errorf(message.InvalidArgument, "a write at %s needs at least 1 byte; send the bytes as the body", a)
+		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", a)
 	case int64(n) > most:
-		return &failure{http.StatusLengthRequired, "length_required", "a body over " + message.SizeText(uint64(most)) + " needs a Content-Length, so that nothing is written if it does not fit; nothing was written"}
+		return &failure{http.StatusLengthRequired, "length_required", "a body larger than " + message.SizeText(uint64(most)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed"}
 	}
 	if want >= 0 && int64(n) != want {
 		return unequal(c.r.Header.Get("Content-Range"), uint64(want), uint64(n))
@@ -323,7 +323,7 @@ func (c *call) word(run func(ctx context.Context, heap Heap, a message.Addr, v m
 		return err
 	}
 	if a%8 != 0 {
-		return message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; cas and add need such an address", a)
+		return message.Errorf(message.InvalidArgument, "address %s is not aligned: cas and add require a multiple of 8", a)
 	}
 	ctx, cancel := c.context()
 	defer cancel()

@@ -14,13 +14,13 @@ type monkeys interface {
 
 func monkeyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/monkey", name: "monkey", scope: full, about: "say what the monkey does, or did last, with a script that does the same again",
+		{method: "GET", path: "/v1/monkey", name: "monkey", scope: full, about: "show the current or most recent run of the chaos monkey, with a script that replays it",
 			status: http.StatusOK, answer: message.Monkey{}, codes: faultCodes, handle: (*call).monkey},
-		{method: "POST", path: "/v1/monkey", name: "startMonkey", scope: full, unkeyed: launcherState, about: "start the monkey: it breaks nodes and links at irregular moments while people work, heals each fault, and never takes a majority",
-			body: []field{{"every", text, may, "the mean time between the beginnings of faults, such as 30s, which is the default"}, {"faults", text, may, "kinds of faults with commas: kill, pause, partition, oneway, slow, drop, disk-slow; all but the last by default"},
-				{"at", text, may, "leaders or backups: break only nodes that lead companies, or only others"}, {"seed", count, may, "the seed of the faults; random by default"}, {"for", text, may, "stop after this time; by default, it goes on until it is stopped"}},
+		{method: "POST", path: "/v1/monkey", name: "startMonkey", scope: full, unkeyed: launcherState, about: "start the chaos monkey, which injects node and link faults at random intervals, heals each one, and never takes down a majority",
+			body: []field{{"every", text, may, "the mean interval between the starts of faults (default 30s)"}, {"faults", text, may, "comma-separated fault types: kill, pause, partition, oneway, slow, drop, disk-slow (default: all except disk-slow)"},
+				{"at", text, may, "the nodes to target: leaders (nodes that lead a company) or backups (all other nodes)"}, {"seed", count, may, "the random seed (default: random)"}, {"for", text, may, "stop after this duration (default: run until stopped)"}},
 			status: http.StatusCreated, answer: message.Monkey{}, codes: faultCodes, handle: (*call).startMonkey},
-		{method: "DELETE", path: "/v1/monkey", name: "stopMonkey", scope: full, unkeyed: launcherState, about: "stop the monkey, and wait until it has healed what it broke and compared the owners",
+		{method: "DELETE", path: "/v1/monkey", name: "stopMonkey", scope: full, unkeyed: launcherState, about: "stop the chaos monkey, and wait until it has healed its faults and compared the replicas",
 			status: http.StatusOK, answer: message.Monkey{}, codes: faultCodes, patience: memberTime, handle: (*call).stopMonkey},
 	}
 }
@@ -42,7 +42,7 @@ func (c *call) startMonkey() error {
 func (c *call) askMonkey(status int, q message.MonkeyRequest) error {
 	keeper, ok := c.s.cfg.Control.(monkeys)
 	if !ok {
-		return message.Errorf(message.Unsupported, "this cluster has no launcher, and a monkey needs one to kill and revive nodes; start the cluster with `dmalloc up`")
+		return message.Errorf(message.Unsupported, "this cluster has no launcher, which the monkey needs to kill and revive nodes; start the cluster with `dmalloc up`")
 	}
 	ctx, cancel := c.context()
 	defer cancel()

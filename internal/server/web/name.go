@@ -13,12 +13,12 @@ type nameList struct {
 
 func nameRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list the names of allocations",
+		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list allocation names",
 			status: http.StatusOK, answer: nameList{}, handle: (*call).names},
-		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name ends with the allocation",
-			body:   []field{{"address", spot, must, "the allocation's first address, or its present name"}},
+		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name is removed when the allocation is freed",
+			body:   []field{{"address", spot, must, "the allocation's start address or current name"}},
 			status: http.StatusOK, answer: message.Name{}, codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, handle: (*call).setName},
-		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, keyed: true, catalog: true, about: "take a name away; the allocation stays",
+		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, keyed: true, catalog: true, about: "remove a name without freeing the allocation",
 			status: http.StatusNoContent, codes: memoryCodes[:1], handle: (*call).dropName},
 	}
 }
@@ -45,7 +45,7 @@ func (c *call) named(word string) (message.Addr, error) {
 	defer cancel()
 	named, nerr := c.lookups().Named(ctx, word)
 	if message.CodeOf(nerr) == message.NotAllocated {
-		return 0, message.Errorf(message.CodeOf(err), "%v. No allocation has this name either; GET /v1/names lists the names", err)
+		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
 	}
 	return named, nerr
 }

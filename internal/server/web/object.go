@@ -35,13 +35,13 @@ var kinds = [...]struct {
 	schema        object
 	name, example string
 }{
-	count:     {object{"type": "integer", "minimum": 0}, "a whole number from 0 to 18446744073709551615", "100"},
-	word:      {object{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "a whole number from 0 to 18446744073709551615", "100"},
-	delta:     {object{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "a whole number from -9223372036854775808 to 18446744073709551615", "100"},
+	count:     {object{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
+	word:      {object{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from 0 to 18446744073709551615", "100"},
+	delta:     {object{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from -9223372036854775808 to 18446744073709551615", "100"},
 	flag:      {object{"type": "boolean"}, "true or false", "true"},
 	text:      {object{"type": "string"}, "a string", `"text"`},
-	coded:     {object{"type": "string", "contentEncoding": "base64"}, "a string with bytes in base64", `"Ynl0ZXM="`},
-	nodeIDs:   {object{"type": "array", "items": object{"type": "integer", "minimum": 0}, "minItems": 1, "uniqueItems": true}, "an array of the ids of nodes", "[0, 1, 2]"},
+	coded:     {object{"type": "string", "contentEncoding": "base64"}, "a base64 string", `"Ynl0ZXM="`},
+	nodeIDs:   {object{"type": "array", "items": object{"type": "integer", "minimum": 0}, "minItems": 1, "uniqueItems": true}, "an array of node ids", "[0, 1, 2]"},
 	addresses: {object{"type": "array", "items": object{"type": []string{"integer", "string"}}, "maxItems": message.MaxJobAddresses}, "an array of up to " + strconv.Itoa(message.MaxJobAddresses) + " addresses", `[1, "heap:0x500000001000"]`},
 	anything:  {object{}, "any JSON value", "null"},
 	spot:      {object{"type": []string{"integer", "string"}}, "an address or a name", `"0x500000001000"`},
@@ -80,10 +80,10 @@ func parseMembers(b []byte, fields []field) (members, error) {
 	for v := (values{b[1:]}); v.skip(); {
 		name := string(unquote(v.next()))
 		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == name }) {
-			return nil, message.Errorf(message.InvalidArgument, "there is no field %s here: %s; send %s", message.Quote(name), knownFields(fields), sampleBody(fields))
+			return nil, message.Errorf(message.InvalidArgument, "unknown field %s: %s; send %s", message.Quote(name), knownFields(fields), sampleBody(fields))
 		}
 		if got[name] != nil {
-			return nil, message.Errorf(message.InvalidArgument, "%s is there twice; send %s", message.Quote(name), sampleBody(fields))
+			return nil, message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(name), sampleBody(fields))
 		}
 		v.skip()
 		got[name] = v.next()
@@ -168,7 +168,7 @@ func (f *field) bytes(got members) ([]byte, error) {
 	out := make([]byte, base64.StdEncoding.DecodedLen(len(s)))
 	n, err := base64.StdEncoding.Strict().Decode(out, s)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%q is not base64, with = at its end: %v", f.name, err)
+		return nil, message.Errorf(message.InvalidArgument, "%q is not valid padded base64: %v", f.name, err)
 	}
 	return out[:n], nil
 }
@@ -183,19 +183,19 @@ func (f *field) nodes(got members) ([]message.NodeID, error) {
 	for _, e := range all {
 		n, err := strconv.ParseUint(string(e), 10, 64)
 		if err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "%s in %q is not a node; GET /v1/nodes lists their ids", shown(e), f.name)
+			return nil, message.Errorf(message.InvalidArgument, "invalid node id %s in %q; GET /v1/nodes lists the nodes", shown(e), f.name)
 		}
 		id := message.NodeID(min(n, message.MaxNodes))
 		switch {
 		case id == message.MaxNodes:
-			return nil, message.Errorf(message.NoSuchNode, "there is no node %d; GET /v1/nodes lists their ids", n)
+			return nil, message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", n)
 		case slices.Contains(out, id):
-			return nil, message.Errorf(message.InvalidArgument, "node %d is in %q twice", n, f.name)
+			return nil, message.Errorf(message.InvalidArgument, "node %d appears twice in %q", n, f.name)
 		}
 		out = append(out, id)
 	}
 	if len(out) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "%q is empty; name at least one node", f.name)
+		return nil, message.Errorf(message.InvalidArgument, "%q is empty; specify at least one node", f.name)
 	}
 	return out, nil
 }
@@ -204,7 +204,7 @@ func (f *field) nodes(got members) ([]message.NodeID, error) {
 func (f *field) addresses(got members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
 	all, ok := elements(got[f.name], message.MaxJobAddresses)
 	if !ok && got[f.name][0] == '[' {
-		return nil, message.Errorf(message.InvalidArgument, "%q must be %s, and it has more; run the job on fewer at a time", f.name, kinds[f.kind].name)
+		return nil, message.Errorf(message.InvalidArgument, "%q is too long: it must be %s; split the input across several runs of the job", f.name, kinds[f.kind].name)
 	}
 	if !ok {
 		return nil, f.wrong(got[f.name])
@@ -237,7 +237,7 @@ func (f *field) of() []field { return parts[f.name] }
 func (f *field) objects(got members) ([]members, error) {
 	all, ok := elements(got[f.name], mostSteps)
 	if !ok && got[f.name][0] == '[' {
-		return nil, message.Errorf(message.InvalidArgument, "%q has more than %d elements, which is the limit; nothing was done; split the transaction", f.name, mostSteps)
+		return nil, message.Errorf(message.InvalidArgument, "%q exceeds the limit of %d elements; nothing was changed; split the transaction", f.name, mostSteps)
 	}
 	if !ok {
 		return nil, f.wrong(got[f.name])
@@ -255,7 +255,7 @@ func (f *field) objects(got members) ([]members, error) {
 // object reads the members of an inner, or of one of several.
 func (f *field) object(v []byte) (members, error) {
 	if v[0] != '{' {
-		return nil, message.Errorf(message.InvalidArgument, "%s is no object; send %s", shown(v), sampleBody(f.of()))
+		return nil, message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", shown(v), sampleBody(f.of()))
 	}
 	return parseMembers(v, f.of())
 }

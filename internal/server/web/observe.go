@@ -52,29 +52,29 @@ type indexRow struct {
 
 func statusRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, about: "list the nodes, and whether they are alive",
+		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, about: "list the nodes and their states",
 			status: http.StatusOK, answer: nodeList{}, handle: (*call).nodes},
-		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, about: "say whether the cluster is healthy, what is missing, and which nodes would restore it. This needs no quorum",
+		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
 			status: http.StatusOK, answer: health.Report{}, always: true, handle: (*call).clusterStatus},
-		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "show all that is drawn of the cluster, at one moment: verdict, nodes, companies, links, faults and the last events. This needs no quorum",
+		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
 			status: http.StatusOK, answer: client.Picture{}, always: true, handle: (*call).picture},
-		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the picture as server-sent events: first a state, which is the answer of GET /v1/picture, then a change whenever something changes. A change is a JSON merge patch (RFC 7386), but nodes, companies and events change by id. After a gap comes another state. With a timeout, the stream ends after that time",
+		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
 			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: (*call).viewPicture},
 	}
 }
 
 func companyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, about: "list the companies: addresses, owners, leader, term, use",
+		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, about: "list the companies with their address ranges, owners, leaders, terms and usage",
 			status: http.StatusOK, answer: companyList{}, handle: (*call).companies},
 	}
 }
 
 func historyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, about: "list the elections so far: who led which company, and when",
+		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, about: "list the election history: which node led each company, and when",
 			status: http.StatusOK, answer: leaderList{}, handle: (*call).leaders},
-		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, about: "draw the heap or the cluster in the DOT language",
+		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, about: "get a graph of the heap or the cluster in the DOT language",
 			query:  []param{{"what", "allocations (the default), cluster or elections"}},
 			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: (*call).graph},
 	}
@@ -82,13 +82,13 @@ func historyRoutes() []route {
 
 func serverRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all paths", status: http.StatusOK, answer: index{}, handle: (*call).index},
-		{method: "GET", path: "/metrics", name: "metrics", scope: full, about: "this node's metrics in the Prometheus text format",
+		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all routes", status: http.StatusOK, answer: index{}, handle: (*call).index},
+		{method: "GET", path: "/metrics", name: "metrics", scope: full, about: "get this node's metrics in the Prometheus text format",
 			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: (*call).metrics},
-		{method: "GET", path: openPath, name: "healthz", scope: public, about: "say that the process is alive", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).healthz},
-		{method: "GET", path: "/status/", name: "status", scope: full, about: "say that the process is alive, in one word", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: (*call).pong},
-		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "say whether each company of this node has a leader; the status is 503 if not. Companies with too few live owners are named, but still count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
-		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "this description of the API", status: http.StatusOK, kind: "application/json", always: true, handle: (*call).openapi},
+		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).healthz},
+		{method: "GET", path: "/status/", name: "status", scope: full, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: (*call).pong},
+		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
+		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, handle: (*call).openapi},
 	}
 }
 
@@ -165,10 +165,10 @@ func (c *call) graph() error {
 		what = "allocations"
 	}
 	if !slices.Contains([]string{"allocations", "cluster", "elections"}, what) {
-		return message.Errorf(message.InvalidArgument, "%s cannot be drawn; use what=allocations, cluster or elections", message.Quote(what))
+		return message.Errorf(message.InvalidArgument, "unknown graph %s; use what=allocations, cluster or elections", message.Quote(what))
 	}
 	if c.s.cfg.Graph == nil {
-		return message.Errorf(message.Unsupported, "this node cannot draw")
+		return message.Errorf(message.Unsupported, "this node does not support graphs")
 	}
 	ctx, cancel := c.context()
 	defer cancel()

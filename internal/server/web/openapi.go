@@ -36,8 +36,8 @@ func describeAPI(routes []route) ([]byte, error) {
 	b, err := json.MarshalIndent(object{
 		"openapi": "3.1.0",
 		"info": object{"title": "dmalloc", "version": "1",
-			"description": "A heap that a whole cluster shares. Any node serves any request. " +
-				"Numbers of registers have 64 bits, and JavaScript and jq round JSON numbers over 2^53: answers give such a number as addr or next, and exactly, as a string of the same decimal digits, as address or next_address. Requests take numbers and strings."},
+			"description": "A replicated heap shared by a cluster. Any node can serve any request. " +
+				"Register numbers are 64-bit integers, but JavaScript and jq round JSON numbers above 2^53. Responses therefore contain each register number twice: as a number in addr or next, and as an exact decimal string in address or next_address. Requests accept both numbers and strings."},
 		"paths":    paths,
 		"security": []object{{}, {"bearer": []string{}}}, // the empty one: nodes may have no tokens
 		"components": object{"securitySchemes": object{"bearer": object{"type": "http", "scheme": "bearer"}}, "schemas": object{"Error": object{
@@ -49,7 +49,7 @@ func describeAPI(routes []route) ([]byte, error) {
 		}}},
 	}, "", " ")
 	if err != nil {
-		return nil, fmt.Errorf("encode the description: %w", err)
+		return nil, fmt.Errorf("encode the OpenAPI description: %w", err)
 	}
 	return append(b, '\n'), nil
 }
@@ -96,56 +96,56 @@ func parameters(rt *route) []object {
 		switch s {
 		case "{addr}":
 			all = append(all, object{"name": "addr", "in": "path", "required": true,
-				"schema": object{"type": "string"}, "description": "an address or a register's number: 0x and hexadecimal digits, or decimal. For an address, the name of an allocation will do"})
+				"schema": object{"type": "string"}, "description": "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"})
 		case "{id}":
 			if rt.segments[i-1] == "{ns}" {
 				all = append(all, object{"name": "id", "in": "path", "required": true,
-					"schema": object{"type": "string", "minLength": 1, "maxLength": document.MaxID}, "description": "the document's id, without a /"})
+					"schema": object{"type": "string", "minLength": 1, "maxLength": document.MaxID}, "description": "the document's id, which cannot contain /"})
 				continue
 			}
 			if rt.segments[i-1] == "snapshots" {
 				all = append(all, object{"name": "id", "in": "path", "required": true,
-					"schema": object{"type": "string"}, "description": "the first digits of a snapshot's id, or last, which is the newest"})
+					"schema": object{"type": "string"}, "description": "a prefix of a snapshot's id, or last for the most recent snapshot"})
 				continue
 			}
 			all = append(all, object{"name": "id", "in": "path", "required": true,
-				"schema": object{"type": "integer", "minimum": 0}, "description": "the number, as GET /v1/" + rt.segments[i-1] + " lists it"})
+				"schema": object{"type": "integer", "minimum": 0}, "description": "the id, as listed by GET /v1/" + rt.segments[i-1]})
 		case "{key}":
 			all = append(all, object{"name": "key", "in": "path", "required": true, "schema": object{"type": "string", "minLength": 1},
-				"description": "a key as GET /v1/tables/{name} lists it, such as alice, or op,3 for several columns"})
+				"description": "a key as listed by GET /v1/tables/{name}, such as alice, or op,3 for a key with several columns"})
 		case "{receipt}":
 			all = append(all, object{"name": "receipt", "in": "path", "required": true, "schema": object{"type": "string", "pattern": "^[0-9]+-[0-9]+-[0-9]+$"},
-				"description": "what the header Receipt of a change's answer has, such as 1-0-17"})
+				"description": "the value of the Receipt header in the response to a change, such as 1-0-17"})
 		case "{ns}":
 			all = append(all, object{"name": "ns", "in": "path", "required": true,
-				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, "description": "a namespace, as GET /v1/namespaces lists it"})
+				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, "description": "a namespace, as listed by GET /v1/namespaces"})
 		case "{tool}":
-			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "what to do"})
+			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "the tool to run"})
 		case "{name}":
 			all = append(all, object{"name": "name", "in": "path", "required": true,
-				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "description": "the name, as GET /v1/" + rt.segments[i-1] + " lists it"})
+				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "description": "the name, as listed by GET /v1/" + rt.segments[i-1]})
 		}
 	}
-	for _, p := range append(slices.Clone(rt.query), param{"timeout", "how long the request may take, such as 2s or 500ms; at most " + rt.longest().String()}) {
+	for _, p := range append(slices.Clone(rt.query), param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.longest().String()}) {
 		all = append(all, object{"name": p.name, "in": "query", "schema": object{"type": "string"}, "description": p.about})
 	}
 	if rt.keyed {
 		all = append(all, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string", "minLength": 1, "maxLength": maxKey},
-			"description": "a random word. If you repeat the request with the same word, it is done only once"})
+			"description": "a random string. A retry with the same key is applied only once"})
 	}
 	if rt.proves() {
 		all = append(all, object{"name": receiptHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"yes"}},
-			"description": "have the change be provable; the answer's header Receipt then names its receipts, for GET /v1/receipts/{receipt}"})
+			"description": "request receipts for the change. The Receipt header of the response then contains their ids, for use with GET /v1/receipts/{receipt}"})
 	}
 	if rt.versioned {
-		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "a list of ETags of which the resource must have one, or * if it must exist"},
-			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "a list of ETags of which the resource must have none, or * if it must not exist; otherwise a read gets 304 and a change 412"})
+		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has one of these ETags or, with *, if it exists"},
+			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has none of these ETags or, with *, if it does not exist; otherwise a read returns 304 and a write returns 412"})
 	}
 	if rt.ranged {
 		p := object{"name": "Content-Range", "in": "header", "schema": object{"type": "string", "pattern": "^bytes [0-9]+-[0-9]+/([0-9]+|\\*)$"},
-			"description": "which part of a whole the body is, such as bytes 20-99/100 or bytes 20-99/*: its first byte goes to the address + 20"}
+			"description": "the byte range to write, relative to the address: with bytes 20-99/100 or bytes 20-99/*, the body is written at the address + 20"}
 		if rt.method == http.MethodGet {
-			p = object{"name": "Range", "in": "header", "schema": object{"type": "string"}, "description": "the part to read, such as bytes=20-99, bytes=20- or bytes=-80"}
+			p = object{"name": "Range", "in": "header", "schema": object{"type": "string"}, "description": "the byte range to read, such as bytes=20-99, bytes=20- or bytes=-80"}
 		}
 		all = append(all, p)
 	}
@@ -162,7 +162,7 @@ func responses(rt *route) object {
 		success["content"] = object{rt.kind: object{}}
 	}
 	failed := object{"application/json": object{"schema": object{"$ref": "#/components/schemas/Error"}}}
-	out := object{fmt.Sprint(rt.status): success, "default": object{"description": "the request was refused, or failed", "content": failed}}
+	out := object{fmt.Sprint(rt.status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
 	words := map[int][]string{}
 	add := func(status int, word string) { words[status] = append(words[status], word) }
 	for _, c := range append([]message.Code{message.InvalidArgument, message.Forbidden}, rt.codes...) {

@@ -33,7 +33,7 @@ var (
 func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
 	direct := r.Host == "" || s.knownHost(r.Host)
 	if !direct && !s.publicHost(r.Host) {
-		return message.Errorf(message.Forbidden, "the request names the host %s, and this node does not have that name; use its IP address, or start dmalloc with `--public-url` and the URL at which clients reach it", message.Quote(r.Host))
+		return message.Errorf(message.Forbidden, "host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use", message.Quote(r.Host))
 	}
 	if rt.foreign() {
 		a.Header().Add("Vary", "Origin")
@@ -43,12 +43,12 @@ func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
 		switch {
 		case direct && err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
 		case !s.allows(r, origin):
-			return message.Errorf(message.Forbidden, "the request comes from a web page of %s, and this is %s; pages of other sites may not use the heap; if a proxy serves this cluster there, start dmalloc with `--public-url`; to let another site use documents, with `--allow-origin`", message.Quote(origin), message.Quote(r.Host))
+			return message.Errorf(message.Forbidden, "cross-origin request from %s to %s is not allowed; if that origin is a proxy for this cluster, start dmalloc with `--public-url`; to let another site use documents, start it with `--allow-origin`", message.Quote(origin), message.Quote(r.Host))
 		case rt.foreign():
 			a.Header().Set("Access-Control-Allow-Origin", origin)
 			a.Header().Set("Access-Control-Expose-Headers", corsResponseHeaders)
 		case !slices.Contains(s.cfg.PublicURLs, origin):
-			return message.Errorf(message.Forbidden, "the request comes from a web page of %s; pages of that site may use documents, and nothing else", message.Quote(origin))
+			return message.Errorf(message.Forbidden, "cross-origin request from %s is not allowed on this route; that origin may only use documents", message.Quote(origin))
 		}
 	}
 	return nil
@@ -91,12 +91,12 @@ func (s *Server) permit(a *answer, method string) error {
 func ParseOrigin(s string) (string, error) {
 	u, err := url.Parse(strings.TrimSpace(s))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Contains(s, "*") {
-		return "", message.Errorf(message.InvalidArgument, "%s is not the address of one site, such as https://app.example", message.Quote(s))
+		return "", message.Errorf(message.InvalidArgument, "invalid origin %s: expected the URL of a single site, such as https://app.example", message.Quote(s))
 	}
 	host, port := strings.ToLower(u.Hostname()), u.Port()
 	if _, err := netip.ParseAddr(host); err != nil {
 		if host, err = idna.Lookup.ToASCII(host); err != nil {
-			return "", message.Errorf(message.InvalidArgument, "%s is not the address of a site: %v", message.Quote(s), err)
+			return "", message.Errorf(message.InvalidArgument, "invalid origin %s: %v", message.Quote(s), err)
 		}
 	} else if strings.Contains(host, ":") {
 		host = "[" + host + "]"
@@ -109,7 +109,7 @@ func ParseOrigin(s string) (string, error) {
 		origin += ":" + port
 	}
 	if u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is the address of a page; an origin is a whole site: write %s", message.Quote(s), origin)
+		return "", message.Errorf(message.InvalidArgument, "invalid origin %s: an origin has only a scheme, host and port; use %s", message.Quote(s), origin)
 	}
 	return origin, nil
 }

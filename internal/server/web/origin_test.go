@@ -148,7 +148,7 @@ func TestParseOrigin(t *testing.T) {
 			t.Errorf("%q: %q, %v", given, got, err)
 		}
 	}
-	if _, err := ParseOrigin("https://app.example/list"); !strings.HasSuffix(err.Error(), "write https://app.example") {
+	if _, err := ParseOrigin("https://app.example/list"); !strings.HasSuffix(err.Error(), "use https://app.example") {
 		t.Error(err)
 	}
 }

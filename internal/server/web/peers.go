@@ -31,7 +31,7 @@ type peers struct {
 
 func originRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the addresses of the nodes as a page finds them, which goes on at another if its own dies", status: http.StatusOK, answer: nodeOrigins{}, always: true, handle: (*call).origins},
+		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, answer: nodeOrigins{}, always: true, handle: (*call).origins},
 	}
 }
 

@@ -117,7 +117,7 @@ func (p preconditions) refusal(r resource) error {
 	if r.ambiguous != "" && slices.Contains(list.tags, r.ambiguous) {
 		state += " (its hash alone does not identify its content, so send the ETag)"
 	}
-	return preconditionFailed("the " + r.kind + " " + state + ", and the request says " + header(name, list.text) + "; nothing was done; read it again")
+	return preconditionFailed("the condition " + header(name, list.text) + " failed: the " + r.kind + " " + state + "; nothing was changed; read it again")
 }
 
 func (p preconditions) unusableMatch() error {
@@ -140,7 +140,7 @@ func describeUnusable(name string, l tagList) string {
 	if strings.Trim(l.text, " \t,") == "" {
 		what = "the header " + name + " is empty"
 	}
-	return what + `; nothing was done; send * or a list of ETags in double quotes, such as "812"`
+	return what + `; nothing was changed; send * or a list of ETags in double quotes, such as "812"`
 }
 
 func preconditionFailed(text string) error {

@@ -66,13 +66,13 @@ func bodyError(err error) error {
 	case errors.As(err, &over):
 		return tooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &failure{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the body came too slowly, or stopped: each 64 KiB must arrive within %v; the rest of it is not written; send it again", defaultStall)}
+		return &failure{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
 	}
-	return message.Errorf(message.InvalidArgument, "the body could not be read to its end: %v", err)
+	return message.Errorf(message.InvalidArgument, "cannot read the complete request body: %v", err)
 }
 
 func tooLarge(limit int64) error {
-	return &failure{http.StatusRequestEntityTooLarge, "too_large", "the body is over " + message.SizeText(uint64(limit)) + ", the limit of this request; send less at a time"}
+	return &failure{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
 }
 
 // answer is a ResponseWriter that remembers what was sent and gives up on a reader that takes nothing (WEB2).

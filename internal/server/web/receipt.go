@@ -23,9 +23,9 @@ const mostProven = 64 * message.MaxData
 
 func receiptRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, about: "prove a change to anybody: a file in the format c2sp.org/tlog-proof, which `dmalloc verify` checks without the cluster. A change that is asked for with Receipt: yes names its receipt in the header Receipt",
+		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, about: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. To obtain a receipt id, send the change with the header Receipt: yes and read the Receipt header of the response",
 			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Missing}, handle: (*call).receipt},
-		{method: "GET", path: "/v1/keys", name: "keys", scope: full, about: "get the public keys with which nodes sign receipts, as a file for `dmalloc verify --keys`",
+		{method: "GET", path: "/v1/keys", name: "keys", scope: full, about: "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
 			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Unsupported}, handle: (*call).keys},
 	}
 }
@@ -37,11 +37,11 @@ func (c *call) prove() error {
 	case v == "":
 		return nil
 	case !strings.EqualFold(v, "yes"):
-		return message.Errorf(message.InvalidArgument, "%s is not understood; nothing was done; send %s: yes, or leave it out", header(receiptHeader, v), receiptHeader)
+		return message.Errorf(message.InvalidArgument, "invalid header %s; nothing was changed; send %s: yes, or omit the header", header(receiptHeader, v), receiptHeader)
 	case !c.route.proves():
-		return message.Errorf(message.InvalidArgument, "%s %s has no receipt: only changes of the heap have one; nothing was done; send the request without the header %s", c.route.method, c.route.path, receiptHeader)
+		return message.Errorf(message.InvalidArgument, "%s %s does not issue receipts, which exist only for changes to the heap; nothing was changed; omit the %s header", c.route.method, c.route.path, receiptHeader)
 	case c.r.ContentLength > mostProven:
-		return message.Errorf(message.InvalidArgument, "one request can change up to %s with receipts, and this one has %s; nothing was done; send parts of it with Content-Range", message.SizeText(mostProven), message.SizeText(uint64(c.r.ContentLength)))
+		return message.Errorf(message.InvalidArgument, "a request with receipts is limited to %s, but the body is %s; nothing was changed; send it in parts with Content-Range", message.SizeText(mostProven), message.SizeText(uint64(c.r.ContentLength)))
 	}
 	ctx, got := client.WithReceipts(c.r.Context())
 	c.r = c.r.WithContext(ctx)

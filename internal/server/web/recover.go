@@ -9,8 +9,8 @@ import (
 
 func recoveryRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/companies/{id}/recover", name: "recover", scope: full, unkeyed: recovery, about: "restore a company that has lost the majority of its owners for good, from what survives. Without yes, the request is refused, and the message says what may be lost",
-			body:   []field{{"yes", flag, may, "accept the loss that the refusal names"}},
+		{method: "POST", path: "/v1/companies/{id}/recover", name: "recover", scope: full, unkeyed: recovery, about: "rebuild a company from its surviving replicas after it has permanently lost a majority of its owners. Unless yes is true, the request is rejected with a message that describes what may be lost",
+			body:   []field{{"yes", flag, may, "accept the possible data loss"}},
 			status: http.StatusOK, answer: client.Recovery{}, codes: faultCodes, patience: maxTimeout, handle: (*call).recover},
 	}
 }

@@ -13,6 +13,6 @@ var badRecoverRequests = []badRequest{
 	{"POST", "/v1/companies/2/recover", `{"yes":1}`, 400, "invalid_argument", "must be true or false"},
 	{"POST", "/v1/companies/2/recover", `{"no":true}`, 400, "invalid_argument", ""},
 	{"POST", "/v1/companies/1/recover", `{"yes":true}`, 400, "invalid_argument", "nothing was done"},
-	{"POST", "/v1/companies/x/recover", `{"yes":true}`, 400, "invalid_argument", "not a company"},
+	{"POST", "/v1/companies/x/recover", `{"yes":true}`, 400, "invalid_argument", "invalid company id"},
 	{"GET", "/v1/companies/2/recover", "", 405, "method_not_allowed", ""},
 }

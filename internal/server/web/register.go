@@ -69,22 +69,22 @@ var registerCodes = []message.Code{message.NotWritten}
 
 func registerRoutes() []route {
 	return []route{
-		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, about: "read a register's value and tag. If the value is not UTF-8, it is in data, as base64",
+		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, about: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
 			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).readRegister},
-		{method: "POST", path: "/write", name: "writeRegister", scope: full, keyed: true, catalog: true, about: "write a register; this is linearizable", most: maxWrite,
-			body:   []field{{"addr", word, must, "the register's number"}, {"value", text, may, "the value: text in UTF-8, up to 1 MiB"}, {"data", coded, may, "use this instead of value for bytes that are not text"}},
+		{method: "POST", path: "/write", name: "writeRegister", scope: full, keyed: true, catalog: true, about: "write a register (linearizable)", most: maxWrite,
+			body:   []field{{"addr", word, must, "the register's number"}, {"value", text, may, "the value as UTF-8 text, up to 1 MiB"}, {"data", coded, may, "the value as base64; use this instead of value for binary data"}},
 			status: http.StatusOK, answer: tagged{}, handle: (*call).writeRegister},
-		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, about: "show what this node itself stores of a register",
+		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, about: "show this node's local copy of a register",
 			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).storedRegister},
-		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, about: "list the registers that one node stores, ordered by number, one page at a time",
-			query:  []param{{"from", "the first register to list"}, {"limit", "the most to list, 1 to 1000; 100 by default"}, {"node", "the node to ask about; by default, the one that gets the request"}},
+		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, about: "list the registers stored on one node in numerical order, one page at a time",
+			query:  []param{{"from", "the register number to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}, {"node", "the node whose registers to list (default: the node that receives the request)"}},
 			status: http.StatusOK, answer: registerPage{}, codes: []message.Code{message.NoSuchNode}, handle: (*call).listRegisters},
-		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, about: "show which nodes keep a register",
+		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, about: "show which nodes store a register",
 			status: http.StatusOK, answer: registerPlace{}, handle: (*call).registerPlace},
-		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, about: "list the nodes that keep registers",
+		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, about: "list the nodes that store registers",
 			status: http.StatusOK, answer: message.Registers{}, handle: (*call).registerMembers},
-		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until they are there",
-			body:   []field{{"nodes", nodeIDs, must, "the nodes that are to keep the registers"}},
+		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until the move is complete",
+			body:   []field{{"nodes", nodeIDs, must, "the nodes that should store the registers"}},
 			status: http.StatusOK, answer: spread{}, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: (*call).spreadRegisters},
 	}
 }
@@ -151,7 +151,7 @@ func (c *call) writeRegister() error {
 		return err
 	}
 	if (got["value"] == nil) == (got["data"] == nil) {
-		return message.Errorf(message.InvalidArgument, `a write needs either "value", a string, or "data", bytes in base64; send %s`, sampleBody(fields))
+		return message.Errorf(message.InvalidArgument, `a write requires exactly one of "value" (a string) and "data" (base64); send %s`, sampleBody(fields))
 	}
 	var value []byte
 	if got["value"] != nil {
@@ -163,7 +163,7 @@ func (c *call) writeRegister() error {
 		return err
 	}
 	if len(value) > message.MaxData {
-		return &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the value has %s, and the limit of a register is %s; write less, or use the heap", message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))}
+		return &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values", message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))}
 	}
 	var sum [sha256.Size]byte
 	if key, _ := c.key(); key != "" { // heap reports an invalid key
@@ -208,15 +208,15 @@ func (c *call) absence(place client.RegisterPlace) string {
 	keepers := slices.Concat(place.Nodes, place.Next)
 	slices.Sort(keepers)
 	keepers = slices.Compact(keepers)
-	why := "is none of its replicas, which are on"
+	why := "it is not a replica; the replicas are on"
 	if slices.Contains(keepers, c.s.cfg.Node) {
-		why = "has nothing of it; its replicas are on"
+		why = "it is a replica, but has not received a value; the replicas are on"
 	}
 	words := make([]string, len(keepers))
 	for i, n := range keepers {
 		words[i] = n.String()
 	}
-	return fmt.Sprintf("node %s stores nothing of register %d: it %s nodes %s; GET /read/%d asks a quorum of them",
+	return fmt.Sprintf("node %s does not store register %d: %s nodes %s; GET /read/%d reads from a quorum of them",
 		c.s.cfg.Node, place.Address, why, strings.Join(words, ", "), place.Address)
 }
 

@@ -192,7 +192,7 @@ func TestKeyOfAJobRunIsRefused(t *testing.T) {
 			continue
 		}
 		w := ask(s, row.method, row.path, row.body, "Idempotency-Key: k")
-		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "takes no Idempotency-Key") {
+		if code, text := refusal(t, w); w.Code != 400 || code != "invalid_argument" || !strings.Contains(text, "does not accept an Idempotency-Key") {
 			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
 		}
 	}

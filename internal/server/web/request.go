@@ -29,8 +29,8 @@ const (
 // peer does not read from the connection.
 const abortTime = time.Second
 
-var errEvicted = message.Errorf(message.Busy, "this node is at its limit, and ended this request because it had made no progress for the longest time; "+
-	"the rest of the body was not read; try again, or ask another node")
+var errEvicted = message.Errorf(message.Busy, "this node is at its limit and aborted this request, which had been stalled the longest; "+
+	"the rest of the body was not read; retry later or try another node")
 
 // request is the part of a call that pools see: who makes it, and whether it is blocked. Only a blocked request can be evicted, so
 // eviction never interrupts a change of the heap.

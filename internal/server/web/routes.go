@@ -118,10 +118,10 @@ func (s *Server) find(method string, u *url.URL) (rt *route, vars, allowed []str
 // missing refuses a request that has no route.
 func missing(a *answer, r *http.Request, allowed []string) error {
 	if len(allowed) == 0 {
-		return &failure{http.StatusNotFound, "not_found", "there is nothing at " + message.Quote(r.URL.Path) + "; GET /v1 lists all paths"}
+		return &failure{http.StatusNotFound, "not_found", "path " + message.Quote(r.URL.Path) + " not found; GET /v1 lists all routes"}
 	}
 	slices.Sort(allowed)
 	allow := strings.Join(allowed, ", ")
 	a.Header().Set("Allow", allow)
-	return &failure{http.StatusMethodNotAllowed, "method_not_allowed", message.Quote(r.URL.Path) + " does not take " + message.Quote(r.Method) + "; use " + allow}
+	return &failure{http.StatusMethodNotAllowed, "method_not_allowed", message.Quote(r.URL.Path) + " does not support the method " + message.Quote(r.Method) + "; use " + allow}
 }

@@ -39,7 +39,7 @@ const (
 func parseScope(s string) error {
 	ns, ok := strings.CutPrefix(strings.TrimSuffix(s, readScope), documentScope)
 	if !ok || !message.IsName(ns) {
-		return message.Errorf(message.InvalidArgument, "%s is no scope: write documents:NAMESPACE, or documents:NAMESPACE:read; a token without scopes may do everything", message.Quote(s))
+		return message.Errorf(message.InvalidArgument, "invalid scope %s: expected documents:NAMESPACE or documents:NAMESPACE:read; a token without scopes has full access", message.Quote(s))
 	}
 	return nil
 }
@@ -73,20 +73,20 @@ func (h *holder) may(rt *route, vars []string) error {
 		return nil
 	}
 	if rt.scope != editor && rt.scope != reader {
-		return h.refusal(rt.label() + " takes a token without scopes")
+		return h.refusal(rt.label() + " requires a token without scopes")
 	}
 	return h.within(rt.label(), rt.value("{ns}", vars), rt.scope == editor)
 }
 
 func (h *holder) within(what, ns string, edit bool) error {
 	if need := h.lacks(ns, edit); need != "" {
-		return h.refusal(what + " takes one with " + message.Quote(need))
+		return h.refusal(what + " requires the scope " + message.Quote(need))
 	}
 	return nil
 }
 
 func (h *holder) refusal(need string) error {
-	return message.Errorf(message.Forbidden, "this token has only the scopes %s, and %s; nothing was done; the node's token file says what each token may do", strings.Join(h.scopes, " "), need)
+	return message.Errorf(message.Forbidden, "this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file", strings.Join(h.scopes, " "), need)
 }
 
 // mayRead refuses a request that names a document in its body, if its token does not reach there.

@@ -100,7 +100,7 @@ func checkHeaderSize(r *http.Request) error {
 		return nil
 	}
 	return &failure{http.StatusRequestHeaderFieldsTooLarge, "too_large",
-		fmt.Sprintf("the request's URL and headers have %d bytes, and the limit is %d; nothing was done; send fewer or shorter headers", size, maxHeader)}
+		fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers", size, maxHeader)}
 }
 
 // run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.
@@ -165,11 +165,11 @@ func (s *Server) judge(err error) *failure {
 	if code == message.Internal {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			code, err = message.Timeout, errors.New("no answer in time; the request may have been done or not; to repeat a change safely, use an Idempotency-Key where the path takes one")
+			code, err = message.Timeout, errors.New("the request timed out; the outcome is unknown; to retry a change safely, use an Idempotency-Key if the route accepts one")
 		case errors.Is(err, context.Canceled):
-			code, err = message.Canceled, errors.New("the request was canceled; it may have been done or not")
+			code, err = message.Canceled, errors.New("the request was canceled; the outcome is unknown")
 		case !s.cfg.Debug:
-			err = errors.New("a bug in dmalloc; please report it with the request")
+			err = errors.New("internal error: this is a bug in dmalloc; please report it, and include the request")
 		}
 	}
 	return &failure{code.HTTPStatus(), code.String(), err.Error()}
@@ -179,7 +179,7 @@ func (s *Server) judge(err error) *failure {
 func writeJSON(a *answer, status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	return writeWhole(a, status, "application/json", append(b, '\n'))
 }

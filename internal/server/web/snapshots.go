@@ -54,27 +54,27 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, about: "list the snapshots of the heap, the oldest first, and how many copies there are of each",
+		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, about: "list the heap snapshots, oldest first, with the number of copies of each",
 			status: http.StatusOK, answer: snapshotList{}, handle: (*call).snapshots},
-		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, keyed: true, catalog: true, about: "take a snapshot: the whole heap as it is at one instant",
-			body:   []field{{"note", text, may, "what it is for: up to 200 bytes"}},
+		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, keyed: true, catalog: true, about: "take a point-in-time snapshot of the whole heap",
+			body:   []field{{"note", text, may, "a description, up to 200 bytes"}},
 			status: http.StatusCreated, answer: snapped{}, codes: snapshotCodes[1:], patience: snapTime, handle: (*call).snap},
-		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "have the cluster take snapshots by itself, and remove the oldest of those",
-			body:   []field{{"every_ms", count, must, "the time between two of them, in milliseconds; 0 takes no more"}, {"keep", count, must, "how many of them to keep"}},
+		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
+			body:   []field{{"every_ms", count, must, "the interval between snapshots in milliseconds; 0 disables the schedule"}, {"keep", count, must, "the number of automatic snapshots to keep"}},
 			status: http.StatusOK, answer: message.Schedule{}, handle: (*call).schedule},
 		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, about: "show one snapshot",
 			status: http.StatusOK, answer: client.KeptSnapshot{}, codes: snapshotCodes[:1], handle: (*call).snapshot},
-		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "remove a snapshot",
+		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "delete a snapshot",
 			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: (*call).dropSnapshot},
-		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, about: "read the bytes that were at an address. With Range, the answer is 206 and that part", ranged: true,
-			query:  []param{{"size", "the number of bytes: 100, 4k, 1MiB; by default, up to the end of the allocation"}},
+		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
+			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: (*call).readSnapshot},
-		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, about: "get a snapshot as a file, which another cluster can load",
-			query:  []param{{"since", "leave out what this snapshot has; the file can only be loaded where that is"}},
+		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, about: "download a snapshot as a file that another cluster can load",
+			query:  []param{{"since", "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: (*call).saveSnapshot},
-		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, keyed: true, catalog: true, about: "put a snapshot on the list that comes as a file", bytes: true, most: mostFile,
+		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, keyed: true, catalog: true, about: "upload a snapshot file and add it to the cluster's snapshots", bytes: true, most: mostFile,
 			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: (*call).loadSnapshot},
-		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, keyed: true, catalog: true, about: "make the whole heap what it was then. What it is until now becomes a snapshot, which undoes this",
+		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, keyed: true, catalog: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
 			status: http.StatusOK, answer: restored{}, codes: snapshotCodes, patience: snapTime, handle: (*call).restore},
 	}
 }
@@ -228,7 +228,7 @@ func (c *call) pastAt(ctx context.Context) (p *client.Past, a message.Addr, err 
 	}
 	a, err = message.ParseAddr(c.vars[1])
 	if err != nil && message.IsName(c.vars[1]) {
-		err = message.Errorf(message.CodeOf(err), "%v. No allocation had this name when the snapshot was taken either", err)
+		err = message.Errorf(message.CodeOf(err), "%v; no allocation had this name when the snapshot was taken either", err)
 	}
 	return p, a, err
 }
@@ -248,7 +248,7 @@ func (c *call) readSnapshot() error {
 	size := x.Size - uint64(a-x.Address)
 	if given := c.query.Get("size"); given != "" {
 		if size, err = message.ParseSize(given); err == nil && size == 0 {
-			err = message.Errorf(message.InvalidArgument, "a read at %s needs at least 1 byte", a)
+			err = message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 		if err != nil {
 			return err

@@ -18,7 +18,7 @@ func (s span) last() uint64 { return s.first + s.n - 1 }
 // parseContentRange reads which part of a whole a body is: bytes 20-99/100, or bytes 20-99/* where nobody knows the
 // whole (RFC 9110, 14.4).
 func parseContentRange(s string) (span, error) {
-	wrong := message.Errorf(message.InvalidArgument, "%s does not say which part the body is; use bytes FIRST-LAST/LENGTH, such as bytes 20-99/100 or bytes 20-99/*; nothing was written", header("Content-Range", s))
+	wrong := message.Errorf(message.InvalidArgument, "invalid header %s: expected bytes FIRST-LAST/LENGTH, such as bytes 20-99/100 or bytes 20-99/*; nothing was changed", header("Content-Range", s))
 	unit, rest, _ := strings.Cut(strings.TrimSpace(s), " ")
 	part, whole, ok := strings.Cut(strings.TrimSpace(rest), "/")
 	if !strings.EqualFold(unit, "bytes") || !ok {
@@ -58,7 +58,7 @@ func parseRange(s string, size uint64) (part span, whole bool, err error) {
 	last, err2 := digits(b)
 	switch {
 	case !ok || a != "" && err1 != nil || b != "" && err2 != nil || a == "" && b == "" || a != "" && b != "" && last < first:
-		return span{}, false, &failure{http.StatusRequestedRangeNotSatisfiable, message.InvalidArgument.String(), header("Range", s) + " names no bytes; use bytes=20-99, bytes=20- or bytes=-80"}
+		return span{}, false, &failure{http.StatusRequestedRangeNotSatisfiable, message.InvalidArgument.String(), header("Range", s) + " is not a valid range; use bytes=20-99, bytes=20- or bytes=-80"}
 	case a == "": // the last bytes
 		part = span{size - min(last, size), min(last, size)}
 	case first < size:
@@ -68,7 +68,7 @@ func parseRange(s string, size uint64) (part span, whole bool, err error) {
 		}
 	}
 	if part.n == 0 {
-		return span{}, false, &failure{http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String(), fmt.Sprintf("%s lies outside of the %d bytes that can be read there", header("Range", s), size)}
+		return span{}, false, &failure{http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String(), fmt.Sprintf("%s is outside the %d readable bytes", header("Range", s), size)}
 	}
 	return part, false, nil
 }
@@ -100,11 +100,11 @@ func (c *call) placed(x message.Allocation, a message.Addr, length int64) (messa
 		return 0, 0, unequal(all[0], part.n, uint64(length))
 	}
 	if room := x.Size - uint64(a-x.Address); part.first >= room || part.n > room-part.first {
-		return 0, 0, message.Errorf(message.OutOfBounds, "%s ends past the allocation: %s has %d bytes, %d from %s on; nothing was written", header("Content-Range", all[0]), x.Address, x.Size, room, a)
+		return 0, 0, message.Errorf(message.OutOfBounds, "%s extends past the end of the allocation: %s is %d bytes long, with %d remaining from %s; nothing was changed", header("Content-Range", all[0]), x.Address, x.Size, room, a)
 	}
 	return a + message.Addr(part.first), int64(part.n), nil
 }
 
 func unequal(asked string, want, have uint64) error {
-	return message.Errorf(message.InvalidArgument, "%s names %d bytes, and the body has %d; nothing was written", header("Content-Range", asked), want, have)
+	return message.Errorf(message.InvalidArgument, "%s specifies %d bytes, but the body has %d; nothing was changed", header("Content-Range", asked), want, have)
 }

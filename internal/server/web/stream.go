@@ -106,7 +106,7 @@ func (c *call) watchPicture() error {
 func encode(kind string, id uint64, v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		return nil, fmt.Errorf("encode a picture: %w", err)
+		return nil, fmt.Errorf("encode the cluster view: %w", err)
 	}
 	return event(kind, id, b), nil
 }

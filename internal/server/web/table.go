@@ -43,23 +43,23 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 
 func tableRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, about: "list the tables of keys with values",
+		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, about: "list the key-value tables",
 			status: http.StatusOK, answer: tableList{}, handle: (*call).tables},
-		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "make a table, or give the values of one a newer type, which may only add fields that may be absent",
-			body:   []field{{"keys", text, must, "the kind of the keys: text, int, bytes, several such as name:text,revision:int, or content, the SHA-256 of the value"}, {"type", anything, must, "the type of the values, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
+		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
+			body:   []field{{"keys", text, must, "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"}, {"type", anything, must, "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
 			status: http.StatusOK, answer: message.Table{}, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: (*call).makeTable},
-		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in their order, one page at a time",
-			query:  []param{{"from", "the first key to list, or how it begins"}, {"limit", "the most to list, 1 to 1000; 100 by default"}},
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time",
+			query:  []param{{"from", "the key or key prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
 			status: http.StatusOK, answer: tablePage{}, codes: tableCodes[:1], handle: (*call).listKeys},
-		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a table with keys by content; the answer has its key. The body is bytes if that is the type of the table's values, otherwise JSON", bytes: true,
+		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
 			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},
-		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "remove a table with all its keys",
+		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "delete a table and all its keys",
 			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: (*call).dropTable},
-		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: bytes if that is the type of the table's values, otherwise JSON. The ETag is its version", versioned: true,
+		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version", versioned: true,
 			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: (*call).getValue},
-		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match: ETAG it is done only if the key still has that version, and with If-None-Match: * only if it is not there", versioned: true, bytes: true,
+		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
 			status: http.StatusOK, answer: client.TableRow{}, codes: valueCodes, handle: (*call).putValue},
-		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "remove a key; with If-Match, only if it still has that version", versioned: true,
+		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
 			status: http.StatusNoContent, codes: valueCodes[:2], handle: (*call).removeKey},
 	}
 }
@@ -81,7 +81,7 @@ func (c *call) makeTable() error {
 	}
 	defer release()
 	if string(got["type"]) == "null" {
-		return message.Errorf(message.InvalidArgument, `"type" is null; write "any" for a table that takes all JSON values, or "null" in quotes for one that takes only null`)
+		return message.Errorf(message.InvalidArgument, `"type" cannot be null; use "any" for a table that accepts all JSON values, or the string "null" for one that accepts only null`)
 	}
 	t := message.Table{Name: c.vars[0], Types: []json.RawMessage{append(json.RawMessage{}, got["type"]...)}}
 	keys, err := c.route.body[0].string(got)
@@ -244,7 +244,7 @@ func (c *call) putValue() error {
 	streamed := false
 	err = c.changeValue(func(ctx context.Context, when uint64) (err error) {
 		if streamed {
-			return message.Errorf(message.Busy, "the key was changed while its value was uploaded; nothing was done; send it again")
+			return message.Errorf(message.Busy, "the key was modified while the value was being uploaded; nothing was changed; send the request again")
 		}
 		value := io.Reader(bytes.NewReader(start))
 		if streamed = len(start) > message.MaxValue; streamed { // the rest cannot be read twice

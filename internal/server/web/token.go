@@ -49,28 +49,28 @@ func UnscopedToken(path string) (string, error) {
 func readTokenFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s is missing: write one token on each line, and chmod 600", path)
+		return nil, message.Errorf(message.InvalidArgument, "token file %s does not exist; create it with one token per line and mode 600", path)
 	}
 	if err != nil {
-		return nil, message.Errorf(message.Forbidden, "the token file cannot be read: %v", err)
+		return nil, message.Errorf(message.Forbidden, "cannot open the token file: %v", err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s is not a regular file (%v)", path, err)
+		return nil, message.Errorf(message.InvalidArgument, "token file %s is not a regular file (%v)", path, err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, message.Errorf(message.Forbidden, "the token file %s can be read by others (mode %04o): chmod 600 %s, and write new tokens if somebody may have read it", path, mode, path)
+		return nil, message.Errorf(message.Forbidden, "token file %s is accessible to other users (mode %04o); run chmod 600 %s, and replace the tokens if anyone may have read them", path, mode, path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
 	if err != nil {
-		return nil, message.Errorf(message.Unavailable, "the token file cannot be read: %v", err)
+		return nil, message.Errorf(message.Unavailable, "cannot read the token file: %v", err)
 	}
 	if len(b) > maxTokenFile { // checked before decoding: a truncated line could lose its scopes
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s is longer than %d bytes; remove unused tokens and comments", path, maxTokenFile)
+		return nil, message.Errorf(message.InvalidArgument, "token file %s is larger than %d bytes; remove unused tokens and comments", path, maxTokenFile)
 	}
 	if b, err = saved.Decode(b); err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s cannot be read: %v", path, err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot read token file %s: %v", path, err)
 	}
 	return b, nil
 }
@@ -96,12 +96,12 @@ func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
 		}
 		entry := append(digest(token), strings.Join(scopes, " ")...)
 		if earlier := seen[token]; earlier != nil && !bytes.Equal(entry, earlier) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token has other scopes further up; write all of them on one line", path, i+1)
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token appears on an earlier line with different scopes; list all its scopes on one line", path, i+1)
 		}
 		tokens, seen[token] = append(tokens, entry), entry
 	}
 	if len(tokens) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "the token file %s contains no token: write one on each line; lines that begin with # are comments", path)
+		return nil, message.Errorf(message.InvalidArgument, "token file %s contains no tokens; add one per line (lines that begin with # are comments)", path)
 	}
 	return tokens, nil
 }
@@ -130,15 +130,15 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 	case token == "":
 		return "", nil, nil
 	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return refuse("a token must be visible ASCII")
+		return refuse("a token must consist of visible ASCII characters")
 	case strings.HasPrefix(token, "//") || token[0] == ';' || !strings.ContainsFunc(token, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
 		return refuse("this line looks like a comment, but comments begin with #; a token needs a letter or digit, and cannot begin with // or ;")
 	case scopeLike.MatchString(token):
 		return refuse("the first word looks like a scope, not a token; write the token, a space and its scopes on one line")
 	case len(scopes) == 0 && rest != "":
-		return refuse("the token is followed by a comma but no scope; write documents:NAMESPACE, or the token alone if it may do everything")
+		return refuse("the token is followed by a comma but no scope; add documents:NAMESPACE, or remove the comma to grant full access")
 	case len(scopes) == 0 && scopeLike.MatchString(comment):
-		return refuse("the token's only scope is in a comment, so the token could do everything; remove the #, remove the comment, or begin the line with # to disable the token")
+		return refuse("the token's only scope is in a comment, so the token would have full access; remove the #, remove the comment, or begin the line with # to disable the token")
 	}
 	for _, s := range scopes {
 		if err := parseScope(s); err != nil {
@@ -158,7 +158,7 @@ func holders(tokens [][]byte) ([]holder, error) {
 	out := make([]holder, len(tokens))
 	for i, t := range tokens {
 		if len(t) < sha256.Size {
-			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a digest of %d bytes; SHA-256 has %d", len(t), sha256.Size)
+			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
 		}
 		out[i] = holder{digest: t[:sha256.Size], scopes: strings.Fields(string(t[sha256.Size:]))}
 		for _, s := range out[i].scopes {

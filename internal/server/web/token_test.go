@@ -31,17 +31,17 @@ func TestReadTokens(t *testing.T) {
 		code message.Code
 		says string
 	}{
-		{filepath.Join(t.TempDir(), "none"), message.InvalidArgument, "is missing"},
+		{filepath.Join(t.TempDir(), "none"), message.InvalidArgument, "does not exist"},
 		{t.TempDir(), message.InvalidArgument, "is not a regular file"},
 		{tokenFile(t, "one", 0o640), message.Forbidden, "mode 0640"},
 		{tokenFile(t, "one", 0o604), message.Forbidden, "chmod 600"},
 		{tokenFile(t, " \n\r\n", 0o600), message.InvalidArgument, "contains no token"},
-		{tokenFile(t, "one\ntwo words\n", 0o600), message.InvalidArgument, `:2: "words" is no scope: write documents:NAMESPACE`},
-		{tokenFile(t, "one document:todo\n", 0o600), message.InvalidArgument, `:1: "document:todo" is no scope`},
-		{tokenFile(t, "one documents:\n", 0o600), message.InvalidArgument, "is no scope"},
-		{tokenFile(t, "one documents:to/do\n", 0o600), message.InvalidArgument, "is no scope"},
-		{tokenFile(t, "one documents:todo:write\n", 0o600), message.InvalidArgument, "is no scope"},
-		{tokenFile(t, "one documents:todo documents:*\n", 0o600), message.InvalidArgument, `"documents:*" is no scope`},
+		{tokenFile(t, "one\ntwo words\n", 0o600), message.InvalidArgument, `:2: invalid scope "words": expected documents:NAMESPACE`},
+		{tokenFile(t, "one document:todo\n", 0o600), message.InvalidArgument, `:1: invalid scope "document:todo"`},
+		{tokenFile(t, "one documents:\n", 0o600), message.InvalidArgument, "invalid scope"},
+		{tokenFile(t, "one documents:to/do\n", 0o600), message.InvalidArgument, "invalid scope"},
+		{tokenFile(t, "one documents:todo:write\n", 0o600), message.InvalidArgument, "invalid scope"},
+		{tokenFile(t, "one documents:todo documents:*\n", 0o600), message.InvalidArgument, `invalid scope "documents:*"`},
 		{tokenFile(t, "one ,\n", 0o600), message.InvalidArgument, ":1: the token is followed by a comma"},
 		{tokenFile(t, "#\r\n# one\r\n  #two", 0o600), message.InvalidArgument, "contains no token"},
 		{tokenFile(t, "one # documents:todo\n", 0o600), message.InvalidArgument, ":1: the token's only scope is in a comment"},
@@ -54,11 +54,11 @@ func TestReadTokens(t *testing.T) {
 		{tokenFile(t, ";old\n", 0o600), message.InvalidArgument, "looks like a comment"},
 		{tokenFile(t, "one\n-----\n", 0o600), message.InvalidArgument, "looks like a comment"},
 		// The limit falls between the token and its scope.
-		{tokenFile(t, utf16LE(strings.Repeat("\n", maxTokenFile/2-4)+"one documents:todo"), 0o600), message.InvalidArgument, "longer than"},
-		{tokenFile(t, "one documents:a\ntwo\none\n", 0o600), message.InvalidArgument, ":3: this token has other scopes further up"},
+		{tokenFile(t, utf16LE(strings.Repeat("\n", maxTokenFile/2-4)+"one documents:todo"), 0o600), message.InvalidArgument, "larger than"},
+		{tokenFile(t, "one documents:a\ntwo\none\n", 0o600), message.InvalidArgument, ":3: this token appears on an earlier line with different scopes"},
 		{tokenFile(t, "h\xc3\xa4", 0o600), message.InvalidArgument, "visible ASCII"},
 		{tokenFile(t, strings.Repeat("x\n", maxTokens+1), 0o600), message.InvalidArgument, ":1001: more than 1000"},
-		{tokenFile(t, strings.Repeat("x", maxTokenFile+1), 0o600), message.InvalidArgument, "longer than"},
+		{tokenFile(t, strings.Repeat("x", maxTokenFile+1), 0o600), message.InvalidArgument, "larger than"},
 	} {
 		if got, err := ReadTokens(c.path); got != nil || message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%x, %v; want %v that says %q", got, err, c.code, c.says)

@@ -15,28 +15,28 @@ import (
 const mostSteps = message.MaxItems
 
 var (
-	place   = field{"address", spot, must, "an address in the heap, the name of an allocation, or what a malloc before it has as its \"as\"; +N goes N bytes on"}
-	bytesOf = []field{{"value", text, may, "the bytes, as text in UTF-8"}, {"data", coded, may, "use this instead of value for bytes that are not text"}}
-	entry   = []field{{"table", text, must, "the name of a table"}, {"key", text, must, "a key, as people write it"}}
-	number  = field{"word", word, may, "use this instead of value for 8 bytes that are one little-endian number"}
-	version = field{"version", word, may, "the version that the key is to have; 0 if it is not to be there"}
+	place   = field{"address", spot, must, "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
+	bytesOf = []field{{"value", text, may, "the bytes as UTF-8 text"}, {"data", coded, may, "the bytes as base64; use this instead of value for binary data"}}
+	entry   = []field{{"table", text, must, "the name of a table"}, {"key", text, must, "the key in text form"}}
+	number  = field{"word", word, may, "a 64-bit little-endian integer; use this instead of value"}
+	version = field{"version", word, may, "the expected version of the key, or 0 if the key must not exist"}
 )
 
 // parts are the fields of the objects in a transaction, by the name of the field that holds them.
 var parts = map[string][]field{
-	"if": {{"address", spot, may, "where the bytes are: an address in the heap, or the name of an allocation; +N goes N bytes on"}, bytesOf[0], bytesOf[1], number,
-		{"table", text, may, "use this with key and version instead of address"}, {"key", text, may, "a key, as people write it"}, version},
+	"if": {{"address", spot, may, "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
+		{"table", text, may, "the table of the key to check; use this with key and version instead of address"}, {"key", text, may, "the key in text form"}, version},
 	"do": {
 		{"write", inner, may, "write bytes"},
-		{"add", inner, may, "add a number to 8 bytes. They are one little-endian number, at an address that is a multiple of 8"},
-		{"malloc", inner, may, "allocate memory in one company; it reads as zero"},
-		{"free", inner, may, "free the allocation that starts at the address"},
-		{"put", inner, may, "set a key of a table"},
-		{"remove", inner, may, "remove a key of a table"},
+		{"add", inner, may, "add to a 64-bit little-endian integer. The address must be a multiple of 8"},
+		{"malloc", inner, may, "allocate zero-filled memory within one company"},
+		{"free", inner, may, "free the allocation that starts at an address"},
+		{"put", inner, may, "set a key in a table"},
+		{"remove", inner, may, "delete a key from a table"},
 	},
 	"write":  {place, bytesOf[0], bytesOf[1]},
 	"add":    {place, {"delta", delta, must, "the number to add; it may be negative"}},
-	"malloc": {{"size", count, must, "the number of bytes, at least 1"}, {"as", text, may, "a word that stands for the address in the changes behind it"}},
+	"malloc": {{"size", count, must, "the number of bytes, at least 1"}, {"as", text, may, "a label that later changes can use in place of the address"}},
 	"free":   {place},
 	"put":    {entry[0], entry[1], {"value", anything, must, "the new value"}},
 	"remove": entry,
@@ -51,8 +51,8 @@ type transacted struct {
 
 func transactionRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "make several changes at one instant, in all companies, if all checks hold then; otherwise none. Up to 4096 pieces and 1 MiB in each company", keyed: true, most: maxWrite,
-			body:   []field{{"if", several, may, "what has to hold: each element names bytes, or a key and its version"}, {"do", several, may, "what to change, in this order: each element has one member"}},
+		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
+			body:   []field{{"if", several, may, "the conditions; each compares bytes or the version of a key"}, {"do", several, may, "the changes, in order; each is an object with exactly one field"}},
 			status: http.StatusOK, answer: transacted{}, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: (*call).transact},
 	}
 }
@@ -108,7 +108,7 @@ func (l *txList) check(got members) (err error) {
 			x.Version, err = version.bits(got)
 		}
 	case got["address"] == nil || len(got) != 2:
-		return message.Errorf(message.InvalidArgument, `a check has "address" and one of "value", "data" and "word", or "table", "key" and "version"`)
+		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version"`)
 	default:
 		if x.Address, _, err = l.address(got, false); err != nil {
 			return err
@@ -128,7 +128,7 @@ func (l *txList) check(got members) (err error) {
 // change reads an element of "do".
 func (l *txList) change(got members) error {
 	if len(got) != 1 {
-		return message.Errorf(message.InvalidArgument, "a change has one member, not %d: write, add, malloc, free, put or remove", len(got))
+		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(got))
 	}
 	for name, v := range got {
 		f := &field{name: name, kind: inner}
@@ -181,7 +181,7 @@ func (l *txList) label(f field, got members) error {
 		err = message.CheckName(string(word))
 	}
 	if err == nil && l.labels[string(word)] != 0 {
-		err = message.Errorf(message.InvalidArgument, "%s stands for an allocation before it already", message.Quote(string(word)))
+		err = message.Errorf(message.InvalidArgument, "label %s is already used by an earlier malloc", message.Quote(string(word)))
 	}
 	l.labels[string(word)] = len(l.Do) + 1
 	return err
@@ -199,7 +199,7 @@ func (l *txList) entry(got members) (table, key string, err error) {
 func (l *txList) bytes(got members) ([]byte, error) {
 	switch {
 	case (got["value"] == nil) == (got["data"] == nil):
-		return nil, message.Errorf(message.InvalidArgument, `it needs either "value", a string, or "data", bytes in base64`)
+		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
 	case got["value"] != nil:
 		return bytesOf[0].string(got)
 	}
@@ -223,7 +223,7 @@ func (l *txList) address(got members, change bool) (a message.Addr, of int, err 
 		return message.Addr(n), of, nil
 	}
 	if a, err = l.c.named(base); err == nil && uint64(a)+n < n {
-		err = message.Errorf(message.InvalidArgument, "%s is beyond the last address", message.Quote(word))
+		err = message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(word))
 	}
 	return a + message.Addr(n), 0, err
 }

@@ -47,21 +47,21 @@ func TestTransact(t *testing.T) {
 		status int
 		says   string
 	}{
-		{`{"do":[{"add":{"address":"config","delta":1,"more":2}}]}`, 400, `do[0]: there is no field "more" here`},
-		{`{"do":[{"add":{"address":"config","delta":1}},{"sub":{}}]}`, 400, `do[1]: there is no field "sub" here`},
+		{`{"do":[{"add":{"address":"config","delta":1,"more":2}}]}`, 400, `do[0]: unknown field "more"`},
+		{`{"do":[{"add":{"address":"config","delta":1}},{"sub":{}}]}`, 400, `do[1]: unknown field "sub"`},
 		{`{"do":[{"add":{"address":"config"}}]}`, 400, `do[0]: "delta" is missing`},
-		{`{"do":[{"add":5}]}`, 400, "do[0]: 5 is no object"},
-		{`{"do":[5]}`, 400, "do[0]: 5 is no object"},
-		{`{"do":[{}]}`, 400, "a change has one member, not 0"},
+		{`{"do":[{"add":5}]}`, 400, "do[0]: 5 is not a JSON object"},
+		{`{"do":[5]}`, 400, "do[0]: 5 is not a JSON object"},
+		{`{"do":[{}]}`, 400, "a change must have exactly one field, not 0"},
 		{`{"do":{}}`, 400, `"do" must be an array`},
-		{`{"do":[{"write":{"address":"config"}}]}`, 400, `either "value", a string`},
+		{`{"do":[{"write":{"address":"config"}}]}`, 400, `exactly one of "value" (a string)`},
 		{`{"do":[{"write":{"address":"other","value":"x"}}]}`, 400, `"other"`},
 		{`{"do":[{"write":{"address":true,"value":"x"}}]}`, 400, `"address" must be an address or a name, not true`},
-		{`{"do":[{"malloc":{"size":1,"as":"a"}},{"malloc":{"size":1,"as":"a"}}]}`, 400, `"a" stands for an allocation before it already`},
-		{`{"if":[{"address":"config"}]}`, 400, `a check has "address" and one of`},
-		{`{"if":[{"table":"x","key":"y"}]}`, 400, `a check has "address" and one of`},
+		{`{"do":[{"malloc":{"size":1,"as":"a"}},{"malloc":{"size":1,"as":"a"}}]}`, 400, `label "a" is already used`},
+		{`{"if":[{"address":"config"}]}`, 400, `a condition requires either "address" with one of`},
+		{`{"if":[{"table":"x","key":"y"}]}`, 400, `a condition requires either "address" with one of`},
 		{`{"if":[{"address":"config","value":"x"}]}`, 412, "if[0]: it is not so"},
-		{`{"do":[` + strings.Repeat(`{},`, mostSteps) + `{}]}`, 400, "more than 4096 elements"},
+		{`{"do":[` + strings.Repeat(`{},`, mostSteps) + `{}]}`, 400, "limit of 4096 elements"},
 		{`{"do":` + strings.Repeat(`[`, 20000) + strings.Repeat(`]`, 20000) + `}`, 400, "exceeded max depth"},
 	} {
 		w := ask(s, "POST", "/v1/transactions", row.body)

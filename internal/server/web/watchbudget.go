@@ -40,8 +40,8 @@ func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(
 	}
 	release, ok := b.documents.acquire(who, own, names, func(name string) int { return documentCost + 2*len(name) })
 	if !ok {
-		return nil, message.Errorf(message.Busy, "this node cannot watch %d more documents: its streams have used up the %s that it has for watching; "+
-			"close other streams, watch fewer documents, or ask another node", len(seen), message.SizeText(maxWatchBytes))
+		return nil, message.Errorf(message.Busy, "this node cannot watch %d more documents: its streams have used all %s of the memory for watches; "+
+			"close other streams, watch fewer documents, or try another node", len(seen), message.SizeText(maxWatchBytes))
 	}
 	return release, nil
 }

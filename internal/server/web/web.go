@@ -45,7 +45,7 @@ type Limits struct {
 // WithDefaults fills in what is zero and judges the rest.
 func (l Limits) WithDefaults() (Limits, error) {
 	if l.Open < 0 || l.Connections < 0 || l.Streams < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
-		return l, message.Errorf(message.InvalidArgument, "a limit of HTTP is negative in %+v; use 0 for the default", l)
+		return l, message.Errorf(message.InvalidArgument, "negative HTTP limit in %+v; use 0 for the default", l)
 	}
 	setDefault(&l.Open, defaultOpen)
 	setDefault(&l.Connections, defaultConnections)
@@ -112,7 +112,7 @@ type Server struct {
 // New makes a Server. It accepts nothing before Serve.
 func New(cfg Config) (*Server, error) {
 	if cfg.Heap == nil {
-		return nil, message.Errorf(message.InvalidArgument, "web.New needs a heap in Config.Heap")
+		return nil, message.Errorf(message.InvalidArgument, "web.New requires Config.Heap")
 	}
 	tokens, err := holders(cfg.Tokens)
 	if err != nil {
@@ -166,7 +166,7 @@ func New(cfg Config) (*Server, error) {
 // Serve accepts connections until Close, and then returns nil.
 func (s *Server) Serve() error {
 	if s.cfg.Listener == nil {
-		return message.Errorf(message.InvalidArgument, "web.Serve needs Config.Listener")
+		return message.Errorf(message.InvalidArgument, "web.Serve requires Config.Listener")
 	}
 	l := net.Listener(newSlots(s.cfg.Listener, s.cfg.Limits.Connections))
 	if s.cfg.TLS != nil {

@@ -35,7 +35,7 @@ const numeric = /^-?\d[\d.]{0,3}$/;
 export async function open(name, options) {
   // All documents of a page share one stream, which a node refuses if a single name is invalid.
   if (typeof name !== "string" || !isId(/^[a-z][\w-]{0,63}\/(?!\.\.?$)([^/]+)$/i.exec(name)?.[1])) {
-    throw new TypeError(`${JSON.stringify(name)} is not the name of a document; use NAMESPACE/ID, such as todo/groceries, with an ID of up to ${maxIdBytes} bytes`);
+    throw new TypeError(`${JSON.stringify(name)} is not a valid document name; use NAMESPACE/ID, such as todo/groceries, with an ID of up to ${maxIdBytes} bytes`);
   }
   const [all, token] = parseOptions(options ?? {});
   const key = JSON.stringify([all, token]);
@@ -214,7 +214,7 @@ class List extends EventTarget {
     }
     const index = Number(at);
     if (index < 0 || index !== Math.floor(index)) {
-      throw new RangeError(`an index must be a whole number from 0, not ${at}`);
+      throw new RangeError(`an index must be a non-negative integer, not ${at}`);
     }
     return index;
   }

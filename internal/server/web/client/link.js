@@ -25,7 +25,7 @@ class Refusal extends Error {
    * @param {number} status
    * @param {{code?: string, message?: string}} [error]
    */
-  constructor(status, { code = "", message = `the answer is ${status}` } = {}) {
+  constructor(status, { code = "", message = `HTTP status ${status}` } = {}) {
     super(message);
     this.code = code;
     /** Whether another node, or the same one later, would say the same. */
@@ -173,7 +173,7 @@ export class Link {
     try {
       const { cluster, origins } = await (await this.ask("GET", "v1/origins", undefined, signal)).json();
       if (cluster !== this.memory().cluster && !this.given.includes(this.nodes[0])) {
-        throw new Error("another cluster has taken the address");
+        throw new Error("the address is used by another cluster");
       }
       this.memory({ cluster, origins });
       this.nodes = [...new Set([this.nodes[0], ...origins, ...this.given])];
@@ -198,7 +198,7 @@ export class Link {
         clearTimeout(timer);
         timer = setTimeout(() => quiet.abort(), silence);
         if (done) {
-          throw new Error("the stream has ended");
+          throw new Error("the stream ended");
         }
         for (const { kind, data } of parser.push(value)) {
           await this.hear(kind, data);
@@ -279,7 +279,7 @@ export class Link {
       const [node] = this.nodes;
       if (!data.fresh && this.nodes.length > 1 && Date.now() - (this.#left.get(node) ?? 0) > cutOff) {
         this.#left.set(node, Date.now());
-        throw new Error("the node does not reach the others");
+        throw new Error("the node cannot reach the others");
       }
       this.say(data.fresh);
       return;

@@ -113,7 +113,7 @@ export function checkRoom(entries, entry) {
   const size = others.reduce((sum, e) => sum + storedSize(e), storedSize(entry));
   const [had, limit, unit] = others.length >= maxEntries ? [others.length + 1, maxEntries, "entries"] : [size, maxContentBytes, "bytes"];
   if (had > limit) {
-    throw new RangeError(`the document would have ${had} ${unit}, and the limit is ${limit}; use another document`);
+    throw new RangeError(`the document would have ${had} ${unit}, but the limit is ${limit}; use another document`);
   }
 }
 

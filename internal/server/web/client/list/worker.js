@@ -1,5 +1,5 @@
-// Keeps the files of the page, so that it can be opened again without a connection, or when its node is dead. The network goes
-// first. Browsers run this only where nobody can have changed it on its way: by HTTPS, and on this machine.
+// Caches the page's files, so that it can load offline or while its node is down. The network is tried first.
+// Browsers run service workers only in secure contexts: over HTTPS, or on localhost.
 
 const files = ["/list", "/list.css", "/client.js"];
 

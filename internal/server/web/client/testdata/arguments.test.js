@@ -94,7 +94,7 @@ test("a wrong position or id throws, and changes nothing", async () => {
   const list = await listOf();
   for (const call of [(/** @type {unknown} */ at) => list.add({}, at), (/** @type {unknown} */ at) => list.move("a", at)]) {
     for (const at of [-1, 1.5, NaN, -Infinity, "-1", "1.5"]) {
-      assert.throws(() => call(at), { name: "RangeError", message: `an index must be a whole number from 0, not ${at}` });
+      assert.throws(() => call(at), { name: "RangeError", message: `an index must be a non-negative integer, not ${at}` });
     }
     for (const at of ["", true, {}, ["a"], 1n]) {
       assert.throws(() => call(at), /TypeError: expected an entry or its _id/);
@@ -129,5 +129,5 @@ test("a wrong option is refused by name, without quoting secrets", async () => {
   for (const [options, message] of wrong) {
     await assert.rejects(open("todo/a", options), (e) => e instanceof TypeError && message.test(e.message) && !e.message.includes("secret"), JSON.stringify(options));
   }
-  await assert.rejects(open(/** @type {any} */ (["todo/a"]), { nodes: [node] }), /is not the name of a document/);
+  await assert.rejects(open(/** @type {any} */ (["todo/a"]), { nodes: [node] }), /is not a valid document name/);
 });

@@ -214,8 +214,8 @@ test("another cluster at the same address has other documents", async () => {
 });
 
 test("names and addresses that cannot be are refused at once", async () => {
-  await assert.rejects(open("todo/.."), /is not the name of a document/);
-  await assert.rejects(open("groceries"), /"groceries" is not the name of a document; use NAMESPACE\/ID/);
+  await assert.rejects(open("todo/.."), /is not a valid document name/);
+  await assert.rejects(open("groceries"), /"groceries" is not a valid document name; use NAMESPACE\/ID/);
   await assert.rejects(open("a/b/c"), TypeError);
   await assert.rejects(open("a/b", { nodes: ["nowhere"] }), TypeError);
 });

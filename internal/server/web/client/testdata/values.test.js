@@ -115,7 +115,7 @@ test("each limit can be reached, and going past it throws", async () => {
   assert.throws(() => list.set(_id, { deep: nested(maxDepth) }), /nested more than 64 levels/);
   await saved(list);
   const longest = maxContentBytes - 5 - 128 - '{"text":""}'.length; // and the sig, which has up to 14 bytes
-  assert.throws(() => list.set(_id, { deep: undefined, text: "x".repeat(longest) }), /bytes, and the limit is 977600/);
+  assert.throws(() => list.set(_id, { deep: undefined, text: "x".repeat(longest) }), /bytes, but the limit is 977600/);
   list.set(_id, { deep: undefined, text: "x".repeat(longest - 14) });
   await saved(list);
   assert.throws(() => list.add({ text: "one too many" }), RangeError);
@@ -123,7 +123,7 @@ test("each limit can be reached, and going past it throws", async () => {
   for (let i = 0; i < maxEntries; i++) {
     list.add({ _id: String(i) });
   }
-  assert.throws(() => list.add({}), /4097 entries, and the limit is 4096/);
+  assert.throws(() => list.add({}), /4097 entries, but the limit is 4096/);
   list.set("0", { done: true });
   await saved(list);
   list.close();
@@ -142,7 +142,7 @@ test("a change survives when an entry with its id was added twice", async () => 
 
 test("one document's name does not affect the others", async () => {
   for (const name of ["my list/a", `${"n".repeat(65)}/a`, `todo/${"é".repeat(65)}`, "todo/\ud800"]) {
-    await assert.rejects(open(name), /is not the name of a document/);
+    await assert.rejects(open(name), /is not a valid document name/);
   }
   const list = await open("constructor/a");
   list.add({ text: "milk" });
