@@ -4,8 +4,7 @@ import (
 	"context"
 	"net"
 
-	"golang.org/x/sys/unix"
-
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/stall"
 )
 
@@ -33,19 +32,12 @@ func waited(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 
-// established is the state of a connection that neither side has closed: TCP_ESTABLISHED of Linux.
-const established = 1
-
 func isEstablished(tcp *net.TCPConn) bool {
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return false
 	}
 	open := true
-	err = raw.Control(func(fd uintptr) {
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			open = info.State == established
-		}
-	})
+	err = raw.Control(func(fd uintptr) { open = !platform.PeerClosed(fd) })
 	return err == nil && open
 }
