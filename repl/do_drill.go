@@ -75,13 +75,13 @@ func CheckDrill(line string) error {
 func drillVerbs() []verb {
 	return []verb{
 		{name: "drill", forms: []string{"[OPTION...]"}, run: (*Shell).drill, effects: []effect{noChange}, long: true,
-			does:     "breaks the cluster while clients use it, and judges it",
-			more:     "A seed decides which faults happen and when. Clients use the Go API and HTTP, and repeat keyed requests at other nodes. At the end all faults are healed, and the drill says whether dmalloc kept every promise. The kinds of faults are " + drillKinds() + "; by default, only those that every cluster must survive. The drill prints its faults as a script; `drill --replay FILE` runs it again, and so does `dmalloc up -f FILE`. Nobody else may use the heap during a drill. Ctrl-C ends it early: it heals the cluster and judges what happened so far.",
+			does:     "inject faults under load and check the results",
+			more:     "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, and retry requests on other nodes with the same idempotency key. The drill then heals all faults and reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " + drillKinds() + "; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded so far.",
 			examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
 		monkeyVerb(),
 		{name: "verify", forms: []string{"[COMPANY]"}, run: (*Shell).verify, effects: []effect{noChange}, long: true,
-			does:     "checks that all owners of a company hold the same data",
-			more:     "It compares page by page, at the same index of the company's log. Owners that are down or too far behind are named, but not compared.",
+			does:     "check that a company's owners hold the same data",
+			more:     "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are down or lag too far behind are listed, but not compared.",
 			examples: []string{"verify", "verify 1"}},
 	}
 }
@@ -108,66 +108,66 @@ type drillOption struct {
 
 func allDrillOptions() []drillOption {
 	return []drillOption{
-		{"--seed", "N", "the seed of the faults; random by default", func(q *drillRequest, v string) (err error) {
+		{"--seed", "N", "random seed for the fault schedule (default: chosen at random)", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Seed, err = message.ParseNumber(v); err != nil {
-				return message.Errorf(message.InvalidArgument, "%s is not a seed; use a whole number from 0", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "invalid seed %s: expected a non-negative integer", message.Quote(v))
 			}
 			return nil
 		}},
-		{"--for", "TIME", "how long to inject faults; 30s by default", func(q *drillRequest, v string) (err error) {
+		{"--for", "TIME", "how long to inject faults (default 30s)", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Length, err = time.ParseDuration(v); err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
-				return message.Errorf(message.InvalidArgument, "a drill cannot last %s; use 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
+				return message.Errorf(message.InvalidArgument, "invalid drill duration %s: expected 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
 			}
 			return nil
 		}},
-		{"--pace", "TIME", "the mean time from one fault to the next; about 850ms by default. Faults last longer with a longer pace", func(q *drillRequest, v string) (err error) {
+		{"--pace", "TIME", "mean interval between faults (default about 850ms); a longer interval also makes each fault last longer", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Pace, err = time.ParseDuration(v); err != nil || q.cfg.Pace <= 0 {
-				return message.Errorf(message.InvalidArgument, "%s is not a pace; use a time such as 500ms or 5s", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "invalid pace %s: expected a duration such as 500ms or 5s", message.Quote(v))
 			}
 			return nil
 		}},
-		{"--rate", "N", "the most calls that a client makes per second; 200 by default", func(q *drillRequest, v string) (err error) {
+		{"--rate", "N", "maximum calls per second for each client (default 200)", func(q *drillRequest, v string) (err error) {
 			q.cfg.Rate, err = parseCount(v)
 			return err
 		}},
-		{"--faults", "LIST", "kinds of faults, with commas; kill:3 makes kill three times as frequent", func(q *drillRequest, v string) (err error) {
+		{"--faults", "LIST", "comma-separated fault kinds; a weight such as kill:3 makes that kind three times as frequent", func(q *drillRequest, v string) (err error) {
 			q.cfg.Kinds, err = drill.ParseKinds(v)
 			return err
 		}},
-		{"--clients", "K", "the number of clients; 4 by default", func(q *drillRequest, v string) (err error) {
+		{"--clients", "K", "number of clients (default 4)", func(q *drillRequest, v string) (err error) {
 			q.cfg.Clients, err = parseCount(v)
 			return err
 		}},
-		{"--mapped", "K", "the number of programs that work on shared memory, beside clients that use the same words; none by default", func(q *drillRequest, v string) error {
+		{"--mapped", "K", "number of programs that use shared memory while clients access the same words (default 0)", func(q *drillRequest, v string) error {
 			n, err := message.ParseNumber(v)
 			if err != nil || n > drill.MostPrograms {
-				return message.Errorf(message.InvalidArgument, "--mapped takes 0 to %d programs, not %s", drill.MostPrograms, message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "--mapped must be between 0 and %d, not %s", drill.MostPrograms, message.Quote(v))
 			}
 			q.cfg.Mapped = int(n)
 			return nil
 		}},
-		{"--leases", "on|off", "whether clients also take leases; on by default", func(q *drillRequest, v string) error {
+		{"--leases", "on|off", "whether clients also acquire leases (default on)", func(q *drillRequest, v string) error {
 			which := map[string]drill.Leasing{"on": drill.AnyLease, "off": drill.NoLeases}
 			l, ok := which[v]
 			if !ok {
-				return message.Errorf(message.InvalidArgument, "--leases takes on or off, not %s", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "--leases must be on or off, not %s", message.Quote(v))
 			}
 			q.cfg.Leases = l
 			return nil
 		}},
-		{"--heap", "normal|full", "full keeps the heap full or nearly full during the faults; normal by default", func(q *drillRequest, v string) error {
+		{"--heap", "normal|full", "with full, keep the heap full or nearly full while faults are injected (default normal)", func(q *drillRequest, v string) error {
 			q.cfg.FullHeap = v == "full"
 			return oneOf("--heap", v, heapStates)
 		}},
-		{"--stuck", "TIME", "the time in which all companies and registers must work again after healing, or the drill fails; 10s by default. During the faults, a connected majority has 4s more", func(q *drillRequest, v string) (err error) {
+		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for 4s longer than this", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Stuck, err = time.ParseDuration(v); err != nil || q.cfg.Stuck <= 0 {
-				return message.Errorf(message.InvalidArgument, "--stuck takes a time such as 5s, not %s", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
 			}
 			return nil
 		}},
-		{"--replay", "FILE", "run the faults of this script instead", func(q *drillRequest, v string) error { q.replay = v; return nil }},
-		{"--script", "FILE", "save the faults as a script", func(q *drillRequest, v string) error { q.script = v; return nil }},
-		{"--html", "FILE", "save a picture of the counter-example as a page", func(q *drillRequest, v string) error { q.html = v; return nil }},
+		{"--replay", "FILE", "inject the faults in this script instead of generating them", func(q *drillRequest, v string) error { q.replay = v; return nil }},
+		{"--script", "FILE", "save the injected faults as a script", func(q *drillRequest, v string) error { q.script = v; return nil }},
+		{"--html", "FILE", "save a visualization of the counterexample as an HTML page", func(q *drillRequest, v string) error { q.html = v; return nil }},
 	}
 }
 
@@ -190,7 +190,7 @@ func parseDrill(c *call) (drillRequest, error) {
 		}
 	}
 	if q.replay != "" && (c.flag("--faults") || c.flag("--for") || c.flag("--pace")) {
-		return q, c.usage("--replay takes the faults and their times from its file; leave out --faults, --for and --pace")
+		return q, c.usage("--replay cannot be combined with --faults, --for or --pace, because the script defines the faults and their timing")
 	}
 	return q, nil
 }
@@ -205,7 +205,7 @@ func (q *drillRequest) readScript() error {
 		q.cfg.Script, err = drill.ParseScript(string(text))
 	}
 	if err == nil && len(q.cfg.Script) == 0 {
-		err = message.Errorf(message.InvalidArgument, "%s contains no command", message.Quote(q.replay))
+		err = message.Errorf(message.InvalidArgument, "script %s contains no commands", message.Quote(q.replay))
 	}
 	return err
 }
@@ -217,7 +217,7 @@ func (s *Shell) drill(c *call) (result, error) {
 		return result{}, err
 	}
 	if s.opt.Control == nil || s.opt.Dialer == nil {
-		return result{}, message.Errorf(message.Unsupported, "this shell cannot drill the cluster, because it has no launcher to kill and revive nodes; use the shell of `dmalloc up`, or `dmalloc drill`")
+		return result{}, message.Errorf(message.Unsupported, "cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
 	}
 	if err := q.readScript(); err != nil {
 		return result{}, err
@@ -227,7 +227,7 @@ func (s *Shell) drill(c *call) (result, error) {
 		return result{}, err
 	}
 	c.meter.set("seed %d", q.cfg.Seed)
-	s.announce(c.ctx, fmt.Sprintf("drill: begins, with seed %d", q.cfg.Seed))
+	s.announce(c.ctx, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
 	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.heap, Dial: drill.Dial(s.opt.Dialer), Verify: s.agree, Holding: s.holding, Album: album,
 		HTTP: s.opt.Drill.HTTP, Command: s.opt.Drill.Command,
 		Announce: func(line string) { s.announce(c.ctx, "drill: "+line) }}
@@ -244,7 +244,7 @@ func (s *Shell) drill(c *call) (result, error) {
 		s.announce(context.WithoutCancel(c.ctx), "drill: ended without a verdict")
 		return result{}, err
 	}
-	s.announce(c.ctx, fmt.Sprintf("drill: %s, after %d operations", res.Verdict, res.Operations))
+	s.announce(c.ctx, fmt.Sprintf("drill: %s after %d operations", res.Verdict, res.Operations))
 	return drilled(&q, res, s.con.width())
 }
 
@@ -312,7 +312,7 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 		return err
 	}
 	if cmd.verb == nil || cmd.verb.name != cmd.name {
-		return message.Errorf(message.InvalidArgument, "%s is not a command of this shell", message.Quote(line))
+		return message.Errorf(message.InvalidArgument, "unknown shell command %s", message.Quote(line))
 	}
 	if err := cmd.check(); err != nil {
 		return err
@@ -416,22 +416,22 @@ func keepDrill(q *drillRequest, res *drill.Result, r *result) error {
 			return err
 		}
 		r.fields = append(r.fields, field{"script", q.script})
-		r.text += "the faults are saved as a script in " + escape(q.script, false) + "\n"
+		r.text += "saved the fault script to " + escape(q.script, false) + "\n"
 	} else {
 		r.fields = append(r.fields, field{"lines", strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")})
-		r.text += "the faults, as a script for drill --replay:\n" + res.Script()
+		r.text += "fault script (run it again with `drill --replay`):\n" + res.Script()
 	}
 	if q.html == "" {
 		return nil
 	}
 	var page strings.Builder
 	if err := res.WriteHTML(&page); err != nil {
-		return fmt.Errorf("draw the picture: %w", err)
+		return fmt.Errorf("render the visualization: %w", err)
 	}
 	if err := WriteFile(q.html, []byte(page.String())); err != nil {
 		return err
 	}
 	r.fields = append(r.fields, field{"html", q.html})
-	r.text += "the picture is in " + escape(q.html, false) + "\n"
+	r.text += "saved the visualization to " + escape(q.html, false) + "\n"
 	return nil
 }

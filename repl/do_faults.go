@@ -15,56 +15,56 @@ import (
 func faultVerbs() []verb {
 	return []verb{
 		{name: "partition", forms: []string{"GROUPS [--for DURATION] [--yes]"}, run: (*Shell).fault, effects: []effect{noChange},
-			does:     "cuts the links between groups of nodes",
-			more:     "No message passes from one group to another. A node that is in no group keeps all its links. A>B cuts one direction: nothing that A sends reaches B. " + asksFirst + outside,
+			does:     "cut the network between groups of nodes",
+			more:     "All messages between different groups are dropped. Nodes that are not listed in a group keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + asksFirst + outside,
 			examples: []string{"partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"}},
 		{name: "slow", forms: []string{"A B DURATION [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
-			does:     "delays messages between two nodes, both ways",
+			does:     "delay messages between two nodes, both ways",
 			more:     outside,
 			examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"}},
 		{name: "drop", forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID SHARE [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
-			does: "loses messages between two nodes, or replies to clients",
+			does: "drop messages between nodes, or replies to clients",
 			each: []string{
-				"loses a share of the messages between two nodes",
-				"loses a share of a node's replies to clients",
+				"drop a percentage of messages between two nodes",
+				"drop a percentage of a node's replies to clients",
 			},
-			more:     "Between two nodes, both directions lose messages. " + asksFirst + outside + " `drop replies` is the exception: the node makes each change that a client asks for, but does not reply, and over HTTP it closes the connection. Reads, and commands that break or heal the cluster, are still answered.",
+			more:     "Messages between two nodes are dropped in both directions. " + asksFirst + outside + " `drop replies` affects clients instead: the node applies each requested change, but does not send the reply (over HTTP, it closes the connection). Reads, and commands that inject or heal faults, still get replies.",
 			examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"}},
 		{name: "disk", forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
-			does: "makes a node's disk full or slow",
+			does: "simulate a full or slow disk on a node",
 			each: []string{
-				"fills a node's disk: the node stops",
-				"delays each sync of a node's disk",
+				"simulate a full disk, which stops the node",
+				"delay every fsync on a node",
 			},
-			more:     "A node with a full disk stops, because it can write nothing more. It starts again only after `heal`. " + onlyWithDrills,
+			more:     "A node exits when its disk is full, and cannot be restarted until you run `heal`. " + onlyWithDrills,
 			examples: []string{"disk full 2", "disk slow 2 100ms", "disk slow 2 100ms --for 5s"}},
 		{name: "clock", forms: []string{"ID OFFSET [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange},
-			does:     "sets a node's clock wrong",
-			more:     "Timeouts and elections do not use this clock. It is used for the times of elections in `leaders`, for the age of unfinished transactions, and for the clocks of the companies that the node leads. These decide when a company forgets old clients and old frees.",
+			does:     "skew a node's clock",
+			more:     "The offset does not affect timeouts or elections. It affects the election times shown by `leaders`, the age of unfinished transactions, and the clocks of the companies that the node leads. A company uses its clock to expire its records of old clients and old frees.",
 			examples: []string{"clock 2 +2s", "clock 2 -500ms --for 5s"}},
 		{name: "lie", forms: []string{"ID LIE [--for DURATION]"}, run: (*Shell).fault, effects: []effect{noChange}, whole: true,
-			does:     "makes a node lie in its registers",
-			more:     "old: it acknowledges writes and shows what it had before. other: it shows a value that nobody wrote. silent: it answers nothing. split: it shows readers another value, an old one and the true one in turns. Signed registers bear this (`up --registers signed`), and `status` names the liar. Plain registers believe it, and keep the false value after `heal`. The node's companies stay honest. " + onlyWithDrills,
+			does:     "make a node return false register values",
+			more:     "This is a Byzantine fault with four modes. old: the node acknowledges writes, but returns the previous value. other: it returns a value that was never written. silent: it does not reply. split: it alternates between a false value, an old value and the correct value. Signed registers (`up --registers signed`) tolerate the fault, and `status` identifies the faulty node. Plain registers accept the false value, and keep it after `heal`. The node's companies are not affected. " + onlyWithDrills,
 			examples: []string{"lie 2 silent --for 1s"}},
 		{name: "corrupt", forms: []string{"ID [--seed NUMBER] [--yes]"}, run: (*Shell).corrupt, effects: []effect{noChange}, long: true,
-			does:     "flips bits in the files of a dead node, and says where",
-			more:     "The node then refuses to start, and says what is wrong. `revive ID --wipe` brings it back. The same seed flips the same bits of the same files. An interactive shell asks first. " + onlyWithDrills,
+			does:     "flip bits in the files of a dead node",
+			more:     "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
 			examples: []string{"corrupt 2", "corrupt 2 --seed 7"}},
 		{name: "faults", forms: []string{""}, run: (*Shell).faults, effects: []effect{noChange},
-			does:     "lists the faults that are active, and their time left",
-			more:     "Killed and frozen nodes are listed, too, but without a number: `revive` and `resume` end those.",
+			does:     "list active faults and their remaining time",
+			more:     "Killed and paused nodes are also listed, but have no fault number. Use `revive` or `resume` to bring them back.",
 			examples: []string{"faults"}},
 		{name: "heal", forms: []string{"[FAULT]", "disk [" + diskKinds + "]"}, run: (*Shell).heal, effects: []effect{noChange},
-			does:     "ends faults: all, one by its number, or one kind",
-			more:     "Dead nodes stay dead (use `revive`), frozen ones stay frozen (use `resume`), and damaged files stay damaged.",
+			does:     "remove all faults, or select by number or kind",
+			more:     "`heal` does not restart killed nodes (use `revive`), resume paused nodes (use `resume`) or repair corrupted files.",
 			examples: []string{"heal", "heal 3", "heal partition", "heal disk full"}},
 	}
 }
 
 const (
-	asksFirst      = "If a company would lose its majority, an interactive shell asks first. "
-	outside        = "The fault lasts until `heal`, also if the node is killed and revived. Several faults add up. All end with the cluster, even with --data. Only traffic between nodes is affected, not that of this shell or the launcher. With a topology, only its links can have faults."
-	onlyWithDrills = "A cluster with --data refuses faults that can damage the data, unless it was started with --drills."
+	asksFirst      = "If a company would lose its majority, an interactive shell asks for confirmation. "
+	outside        = "The fault lasts until you run `heal`, even if a node is killed and revived. Faults can be combined. They end when the cluster stops, even with --data. Only traffic between nodes is affected, not traffic from this shell or the launcher. If the cluster has a topology, faults apply only to its links."
+	onlyWithDrills = "A persistent cluster (--data) rejects faults that can damage its data, unless it was started with --drills."
 )
 
 // fault begins what the verb and its words describe.
@@ -75,7 +75,7 @@ func (s *Shell) fault(c *call) (result, error) {
 		return result{}, err
 	}
 	if s.opt.Control == nil {
-		return result{}, noControl("break a link, disk or clock of")
+		return result{}, noControl("inject a fault into")
 	}
 	if err := s.meant(c); err != nil {
 		return result{}, err
@@ -98,7 +98,7 @@ func (s *Shell) fault(c *call) (result, error) {
 	}
 	if c.verb.name == "lie" && words[1] != "silent" {
 		if d, err := s.heap.Directory(c.ctx); err == nil && !d.Settings.Signed {
-			r.note = "the registers of this cluster are plain, and believe a liar; signed ones do not: `dmalloc up -n 4 --registers signed`"
+			r.note = "this cluster uses plain registers, which accept false values; to tolerate this fault, start a cluster with `dmalloc up -n 4 --registers signed`"
 		}
 	}
 	return r, nil
@@ -112,7 +112,7 @@ func (c *call) lasting() (time.Duration, error) {
 	}
 	lasts, err := time.ParseDuration(w.text)
 	if err != nil || lasts <= 0 {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a length for --for: use a number above 0 with a unit, such as 5s", message.Quote(w.text))
+		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.text))
 	}
 	return lasts, nil
 }
@@ -127,7 +127,7 @@ func until(f client.Fault) string {
 
 func (s *Shell) faults(c *call) (result, error) {
 	if s.opt.Control == nil {
-		return result{}, noControl("break or heal")
+		return result{}, noControl("list or heal the faults of")
 	}
 	all, err := s.opt.Control.Faults(c.ctx)
 	if err != nil {
@@ -157,7 +157,7 @@ func (s *Shell) heal(c *call) (result, error) {
 	}
 	if len(words) == 0 {
 		if left, err := s.opt.Control.Faults(c.ctx); err == nil && len(left) > 0 { // without it what was healed is told all the same
-			r.note = "still there: " + health.OnPurpose(left, nil)
+			r.note = "still active: " + health.OnPurpose(left, nil)
 		}
 	}
 	return r, nil
@@ -188,13 +188,13 @@ func (s *Shell) corrupt(c *call) (result, error) {
 	seed := uint64(0)
 	if w, ok := c.option("--seed"); ok {
 		if seed, err = message.ParseNumber(w.text); err != nil || seed == 0 {
-			return result{}, message.Errorf(message.InvalidArgument, "%s is not a seed: use a whole number from 1", message.Quote(w.text))
+			return result{}, message.Errorf(message.InvalidArgument, "invalid seed %s: expected a positive integer", message.Quote(w.text))
 		}
 	}
 	if s.opt.Control == nil {
 		return result{}, noControl("corrupt the files of")
 	}
-	if err := s.confirm(c, "This damages the files of node "+id.String()+"."); err != nil {
+	if err := s.confirm(c, "This will corrupt the files of node "+id.String()+"."); err != nil {
 		return result{}, err
 	}
 	ctx, cancel := c.once()
@@ -204,7 +204,7 @@ func (s *Shell) corrupt(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{fields: []field{{"node", id}, {"seed", d.Seed}, {"flips", some(d.Flips)}}, columns: []string{"file", "offset", "bit"}, right: []bool{false, true, true},
-		note: fmt.Sprintf("%s flipped in the files of node %s, with seed %d", count(len(d.Flips), "bit"), id, d.Seed)}
+		note: fmt.Sprintf("flipped %s in the files of node %s (seed %d)", count(len(d.Flips), "bit"), id, d.Seed)}
 	for _, f := range d.Flips {
 		r.rows = append(r.rows, []string{f.File, plain(f.Offset), plain(f.Bit)})
 	}

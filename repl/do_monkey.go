@@ -16,13 +16,13 @@ type monkeys interface {
 
 func monkeyVerb() verb {
 	return verb{name: "monkey", forms: []string{"", "start [HOW...]", "stop"}, run: (*Shell).monkey, effects: []effect{noChange}, long: true, whole: true,
-		does: "breaks the cluster now and then while people work",
+		does: "inject random faults while the cluster is in use",
 		each: []string{
-			"says what it did, with a script that does the same again",
-			"starts it: faults at irregular moments, each healed",
-			"stops it; it heals, and compares the owners",
+			"show the faults injected so far, as a script",
+			"start injecting and healing random faults",
+			"stop, heal the cluster and compare the owners",
 		},
-		more:     "The monkey lives in the launcher, and works on when this shell ends. It breaks one thing at a time, and only what costs no company its majority: it looks before each fault who is down already. Unlike a drill it needs no heap for itself, and judges no answers.",
+		more:     "The monkey (a chaos monkey) runs in the launcher, so it continues after this shell exits. It injects one fault at a time. Before each fault it checks which nodes are already down, so that no company loses its majority. Unlike a drill, it does not need exclusive use of the heap, and it does not check the results of client operations.",
 		examples: []string{"monkey start --every 30s --faults kill,pause --at leaders --seed 7", "monkey", "monkey stop"}}
 }
 
@@ -37,34 +37,34 @@ func allMonkeyOptions() []monkeyOption {
 		return func(q *message.MonkeyRequest, v string) error {
 			d, err := time.ParseDuration(v)
 			if err != nil || d < time.Second || d > most {
-				return message.Errorf(message.InvalidArgument, "%s %s is not possible; use 1s to %s, such as 30s", name, message.Quote(v), short(most))
+				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), short(most))
 			}
 			*to(q) = d.Milliseconds()
 			return nil
 		}
 	}
 	return []monkeyOption{
-		{"--every", "TIME", "the mean time between the beginnings of faults; 30s by default", span("--every", message.MonkeySlowestMS*time.Millisecond, func(q *message.MonkeyRequest) *int64 { return &q.EveryMS })},
-		{"--faults", "LIST", "kinds of faults, with commas: kill, pause, partition, oneway, slow, drop, disk-slow; all but the last by default", func(q *message.MonkeyRequest, v string) error {
+		{"--every", "TIME", "mean interval between the starts of two faults (default 30s)", span("--every", message.MonkeySlowestMS*time.Millisecond, func(q *message.MonkeyRequest) *int64 { return &q.EveryMS })},
+		{"--faults", "LIST", "comma-separated fault kinds: kill, pause, partition, oneway, slow, drop, disk-slow (default: all except disk-slow)", func(q *message.MonkeyRequest, v string) error {
 			if q.Faults = v; strings.TrimSpace(v) == "" {
-				return message.Errorf(message.InvalidArgument, "--faults needs kinds, such as kill,pause; leave it out for the usual ones")
+				return message.Errorf(message.InvalidArgument, "--faults requires a list of fault kinds, such as kill,pause; omit it to use the defaults")
 			}
 			return nil
 		}},
-		{"--at", "leaders|backups", "break only nodes that lead companies, or only others", func(q *message.MonkeyRequest, v string) error {
+		{"--at", "leaders|backups", "target only the nodes that lead a company, or only the other nodes", func(q *message.MonkeyRequest, v string) error {
 			if v != message.MonkeyLeaders && v != message.MonkeyBackups {
-				return message.Errorf(message.InvalidArgument, "--at takes leaders or backups, not %s", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "--at must be leaders or backups, not %s", message.Quote(v))
 			}
 			q.At = v
 			return nil
 		}},
-		{"--seed", "N", "the seed of the faults; random by default", func(q *message.MonkeyRequest, v string) (err error) {
+		{"--seed", "N", "random seed for the fault schedule (default: chosen at random)", func(q *message.MonkeyRequest, v string) (err error) {
 			if q.Seed, err = message.ParseNumber(v); err != nil {
-				return message.Errorf(message.InvalidArgument, "%s is not a seed; use a whole number from 1", message.Quote(v))
+				return message.Errorf(message.InvalidArgument, "invalid seed %s: expected a positive integer", message.Quote(v))
 			}
 			return nil
 		}},
-		{"--for", "TIME", "stop after this time; by default, it goes on until `monkey stop`", span("--for", maxDrill, func(q *message.MonkeyRequest) *int64 { return &q.ForMS })},
+		{"--for", "TIME", "stop after this duration (default: run until `monkey stop`)", span("--for", maxDrill, func(q *message.MonkeyRequest) *int64 { return &q.ForMS })},
 	}
 }
 
@@ -100,7 +100,7 @@ func (s *Shell) monkey(c *call) (result, error) {
 	}
 	keeper, ok := s.opt.Control.(monkeys)
 	if !ok {
-		return result{}, message.Errorf(message.Unsupported, "this cluster has no launcher, and a monkey needs one to kill and revive nodes; start the cluster with `dmalloc up`")
+		return result{}, message.Errorf(message.Unsupported, "cannot run the monkey: this cluster has no launcher to kill and revive nodes; start the cluster with `dmalloc up`")
 	}
 	is, err := keeper.Monkey(c.ctx, q)
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *Shell) monkey(c *call) (result, error) {
 			{"elections", is.Elections}, {"longest_ms", is.LongestMS}, {"verified", is.Verified}, {"wrong", is.Wrong}, {"now", is.Now}, {"text", is.Text}, {"script", some(is.Script)}}}
 	switch {
 	case q.Do == message.MonkeyStart:
-		r.text = fmt.Sprintf("the monkey is at work, with seed %d: a fault every %s or so; `monkey stop` ends it\n", is.Seed, time.Duration(is.EveryMS)*time.Millisecond)
+		r.text = fmt.Sprintf("monkey started with seed %d: one fault about every %s; run `monkey stop` to stop it\n", is.Seed, time.Duration(is.EveryMS)*time.Millisecond)
 		return r, nil
 	case q.Do == "" && len(is.Script) > 0:
 		r.text = fmt.Sprintf("# seed %d: %s\n%s\n", is.Seed, escape(is.Text, false), escape(strings.Join(is.Script, "\n"), true))

@@ -34,7 +34,7 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	if !ok {
 		return result{}, noControl("cut the power of")
 	}
-	if err := s.confirm(c, "This stops all running nodes, restarts them, and waits until they have caught up. Dead nodes stay dead."); err != nil {
+	if err := s.confirm(c, "This will cut the power to all running nodes, restart them and wait for them to catch up. Nodes that are already dead are not restarted."); err != nil {
 		return result{}, err
 	}
 	begin := s.opt.now()
@@ -48,11 +48,11 @@ func (s *Shell) failAllPower(c *call) (result, error) {
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)
 	dead := s.deadNodes(c)
 	if len(dead) == 0 {
-		return result{text: fmt.Sprintf("all nodes lost power; they are back and have caught up, after %v\n", took)}, nil
+		return result{text: fmt.Sprintf("all nodes lost power, restarted and caught up in %v\n", took)}, nil
 	}
-	text := fmt.Sprintf("all running nodes lost power; they are back and have caught up, after %v\n", took)
+	text := fmt.Sprintf("all running nodes lost power, restarted and caught up in %v\n", took)
 	for _, id := range dead {
-		text += fmt.Sprintf("node %[1]s was already dead; `revive %[1]s` starts it\n", id)
+		text += fmt.Sprintf("node %[1]s was already dead; run `revive %[1]s` to start it\n", id)
 	}
 	return result{text: text, fields: []field{{"already_dead", dead}}}, nil
 }

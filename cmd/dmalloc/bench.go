@@ -39,22 +39,23 @@ func benchCommand() *cobra.Command {
 	f := benchFlags{size: 16, transfer: 256 << 20}
 	cmd := &cobra.Command{
 		Use:   "bench [mix|failover|allocations|file|registers|leases|growth|compare|scale]",
-		Short: "measure a heap from outside, and raw Dragonboat beside it",
-		Long: `bench measures a heap with clients of its own. With --connect the heap is one that is up; otherwise bench starts one, as up does.
+		Short: "run benchmarks against a cluster",
+		Long: `Run a benchmark. With --connect, bench measures a running cluster. Otherwise it starts one, as "dmalloc up" does.
 
-  mix          operations drawn from --mix, for each number of --clients; raw Dragonboat beside them
-  failover     time from the kill of a leader to the next acknowledged write, --rounds times
-  allocations  MALLOC with 1000 and with --total live allocations, and the memory that they take
-  file         write and read back --transfer bytes
-  registers    registers, which use quorums, beside heap memory, which uses Raft, for each number of --clients; and
-               the longest pause of a client when a register's replica is killed or frozen, --rounds times
-  leases       reads of leased pages, in a node and from outside it, beside plain copies and reads that a quorum
-               confirms; and writes that revoke the leases of readers
-  growth       --transfer bytes on five nodes: what is copied when a sixth joins; what clients notice while nodes join,
-               leave and are replaced after --replace-after
-  compare      a heap beside etcd, Redis, raw Dragonboat, restic, borg, disk and network; has flags of its own: bench compare --help
-  scale        throughput and latency against clients, companies, nodes, allocations and replicas; has flags of its
-               own: bench scale --help`,
+  mix          the operations in --mix at each --clients level, with raw Dragonboat as a baseline
+  failover     the time from killing a leader to the next acknowledged write, --rounds times
+  allocations  malloc speed and memory use with 1000 and with --total live allocations
+  file         writing --transfer bytes and reading them back
+  registers    registers (quorums) compared with heap memory (Raft) at each --clients level, and the longest
+               client stall when a register replica is killed or paused, --rounds times
+  leases       reads of leased pages from inside and outside a node, compared with plain memory copies and
+               quorum-confirmed reads, and writes that revoke read leases
+  growth       with --transfer bytes on five nodes: the data copied when a sixth node joins, and the effect on
+               clients when nodes join, leave or are replaced after --replace-after
+  compare      dmalloc compared with etcd, Redis, raw Dragonboat, restic, borg, the disk and the network;
+               see "dmalloc bench compare --help"
+  scale        throughput and latency as clients, companies, nodes, allocations and replicas increase;
+               see "dmalloc bench scale --help"`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "mix"
@@ -67,11 +68,11 @@ func benchCommand() *cobra.Command {
 				return exit{exitUsage, err}
 			}
 			if f.output != "table" && f.output != "json" {
-				return usage("-o %s: use table or json", f.output)
+				return usage("invalid output format %s: expected table or json", f.output)
 			}
 			f.sizeGiven = cmd.Flags().Changed("size")
 			if !slices.Contains(rig.Names(), what) {
-				return usage("bench %s: use mix, failover, allocations, file, registers, leases, growth, compare or scale", what)
+				return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", what)
 			}
 			if what == "leases" && f.up.nodes == 0 {
 				f.up.nodes = 1 + rig.Readers
@@ -104,19 +105,19 @@ func benchCommand() *cobra.Command {
 	cmd.AddCommand(benchCompareCommand(), benchScaleCommand(), benchClientCommand(), rawNodeCommand(), tidyCommand())
 	f.up.add(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&f.address, "connect", "", "measure the cluster that this node belongs to, instead of starting one")
-	fl.StringVar(&f.mix, "mix", "write=1", "shares of "+strings.Join(bench.Kinds, ", ")+", as in write=70,read=30")
-	fl.Var(&f.size, "size", "bytes of each allocation, write and read")
-	fl.IntSliceVar(&f.clients, "clients", []int{1, 64, 256}, "operations under way at once")
-	fl.IntVar(&f.conns, "connections", 4, "client instances that share the operations")
-	fl.DurationVar(&f.length, "for", 5*time.Second, "how long each measurement takes")
-	fl.DurationVar(&f.warmup, "warmup", time.Second, "warm-up before each measurement, which does not count")
-	fl.StringVarP(&f.output, "output", "o", "table", "table, or json: a line a row")
+	fl.StringVar(&f.address, "connect", "", "address of a node in a running cluster to measure, instead of starting a cluster")
+	fl.StringVar(&f.mix, "mix", "write=1", "relative weights of "+strings.Join(bench.Kinds, ", ")+", such as write=70,read=30")
+	fl.Var(&f.size, "size", "size of each allocation, write and read")
+	fl.IntSliceVar(&f.clients, "clients", []int{1, 64, 256}, "numbers of concurrent operations to measure")
+	fl.IntVar(&f.conns, "connections", 4, "number of client instances that share the operations")
+	fl.DurationVar(&f.length, "for", 5*time.Second, "duration of each measurement")
+	fl.DurationVar(&f.warmup, "warmup", time.Second, "warm-up time before each measurement, excluded from the results")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
 	pathVar(fl, &f.profile, "profile", "", "write a CPU profile of the clients to this file")
-	fl.BoolVar(&f.noRaw, "no-raw", false, "do not measure raw Dragonboat")
-	fl.IntVar(&f.rounds, "rounds", 10, "how many times failover and registers kill a node")
-	fl.IntVar(&f.total, "total", 1_000_000, "how many allocations are live at the end of allocations")
-	fl.Var(&f.transfer, "transfer", "bytes that file transfers, or growth moves")
+	fl.BoolVar(&f.noRaw, "no-raw", false, "skip the raw Dragonboat baseline")
+	fl.IntVar(&f.rounds, "rounds", 10, "number of times that failover and registers kill a node")
+	fl.IntVar(&f.total, "total", 1_000_000, "number of live allocations at the end of the allocations benchmark")
+	fl.Var(&f.transfer, "transfer", "amount of data for the file and growth benchmarks")
 	return cmd
 }
 

@@ -43,11 +43,13 @@ func benchCompareCommand() *cobra.Command {
 	f := compareFlags{size: 1 << 30, held: 256 << 20}
 	cmd := &cobra.Command{
 		Use:   "compare",
-		Short: "measure a heap beside etcd, Redis, raw Dragonboat, restic, borg, the disk and the network",
-		Long: `compare starts a heap on this machine and, one after the other, each system that it is compared with: with as many replicas, as
-durable, on free ports of loopback, with files in a temporary directory. Client processes do the same work with both in turns, for
-several rounds. The table has the median, the least and the greatest of the ratios. A system that is not installed is left out,
-and its rows say so. However this command ends, everything that it started ends with it.
+		Short: "compare dmalloc with etcd, Redis, Dragonboat, restic, borg, disk and network",
+		Long: `Compare dmalloc with other systems on this machine.
+
+The command starts a cluster and then each of the other systems in turn, with the same number of replicas and the same
+durability, on free loopback ports and with files in a temporary directory. Client processes run the same workload
+against both systems alternately, for several rounds. The table shows the median, minimum and maximum ratio. Systems
+that are not installed are skipped and marked as such. All processes stop when the command exits, even if it is killed.
 
 ` + compareRows(),
 		Args: cobra.NoArgs,
@@ -58,18 +60,18 @@ and its rows say so. However this command ends, everything that it started ends 
 		},
 	}
 	fl := cmd.Flags()
-	fl.IntVar(&f.rounds, "rounds", 5, "how often each row is measured")
-	fl.DurationVar(&f.length, "for", 2*time.Second, "how long each measurement takes")
-	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up before each measurement, which does not count")
-	fl.StringSliceVar(&f.rows, "rows", nil, "only the rows with these names")
-	fl.StringSliceVar(&f.peers, "peers", nil, "only rows about these: "+strings.Join(compare.Groups, ", "))
-	fl.StringVarP(&f.output, "output", "o", "table", "table, csv or json")
-	fl.IntVar(&f.replicas, "replicas", 3, "replicas of each system")
-	fl.Var(&f.size, "size", "bytes of the file that is written and read")
-	fl.Var(&f.held, "snap-size", "bytes of the heap that snapshots are taken of")
-	pathVar(fl, &f.write, "write", "", "also write the page docs/performance.md to this file")
-	fl.BoolVar(&f.plan, "plan", false, "measure nothing: show the rows, their aims, and with --write how they are measured")
-	fl.BoolVarP(&f.quiet, "quiet", "q", false, "say nothing while measuring")
+	fl.IntVar(&f.rounds, "rounds", 5, "number of times to measure each row")
+	fl.DurationVar(&f.length, "for", 2*time.Second, "duration of each measurement")
+	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
+	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows")
+	fl.StringSliceVar(&f.peers, "peers", nil, "measure only the rows for these peers: "+strings.Join(compare.Groups, ", "))
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, csv or json")
+	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
+	fl.Var(&f.size, "size", "size of the file in the file transfer rows")
+	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
+	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file (docs/performance.md)")
+	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
+	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	return cmd
 }
 
@@ -80,7 +82,7 @@ func compareRows() string {
 	for _, r := range compare.Rows(1<<30, 256<<20) {
 		asked := ""
 		if r.Asked {
-			asked = " (only if you ask for it)"
+			asked = " (only on request)"
 		}
 		fmt.Fprintf(&b, "  %-22s  %s | %s%s\n", r.Name, r.Work, r.Against, asked)
 	}
@@ -91,11 +93,11 @@ func compareRows() string {
 func checkRounds(rounds int, length, warmup time.Duration) error {
 	switch {
 	case rounds < 1:
-		return usage("--rounds %d: measure at least once", rounds)
+		return usage("invalid --rounds %d: it must be at least 1", rounds)
 	case length < 50*time.Millisecond || length > longest:
-		return usage("--for %v: a measurement takes 50ms to %v", length, longest)
+		return usage("invalid --for %v: expected 50ms to %v", length, longest)
 	case warmup < 0 || warmup > longest/4:
-		return usage("--warmup %v: use 0s to %v", warmup, longest/4)
+		return usage("invalid --warmup %v: expected 0s to %v", warmup, longest/4)
 	}
 	return nil
 }
@@ -107,13 +109,13 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	}
 	switch {
 	case f.replicas < 1 || f.replicas > 9:
-		return nil, usage("--replicas %d: use 1 to 9", f.replicas)
+		return nil, usage("invalid --replicas %d: expected 1 to 9", f.replicas)
 	case f.size < 1<<20:
-		return nil, usage("--size %s: the file has at least 1MiB", &f.size)
+		return nil, usage("invalid --size %s: it must be at least 1MiB", &f.size)
 	case f.held < 1<<20:
-		return nil, usage("--snap-size %s: the heap has at least 1MiB", &f.held)
+		return nil, usage("invalid --snap-size %s: it must be at least 1MiB", &f.held)
 	case f.output != "table" && f.output != "csv" && f.output != "json":
-		return nil, usage("-o %s: use table, csv or json", f.output)
+		return nil, usage("invalid output format %s: expected table, csv or json", f.output)
 	}
 	rows, err := compare.Select(compare.Rows(uint64(f.size), uint64(f.held)), f.rows, f.peers)
 	if err != nil {
@@ -129,7 +131,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	}
 	r := compare.Report{Date: time.Now(), Version: version(), Replicas: f.replicas, Rounds: f.rounds, Length: f.length, Warmup: f.warmup}
 	if r.Machine, err = compare.Look(os.TempDir()); err != nil {
-		return exit{exitFailed, fmt.Errorf("look at the machine: %w", err)}
+		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
 	if f.plan {
 		r.Outcomes = compare.Plan(rows)
@@ -147,7 +149,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.told)
 	if err != nil {
 		f.write = "" // the page is of whole comparisons
-		return exit{exitFailed, errors.Join(fmt.Errorf("given up: %w", err), f.say(&r, out))}
+		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.say(&r, out))}
 	}
 	if err := f.say(&r, out); err != nil {
 		return err

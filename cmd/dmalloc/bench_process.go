@@ -21,11 +21,11 @@ import (
 // benchClientCommand does one measurement.
 func benchClientCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "client", Short: "do one measurement of a comparison (started by it)", Hidden: true, Args: cobra.NoArgs,
+		Use: "client", Short: "run one measurement (started by bench compare)", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var o peer.Order
 			if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
-				return usage("the order of a measurement is not JSON: %v", err)
+				return usage("invalid JSON in the measurement request: %v", err)
 			}
 			if err := rig.Serve(cmd.Context(), o, os.Stdout, nodeInside); err != nil {
 				return exit{exitFailed, err}
@@ -37,7 +37,7 @@ func benchClientCommand() *cobra.Command {
 
 func probeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "probe", Short: "work on shared memory (started by a drill or a comparison)", Hidden: true, Args: cobra.NoArgs,
+		Use: "probe", Short: "run a shared-memory workload (started by drill or bench compare)", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return probe.Serve(os.Stdin, os.Stdout) },
 	}
 }
@@ -45,11 +45,11 @@ func probeCommand() *cobra.Command {
 // rawNodeCommand is a replica of raw Dragonboat.
 func rawNodeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "raw-node CONFIG", Short: "run a replica of Dragonboat alone (started by a comparison)", Hidden: true, Args: cobra.ExactArgs(1),
+		Use: "raw-node CONFIG", Short: "run a raw Dragonboat replica (started by bench compare)", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var cfg raw.ServerConfig
 			if err := json.Unmarshal([]byte(args[0]), &cfg); err != nil {
-				return usage("the configuration of raw Dragonboat is not JSON: %v", err)
+				return usage("invalid JSON in the raw Dragonboat configuration: %v", err)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
@@ -64,10 +64,10 @@ func rawNodeCommand() *cobra.Command {
 // tidyCommand deletes what a comparison leaves, when that has ended.
 func tidyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "tidy DIR", Short: "delete the files of a comparison that has ended", Hidden: true, Args: cobra.ExactArgs(1),
+		Use: "tidy DIR", Short: "delete the temporary files of a finished comparison", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !strings.HasPrefix(filepath.Base(args[0]), rig.ComparePrefix) {
-				return usage("%s is no directory of a comparison", args[0])
+				return usage("%s is not a temporary directory of a comparison", args[0])
 			}
 			if err := rig.Tidy(os.Stdin, args[0]); err != nil {
 				return exit{exitFailed, err}

@@ -40,15 +40,17 @@ func benchScaleCommand() *cobra.Command {
 	f := scaleFlags{}
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "measure how the cost grows with clients, companies, nodes, allocations and replicas",
-		Long: `scale starts one cluster after the other on this machine. Client processes write and read 16 bytes, or allocate and free: once
-with many operations in flight, for the rate, and once with one, for the latency. The tables also have the nodes' processor time
-and frames for each operation, how many operations share an entry of the log, and what an idle cluster takes. A measurement that
-fails says so in its place, and the others go on.
+		Short: "measure scaling with clients, companies, nodes, allocations and replicas",
+		Long: `Measure how dmalloc scales, by starting a series of clusters on this machine.
+
+Client processes write and read 16 bytes, or allocate and free. Each workload runs twice: with many operations in
+flight to measure throughput, and with one to measure latency. The tables also show the nodes' CPU time and network
+frames per operation, the operations per log entry, and the cost of an idle cluster. If a measurement fails, the table
+reports the failure and the other measurements continue.
 
 Rows:
 ` + scaleRows() + `
-It takes about ten minutes. --rows chooses rows; --most leaves out points that are too large for a machine.`,
+A full run takes about ten minutes. Use --rows to select rows, and --most to skip points too large for the machine.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -57,15 +59,15 @@ It takes about ten minutes. --rows chooses rows; --most leaves out points that a
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&f.rows, "rows", nil, "only these: "+strings.Join(scale.Names(), ", "))
-	fl.IntVar(&f.most, "most", math.MaxInt, "leave out points above this")
-	fl.IntVar(&f.rounds, "rounds", 3, "how often each point is measured")
-	fl.DurationVar(&f.length, "for", time.Second, "how long each measurement takes")
-	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up before each measurement, which does not count")
-	fl.DurationVar(&f.limit, "limit", 12*time.Minute, "begin no point after this time")
-	pathVar(fl, &f.write, "write", "", "also write the page "+scale.PageFile+" and its pictures into this directory")
-	fl.StringVarP(&f.output, "output", "o", "table", "table, or json: a line a row")
-	fl.BoolVarP(&f.quiet, "quiet", "q", false, "say nothing while measuring")
+	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows: "+strings.Join(scale.Names(), ", "))
+	fl.IntVar(&f.most, "most", math.MaxInt, "skip points whose value is greater than this")
+	fl.IntVar(&f.rounds, "rounds", 3, "number of times to measure each point")
+	fl.DurationVar(&f.length, "for", time.Second, "duration of each measurement")
+	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
+	fl.DurationVar(&f.limit, "limit", 12*time.Minute, "do not start another point after this much time")
+	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots to this directory")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
+	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	fl.Lookup("most").DefValue = "0" // which is not shown
 	return cmd
 }
@@ -90,13 +92,13 @@ func (f *scaleFlags) check() ([]scale.Sweep, error) {
 	}
 	switch {
 	case f.limit <= 0:
-		return nil, usage("--limit %v: use a time above 0s", f.limit)
+		return nil, usage("invalid --limit %v: it must be positive", f.limit)
 	case f.output != "table" && f.output != "json":
-		return nil, usage("-o %s: use table or json", f.output)
+		return nil, usage("invalid output format %s: expected table or json", f.output)
 	}
 	if f.write != "" {
 		if s, err := os.Stat(f.write); err != nil || !s.IsDir() {
-			return nil, usage("--write %s: this is not a directory; the page and its pictures are written into one", f.write)
+			return nil, usage("invalid --write %s: expected an existing directory for the page and its plots", f.write)
 		}
 	}
 	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.most)
@@ -114,7 +116,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	begin := time.Now()
 	r := scale.Report{Date: begin, Version: version(), Command: strings.Join(append([]string{"dmalloc"}, os.Args[1:]...), " "), Rounds: f.rounds, Length: f.length, Warmup: f.warmup}
 	if r.Machine, err = compare.Look(os.TempDir()); err != nil {
-		return exit{exitFailed, fmt.Errorf("look at the machine: %w", err)}
+		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
 	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
@@ -127,7 +129,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Told: f.told})
 	r.Took = time.Since(begin)
 	if err != nil {
-		return exit{exitFailed, errors.Join(fmt.Errorf("given up: %w", err), f.print(&r, out))}
+		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
 	if err := f.print(&r, out); err != nil {
 		return exit{exitFailed, err}
@@ -140,7 +142,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 		failed = append(failed, r.Results[i].Failures()...)
 	}
 	if len(failed) > 0 {
-		return exit{exitFailed, fmt.Errorf("%s; %d of %d points or works failed", failed[0], len(failed), len(r.Results))}
+		return exit{exitFailed, fmt.Errorf("%s; %d of %d measurements failed", failed[0], len(failed), len(r.Results))}
 	}
 	return nil
 }
@@ -175,6 +177,6 @@ func (f *scaleFlags) told(r *scale.Result) {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+text)
 	}
 	if len(failures) == 0 {
-		fmt.Fprintf(os.Stderr, "%s %d was measured\n", r.Sweep.Name, r.Point.Value)
+		fmt.Fprintf(os.Stderr, "measured %s %d\n", r.Sweep.Name, r.Point.Value)
 	}
 }

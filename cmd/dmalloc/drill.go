@@ -52,15 +52,18 @@ func drillCommand() *cobra.Command {
 	values := map[string]*string{}
 	cmd := &cobra.Command{
 		Use:   "drill [DOTFILE] [-- COMMAND [ARG...]]",
-		Short: "start a cluster, break it by a seed while clients work, and judge what they saw",
-		Long: `drill starts a cluster as up does. While clients allocate, write, read and free, it breaks leaders, backups and
-links, at irregular intervals drawn from the seed. Then it heals the cluster and says pass or fail. The exit status
-is 1 if a promise was broken or a fault could not be injected. DOTFILE gives the links between nodes, as for up.
-With the fault lie, registers are signed unless --registers plain asks to see what happens without.
+		Short: "start a cluster, inject faults under load and check the results",
+		Long: `Start a cluster as "dmalloc up" does, and inject faults while clients allocate, write, read and free memory.
 
-COMMAND runs during the faults, and the drill passes only if it exits with status 0. It finds the cluster in
-DMALLOC_CONNECT (one node), DMALLOC_NODES and DMALLOC_HTTP (all nodes, separated by commas). Its output goes to
-standard error. If it still runs 10 seconds (--stuck) after the faults, it gets SIGTERM, and 5 seconds later SIGKILL.`,
+Faults hit leaders, followers and network links at irregular intervals generated from the seed. The drill then heals
+the cluster and reports PASS or FAIL. The exit status is 1 if a guarantee was violated or a fault could not be injected.
+DOTFILE defines the network topology, as for "dmalloc up". If --faults includes lie, the cluster uses signed registers;
+add --registers plain to see what happens without them.
+
+COMMAND runs while faults are injected, and the drill passes only if it exits with status 0. It finds the cluster in
+DMALLOC_CONNECT (one node), DMALLOC_NODES and DMALLOC_HTTP (all nodes, comma-separated). Its output goes to standard
+error. If it is still running 10 seconds (--stuck) after the faults end, it receives SIGTERM, and SIGKILL 5 seconds
+later.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			args, _ = splitAtDash(cmd, args)
 			return suggestDash(cmd, args, cobra.MaximumNArgs(1)(cmd, args))
@@ -118,7 +121,7 @@ standard error. If it still runs 10 seconds (--stuck) after the faults, it gets 
 	for _, o := range repl.DrillOptions() {
 		values[o.Name] = cmd.Flags().String(o.Name, "", o.Does)
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "how results are printed: table, json or csv")
+	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table, json or csv")
 	return cmd
 }
 

@@ -43,7 +43,7 @@ func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 			}
 			p, err := supervisor.Start(f.drillCommand, append(os.Environ(), clusterVariables(nodes, scheme)...), os.Stderr)
 			if err != nil {
-				return nil, message.Errorf(message.InvalidArgument, "the command cannot be started: %v", err)
+				return nil, message.Errorf(message.InvalidArgument, "cannot start the command: %v", err)
 			}
 			return p, nil
 		}
@@ -113,14 +113,14 @@ func checkProgram(argv []string) error {
 		return usage("-- must be followed by the command to run during the drill")
 	}
 	if _, err := exec.LookPath(argv[0]); err != nil {
-		return exit{exitUsage, fmt.Errorf("the command cannot be started: %w", err)}
+		return exit{exitUsage, fmt.Errorf("cannot start the command: %w", err)}
 	}
 	return nil
 }
 
 func superviseCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: supervisor.Verb, Short: "run a program and end all its processes (started by a drill)", Hidden: true, Args: cobra.MinimumNArgs(1),
+		Use: supervisor.Verb, Short: "run a program and clean up its processes (started by drill)", Hidden: true, Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error { return supervisor.Serve(args) },
 	}
 }

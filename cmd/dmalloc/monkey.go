@@ -42,14 +42,14 @@ func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Pran
 	}
 	for _, k := range kinds {
 		if !slices.Contains(monkeyKinds(), k) {
-			return nil, message.Errorf(message.InvalidArgument, "people work beside a monkey, so it does not do %s; use some of %s, or a drill", k, monkeyList())
+			return nil, message.Errorf(message.InvalidArgument, "the monkey does not inject %s, because it runs while the cluster is in use; choose from %s, or run a drill", k, monkeyList())
 		}
 	}
 	every := time.Duration(q.EveryMS) * time.Millisecond
 	plan := drill.Plan{Seed: q.Seed + uint64(round)<<32, Length: monkeyRound * every, Nodes: len(r.Nodes), Replicas: r.Cluster.Replicas, Companies: len(r.Companies) - 1, Kinds: kinds, Pace: every}
 	plan.Replicas, plan.Liars = drill.Bears(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
 	if plan.Minority() == 0 && slices.ContainsFunc(kinds, func(k drill.Kind) bool { return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow }) {
-		return nil, message.Errorf(message.InvalidArgument, "no node can be spared: there are %d, and %d replicas; use --faults slow,drop, or start a cluster of 3 nodes or more", plan.Nodes, plan.Replicas)
+		return nil, message.Errorf(message.InvalidArgument, "the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use --faults slow,drop, or start a cluster of at least 3 nodes", plan.Nodes, plan.Replicas)
 	}
 	steps, err := plan.Steps()
 	if err != nil {
@@ -89,7 +89,7 @@ func unknownPrank(list string) error {
 		if near := repl.Nearest(strings.ToLower(name), strings.Split(monkeyList(), ",")); near != "" {
 			hint = "did you mean " + near + "? "
 		}
-		return message.Errorf(message.InvalidArgument, "%s is not a kind of fault; %suse some of %s", message.Quote(name), hint, monkeyList())
+		return message.Errorf(message.InvalidArgument, "unknown fault kind %s; %schoose from %s", message.Quote(name), hint, monkeyList())
 	}
 	return nil
 }

@@ -11,10 +11,10 @@ import (
 // What a monkey cannot do is refused with what it can do, and no more.
 func TestPranksThatAreRefused(t *testing.T) {
 	for faults, want := range map[string]string{
-		"kil":         `"kil" is not a kind of fault; did you mean kill? use some of kill,pause,partition,oneway,slow,drop,disk-slow`,
-		"kill,,pause": `"" is not a kind of fault; use some of kill,pause`,
-		"wipe":        "it does not do wipe; use some of kill,pause,partition,oneway,slow,drop,disk-slow, or a drill",
-		"kill:0":      `"kill:0" is not a weight`,
+		"kil":         `unknown fault kind "kil"; did you mean kill? choose from kill,pause,partition,oneway,slow,drop,disk-slow`,
+		"kill,,pause": `unknown fault kind ""; choose from kill,pause`,
+		"wipe":        "does not inject wipe, because it runs while the cluster is in use; choose from kill,pause,partition,oneway,slow,drop,disk-slow, or run a drill",
+		"kill:0":      `invalid weight in "kill:0"`,
 	} {
 		_, err := pranks(message.MonkeyRequest{EveryMS: 1000, Faults: faults}, 0, health.Report{})
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), want) {

@@ -27,7 +27,7 @@ func init() {
 		return
 	}
 	if err := register.Plant(name); err != nil {
-		fmt.Fprintf(os.Stderr, "dmalloc: DMALLOC_PLANT=%s: use one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), cluster.Plants(), logfile.Plants(), disk.Plants(), register.Plants()))
+		fmt.Fprintf(os.Stderr, "dmalloc: unknown planted bug DMALLOC_PLANT=%s: expected one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), cluster.Plants(), logfile.Plants(), disk.Plants(), register.Plants()))
 		os.Exit(exitUsage)
 	}
 }

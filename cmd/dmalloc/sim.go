@@ -45,19 +45,21 @@ func simCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "sim",
-		Short: "play histories of a whole cluster's pure core under seeds, and judge each",
-		Long: `sim plays the code that decides, without processes, sockets or disks: companies, the directory, registers and
-clients run in one goroutine, under a seed. Messages are lost, doubled and late. Leaders are deposed. Leases are
-granted, revoked and outlived. Nodes crash, freeze, lose their disks, join, leave and are replaced. Each history is
-checked. One that fails is made smaller and told as a story.
-The same seed plays the same history: --seed N --story tells it.
+		Short: "run deterministic simulations of a cluster and check the results",
+		Long: `Run deterministic simulations of a cluster, and check each resulting history.
 
-With --liars it plays signed registers instead, of which f of 3f+1 replicas and one client lie. --without then names one
-rule of the protocol to leave out, and the story shows what the liars make of that.`,
+The core logic of companies, the directory, registers and clients runs in one goroutine, without processes, sockets or
+disks. A seed controls every event. Messages are lost, duplicated and delayed, leaders are deposed, and leases are
+granted, revoked and left to expire. Nodes crash, pause, lose their disks, join, leave and are replaced. A failing
+history is minimized and printed step by step. The same seed always produces the same history; use --seed N --story to
+print it.
+
+With --liars, sim tests signed registers instead: f of the 3f+1 replicas and one client are Byzantine. --without then
+disables one rule of the protocol, and the printed history shows how they exploit its absence.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
-				return usage("-o %s: use table or json", output)
+				return usage("invalid output format %s: expected table or json", output)
 			}
 			if lying {
 				return simLiars(cmd.Context(), from, count, workers, without, story, output == "json")
@@ -93,14 +95,14 @@ rule of the protocol to leave out, and the story shows what the liars make of th
 					"unknown": total.Unknown, "events": total.Events, "hash": fmt.Sprintf("%016x", total.Hash), "seconds": time.Since(begin).Seconds()})
 				fmt.Println(string(b))
 			} else {
-				fmt.Printf("%s: %d histories from seed %d, %d operations (%d of unknown outcome), %d events in %.1f s; trace %016x\n",
+				fmt.Printf("%s: %d histories from seed %d, %d operations (%d with unknown outcome), %d events in %.1f s; trace %016x\n",
 					verdict, total.Histories, from, total.Operations, total.Unknown, total.Events, time.Since(begin).Seconds(), total.Hash)
 			}
 			if f := total.Failed; f != nil {
 				for _, line := range f.Story {
 					fmt.Fprintln(os.Stderr, line)
 				}
-				return exit{exitFailed, fmt.Errorf("seed %d fails: %v; to see this story again: %s", f.Config.Seed, f.Err, again(f.Config))}
+				return exit{exitFailed, fmt.Errorf("seed %d failed: %v; to reproduce it, run: %s", f.Config.Seed, f.Err, again(f.Config))}
 			}
 			if err != nil {
 				return exit{exitFailed, err}
@@ -109,15 +111,15 @@ rule of the protocol to leave out, and the story shows what the liars make of th
 		},
 	}
 	fl := cmd.Flags()
-	fl.Uint64Var(&from, "seed", 0, "the first seed")
-	fl.Uint64Var(&count, "count", 2000, "how many histories")
-	fl.IntVar(&workers, "workers", runtime.NumCPU(), "histories at once")
-	fl.BoolVar(&story, "story", false, "play the one history of --seed and tell it")
-	fl.BoolVar(&lying, "liars", false, "play signed registers, with replicas and a client that lie")
-	fl.StringVar(&without, "without", "", "leave these faults out; with --liars, this rule")
-	fl.IntVar(&clients, "clients", 0, "clients of the story; 0 leaves it to the seed")
-	fl.IntVar(&ops, "ops", 0, "operations of each client of the story; 0 leaves it to the seed")
-	fl.Uint64Var(&salt, "salt", 0, "names a story that was made smaller: take it from the command that sim prints")
-	fl.StringVarP(&output, "output", "o", "table", "table or json")
+	fl.Uint64Var(&from, "seed", 0, "first seed to simulate")
+	fl.Uint64Var(&count, "count", 2000, "number of histories to simulate")
+	fl.IntVar(&workers, "workers", runtime.NumCPU(), "number of histories to simulate in parallel")
+	fl.BoolVar(&story, "story", false, "simulate only the history of --seed and print its events")
+	fl.BoolVar(&lying, "liars", false, "simulate signed registers with Byzantine replicas and a Byzantine client")
+	fl.StringVar(&without, "without", "", "faults to disable; with --liars, the protocol rule to disable")
+	fl.IntVar(&clients, "clients", 0, "number of clients for --story (0: chosen by the seed)")
+	fl.IntVar(&ops, "ops", 0, "operations per client for --story (0: chosen by the seed)")
+	fl.Uint64Var(&salt, "salt", 0, "identifier of a minimized history; copy it from the command that sim prints")
+	fl.StringVarP(&output, "output", "o", "table", "output format: table or json")
 	return cmd
 }

@@ -41,12 +41,12 @@ func simLiars(ctx context.Context, from, count uint64, workers int, without stri
 		fmt.Printf("%s\n", message.JSON(map[string]any{"cmd": "sim", "ok": total.Failed == nil, "verdict": verdict, "from": from, "histories": total.Histories,
 			"operations": total.Operations, "lies": total.Lies, "evidence": total.Convicted, "seconds": time.Since(begin).Seconds()}))
 	} else {
-		fmt.Printf("%s: %d histories with liars from seed %d, %d operations, %d answers of liars, %d pieces of evidence in %.1f s\n",
+		fmt.Printf("%s: %d Byzantine histories from seed %d, %d operations, %d replies from lying replicas, %d pieces of evidence in %.1f s\n",
 			verdict, total.Histories, from, total.Operations, total.Lies, total.Convicted, time.Since(begin).Seconds())
 	}
 	if f := total.Failed; f != nil {
 		fmt.Fprintln(os.Stderr, strings.Join(f.Story, "\n"))
-		err = fmt.Errorf("seed %d fails: %v; to see this story again: dmalloc sim --liars --story --seed %d%s", f.Config.Seed, f.Err, f.Config.Seed, option)
+		err = fmt.Errorf("seed %d failed: %v; to reproduce it, run: dmalloc sim --liars --story --seed %d%s", f.Config.Seed, f.Err, f.Config.Seed, option)
 	}
 	if err != nil {
 		return exit{exitFailed, err}

@@ -45,7 +45,7 @@ func Usages() []string {
 // Parse reads a fault from the words of a command, in a cluster with that many nodes. Errors are one line.
 func Parse(words []string, nodes int) (Fault, error) {
 	if len(words) == 0 {
-		return Fault{}, message.Errorf(message.InvalidArgument, "no fault is named: use one of %s", strings.Join(Usages(), "; "))
+		return Fault{}, message.Errorf(message.InvalidArgument, "no fault specified: expected one of %s", strings.Join(Usages(), "; "))
 	}
 	p := &parser{nodes: nodes}
 	for _, f := range forms() {
@@ -55,7 +55,7 @@ func Parse(words []string, nodes int) (Fault, error) {
 		}
 		rest := words[len(begin):]
 		if len(rest) != f.takes {
-			return Fault{}, message.Errorf(message.InvalidArgument, "%s takes %d more words, not %d: %s, as in %s", f.words, f.takes, len(rest), f.usage, f.example)
+			return Fault{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, got %d; usage: %s, for example %s", f.words, f.takes, len(rest), f.usage, f.example)
 		}
 		fault := f.read(p, rest)
 		if p.err != nil {
@@ -68,9 +68,9 @@ func Parse(words []string, nodes int) (Fault, error) {
 		if len(words) > 1 {
 			what = message.Quote(words[1])
 		}
-		return Fault{}, message.Errorf(message.InvalidArgument, "a disk can be full or slow, not %s: use disk full NODE or disk slow NODE DURATION", what)
+		return Fault{}, message.Errorf(message.InvalidArgument, "expected full or slow after disk, but got %s; use `disk full NODE` or `disk slow NODE DURATION`", what)
 	}
-	return Fault{}, message.Errorf(message.InvalidArgument, "%s is no fault: use one of %s", message.Quote(words[0]), strings.Join(Usages(), "; "))
+	return Fault{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected one of %s", message.Quote(words[0]), strings.Join(Usages(), "; "))
 }
 
 // parser keeps the first thing that is wrong.
@@ -89,9 +89,9 @@ func (p *parser) node(word string) message.NodeID {
 	n, err := message.ParseNumber(word)
 	switch {
 	case err != nil && !errors.Is(err, strconv.ErrRange):
-		p.fail(message.InvalidArgument, "%s is not a node: use the number of one, as `nodes` lists them", message.Quote(word))
+		p.fail(message.InvalidArgument, "invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(word))
 	case err != nil || n >= uint64(max(p.nodes, 0)) || n >= message.MaxNodes:
-		p.fail(message.NoSuchNode, "there is no node %s: this cluster has %d nodes, counted from 0", message.Quote(word), p.nodes)
+		p.fail(message.NoSuchNode, "node %s does not exist: the cluster has %d nodes, numbered from 0", message.Quote(word), p.nodes)
 	}
 	return message.NodeID(n)
 }
@@ -99,7 +99,7 @@ func (p *parser) node(word string) message.NodeID {
 func (p *parser) pair(a, b string) (message.NodeID, message.NodeID) {
 	n, m := p.node(a), p.node(b)
 	if n == m {
-		p.fail(message.InvalidArgument, "both ends are node %s: name two different nodes", n)
+		p.fail(message.InvalidArgument, "both ends of the link are node %s; specify two different nodes", n)
 	}
 	return n, m
 }
@@ -108,11 +108,11 @@ func (p *parser) delay(word string) time.Duration {
 	d, err := time.ParseDuration(word)
 	switch {
 	case err != nil:
-		p.fail(message.InvalidArgument, "%s is not a duration: use a number with its unit, such as 50ms or 1s", message.Quote(word))
+		p.fail(message.InvalidArgument, "invalid duration %s: expected a number with a unit, such as 50ms or 1s", message.Quote(word))
 	case d <= 0:
-		p.fail(message.InvalidArgument, "a delay of %s slows nothing: use one above 0, or `heal` to end a fault", d)
+		p.fail(message.InvalidArgument, "invalid delay %s: it must be positive; to remove a fault, run `heal`", d)
 	case d > MaxDelay:
-		p.fail(message.InvalidArgument, "a delay of %s is more than %s: use a shorter one, or cut the link or kill the node", d, MaxDelay)
+		p.fail(message.InvalidArgument, "the delay is %s, but the limit is %s; use a shorter delay, partition the link or kill the node", d, MaxDelay)
 	}
 	return d
 }
@@ -124,7 +124,7 @@ func (p *parser) slow(w []string) Fault {
 
 func (p *parser) drop(w []string) Fault {
 	a, b := p.pair(w[0], w[1])
-	return Fault{Kind: Drop, Node: a, Other: b, Loss: p.loss(w[2], "frames")}
+	return Fault{Kind: Drop, Node: a, Other: b, Loss: p.loss(w[2], "messages")}
 }
 
 func (p *parser) dropReplies(w []string) Fault {
@@ -137,9 +137,9 @@ func (p *parser) loss(word, of string) float64 {
 	loss, err := strconv.ParseFloat(number, 64)
 	switch {
 	case !ok || err != nil || math.IsNaN(loss):
-		p.fail(message.InvalidArgument, "%s is not a share of %s: use a percentage such as 10%%", message.Quote(word), of)
+		p.fail(message.InvalidArgument, "invalid loss rate %s for %s: expected a percentage such as 10%%", message.Quote(word), of)
 	case loss <= 0 || loss > 100:
-		p.fail(message.InvalidArgument, "%s of the %s cannot be lost: use more than 0%% and at most 100%%", message.Quote(word), of)
+		p.fail(message.InvalidArgument, "invalid loss rate %s for %s: it must be greater than 0%% and at most 100%%", message.Quote(word), of)
 	}
 	return loss
 }
@@ -155,11 +155,11 @@ func (p *parser) clock(w []string) Fault {
 	by, err := time.ParseDuration(w[1])
 	switch {
 	case err != nil:
-		p.fail(message.InvalidArgument, "%s is not an offset: use a signed number with its unit, such as +2s or -500ms", message.Quote(w[1]))
+		p.fail(message.InvalidArgument, "invalid clock offset %s: expected a signed number with a unit, such as +2s or -500ms", message.Quote(w[1]))
 	case by == 0:
-		p.fail(message.InvalidArgument, "an offset of 0 leaves the clock right: use another one, or `heal` to end a fault")
+		p.fail(message.InvalidArgument, "the clock offset must not be 0; to remove a fault, run `heal`")
 	case by > MaxClock || by < -MaxClock:
-		p.fail(message.InvalidArgument, "an offset of %s is more than %s: use a smaller one", by, MaxClock)
+		p.fail(message.InvalidArgument, "the clock offset is %s, but the limit is %s in either direction", by, MaxClock)
 	}
 	f.By = by
 	return f
@@ -168,7 +168,7 @@ func (p *parser) clock(w []string) Fault {
 func (p *parser) lie(w []string) Fault {
 	f := Fault{Kind: Lying, Node: p.node(w[0]), Lie: Lie(slices.Index(Lies(), w[1]) + 1)}
 	if f.Lie == 0 {
-		p.fail(message.InvalidArgument, "%s is no way to lie: use old, other, silent or split", message.Quote(w[1]))
+		p.fail(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(w[1]))
 	}
 	return f
 }
@@ -179,7 +179,7 @@ func (p *parser) partition(w []string) Fault {
 	if strings.Contains(w[0], ">") {
 		f.Kind, between = OneWay, ">"
 		if strings.Contains(w[0], "|") || strings.Count(w[0], ">") > 1 {
-			p.fail(message.InvalidArgument, "%s mixes directions: use A>B for one way, A|B for both ways, one command each", message.Quote(w[0]))
+			p.fail(message.InvalidArgument, "invalid partition %s: use either A>B (one direction) or A|B (both directions) in one command", message.Quote(w[0]))
 		}
 	}
 	seen := map[message.NodeID]bool{}
@@ -187,11 +187,11 @@ func (p *parser) partition(w []string) Fault {
 		var group []message.NodeID
 		for _, word := range strings.Split(words, ",") {
 			if word == "" {
-				p.fail(message.InvalidArgument, "%s has an empty group, or an empty place in one: write it as 0,1|2,3", message.Quote(w[0]))
+				p.fail(message.InvalidArgument, "invalid partition %s: a group or a node ID is empty; expected a form such as 0,1|2,3", message.Quote(w[0]))
 			}
 			n := p.node(word)
 			if seen[n] {
-				p.fail(message.InvalidArgument, "node %s is named twice: a node is on one side of a partition", n)
+				p.fail(message.InvalidArgument, "node %s is listed twice; a node can be in only one group of a partition", n)
 			}
 			if p.err != nil {
 				return f
@@ -203,7 +203,7 @@ func (p *parser) partition(w []string) Fault {
 		f.Groups = append(f.Groups, group)
 	}
 	if len(f.Groups) < 2 {
-		p.fail(message.InvalidArgument, "%s is only one group: name two or more, as in 0,1|2,3,4", message.Quote(w[0]))
+		p.fail(message.InvalidArgument, "invalid partition %s: expected at least two groups, such as 0,1|2,3,4", message.Quote(w[0]))
 	}
 	return f
 }

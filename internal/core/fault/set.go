@@ -22,7 +22,7 @@ type Set struct {
 // Add begins a fault and returns it with its id.
 func (s *Set) Add(f Fault) (Fault, error) {
 	if len(s.faults) >= MaxFaults {
-		return Fault{}, message.Errorf(message.Busy, "there are already %d faults, which is the limit: `heal` some before %s", MaxFaults, f)
+		return Fault{}, message.Errorf(message.Busy, "the limit of %d active faults has been reached; run `heal` before adding %s", MaxFaults, f)
 	}
 	s.last++
 	f = f.clone()
@@ -115,7 +115,7 @@ func ParseChoice(words []string) (Choice, error) {
 		return Choice{ID: id}, nil
 	}
 	return Choice{}, message.Errorf(message.InvalidArgument,
-		"%s cannot be healed: use the number of a fault, as `faults` lists them, or one of %s, or nothing for all", message.Quote(joined), strings.Join(known, ", "))
+		"cannot heal %s: expected a fault number from `faults`, one of %s, or no argument to heal all faults", message.Quote(joined), strings.Join(known, ", "))
 }
 
 // keptSet is a Set in JSON.
@@ -132,15 +132,15 @@ func (s Set) MarshalJSON() ([]byte, error) {
 func (s *Set) UnmarshalJSON(b []byte) error {
 	var k keptSet
 	if err := json.Unmarshal(b, &k); err != nil {
-		return fmt.Errorf("read the kept faults: %w", err)
+		return fmt.Errorf("read the saved faults: %w", err)
 	}
 	if len(k.Faults) > MaxFaults {
-		return message.Errorf(message.InvalidArgument, "read the kept faults: %d are more than %d", len(k.Faults), MaxFaults)
+		return message.Errorf(message.InvalidArgument, "read the saved faults: found %d, but the limit is %d", len(k.Faults), MaxFaults)
 	}
 	before := uint64(0)
 	for _, f := range k.Faults {
 		if f.ID <= before || f.ID > k.Last {
-			return message.Errorf(message.InvalidArgument, "read the kept faults: number %d of %s is not between %d and %d", f.ID, f, before+1, k.Last)
+			return message.Errorf(message.InvalidArgument, "read the saved faults: ID %d of %s is not between %d and %d", f.ID, f, before+1, k.Last)
 		}
 		before = f.ID
 	}

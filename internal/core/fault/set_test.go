@@ -71,7 +71,7 @@ func TestHeal(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{"0", "-1", "all", "disk burnt", "1 2", "99999999999999999999"} {
-		if c, err := ParseChoice(strings.Fields(bad)); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "`faults` lists them, or one of partition, slow") {
+		if c, err := ParseChoice(strings.Fields(bad)); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "from `faults`, one of partition, slow") {
 			t.Errorf("heal %s: %+v, %v", bad, c, err)
 		}
 	}

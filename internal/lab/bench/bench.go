@@ -45,7 +45,7 @@ func ParseMix(s string) (Mix, error) {
 		if found {
 			var err error
 			if n, err = strconv.Atoi(count); err != nil || n < 0 || n > 1_000_000 {
-				return nil, message.Errorf(message.InvalidArgument, "%s in the mix is not a number", message.Quote(count))
+				return nil, message.Errorf(message.InvalidArgument, "invalid weight %s in the mix: expected a number from 0 to 1000000", message.Quote(count))
 			}
 		}
 		known := false
@@ -53,7 +53,7 @@ func ParseMix(s string) (Mix, error) {
 			known = known || k == name
 		}
 		if !known {
-			return nil, message.Errorf(message.InvalidArgument, "%s is not an operation; a mix is made of %s", message.Quote(name), strings.Join(Kinds, ", "))
+			return nil, message.Errorf(message.InvalidArgument, "unknown operation %s in the mix; choose from %s", message.Quote(name), strings.Join(Kinds, ", "))
 		}
 		m[name] += n
 	}
@@ -121,7 +121,7 @@ type worker struct {
 // Run measures. It leaves the heap as it found it, as far as frees succeed.
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	if cfg.Clients < 1 || len(cfg.Heaps) == 0 || len(cfg.Mix) == 0 {
-		return Report{}, message.Errorf(message.InvalidArgument, "a measurement needs a mix and at least one client")
+		return Report{}, message.Errorf(message.InvalidArgument, "a measurement requires a mix and at least one client")
 	}
 	if cfg.Blocks == 0 {
 		cfg.Blocks = 4 * cfg.Clients
@@ -131,7 +131,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {
 		var err error
 		if shared, err = take(ctx, cfg); err != nil {
-			return Report{}, fmt.Errorf("allocate what is written to: %w", err)
+			return Report{}, fmt.Errorf("allocate the benchmark's blocks: %w", err)
 		}
 	}
 	if cfg.Mix["regread"] > 0 {

@@ -27,7 +27,7 @@ func fillRegisters(ctx context.Context, cfg Config) error {
 	wg.Wait()
 	for _, err := range failures {
 		if err != nil {
-			return fmt.Errorf("write the registers that are read: %w", err)
+			return fmt.Errorf("initialize the registers: %w", err)
 		}
 	}
 	return nil
@@ -55,12 +55,12 @@ func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID
 			want := fmt.Sprintf("round %d write %d", i, n)
 			start := time.Now()
 			if _, err := h.WriteRegister(ctx, address, []byte(want)); err != nil {
-				return Row{}, fmt.Errorf("write while node %s is away: %w", node, err)
+				return Row{}, fmt.Errorf("write while node %s is down: %w", node, err)
 			}
 			wrote := time.Now()
 			got, err := h.ReadRegister(ctx, address)
 			if err != nil || string(got.Value) != want {
-				return Row{}, fmt.Errorf("read %q (%v) while node %s is away; %q was written", got.Value, err, node, want)
+				return Row{}, fmt.Errorf("read %q (%v) while node %s is down; expected %q", got.Value, err, node, want)
 			}
 			longest = max(longest, wrote.Sub(start), time.Since(wrote))
 		}

@@ -160,7 +160,7 @@ func Stream(ctx context.Context, h Heap, total uint64) (write, read Row, err err
 			return err
 		}
 		if !bytes.Equal(got[:len(p)], p) {
-			return fmt.Errorf("what was read at %s is not what was written", a)
+			return fmt.Errorf("the data read at %s differs from the data written", a)
 		}
 		return nil
 	})

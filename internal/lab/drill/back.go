@@ -125,7 +125,7 @@ func (s backState) String() string {
 		words += " | " + text(s.parts[1])
 	}
 	if s.pending() {
-		words += fmt.Sprintf(", absorbed by node %s", s.holder)
+		words += fmt.Sprintf(", cached by node %s", s.holder)
 	}
 	return words
 }

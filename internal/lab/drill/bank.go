@@ -48,9 +48,9 @@ type Money struct {
 }
 
 func (m *Money) String() string {
-	text := fmt.Sprintf("%s between accounts in %d of the companies", count(m.Transfers, "transfer"), m.Companies)
+	text := fmt.Sprintf("bank: %s between accounts in %d of the companies", count(m.Transfers, "transfer"), m.Companies)
 	if !m.wrong {
-		text += fmt.Sprintf("; the sum held, %d times", m.Counted)
+		text += fmt.Sprintf("; the total was correct in all %d checks", m.Counted)
 	}
 	return text
 }
@@ -60,7 +60,7 @@ const (
 	deposit = 1000 // in each account at first
 )
 
-var errPoor = errors.New("too little in the account")
+var errPoor = errors.New("insufficient funds")
 
 // bank is accounts in several companies, between which tellers move money while faults happen. Another client counts it all, again
 // and again (DRILL51).
@@ -142,7 +142,7 @@ func (b *bank) close(ctx context.Context) []Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Timeout)
 	defer cancel()
 	if err := b.free(ctx); err != nil {
-		return []Finding{{Check: Stuck, Text: fmt.Sprintf("an account could not be freed: %v", err)}}
+		return []Finding{{Check: Stuck, Text: fmt.Sprintf("cannot free an account: %v", err)}}
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (b *bank) count(ctx context.Context, stop <-chan struct{}) {
 		}
 		b.result.Counted++
 		if wrong := b.wrongSum(all); wrong != "" {
-			b.counting = append(b.counting, Finding{Check: Unsound, Text: "a transaction has read " + wrong})
+			b.counting = append(b.counting, Finding{Check: Unsound, Text: "a transaction read " + wrong})
 		}
 	}
 }
@@ -224,7 +224,7 @@ func (b *bank) wrongSum(all []uint64) string {
 		sum += n
 	}
 	if want := uint64(len(all) * deposit); sum != want {
-		return fmt.Sprintf("%d in the accounts, which is %d in all; %d was put in", all, sum, want)
+		return fmt.Sprintf("balances %d with a total of %d, but %d was deposited", all, sum, want)
 	}
 	return ""
 }
@@ -241,13 +241,13 @@ func (b *bank) judge(ctx context.Context) []Finding {
 		b.result.Unknown += t.unknown
 		last, err := t.last(ctx)
 		if err != nil {
-			b.find(Stuck, "no transaction succeeded within %v though all is healed: %v", b.cfg.Stuck, err)
+			b.find(Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
 			return b.all()
 		}
 		done := t.done(last)
 		for _, n := range t.acked {
 			if !done[n] {
-				b.find(Lost, "a transfer of %d from account %d to account %d was acknowledged, and was not done", t.tries[n-1].n, t.tries[n-1].from, t.tries[n-1].to)
+				b.find(Lost, "a transfer of %d from account %d to account %d was acknowledged but not applied", t.tries[n-1].n, t.tries[n-1].from, t.tries[n-1].to)
 			}
 		}
 		for n := range done {
@@ -259,13 +259,13 @@ func (b *bank) judge(ctx context.Context) []Finding {
 	}
 	all, err := b.balances(ctx)
 	if err != nil {
-		b.find(Stuck, "the accounts cannot be read though all is healed: %v", err)
+		b.find(Stuck, "cannot read the accounts after healing: %v", err)
 		return b.all()
 	}
 	if wrong := b.wrongSum(all); wrong != "" {
-		b.find(Unsound, "at the end there is %s", wrong)
+		b.find(Unsound, "the final read returned %s", wrong)
 	} else if fmt.Sprint(all) != fmt.Sprint(want) {
-		b.find(Twice, "at the end there is %d in the accounts, and the transfers that were done make %d", all, want)
+		b.find(Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)
 	}
 	return b.all()
 }

@@ -90,7 +90,7 @@ func TestBankOfADrill(t *testing.T) {
 				}
 				return
 			}
-			if !res.OK() || res.Bank.Transfers < 100 || res.Bank.Counted < 100 || !strings.Contains(res.Story(), "the sum held") {
+			if !res.OK() || res.Bank.Transfers < 100 || res.Bank.Counted < 100 || !strings.Contains(res.Story(), "the total was correct") {
 				t.Error(res.Story())
 			}
 			if len(w.blocks) != 0 {

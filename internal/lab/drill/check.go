@@ -93,7 +93,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 		case porcupine.Unknown:
 			found = append(found, orUndecided(plain, k, ops, why)...)
 		case porcupine.Illegal:
-			f := Finding{Check: NotLinear, Key: k.String(), space: k.Space, Text: fmt.Sprintf("no order of these %d calls explains their answers", len(ops))}
+			f := Finding{Check: NotLinear, Key: k.String(), space: k.Space, Text: fmt.Sprintf("these %d calls are not linearizable: no order explains their results", len(ops))}
 			if plain != nil {
 				f.Check, f.Text = plain.Check, plain.Text
 			}
@@ -149,11 +149,11 @@ func orUndecided(plain *Finding, k Key, ops []Op, why string) []Finding {
 	if plain != nil {
 		return []Finding{*plain}
 	}
-	text := "could not be judged in time; use fewer clients or a shorter run, or give the checker more time"
+	text := "could not be checked in time; use fewer clients or a shorter run, or give the checker more time"
 	if why != "" {
-		text = "were not judged: " + why + "; use fewer clients"
+		text = "could not be checked: " + why + "; use fewer clients"
 	}
-	return []Finding{{Check: Undecided, Key: k.String(), Text: fmt.Sprintf("%d calls, %d of unknown outcome, %s", len(ops), unknowns(ops), text)}}
+	return []Finding{{Check: Undecided, Key: k.String(), Text: fmt.Sprintf("%d calls (%d with unknown outcome) %s", len(ops), unknowns(ops), text)}}
 }
 
 func unknowns(ops []Op) (n int) {
@@ -178,7 +178,7 @@ func atMost(all []Finding) []Finding {
 		words = append(words, fmt.Sprintf("%d %s", n, c))
 	}
 	slices.Sort(words)
-	last := Finding{Check: all[mostFindings].Check, Text: "and more: " + strings.Join(words, ", ")}
+	last := Finding{Check: all[mostFindings].Check, Text: "further findings: " + strings.Join(words, ", ")}
 	return append(slices.Clip(all[:mostFindings]), last)
 }
 

@@ -115,11 +115,11 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	switch {
 	case c.Nodes < 1 || c.Companies < 0 || len(c.IDs) != c.Nodes:
-		return c, message.Errorf(message.InvalidArgument, "a drill needs a cluster; this one has %d nodes", c.Nodes)
+		return c, message.Errorf(message.InvalidArgument, "a drill requires a running cluster, but found %d nodes", c.Nodes)
 	case c.Clients < 1 || c.Clients > 256:
-		return c, message.Errorf(message.InvalidArgument, "a drill cannot have %d clients; use 1 to 256", c.Clients)
+		return c, message.Errorf(message.InvalidArgument, "invalid number of clients %d: expected 1 to 256", c.Clients)
 	case c.Rate < 1 || c.Timeout < 0 || c.Heal < 0 || c.Stuck < 0 || c.Judge < 0 || c.MaxCalls < 1 || c.Length < 0:
-		return c, message.Errorf(message.InvalidArgument, "times, rates and limits of a drill must be positive")
+		return c, message.Errorf(message.InvalidArgument, "the durations, rates and limits of a drill must be positive")
 	}
 	return c, nil
 }
@@ -188,16 +188,16 @@ func (c Command) nodes() []Who {
 // whole says why the cluster is not whole, "" if it is.
 func notWhole(companies []client.Company) string {
 	if len(companies) == 0 {
-		return "no company is known"
+		return "no companies found"
 	}
 	for _, c := range companies {
 		switch {
 		case c.Leader == nil:
 			return "company " + c.ID.String() + " has no leader"
 		case c.Alive < len(c.Owners):
-			return "an owner of company " + c.ID.String() + " does not answer"
+			return "an owner of company " + c.ID.String() + " is unreachable"
 		case c.Missing > 0:
-			return "company " + c.ID.String() + " has fewer owners than it should have"
+			return "company " + c.ID.String() + " has too few owners"
 		case len(c.Moves) > 0:
 			return "the owners of company " + c.ID.String() + " are changing"
 		}

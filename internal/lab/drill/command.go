@@ -51,11 +51,11 @@ func parseWho(s string) (Who, error) {
 	if !strings.HasPrefix(s, "@") {
 		n, err := strconv.ParseUint(s, 10, 32)
 		if err != nil || n >= message.MaxNodes {
-			return Who{}, message.Errorf(message.InvalidArgument, "%s is not a node; use its number, as nodes shows it", message.Quote(s))
+			return Who{}, message.Errorf(message.InvalidArgument, "invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(s))
 		}
 		return nodeWho(message.NodeID(n)), nil
 	}
-	bad := message.Errorf(message.InvalidArgument, "%s is not a victim; use @leader:COMPANY#N, @backup:COMPANY#N, @any#N, @newest#N or @#N", message.Quote(s))
+	bad := message.Errorf(message.InvalidArgument, "invalid target %s: expected @leader:COMPANY#N, @backup:COMPANY#N, @any#N, @newest#N or @#N", message.Quote(s))
 	role, number, ok := strings.Cut(s[1:], "#")
 	victim, err := strconv.Atoi(number)
 	if !ok || err != nil || victim < 1 {
@@ -213,7 +213,7 @@ func (c Command) groups() string {
 func ParseCommand(line string) (Command, error) {
 	words := strings.Fields(line)
 	if len(words) == 0 {
-		return Command{}, message.Errorf(message.InvalidArgument, "an empty line is no fault; use kill, pause, partition, … or heal")
+		return Command{}, message.Errorf(message.InvalidArgument, "empty command: expected a fault such as kill, pause or partition, or heal")
 	}
 	verb, rest := words[0], words[1:]
 	if len(rest) > 0 {
@@ -223,7 +223,7 @@ func ParseCommand(line string) (Command, error) {
 	}
 	f, ok := formOf(verb)
 	if !ok {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s is not a fault; use kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
+		return Command{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
 	}
 	c := Command{Verb: verb}
 	rest, err := c.options(f, rest)
@@ -231,10 +231,10 @@ func ParseCommand(line string) (Command, error) {
 		return Command{}, err
 	}
 	if verb == "kill all" && !c.Power {
-		return Command{}, message.Errorf(message.InvalidArgument, "only a power failure takes all nodes; use kill all --power")
+		return Command{}, message.Errorf(message.InvalidArgument, "`kill all` requires --power")
 	}
 	if len(rest) != len(f.operands) {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s takes %d words, %s has %d", verb, len(f.operands), message.Quote(line), len(rest))
+		return Command{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, but %s has %d", verb, len(f.operands), message.Quote(line), len(rest))
 	}
 	for i, o := range f.operands {
 		if err := c.operand(o, rest[i]); err != nil {
@@ -242,7 +242,7 @@ func ParseCommand(line string) (Command, error) {
 		}
 	}
 	if len(c.Who) == 2 && c.Who[0] == c.Who[1] {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s %s: a node has no link to itself; name two nodes", verb, c.Who[0])
+		return Command{}, message.Errorf(message.InvalidArgument, "%s %s: a node has no link to itself; specify two different nodes", verb, c.Who[0])
 	}
 	return c, nil
 }
@@ -264,7 +264,7 @@ func (c *Command) options(f form, words []string) ([]string, error) {
 			}
 			c.For = d
 		case strings.HasPrefix(words[i], "--"):
-			return nil, message.Errorf(message.InvalidArgument, "%s does not belong there in %s; --for TIME is for faults that can end by themselves, --wipe is for revive, --power for kill", message.Quote(words[i]), f.verb)
+			return nil, message.Errorf(message.InvalidArgument, "option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, and --power to kill", message.Quote(words[i]), f.verb)
 		default:
 			rest = append(rest, words[i])
 		}
@@ -288,12 +288,12 @@ func (c *Command) operand(o operand, s string) (err error) {
 		c.Amount, err = parseShift(s)
 	case aLie:
 		if c.Lie = s; !slices.Contains(fault.Lies(), s) {
-			return message.Errorf(message.InvalidArgument, "%s is no way to lie; use old, other, silent or split", message.Quote(s))
+			return message.Errorf(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(s))
 		}
 	case aPercent:
 		n, e := strconv.Atoi(strings.TrimSuffix(s, "%"))
 		if e != nil || !strings.HasSuffix(s, "%") || n < 1 || n > 100 {
-			return message.Errorf(message.InvalidArgument, "%s is not a loss rate; use 1%% to 100%%", message.Quote(s))
+			return message.Errorf(message.InvalidArgument, "invalid loss rate %s: expected 1%% to 100%%", message.Quote(s))
 		}
 		c.Lose = n
 	}
@@ -303,7 +303,7 @@ func (c *Command) operand(o operand, s string) (err error) {
 func parseTime(s string) (time.Duration, error) {
 	d, err := time.ParseDuration(s)
 	if err != nil || d <= 0 || d > longestFault {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a time; use one such as 50ms or 5s, up to %v", message.Quote(s), longestFault)
+		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), longestFault)
 	}
 	return d, nil
 }
@@ -311,14 +311,14 @@ func parseTime(s string) (time.Duration, error) {
 func parseShift(s string) (time.Duration, error) {
 	d, err := time.ParseDuration(s)
 	if err != nil || d == 0 || d.Abs() > longestFault || (s[0] != '+' && s[0] != '-') {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a clock shift; use +2s or -2s, up to %v", message.Quote(s), longestFault)
+		return 0, message.Errorf(message.InvalidArgument, "invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), longestFault)
 	}
 	return d, nil
 }
 
 func (c *Command) parseGroups(s string) error {
 	bad := func(why string) error {
-		return message.Errorf(message.InvalidArgument, "%s is not a partition: %s; use 0,1|2,3,4, or 0>1 for one direction", message.Quote(s), why)
+		return message.Errorf(message.InvalidArgument, "invalid partition %s: %s; expected a form such as 0,1|2,3,4, or 0>1 for one direction", message.Quote(s), why)
 	}
 	parts := strings.Split(s, "|")
 	if strings.Contains(s, ">") {
@@ -326,7 +326,7 @@ func (c *Command) parseGroups(s string) error {
 		parts = strings.Split(s, ">")
 	}
 	if len(parts) < 2 || c.OneWay && len(parts) != 2 {
-		return bad("it does not name two sides")
+		return bad("it must have two sides")
 	}
 	seen := map[Who]bool{}
 	for i, p := range parts {
@@ -343,7 +343,7 @@ func (c *Command) parseGroups(s string) error {
 			return err
 		}
 		if group == nil {
-			return bad("a node is named twice")
+			return bad("a node is listed twice")
 		}
 		c.Groups = append(c.Groups, group)
 	}
@@ -354,7 +354,7 @@ func (c *Command) parseGroups(s string) error {
 func (c *Command) parseNodes(s string) error {
 	group, err := parseGroup(s, map[Who]bool{})
 	if err == nil && group == nil {
-		err = message.Errorf(message.InvalidArgument, "%s names a node twice; name each once", message.Quote(s))
+		err = message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s))
 	}
 	c.Groups = [][]Who{group}
 	return err

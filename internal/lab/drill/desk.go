@@ -42,9 +42,9 @@ type Papers struct {
 }
 
 func (p *Papers) String() string {
-	text := fmt.Sprintf("%s of %s, %d of them answered at a second try", count(p.Edits, "edit"), count(p.Documents, "document"), p.Repeated)
+	text := fmt.Sprintf("%s of %s, %d of them acknowledged after a retry", count(p.Edits, "edit"), count(p.Documents, "document"), p.Repeated)
 	if !p.wrong {
-		text += fmt.Sprintf("; %s heard of each, at the latest after %v", count(p.Watchers, "watcher"), time.Duration(p.LongestMS)*time.Millisecond)
+		text += fmt.Sprintf("; %s received every edit within %v", count(p.Watchers, "watcher"), time.Duration(p.LongestMS)*time.Millisecond)
 	}
 	return text
 }
@@ -176,9 +176,9 @@ func (w *reader) hear(e client.DocumentEvent) error {
 	w.events++
 	switch {
 	case e.Kind == client.DocumentGone:
-		w.find(Lost, "node %s says that the document %s is gone after version %d, and nobody has removed it", w.node, e.Name, h.rev)
+		w.find(Lost, "node %s reported document %s as deleted after revision %d, but no client deleted it", w.node, e.Name, h.rev)
 	case e.Kind != client.DocumentCurrent && e.Rev <= h.rev:
-		w.find(Stale, "node %s tells version %d of the document %s after version %d", w.node, e.Rev, e.Name, h.rev)
+		w.find(Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
 	}
 	if h.rev != 0 && len(e.Edits) >= document.Remembered {
 		h.gap = true
@@ -261,13 +261,13 @@ func (d *desk) judge(ctx context.Context) []Finding {
 		d.result.Edits += len(x.acked)
 		d.result.Repeated += x.again
 		if x.err != nil {
-			d.find(Stuck, "an edit of a document had no answer within %v after everything was healed: %v", d.cfg.Stuck, x.err)
+			d.find(Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
 		}
 	}
 	for _, name := range d.names {
 		is, _, err := d.do.Document(ctx, name)
 		if err != nil {
-			d.find(Stuck, "the document %s cannot be read though all is healed: %v", name, err)
+			d.find(Stuck, "cannot read document %s after healing: %v", name, err)
 			continue
 		}
 		d.compare(name, is)
@@ -275,7 +275,7 @@ func (d *desk) judge(ctx context.Context) []Finding {
 		for _, w := range d.watchers {
 			for !w.knows(name, hash) {
 				if !wait.Sleep(ctx, lookAgain) {
-					d.find(Lost, "node %s has not told the last state of the document %s within %v", w.node, name, d.cfg.Stuck)
+					d.find(Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
 					break
 				}
 			}
@@ -285,7 +285,7 @@ func (d *desk) judge(ctx context.Context) []Finding {
 	d.reading.Wait()
 	for _, w := range d.watchers {
 		if w.err != nil {
-			d.find(Stuck, "node %s does not tell of documents any more: %v", w.node, w.err)
+			d.find(Stuck, "the change feed of node %s stopped: %v", w.node, w.err)
 		}
 		d.result.Events += w.events
 		d.found = append(d.found, w.found...)
@@ -310,12 +310,12 @@ func (d *desk) compare(name string, is *client.Document) {
 		}
 		for _, id := range x.there[name] {
 			if is.Index(id) < 0 {
-				d.find(Lost, "the edit that has put entry %s into the document %s was acknowledged, and it is not there", id, name)
+				d.find(Lost, "the edit that added entry %s to document %s was acknowledged, but the entry is missing", id, name)
 			}
 		}
 		for _, e := range is.Entries {
 			if x.taken[e.ID] {
-				d.find(Twice, "entry %s was removed from the document %s, and is there again", e.ID, name)
+				d.find(Twice, "entry %s was removed from document %s, but reappeared", e.ID, name)
 			}
 		}
 	}
@@ -330,7 +330,7 @@ func (d *desk) missed(w *reader) {
 				continue
 			}
 			if at, told := h.edits[e.id]; !told {
-				d.find(Lost, "edit %s of the document %s was acknowledged, and node %s has never told of it", e.id, e.name, w.node)
+				d.find(Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
 			} else {
 				d.result.LongestMS = max(d.result.LongestMS, at.Sub(e.begun).Milliseconds())
 			}
@@ -347,7 +347,7 @@ func (d *desk) close(ctx context.Context) []Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Timeout)
 	defer cancel()
 	if err := d.do.DropNamespace(ctx, d.name); err != nil {
-		return []Finding{{Check: Stuck, Text: fmt.Sprintf("the documents of the drill could not be removed: %v", err)}}
+		return []Finding{{Check: Stuck, Text: fmt.Sprintf("cannot remove the drill's documents: %v", err)}}
 	}
 	return nil
 }

@@ -160,7 +160,7 @@ func TestDocumentsOfADrill(t *testing.T) {
 				}
 				return
 			}
-			if !res.OK() || res.Documents.Edits < 200 || res.Documents.Events < 500 || !strings.Contains(res.Story(), "heard of each") {
+			if !res.OK() || res.Documents.Edits < 200 || res.Documents.Events < 500 || !strings.Contains(res.Story(), "received every edit") {
 				t.Error(res.Story())
 			}
 			if all.spaces != 0 {

@@ -43,14 +43,14 @@ func (e *ending) run(ctx context.Context) {
 	e.verify(ctx)
 	heap, done, err := e.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
-		e.find(Stuck, "no node could be asked at the end: %v", err)
+		e.find(Stuck, "cannot reach any node for the final check: %v", err)
 		return
 	}
 	defer done()
 	c := &caller{heap: heap, log: e.rec.lastLog(), timeout: e.cfg.Timeout}
 	after, err := tableOf(ctx, heap, e.cfg.Timeout)
 	if err != nil {
-		e.find(Stuck, "the table of allocations could not be read at the end: %v", err)
+		e.find(Stuck, "cannot read the allocation table for the final check: %v", err)
 		return
 	}
 	e.evidence.After, e.evidence.AfterStamp = after, e.rec.stamp()
@@ -71,7 +71,7 @@ func (e *ending) verify(ctx context.Context) {
 	case message.CodeOf(err) == message.Broken:
 		e.find(Diverged, "%v", err)
 	default:
-		e.find(Stuck, "the owners of the companies could not be compared at the end: %v", err)
+		e.find(Stuck, "cannot compare the companies' owners for the final check: %v", err)
 	}
 }
 
@@ -79,7 +79,7 @@ func (e *ending) verify(ctx context.Context) {
 func (e *ending) readAll(ctx context.Context, n message.NodeID) {
 	heap, done, err := e.cluster.Dial(ctx, n)
 	if err != nil {
-		e.find(Stuck, "node %s could not be asked at the end: %v", n, err)
+		e.find(Stuck, "cannot reach node %s for the final check: %v", n, err)
 		return
 	}
 	defer done()
@@ -87,7 +87,7 @@ func (e *ending) readAll(ctx context.Context, n message.NodeID) {
 	for _, t := range e.targets {
 		err := e.insist(ctx, func() (Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
 		if err != nil {
-			e.find(Stuck, "node %s could not read %s though all is healed: %v", n, t.key, err)
+			e.find(Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
 			return
 		}
 	}
@@ -125,7 +125,7 @@ func (e *ending) freeAll(ctx context.Context, c *caller) {
 		}
 		free := func() (Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
 		if err := e.insist(ctx, free); err != nil {
-			e.find(Stuck, "%s could not be freed though all is healed: %v", a.Address, err)
+			e.find(Stuck, "cannot free %s after healing: %v", a.Address, err)
 			return
 		}
 		if i%8 == 0 {
@@ -171,7 +171,7 @@ func (e *ending) settle(ctx context.Context, heap Heap) {
 		}
 		if !wait.Sleep(ctx, lookAgain) {
 			if !e.evidence.Tables {
-				e.find(Stuck, "what is left at the end could not be seen: %v", err)
+				e.find(Stuck, "cannot check for leaked allocations: %v", err)
 			}
 			return
 		}
@@ -244,7 +244,7 @@ func becomeWhole(ctx context.Context, view View, looks int) error {
 			if whole++; whole >= looks {
 				return nil
 			}
-			why = "it did not stay whole"
+			why = "the cluster did not stay healthy"
 		case err != nil:
 			whole, why = 0, err.Error()
 		default:

@@ -113,11 +113,11 @@ func (o Op) String() string {
 	case Read:
 		fmt.Fprintf(&b, "read %s", o.Key)
 	case Peek:
-		fmt.Fprintf(&b, "read %s, which is freed", o.Addr)
+		fmt.Fprintf(&b, "read %s after free", o.Addr)
 	case Write:
 		fmt.Fprintf(&b, "write %s %s", o.Key, value(o.Arg))
 		if o.Absorbed {
-			fmt.Fprintf(&b, ", which node %s absorbed", o.Holder)
+			fmt.Fprintf(&b, " (cached by node %s)", o.Holder)
 		}
 	case Swap:
 		fmt.Fprintf(&b, "swap %s %s for %s", o.Key, value(o.Old), value(o.Arg))
@@ -130,9 +130,9 @@ func (o Op) String() string {
 	case Sync:
 		fmt.Fprintf(&b, "node %s writes back %s", o.Holder, o.Key)
 	case Hold:
-		fmt.Fprintf(&b, "node %s takes a lease of %s", o.Holder, o.Key)
+		fmt.Fprintf(&b, "node %s acquires a lease on %s", o.Holder, o.Key)
 	case Loss:
-		return fmt.Sprintf("node %s may lose what it has absorbed of %s", o.Holder, o.Key)
+		return fmt.Sprintf("node %s may lose its cached writes to %s", o.Holder, o.Key)
 	}
 	return b.String() + " -> " + o.outcome()
 }
@@ -150,10 +150,10 @@ func (o Op) outcome() string {
 	case Read, Peek:
 		return value(o.Got)
 	case Add:
-		return "it was " + value(o.Got)
+		return "previous value " + value(o.Got)
 	case Swap:
 		if !o.Swapped {
-			return "it is " + value(o.Got)
+			return "not swapped, found " + value(o.Got)
 		}
 		return "swapped"
 	case Malloc:

@@ -32,7 +32,7 @@ func (r *run) newHTTP(ctx context.Context) error {
 	switch {
 	case errors.As(err, &broken):
 		r.http = &httpClients{report: httpdrill.Report{Findings: []httpdrill.Finding{broken.Finding},
-			Figures: httpdrill.Figures{Skipped: "a check failed while the workload was being prepared"}}}
+			Figures: httpdrill.Figures{Skipped: "a check failed during workload setup"}}}
 	case errors.Is(err, httpdrill.ErrNoAccess) && !cfg.FullHeap:
 		r.http = &httpClients{report: httpdrill.Report{Figures: httpdrill.Figures{Skipped: err.Error()}}}
 	case err != nil:

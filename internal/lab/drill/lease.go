@@ -35,7 +35,7 @@ type Grant struct {
 }
 
 func (g Grant) String() string {
-	return fmt.Sprintf("client %d's lease %s of %d bytes at %s on node %s, asked for at %s and granted by %s, has token %d",
+	return fmt.Sprintf("client %d's lease (%s, %d bytes at %s on node %s, requested at %s, granted by %s) has token %d",
 		g.Client, g.Lease.Mode, g.Lease.Size, g.Lease.Address, g.Lease.Holder, seconds(g.Call), seconds(g.Return), g.Lease.Token)
 }
 
@@ -167,7 +167,7 @@ func tokens(grants []Grant) []Finding {
 	}
 	for _, all := range companies {
 		if a, b, same := twins(all); same {
-			find(a, "%s, and so has %s", a, b)
+			find(a, "duplicate fencing token: %s, and %s", a, b)
 			continue
 		}
 		ended := slices.Clone(all)
@@ -182,7 +182,7 @@ func tokens(grants []Grant) []Finding {
 				ended = ended[1:]
 			}
 			if greatest != nil && greatest.Lease.Token > g.Lease.Token {
-				find(g, "%s, but %s, which is greater", g, *greatest)
+				find(g, "fencing tokens did not increase: %s, but earlier %s", g, *greatest)
 				break // one for each company is enough
 			}
 		}

@@ -44,7 +44,7 @@ func TestClientsTakeLeases(t *testing.T) {
 		if !res.OK() || (w.modes["r"] > 5) != c.some || (w.modes["w"] > 0) != c.alone || (res.Leases > 20) != c.some || (res.History.Given > 5) != c.some {
 			t.Errorf("%+v: %v, %d given back\n%s", c, w.modes, res.History.Given, res.Story())
 		}
-		if said := strings.Contains(res.Story(), "writes absorbed"); said != (c.some && c.writeBack) {
+		if said := strings.Contains(res.Story(), "writes cached"); said != (c.some && c.writeBack) {
 			t.Errorf("%+v:\n%s", c, res.Story())
 		}
 	}

@@ -23,9 +23,9 @@ type Lies struct {
 
 func (l *Lies) String() string {
 	if len(l.Lied) == 0 {
-		return "signed registers: no node gave false answers"
+		return "signed registers: no node returned false values"
 	}
-	return fmt.Sprintf("signed registers: there was evidence against %d of the %d nodes that gave false answers", len(l.Caught), len(l.Lied))
+	return fmt.Sprintf("signed registers: found evidence against %d of the %d nodes that returned false values", len(l.Caught), len(l.Lied))
 }
 
 // liars are those against which there is evidence now.
@@ -59,7 +59,7 @@ func (r *run) judgeLiars(ctx context.Context, known []client.Liar) {
 				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // evidence that stays is true all the same
 			}
 		} else if !before {
-			r.found = append(r.found, Finding{Check: Slander, Text: fmt.Sprintf("there is evidence against node %s, which was not made to lie: %s", l.Node, l.What)})
+			r.found = append(r.found, Finding{Check: Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})
 		}
 	}
 }

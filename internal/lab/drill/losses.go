@@ -310,7 +310,7 @@ func (a *Absorbed) String() string {
 		total += a.Lost[n]
 		words = append(words, fmt.Sprintf("node %s: %d", n, a.Lost[n]))
 	}
-	text := fmt.Sprintf("%s absorbed; %d were seen to be written back, %d to be lost", count(a.Writes, "write"), a.Synced, total)
+	text := fmt.Sprintf("write-back: %s cached, %d confirmed as written back, %d lost", count(a.Writes, "write"), a.Synced, total)
 	if total > 0 {
 		text += " (" + strings.Join(words, ", ") + ")"
 	}

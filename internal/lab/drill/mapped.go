@@ -34,7 +34,7 @@ type Touches struct {
 }
 
 func (t *Touches) String() string {
-	return fmt.Sprintf("shared memory: %d calls by programs, and %d by clients to the same words", t.Programs, t.Clients)
+	return fmt.Sprintf("shared memory: %d calls by programs and %d by clients on the same words", t.Programs, t.Clients)
 }
 
 const (
@@ -57,7 +57,7 @@ type commons struct {
 
 func (r *run) newCommons(ctx context.Context) (err error) {
 	if r.cluster.Programs == nil {
-		return message.Errorf(message.Unsupported, "this cluster's format has no shared memory; leave out --mapped, or upgrade it")
+		return message.Errorf(message.Unsupported, "this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
 	}
 	c := &commons{r: r, keys: &keyring{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
 	if c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize); err != nil {
@@ -132,7 +132,7 @@ func (c *commons) end(ctx context.Context, e *ending) {
 		}
 	}
 	if err != nil {
-		e.find(Stuck, "the shared memory could not be unmapped and read though all is healed: %v", err)
+		e.find(Stuck, "cannot unmap and read the shared memory after healing: %v", err)
 	}
 }
 
@@ -147,7 +147,7 @@ func (c *commons) close(ctx context.Context) []Finding {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.Heal)
 	defer cancel()
 	if err := c.r.workers[0].heap.Free(ctx, c.block.Address); err != nil {
-		return []Finding{{Check: Leak, Text: fmt.Sprintf("the shared memory at %s could not be freed: %v", c.block.Address, err)}}
+		return []Finding{{Check: Leak, Text: fmt.Sprintf("cannot free the shared memory at %s: %v", c.block.Address, err)}}
 	}
 	return nil
 }

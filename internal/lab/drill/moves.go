@@ -49,7 +49,7 @@ func (p *player) calm(ctx context.Context, c Command, later []Step) error {
 		}
 	}
 	if damages {
-		return message.Errorf(message.Unavailable, "companies still lacked owners after %v; a lost disk could then lose data", calmLimit)
+		return message.Errorf(message.Unavailable, "some companies still had too few owners after %v, so losing a disk could lose data", calmLimit)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (c Command) of(w Who) bool {
 func lacking(companies []client.Company, out int, strict bool) string {
 	for _, c := range companies {
 		if c.Missing > out || strict && len(c.Moves) > 0 {
-			return "company " + c.ID.String() + " lacks an owner"
+			return "company " + c.ID.String() + " is missing an owner"
 		}
 	}
 	return ""
@@ -124,14 +124,14 @@ func known(steps []Step, s *State) error {
 		c := step.Command
 		for _, w := range c.nodes() {
 			if w.Victim == 0 && !s.has(w.Node) {
-				return message.Errorf(message.NoSuchNode, "%s: node %s does not exist then; there are %s", c, w, nodeList(s.nodes))
+				return message.Errorf(message.NoSuchNode, "%s: node %s does not exist at that point in the script; the nodes are %s", c, w, nodeList(s.nodes))
 			}
 		}
 		if c.moves() && (len(c.Who) == 0 || c.Who[0].Victim == 0) {
 			s.Do(0, c)
 		}
 		if len(s.nodes) == 0 {
-			return message.Errorf(message.InvalidArgument, "%s: no node would be left; remove this line", c)
+			return message.Errorf(message.InvalidArgument, "%s: this would remove the last node; delete this line from the script", c)
 		}
 	}
 	return nil

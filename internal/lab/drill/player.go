@@ -101,7 +101,7 @@ func (p *player) do(ctx context.Context, c Command) {
 		if p.state.onlyLostPower(c.Who[0].Node) {
 			p.refused = append(p.refused, Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
 		}
-		p.say(fmt.Sprintf("%s: %v; its files are deleted", c, err))
+		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
 		err = p.run(ctx, c)
 	case len(c.Who) == 1:
@@ -302,7 +302,7 @@ func (p *player) findings() []Finding {
 	out := slices.Clone(p.refused)
 	for _, d := range p.done {
 		if d.Err != nil {
-			out = append(out, Finding{Check: NotInject, Text: fmt.Sprintf("%s could not be done: %v", d.Command, d.Err)})
+			out = append(out, Finding{Check: NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})
 		}
 	}
 	return out

@@ -21,7 +21,7 @@ func (p *Progress) String() string {
 	if p.LongestMS > 0 {
 		longest = fmt.Sprintf("%v (company %s)", time.Duration(p.LongestMS)*time.Millisecond, p.Company)
 	}
-	return fmt.Sprintf("longest stall of a connected majority: %s; the limit is %v", longest, time.Duration(p.LimitMS)*time.Millisecond)
+	return fmt.Sprintf("longest stall with a connected majority: %s; the limit is %v", longest, time.Duration(p.LimitMS)*time.Millisecond)
 }
 
 // period is a stretch of time, counted from the beginning of the run.
@@ -106,7 +106,7 @@ func (c Config) judgeProgress(stalls []httpdrill.Stall, begin time.Time, majorit
 				out.LongestMS, out.Company = ms, s.Company
 			}
 			if to-from > limit {
-				found = append(found, Finding{Check: Stalled, Text: fmt.Sprintf("company %s accepted no write through any node from %.1f s to %.1f s of the drill, although a majority of its owners was connected; the limit is %v",
+				found = append(found, Finding{Check: Stalled, Text: fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, although a majority of its owners was connected; the limit is %v",
 					s.Company, from.Seconds(), to.Seconds(), limit)})
 			}
 		}

@@ -65,9 +65,9 @@ func (h *History) slowToReturn(limit time.Duration) []Finding {
 	for _, name := range slices.Sorted(maps.Keys(h.Back)) {
 		switch took := h.Back[name].Round(time.Millisecond); {
 		case took > limit && slices.Contains(h.Never, name):
-			out = append(out, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded after everything was healed; the last one ended after %v", name, took)})
+			out = append(out, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded after healing; the last attempt ended after %v", name, took)})
 		case took > limit:
-			out = append(out, Finding{Check: Stuck, Text: fmt.Sprintf("%s: the first call succeeded %v after everything was healed; %v are allowed", name, took, limit)})
+			out = append(out, Finding{Check: Stuck, Text: fmt.Sprintf("%s: the first successful call came %v after healing, but the limit is %v", name, took, limit)})
 		}
 	}
 	return out

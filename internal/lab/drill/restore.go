@@ -24,7 +24,7 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	defer cancel()
 	list, err := s.album.Snapshots(ctx)
 	if err != nil {
-		s.find(Stuck, "the list of snapshots could not be read at the end: %v", err)
+		s.find(Stuck, "cannot list the snapshots for the final check: %v", err)
 		return s.all()
 	}
 	var good []message.Snapshot
@@ -42,7 +42,7 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	}
 	for _, t := range s.taken {
 		if !slices.ContainsFunc(mine, func(x message.Snapshot) bool { return x.ID == t.id }) {
-			s.find(Lost, "snapshot %.8s was taken, and is not on the list", t.id)
+			s.find(Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
 	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
@@ -56,13 +56,13 @@ func (s *snapper) judge(ctx context.Context) []Finding {
 	}
 	for _, x := range drop {
 		if err := s.album.DropSnapshot(ctx, x.ID); err != nil {
-			s.find(Stuck, "snapshot %.8s could not be removed: %v", x.ID, err)
+			s.find(Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
 	if err := s.free(last); err != nil {
-		s.find(Stuck, "a word that was counted in could not be freed: %v", err)
+		s.find(Stuck, "cannot free a counter of the snapshot workload: %v", err)
 	}
 	return s.all()
 }
@@ -85,29 +85,29 @@ func (s *snapper) all() []Finding { return atMost(slices.Concat(s.found, s.count
 func (s *snapper) look(ctx context.Context, id string) bool {
 	_, words, err := s.read(ctx, id)
 	if err != nil {
-		s.find(Lost, "snapshot %.8s cannot be read: %v", id, err)
+		s.find(Lost, "cannot read snapshot %.8s: %v", id, err)
 		return false
 	}
 	for i, n := range words {
 		if i > 0 && (n > words[i-1] || n+1 < words[0]) {
-			s.find(Torn, "snapshot %.8s has %s, which were never there at one instant: each is counted up after the one before", id, s.text(words))
+			s.find(Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
 			return false
 		}
 	}
 	if s.bank != nil {
 		money, err := s.money(ctx, id)
 		if err != nil {
-			s.find(Lost, "snapshot %.8s cannot be read: %v", id, err)
+			s.find(Lost, "cannot read snapshot %.8s: %v", id, err)
 			return false
 		}
 		if wrong := s.bank.wrongSum(money); wrong != "" {
-			s.find(Torn, "snapshot %.8s has %s", id, wrong)
+			s.find(Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}
 	}
 	at := slices.IndexFunc(s.taken, func(t taken) bool { return t.id == id })
 	if at >= 0 && len(words) > 0 && (words[0] < s.taken[at].low || words[0] > s.taken[at].high) {
-		s.find(Torn, "snapshot %.8s has %s, and while it was taken the first was from %d to %d", id, s.text(words), s.taken[at].low, s.taken[at].high)
+		s.find(Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
 		return false
 	}
 	return true
@@ -150,36 +150,36 @@ func (s *snapper) text(words []uint64) string {
 func (s *snapper) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
 	before, table, err := s.now(ctx)
 	if err != nil {
-		s.find(Stuck, "the heap could not be read before a snapshot was restored: %v", err)
+		s.find(Stuck, "cannot read the heap before restoring a snapshot: %v", err)
 		return nil, false
 	}
 	there, err := s.album.Restore(ctx, id)
 	if err != nil {
-		s.find(Stuck, "snapshot %.8s could not be restored though all is healed: %v; `snap ls` shows whether there is one of the heap before that", id, err)
+		s.find(Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
 		return nil, false
 	}
 	wrong := s.differs(ctx, id)
 	if wrong != "" {
-		s.find(Restoring, "snapshot %.8s was restored, and %s", id, wrong)
+		s.find(Restoring, "after restoring snapshot %.8s, %s", id, wrong)
 	}
 	undo, words, err := s.read(ctx, there.Undo.ID)
 	if err == nil && !slices.Equal(words, before) {
-		err = fmt.Errorf("it has %s; before the restore there were %s", s.text(words), s.text(before))
+		err = fmt.Errorf("it contains %s, but before the restore the heap contained %s", s.text(words), s.text(before))
 	}
 	if err == nil {
 		err = lacks(undo, table)
 	}
 	if err != nil {
-		s.find(Restoring, "snapshot %.8s should be the heap just before %.8s was restored: %v; neither is removed", there.Undo.ID, id, err)
+		s.find(Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
 		return nil, false
 	}
 	back, err := s.album.Restore(ctx, there.Undo.ID)
 	if err != nil {
-		s.find(Stuck, "snapshot %.8s, the heap before %.8s was restored, could not be restored: %v; it is not removed", there.Undo.ID, id, err)
+		s.find(Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
 		return nil, false
 	}
 	if wrong := s.differs(ctx, there.Undo.ID); wrong != "" {
-		s.find(Restoring, "snapshot %.8s was restored, and %s; it is not removed", there.Undo.ID, wrong)
+		s.find(Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
 		return nil, false
 	}
 	s.result.Restored = wrong == ""
@@ -207,12 +207,12 @@ func lacks(past Past, table []message.Allocation) error {
 		}
 		at := extent{a.Address, a.Size}
 		if then[at] = true; a.State == message.Allocated && !now[at] {
-			return fmt.Errorf("the snapshot has %s with %d bytes, and the heap has not", a.Address, a.Size)
+			return fmt.Errorf("allocation %s (%d bytes) is in the snapshot but not in the heap", a.Address, a.Size)
 		}
 	}
 	for _, a := range table {
 		if a.State == message.Allocated && !then[extent{a.Address, a.Size}] {
-			return fmt.Errorf("the heap has %s with %d bytes, and the snapshot has not", a.Address, a.Size)
+			return fmt.Errorf("allocation %s (%d bytes) is in the heap but not in the snapshot", a.Address, a.Size)
 		}
 	}
 	return nil
@@ -222,14 +222,14 @@ func lacks(past Past, table []message.Allocation) error {
 func (s *snapper) differs(ctx context.Context, id string) (wrong string) {
 	past, words, err := s.read(ctx, id)
 	if err != nil {
-		return fmt.Sprintf("then it could not be read: %v", err)
+		return fmt.Sprintf("the snapshot could not be read: %v", err)
 	}
 	now, table, err := s.now(ctx)
 	if err != nil {
-		return fmt.Sprintf("the heap cannot be read: %v", err)
+		return fmt.Sprintf("the heap could not be read: %v", err)
 	}
 	if !slices.Equal(words, now) {
-		return fmt.Sprintf("the heap has %s; the snapshot has %s", s.text(now), s.text(words))
+		return fmt.Sprintf("the heap contains %s, but the snapshot contains %s", s.text(now), s.text(words))
 	}
 	if err := lacks(past, table); err != nil {
 		return err.Error()
@@ -241,13 +241,13 @@ func (s *snapper) differs(ctx context.Context, id string) (wrong string) {
 		}
 		was, is := make([]byte, min(a.Size, sampledMost)), make([]byte, min(a.Size, sampledMost))
 		if err := past.ReadAt(was, a.Address); err != nil {
-			return fmt.Sprintf("%s of it cannot be read: %v", a.Address, err)
+			return fmt.Sprintf("%s could not be read from the snapshot: %v", a.Address, err)
 		}
 		if err := s.heap.ReadAt(ctx, is, a.Address); err != nil {
-			return fmt.Sprintf("%s cannot be read: %v", a.Address, err)
+			return fmt.Sprintf("%s could not be read from the heap: %v", a.Address, err)
 		}
 		if !bytes.Equal(was, is) {
-			return fmt.Sprintf("%s has other bytes than the snapshot", a.Address)
+			return fmt.Sprintf("the contents of %s differ from the snapshot", a.Address)
 		}
 	}
 	return ""

@@ -145,9 +145,9 @@ const mostShown = 40 // calls of a counter-example in the story; the picture has
 func (r *Result) Story() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  seed %d\n", strings.ToUpper(r.Verdict), r.Seed)
-	fmt.Fprintf(&b, "  %d operations, %d of unknown outcome, %d refused, %d reads without an answer\n", r.Operations, r.Unknown, r.History.Refused, r.History.Unread)
+	fmt.Fprintf(&b, "  %d operations, %d with unknown outcome, %d rejected, %d unanswered reads\n", r.Operations, r.Unknown, r.History.Refused, r.History.Unread)
 	if r.Leases > 0 {
-		fmt.Fprintf(&b, "  %s taken, %d of them given back\n", count(r.Leases, "lease"), r.History.Given)
+		fmt.Fprintf(&b, "  %s acquired, %d of them released\n", count(r.Leases, "lease"), r.History.Given)
 	}
 	if r.Absorbed != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Absorbed)
@@ -175,7 +175,7 @@ func (r *Result) Story() string {
 	}
 	fmt.Fprintf(&b, "  faults: %s\n", r.faultList())
 	if missing := r.missing(); missing != "" {
-		fmt.Fprintf(&b, "  planned, but not done for lack of time: %s\n", missing)
+		fmt.Fprintf(&b, "  planned but skipped for lack of time: %s\n", missing)
 	}
 	fmt.Fprintf(&b, "  longest unavailability: %v", time.Duration(r.LongestMS)*time.Millisecond)
 	if r.Where != "" {
@@ -186,16 +186,16 @@ func (r *Result) Story() string {
 		fmt.Fprintf(&b, "  %s\n", r.Progress)
 	}
 	if name, took := r.History.slowest(); name != "" && len(r.History.Never) == 0 {
-		fmt.Fprintf(&b, "  everything worked again within %v after the heal (%s was last)\n", took.Round(time.Millisecond), name)
+		fmt.Fprintf(&b, "  fully recovered within %v after healing (slowest: %s)\n", took.Round(time.Millisecond), name)
 	}
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
 	}
 	if i := slices.IndexFunc(r.Findings, func(f Finding) bool { return len(f.Requests) > 0 }); i >= 0 {
-		fmt.Fprintf(&b, "the last HTTP requests before the first finding of %s:\n  %s\n", r.Findings[i].Key, strings.Join(r.Findings[i].Requests, "\n  "))
+		fmt.Fprintf(&b, "last HTTP requests before the first finding in %s:\n  %s\n", r.Findings[i].Key, strings.Join(r.Findings[i].Requests, "\n  "))
 	}
 	if f := r.Example(); f != nil {
-		fmt.Fprintf(&b, "the shortest example that was found, with %s:\n", count(len(f.Ops), "call"))
+		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", count(len(f.Ops), "call"))
 		for _, o := range f.Ops[:min(len(f.Ops), mostShown)] {
 			fmt.Fprintf(&b, "  %s\n", o.line())
 		}

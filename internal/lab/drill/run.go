@@ -137,13 +137,13 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Heal)
 	defer cancel()
 	if err := becomeWhole(ctx, r.cluster.View, 1); err != nil {
-		return nil, fmt.Errorf("the drill cannot begin: %w", err)
+		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
 	for i := range r.cfg.Clients {
 		home := r.cfg.IDs[i%len(r.cfg.IDs)]
 		heap, done, err := r.cluster.Dial(ctx, home)
 		if err != nil {
-			return nil, fmt.Errorf("the drill cannot begin: client %d: %w", i, err)
+			return nil, fmt.Errorf("cannot start the drill: client %d: %w", i, err)
 		}
 		w := &worker{dial: r.cluster.Dial, close: done, place: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, back: r.cfg.WriteBack, home: home},
 			work: r.work, leases: r.cfg.Leases, dice: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
@@ -152,12 +152,12 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 	}
 	if r.cluster.Album != nil { // what it allocates is there before the run, for the judge
 		if err := r.newSnapper(ctx); err != nil {
-			return nil, fmt.Errorf("the drill cannot begin: the client that takes snapshots: %w", err)
+			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
 		}
 	}
 	if r.cluster.Bank != nil {
 		if err := r.newBank(ctx); err != nil {
-			return nil, fmt.Errorf("the drill cannot begin: the clients that do transactions: %w", err)
+			return nil, fmt.Errorf("cannot start the drill: transaction workload: %w", err)
 		}
 		if r.snaps != nil {
 			r.snaps.bank = r.bank
@@ -165,21 +165,21 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 	}
 	if r.cluster.Desk != nil {
 		if err := r.newDesk(ctx); err != nil {
-			return nil, fmt.Errorf("the drill cannot begin: the clients that edit documents: %w", err)
+			return nil, fmt.Errorf("cannot start the drill: document workload: %w", err)
 		}
 	}
 	if r.cfg.Mapped > 0 {
 		if err := r.newCommons(ctx); err != nil {
-			return nil, fmt.Errorf("the drill cannot begin: the programs on shared memory: %w", err)
+			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
 		}
 	}
 	e := &Evidence{Shared: r.cluster.Command != nil}
 	var err error
 	if e.Before, err = tableOf(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
-		return nil, fmt.Errorf("the drill cannot begin: the table of allocations: %w", err)
+		return nil, fmt.Errorf("cannot start the drill: read the allocation table: %w", err)
 	}
 	if _, e.UsedBefore, err = usedOf(ctx, r.cluster.View, r.cfg.Timeout); err != nil {
-		return nil, fmt.Errorf("the drill cannot begin: %w", err)
+		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
 	if err := r.firstKeys(ctx); err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func (r *run) startUsers(ctx context.Context) error {
 	if r.cluster.HTTP != nil {
 		if err := r.newHTTP(ctx); err != nil {
 			r.freeKeys(ctx)
-			return fmt.Errorf("the drill cannot begin: the HTTP clients: %w", err)
+			return fmt.Errorf("cannot start the drill: HTTP workload: %w", err)
 		}
 	}
 	if r.cluster.Command == nil {
@@ -204,7 +204,7 @@ func (r *run) startUsers(ctx context.Context) error {
 			r.http.workload.Abandon()
 		}
 		r.freeKeys(ctx)
-		return fmt.Errorf("the drill cannot begin: %w", err)
+		return fmt.Errorf("cannot start the drill: %w", err)
 	}
 	r.command = watchCommand(p)
 	return nil
@@ -227,14 +227,14 @@ func (r *run) firstKeys(ctx context.Context) error {
 		for {
 			t, err := w.fresh(ctx, r.work.keys.slots[i].shape)
 			if err != nil {
-				return fmt.Errorf("the drill cannot begin: %w", err)
+				return fmt.Errorf("cannot start the drill: %w", err)
 			}
 			if t != nil {
 				r.work.keys.put(i, t)
 				break
 			}
 			if !wait.Sleep(ctx, time.Millisecond) {
-				return message.Errorf(message.Unavailable, "the drill cannot begin: no allocation succeeded within %v; look at companies", r.cfg.Heal)
+				return message.Errorf(message.Unavailable, "cannot start the drill: no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.Heal)
 			}
 		}
 	}
@@ -295,10 +295,10 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	}
 	r.player.play(play, steps, most)
 	if play.Err() != nil && ctx.Err() == nil {
-		say(fmt.Sprintf("the record is full after %d calls; the drill ends early", r.cfg.MaxCalls))
+		say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
 	if ctx.Err() != nil {
-		r.found = append(r.found, Finding{Check: Idle, Text: "the drill was cut short; only what happened until then was judged"})
+		r.found = append(r.found, Finding{Check: Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
 	}
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+doLimit)
 	defer cancel()
@@ -311,14 +311,14 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 	whole, cancelWhole := context.WithTimeout(heal, r.cfg.Heal)
 	defer cancelWhole()
 	if err := becomeWhole(whole, r.cluster.View, r.looks()); err != nil {
-		r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%v after everything was healed: %v", r.cfg.Heal, err)})
+		r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.Heal, err)})
 	}
 	if r.http.active() {
 		r.http.workload.Healed()
 	}
 	if play.Err() == nil {
 		if missing := r.rec.used(ctx, r.cfg.Stuck); missing != "" {
-			r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after everything was healed", missing, r.cfg.Stuck)})
+			r.found = append(r.found, Finding{Check: Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.Stuck)})
 		}
 	}
 	close(stop)
@@ -335,7 +335,7 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 func (r *run) end(ctx context.Context, evidence *Evidence, say func(string)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal)
 	defer cancel()
-	say("reading everything from every node")
+	say("reading all data through every node")
 	e := &ending{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
 	for _, w := range r.workers {
 		e.targets = append(e.targets, w.own...)

@@ -97,17 +97,17 @@ func ParseKinds(list string) ([]Kind, error) {
 		name, number, weighed := strings.Cut(strings.TrimSpace(word), ":")
 		k, weight := Kind(name), 1
 		if !slices.Contains(Kinds(), k) {
-			return nil, message.Errorf(message.InvalidArgument, "%s is not a kind of fault; use some of %s", message.Quote(word), kindList(Kinds()))
+			return nil, message.Errorf(message.InvalidArgument, "unknown fault kind %s; choose from %s", message.Quote(word), kindList(Kinds()))
 		}
 		if weighed {
 			var err error
 			if weight, err = strconv.Atoi(number); err != nil || weight < 1 || weight > mostWeight {
-				return nil, message.Errorf(message.InvalidArgument, "%s is not a weight; use 1 to %d, as in kill:3", message.Quote(word), mostWeight)
+				return nil, message.Errorf(message.InvalidArgument, "invalid weight in %s: expected 1 to %d, such as kill:3", message.Quote(word), mostWeight)
 			}
 		}
 		if slices.Contains(kinds, k) {
 			if weighed {
-				return nil, message.Errorf(message.InvalidArgument, "%s is named twice in %s; name it once", k, message.Quote(list))
+				return nil, message.Errorf(message.InvalidArgument, "%s is listed twice in %s", k, message.Quote(list))
 			}
 			continue
 		}
@@ -262,13 +262,13 @@ func (p Plan) Steps() ([]Step, error) {
 func (p Plan) rows() ([]kindRow, error) {
 	switch {
 	case p.Nodes < 1 || p.Nodes > message.MaxNodes:
-		return nil, message.Errorf(message.InvalidArgument, "a drill cannot have %d nodes; use 1 to %d", p.Nodes, message.MaxNodes)
+		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a drill: expected 1 to %d", p.Nodes, message.MaxNodes)
 	case p.Length < time.Second:
-		return nil, message.Errorf(message.InvalidArgument, "a drill of %v is too short; give it at least 1s", p.Length)
+		return nil, message.Errorf(message.InvalidArgument, "a drill of %v is too short; the minimum is 1s", p.Length)
 	case p.Pace != 0 && (p.Pace < fastest || p.Pace > slowest):
-		return nil, message.Errorf(message.InvalidArgument, "a pace of %v is not possible; use %v to %v", p.Pace, fastest, slowest)
+		return nil, message.Errorf(message.InvalidArgument, "invalid pace %v: expected %v to %v", p.Pace, fastest, slowest)
 	case len(p.Kinds) == 0:
-		return nil, message.Errorf(message.InvalidArgument, "no fault is named; use some of %s", kindList(Kinds()))
+		return nil, message.Errorf(message.InvalidArgument, "no fault kinds specified; choose from %s", kindList(Kinds()))
 	}
 	var rows []kindRow
 	for _, r := range kindRows() {
@@ -277,10 +277,10 @@ func (p Plan) rows() ([]kindRow, error) {
 			continue
 		}
 		if r.links && p.Nodes < 2 {
-			return nil, message.Errorf(message.InvalidArgument, "%s needs a link, and the only node has none; leave it out", r.kind)
+			return nil, message.Errorf(message.InvalidArgument, "%s requires at least two nodes; remove it from --faults", r.kind)
 		}
 		if r.out > p.Minority() && r.kind != Power && (r.kind != Lie || p.Liars == 0) {
-			return nil, message.Errorf(message.InvalidArgument, "%s would stop a majority: with %d nodes and %d replicas no node can be spared; use more replicas, or the kind majority if that is what you want",
+			return nil, message.Errorf(message.InvalidArgument, "%s would break a majority: the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use more replicas, or the fault kind majority to test this deliberately",
 				r.kind, p.Nodes, p.Replicas)
 		}
 		if err := p.mayMove(r.kind); err != nil {
@@ -289,7 +289,7 @@ func (p Plan) rows() ([]kindRow, error) {
 		rows = append(rows, slices.Repeat([]kindRow{r}, n)...)
 	}
 	if len(rows) != len(p.Kinds) {
-		return nil, message.Errorf(message.InvalidArgument, "%s has a word that is not a kind of fault; use some of %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
+		return nil, message.Errorf(message.InvalidArgument, "%s contains an unknown fault kind; choose from %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
 	}
 	return rows, nil
 }

@@ -22,13 +22,13 @@ func (p Plan) replaces() bool { return p.ReplaceAfter > 0 && p.ReplaceAfter <= s
 func (p Plan) mayMove(k Kind) error {
 	switch {
 	case k == Leave && p.Nodes <= p.floor() && !slices.Contains(p.Kinds, Join):
-		return message.Errorf(message.InvalidArgument, "leave removes a node, but at least %d of the %d nodes must stay; use more nodes, or add the kind join", p.floor(), p.Nodes)
+		return message.Errorf(message.InvalidArgument, "leave removes a node, but at least %d of the %d nodes must remain; use more nodes, or add the fault kind join", p.floor(), p.Nodes)
 	case k == Replace && !p.replaces():
 		after := "is never"
 		if p.ReplaceAfter > 0 {
 			after = "is " + p.ReplaceAfter.String()
 		}
-		return message.Errorf(message.InvalidArgument, "replace waits until other nodes take the place of a dead one, but --replace-after %s here; start the cluster with --replace-after 1s, or up to %v", after, soonReplaced)
+		return message.Errorf(message.InvalidArgument, "replace waits for other nodes to replace a dead node, but this cluster's --replace-after %s; start the cluster with --replace-after between 1s and %v", after, soonReplaced)
 	case k == Replace && p.Length < p.ReplaceAfter+shortestGone+2*time.Second: // faults begin within a second
 		return message.Errorf(message.InvalidArgument, "%v is too short for replace with --replace-after %v; use %v or longer", p.Length, p.ReplaceAfter, p.ReplaceAfter+shortestGone+2*time.Second)
 	case k == Replace && p.Nodes <= p.Replicas:

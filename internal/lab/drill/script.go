@@ -49,7 +49,7 @@ func ParseScript(text string) ([]Step, error) {
 			continue
 		}
 		if len(steps) == maxSteps {
-			return nil, message.Errorf(message.InvalidArgument, "the script has more than %d commands; cut it", maxSteps)
+			return nil, message.Errorf(message.InvalidArgument, "the script is too long: the limit is %d commands", maxSteps)
 		}
 		d, isSleep, err := parseSleep(line)
 		switch {
@@ -84,7 +84,7 @@ func parseSleep(line string) (d time.Duration, is bool, err error) {
 			return time.Duration(math.Round(s*1000)) * time.Millisecond, true, nil
 		}
 	}
-	return 0, true, message.Errorf(message.InvalidArgument, "%s is no pause; use sleep and a number of seconds from 0 to %.0f", message.Quote(line), longestSleep.Seconds())
+	return 0, true, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), longestSleep.Seconds())
 }
 
 // lasts is how long a script takes if its commands take no time.

@@ -62,14 +62,14 @@ func searchLosses(ops []Op, deadline time.Time) (said porcupine.CheckResult, why
 		case !e.end:
 			free := slices.Index(s.slots[:], -1)
 			if free < 0 {
-				return porcupine.Unknown, fmt.Sprintf("more than %d calls were under way at %s", mostAtOnce, seconds(o.Call))
+				return porcupine.Unknown, fmt.Sprintf("more than %d calls were in flight at %s", mostAtOnce, seconds(o.Call))
 			}
 			s.slots[free] = e.op
 			continue
 		case time.Now().After(deadline):
 			return porcupine.Unknown, ""
 		case !s.end(slices.Index(s.slots[:], e.op)):
-			return porcupine.Unknown, fmt.Sprintf("at %s more than %d cases were possible", seconds(o.Return), mostCases)
+			return porcupine.Unknown, fmt.Sprintf("at %s, more than %d states were possible", seconds(o.Return), mostCases)
 		}
 		if len(s.cases) == 0 {
 			return porcupine.Illegal, ""

@@ -71,16 +71,16 @@ type Snapshots struct {
 func (s *Snapshots) String() string {
 	text := count(s.Taken, "snapshot")
 	if s.Taken > 0 && !s.torn {
-		text += ", each of one instant"
+		text += ", all consistent"
 	}
 	if s.Restored {
 		text += "; one was restored"
 	}
 	if s.Gone > 0 {
-		text += fmt.Sprintf("; %d went with the disks of a majority", s.Gone)
+		text += fmt.Sprintf("; %d lost with a majority of the disks", s.Gone)
 	}
 	if s.Refused > 0 {
-		text += fmt.Sprintf("; %d more could not be taken during faults", s.Refused)
+		text += fmt.Sprintf("; %d more attempts failed during faults", s.Refused)
 	}
 	return text
 }
@@ -209,10 +209,10 @@ func (s *snapper) raise(ctx context.Context, stop <-chan struct{}, a message.Add
 		case err == nil && (now == n || now == n+1):
 			return true
 		case err == nil:
-			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the word at %s is %d, and the one client that counts there had come to %d", a, now, n)})
+			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
 			return false
 		case message.CodeOf(err) == message.NotAllocated:
-			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the word at %s, which nobody has freed: %v", a, err)})
+			s.counting = append(s.counting, Finding{Check: Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
 			return false
 		}
 		if !rests(ctx, stop, lookAgain) {
@@ -241,7 +241,7 @@ func (s *snapper) take(ctx context.Context, stop <-chan struct{}) {
 			return
 		}
 		if !wait.Sleep(ctx, lookAgain) {
-			s.find(Stuck, "no snapshot could be taken though all is healed: %v", err)
+			s.find(Stuck, "cannot take a snapshot after healing: %v", err)
 			return
 		}
 	}
@@ -287,7 +287,7 @@ func wordsAt(load func(a message.Addr) (uint64, error), at []message.Addr) ([]ui
 	for i, a := range at {
 		n, err := load(a)
 		if err != nil {
-			return nil, fmt.Errorf("the word at %s: %w", a, err)
+			return nil, fmt.Errorf("read the word at %s: %w", a, err)
 		}
 		all[i] = n
 	}

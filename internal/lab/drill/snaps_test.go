@@ -130,7 +130,7 @@ func TestSnapshotsOfADrill(t *testing.T) {
 				}
 				return
 			}
-			if !res.OK() || res.Snapshots.Taken < 2 || res.Snapshots.Refused != 1 || !strings.Contains(res.Story(), "snapshots, each of one instant; one was restored") {
+			if !res.OK() || res.Snapshots.Taken < 2 || res.Snapshots.Refused != 1 || !strings.Contains(res.Story(), "snapshots, all consistent; one was restored") {
 				t.Error(res.Story())
 			}
 			if len(f.list) != 1 || len(w.blocks) != 1 {

@@ -24,11 +24,11 @@ func tables(e *Evidence) []Finding {
 	}
 	for _, a := range e.End {
 		if !before[a.Address] {
-			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated though all of the run was freed", a.Address, a.Size, a.State)})
+			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated after the drill freed all its allocations", a.Address, a.Size, a.State)})
 		}
 	}
 	if e.UsedEnd != e.UsedBefore {
-		out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("the companies used %d bytes before the run and %d after everything was freed", e.UsedBefore, e.UsedEnd)})
+		out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("the companies used %d bytes before the drill, but %d after everything was freed", e.UsedBefore, e.UsedEnd)})
 	}
 	return out
 }
@@ -50,7 +50,7 @@ func overlaps(table []message.Allocation) []Finding {
 	var out []Finding
 	for i := 1; i < len(table); i++ {
 		if a, b := table[i-1], table[i]; a.Address+message.Addr(a.Size) > b.Address {
-			out = append(out, Finding{Check: Overlap, Text: fmt.Sprintf("the table lists %s with %d bytes, and %s, which lies inside it", a.Address, a.Size, b.Address)})
+			out = append(out, Finding{Check: Overlap, Text: fmt.Sprintf("allocation %s (%d bytes) overlaps allocation %s in the allocation table", a.Address, a.Size, b.Address)})
 		}
 	}
 	return out
@@ -107,13 +107,13 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 			delete(must, at)
 		case isMay || before[a.Address] || e.Shared:
 		case isFreed:
-			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s, but it is still in the table", f), Ops: []Op{f}, space: Table})
+			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s, but the block is still in the allocation table", f), Ops: []Op{f}, space: Table})
 		case lost[a.Size] > 0:
 			lost[a.Size]--
 		case asked[a.Size] > 0 || slices.Contains(e.Lost, a.Size):
-			out = append(out, Finding{Check: Twice, Text: fmt.Sprintf("%s with %d bytes is allocated, but all mallocs of that size are accounted for: one of them was done twice", a.Address, a.Size)})
+			out = append(out, Finding{Check: Twice, Text: fmt.Sprintf("%s (%d bytes) is allocated, but all mallocs of that size are accounted for, so one of them was applied twice", a.Address, a.Size)})
 		default:
-			out = append(out, Finding{Check: Invented, Text: fmt.Sprintf("%s with %d bytes is allocated, and no client asked for that size", a.Address, a.Size)})
+			out = append(out, Finding{Check: Invented, Text: fmt.Sprintf("%s (%d bytes) is allocated, but no client requested that size", a.Address, a.Size)})
 		}
 	}
 	var gone []Op
@@ -122,7 +122,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 	}
 	slices.SortFunc(gone, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	for _, m := range gone {
-		out = append(out, Finding{Check: Lost, Text: fmt.Sprintf("%s was acknowledged and never freed, and is not in the table", m), Ops: []Op{m}, space: Table})
+		out = append(out, Finding{Check: Lost, Text: fmt.Sprintf("%s was acknowledged and never freed, but is missing from the allocation table", m), Ops: []Op{m}, space: Table})
 	}
 	return out
 }

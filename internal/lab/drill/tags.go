@@ -37,9 +37,9 @@ func tags(ops []Op) []Finding {
 		second, was := byValue[w]
 		switch {
 		case had && first.carried() != v:
-			find(first, "%s and %s have one tag, %s: a tag must name one value", first, o, o.Tag)
+			find(first, "%s and %s have the same tag, %s; a tag must identify exactly one value", first, o, o.Tag)
 		case was && second.Tag != o.Tag:
-			find(second, "%s under the tag %s, and %s under %s: the write was done under two tags", second, second.Tag, o, o.Tag)
+			find(second, "%s has tag %s, but %s has tag %s; the same write was applied under two tags", second, second.Tag, o, o.Tag)
 		}
 		byTag[t], byValue[w] = o, o
 	}

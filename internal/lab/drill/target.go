@@ -104,7 +104,7 @@ func decodeRegister(p []byte) (v uint64, torn string) {
 	text := strings.TrimRight(string(p), ".")
 	v, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || (len(p) != len(text) && len(p) != largeValue) {
-		return 0, fmt.Sprintf("%d bytes that begin with %s", len(p), message.Quote(string(p[:min(len(p), 40)])))
+		return 0, fmt.Sprintf("%d bytes starting with %s", len(p), message.Quote(string(p[:min(len(p), 40)])))
 	}
 	return v, ""
 }

@@ -18,7 +18,7 @@ func TestDrillOfAbsorbingWorld(t *testing.T) {
 		cfg.Length, cfg.Clients = 0, 5
 		res := drillWorld(t, w, cfg)
 		t.Log(res.Story())
-		if res.OK() != (b == correct) || res.Absorbed == nil || res.Absorbed.Writes < 100 || !strings.Contains(res.Story(), "writes absorbed") {
+		if res.OK() != (b == correct) || res.Absorbed == nil || res.Absorbed.Writes < 100 || !strings.Contains(res.Story(), "writes cached") {
 			t.Errorf("%q: it does not end as it should, or shows nothing", b)
 		}
 		if b == correct && len(res.Absorbed.Lost) == 0 {

@@ -32,14 +32,14 @@ type CommandResult struct {
 func (c *CommandResult) String() string {
 	text := fmt.Sprintf("the command exited with status %d", c.Status)
 	if c.Signal != "" {
-		text = "the command was ended by " + c.Signal
+		text = "the command was terminated by " + c.Signal
 	}
 	text += fmt.Sprintf(" after %v", (time.Duration(c.RanMS) * time.Millisecond).Round(100*time.Millisecond))
 	switch {
 	case c.Early:
-		text += ", before the faults were over"
+		text += ", before the faults ended"
 	case c.Terminated:
-		text += "; it outlasted the drill, which sent it SIGTERM"
+		text += "; it was still running at the end of the drill and was sent SIGTERM"
 	}
 	return text
 }

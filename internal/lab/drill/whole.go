@@ -20,7 +20,7 @@ func plainly(k Key, ops []Op) *Finding {
 	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Hold })
 	for _, o := range ops {
 		if o.Code != message.Done {
-			return finding(Lost, "%s, though no client had freed it", o)
+			return finding(Lost, "%s, although no client had freed it", o)
 		}
 		if o.Torn != "" && !(o.Split && lossy(ops)) {
 			return finding(Invented, "%s, which no client wrote", o)
@@ -63,7 +63,7 @@ func plainValues(ops []Op, finding namer) *Finding {
 		}
 		w, written := writes[o.Got]
 		if !written && o.Got != 0 || w.Call > o.Return {
-			return finding(Invented, "%s saw a value that no client had written here", o)
+			return finding(Invented, "%s returned a value that no client had written there", o)
 		}
 		i, _ := slices.BinarySearchFunc(acked, o.Call, func(w Op, t int64) int { return cmp.Compare(w.Return, t) })
 		if i == 0 {
@@ -80,10 +80,10 @@ func plainValues(ops []Op, finding namer) *Finding {
 func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 	for _, o := range ops {
 		if o.Do == Read && o.Got == write.Arg && o.Call > read.Return {
-			return finding(Stale, "%s saw an older value than %s, which had ended before", read, write)
+			return finding(Stale, "%s returned an older value than %s, which had completed earlier", read, write)
 		}
 	}
-	return finding(Lost, "%s was acknowledged, and %s, called afterwards, saw an older value", write, read)
+	return finding(Lost, "%s was acknowledged, but the later %s returned an older value", write, read)
 }
 
 // plainSum judges a key that is only added to and read: no sum is smaller than what was acknowledged before,
@@ -119,7 +119,7 @@ func plainSum(ops []Op, finding namer) *Finding {
 		}
 		i, _ := slices.BinarySearchFunc(acked, o.Call, func(e ended, t int64) int { return cmp.Compare(e.at, t) })
 		if i > 0 && o.Got < acked[i-1].sum {
-			return finding(Lost, "%s, but %d had been added and acknowledged before", o, acked[i-1].sum)
+			return finding(Lost, "%s, but acknowledged adds already totaled %d", o, acked[i-1].sum)
 		}
 	}
 	return nil
@@ -155,7 +155,7 @@ func plainTable(ops []Op, finding namer) *Finding {
 		for j := i - 1; j >= 0 && lives[j].addr+message.Addr(longest) > b.addr; j-- {
 			a := lives[j]
 			if a.end() > b.addr && a.from < b.to && b.from < a.to {
-				return finding(Overlap, "%s and %s share bytes, and both are live at %s", a.malloc, b.malloc, seconds(max(a.from, b.from)))
+				return finding(Overlap, "%s and %s overlap, and both are live at %s", a.malloc, b.malloc, seconds(max(a.from, b.from)))
 			}
 		}
 		longest = max(longest, b.size)
@@ -168,13 +168,13 @@ func whole(e *Evidence) []Finding {
 	var out []Finding
 	for i, d := range e.Defects {
 		if i == 3 {
-			out = append(out, Finding{Check: Defect, Text: fmt.Sprintf("and %d more wrong answers", len(e.Defects)-i)})
+			out = append(out, Finding{Check: Defect, Text: fmt.Sprintf("and %d more invalid replies", len(e.Defects)-i)})
 			break
 		}
 		out = append(out, Finding{Check: Defect, Text: d})
 	}
 	if e.Full {
-		out = append(out, Finding{Check: Idle, Text: fmt.Sprintf("only %d calls could be recorded; run it for a shorter time, or with fewer clients", len(e.Ops))})
+		out = append(out, Finding{Check: Idle, Text: fmt.Sprintf("only %d calls could be recorded; use a shorter drill or fewer clients", len(e.Ops))})
 	}
 	if f := idle(e.Ops); f != nil {
 		out = append(out, *f)
@@ -201,7 +201,7 @@ func idle(ops []Op) *Finding {
 	if reads > 0 && writes > 0 && mallocs > 0 && frees > 0 {
 		return nil
 	}
-	return &Finding{Check: Idle, Text: fmt.Sprintf("only %d reads, %d writes, %d mallocs and %d frees succeeded, which proves nothing; look at nodes and companies", reads, writes, mallocs, frees)}
+	return &Finding{Check: Idle, Text: fmt.Sprintf("too few calls succeeded for a meaningful check (%d reads, %d writes, %d mallocs and %d frees); run `nodes` and `companies` to check the cluster", reads, writes, mallocs, frees)}
 }
 
 // reused finds reads after a free that still saw what the freed allocation held.
@@ -219,7 +219,7 @@ func reused(ops []Op) []Finding {
 		}
 		if w, ok := written[o.Got]; ok && w.Key == o.Key {
 			out = append(out, Finding{Check: Reused, Key: o.Key.String(), Ops: []Op{w, o}, space: Cells,
-				Text: fmt.Sprintf("%s saw what %s had left there before it was freed", o, w)})
+				Text: fmt.Sprintf("%s returned data that %s had stored before the block was freed", o, w)})
 		}
 	}
 	return out

@@ -21,7 +21,7 @@ func (s *session) expectEntries(namespace, id string, want []string) {
 	for _, e := range d.Entries {
 		got = append(got, e.Text)
 	}
-	s.expect(slices.Equal(got, want), "the document %s/%s has the entries %q, but the acknowledged changes make them %q", namespace, id, got, want)
+	s.expect(slices.Equal(got, want), "document %s/%s has entries %q, but the acknowledged changes should result in %q", namespace, id, got, want)
 }
 
 func putDocument(namespace, id, text string) request {
@@ -65,7 +65,7 @@ func documents(s *session) {
 	s.expectEntries(ns, posted.fields.ID, []string{"posted"})
 	var page struct{ Documents []struct{ ID string } }
 	s.get(to("GET /v1/documents/{ns}", ns), &page)
-	s.expect(len(page.Documents) == 2, "the namespace %s has the documents %v, but only d and %s were made", ns, page.Documents, posted.fields.ID)
+	s.expect(len(page.Documents) == 2, "namespace %s contains documents %v, but only d and %s were created", ns, page.Documents, posted.fields.ID)
 }
 
 // busyDocument repeats an insert after more edits than the document itself remembers.

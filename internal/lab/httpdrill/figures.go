@@ -51,12 +51,12 @@ func (f *Figures) Lines() []string {
 	}
 	r := f.Repeats
 	lines := []string{
-		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d keyed changes; %d routes; %d table listings", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings),
-		fmt.Sprintf("repeats: %d concurrent, %d soon, %d later (after up to %v); %d of them at another node", r.Concurrent, r.Soon, r.Later,
+		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; %d table listings", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings),
+		fmt.Sprintf("retries: %d concurrent, %d immediate, %d delayed (by up to %v); %d of them on another node", r.Concurrent, r.Soon, r.Later,
 			(time.Duration(r.OldestMS) * time.Millisecond).Round(100*time.Millisecond), r.OtherNode),
 	}
 	if f.Filled > 0 || f.OutOfMemory > 0 {
-		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were refused for lack of space", f.Filled, f.OutOfMemory))
+		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were rejected for lack of space", f.Filled, f.OutOfMemory))
 	}
 	return lines
 }

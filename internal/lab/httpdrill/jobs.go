@@ -34,7 +34,7 @@ func jobs(s *session) {
 		var list struct{ Jobs []struct{ Name string } }
 		s.get(to("GET /v1/jobs"), &list)
 		listed := slices.ContainsFunc(list.Jobs, func(j struct{ Name string }) bool { return j.Name == s.name })
-		s.expect(listed == added, "the job %s is listed: %t; by the acknowledged changes it exists: %t", s.name, listed, added)
+		s.expect(listed == added, "job %s is listed: %t; expected from the acknowledged changes: %t", s.name, listed, added)
 	}
 	first := add()
 	s.call(to(routeRunJob).with(`{"job":%q,"addresses":["%s"]}`, s.name, b.addr), http.StatusOK)

@@ -91,7 +91,7 @@ func (s *session) expectWord(at message.Addr, want int64) {
 		var word [8]byte
 		copy(word[:], a.body)
 		got := int64(binary.LittleEndian.Uint64(word[:]))
-		s.expect(got == want, "the word at %s is %d, but the acknowledged changes make it %d", at, got, want)
+		s.expect(got == want, "the word at %s is %d, but the acknowledged changes should result in %d", at, got, want)
 	}
 }
 
@@ -104,13 +104,13 @@ func memory(s *session) {
 	}
 	add := func(delta int64) *exchange {
 		x := s.change(to(routeAdd, b.wordAt(0)).with(`{"delta":%d}`, delta), http.StatusOK)
-		s.expect(x.fields.Old == fmt.Sprint(word), "an add found %s at %s, but the acknowledged changes make it %d", x.fields.Old, b.wordAt(0), word)
+		s.expect(x.fields.Old == fmt.Sprint(word), "an add found %s at %s, but the acknowledged changes should result in %d", x.fields.Old, b.wordAt(0), word)
 		word += delta
 		return x
 	}
 	swap := func(from, next int64) *exchange {
 		x := s.change(to(routeSwap, b.wordAt(0)).with(`{"old":%d,"new":%d}`, from, next), http.StatusOK)
-		s.expect(x.fields.Swapped == (from == word), "a compare-and-swap from %d got %s, but the word was %d", from, x.reply, word)
+		s.expect(x.fields.Swapped == (from == word), "a compare-and-swap expecting %d returned %s, but the word was %d", from, x.reply, word)
 		if from == word {
 			word = next
 		}

@@ -6,10 +6,10 @@ import "net/http"
 func (s *session) expectName(name string, b *block) {
 	a := s.call(to("GET /v1/allocations/{addr}", name), http.StatusOK, http.StatusBadRequest, http.StatusNotFound)
 	if b == nil || b.freed {
-		s.expect(a.status != http.StatusOK, "the name %s leads to %s, but it was removed or its allocation was freed", name, a.address())
+		s.expect(a.status != http.StatusOK, "name %s resolves to %s, but it was removed or its allocation was freed", name, a.address())
 		return
 	}
-	s.expect(a.address() == b.addr, "the name %s should lead to %s, but its lookup got %s", name, b.addr, a)
+	s.expect(a.address() == b.addr, "name %s should resolve to %s, but the lookup returned %s", name, b.addr, a)
 }
 
 // nameConflict uses a name as a lock. The malloc that lost must stay refused, and must not touch the blocks allocated since.

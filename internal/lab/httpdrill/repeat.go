@@ -88,7 +88,7 @@ func (s *session) compare(x *exchange, again reply) {
 	})
 	if again.outcome() != x.outcome() {
 		s.w.report(x.route, Finding{Check: CheckRepeat, Scenario: s.scenario, Requests: slices.Clone(s.trail),
-			Text: x.request.String() + " got " + x.reply.String() + "; repeated after " + age.Round(time.Millisecond).String() + ", it got " + again.String()})
+			Text: x.request.String() + " returned " + x.reply.String() + ", but a retry after " + age.Round(time.Millisecond).String() + " returned " + again.String()})
 	}
 }
 

@@ -20,7 +20,7 @@ const (
 // Reasons for which a round ends early.
 var (
 	errFailed  = errors.New("a check failed")
-	errSkipped = errors.New("the cluster rightly refused a step, so the remaining steps do not apply")
+	errSkipped = errors.New("the cluster correctly rejected a step, so the remaining steps do not apply")
 )
 
 // session is one client. It runs one round of a scenario at a time.
@@ -149,7 +149,7 @@ func (s *session) insist(r request) reply {
 		select {
 		case <-time.After(retryPause):
 		case <-s.ctx.Done():
-			s.fail(CheckStuck, "%s was not answered although no fault is active; the last attempt got %s", r, last)
+			s.fail(CheckStuck, "%s did not complete although no fault is active; last attempt: %s", r, last)
 		}
 	}
 	return reply{}
@@ -163,13 +163,13 @@ func (s *session) call(r request, statuses ...int) reply {
 }
 
 func (s *session) expectStatus(r request, a reply, statuses []int) {
-	s.expect(slices.Contains(statuses, a.status), "%s got %s; expected status %v", r, a, statuses)
+	s.expect(slices.Contains(statuses, a.status), "%s returned %s; expected status %v", r, a, statuses)
 }
 
 // get reads a JSON reply into v.
 func (s *session) get(r request, v any) reply {
 	a := s.call(r, http.StatusOK)
-	s.expect(json.Unmarshal(a.body, v) == nil, "%s got %s, which is not the expected JSON", r, a)
+	s.expect(json.Unmarshal(a.body, v) == nil, "%s returned %s, which is not the expected JSON", r, a)
 	return a
 }
 

@@ -23,7 +23,7 @@ func snapshots(s *session) {
 	}
 	expectListed := func(want int) {
 		ids := listed()
-		s.expect(len(ids) == want, "%d snapshots have the note %s, but the acknowledged changes leave %d", len(ids), note, want)
+		s.expect(len(ids) == want, "%d snapshots have the note %s, but the acknowledged changes should leave %d", len(ids), note, want)
 	}
 	drop := func(id string) *exchange {
 		return s.change(to(routeDropSnapshot, id).within(snapshotTimeout), http.StatusNoContent)
@@ -43,7 +43,7 @@ func snapshots(s *session) {
 	// Faults that wipe disks may take the only copies of a new snapshot. Package drill, which knows the faults, checks that.
 	read := s.call(to("GET /v1/snapshots/{id}/memory/{addr}", id, b.textAt()).query(sizeQuery(len(then))).within(snapshotTimeout), http.StatusOK, http.StatusNotFound)
 	s.expect(read.status != http.StatusOK || string(read.body) == then, "snapshot %.8s holds %q at %s, but it was taken after %q was written and before the next write", id, read.body, b.textAt(), then)
-	s.expect(read.status == http.StatusOK || read.fields.Error.Code == "missing", "snapshot %.8s lacks the block at %s: %s", id, b.addr, read)
+	s.expect(read.status == http.StatusOK || read.fields.Error.Code == "missing", "snapshot %.8s is missing the block at %s: %s", id, b.addr, read)
 	file := s.attempt(s.anyNode(), to("GET /v1/snapshots/{id}/file", id).within(snapshotTimeout))
 
 	dropped := drop(id)

@@ -28,7 +28,7 @@ func (s *session) expectValue(table, key, want string) {
 		return
 	}
 	got := strings.TrimSpace(string(s.call(to(routeGetValue, table, key), http.StatusOK).body))
-	s.expect(got == want, "the key %s of table %s has the value %s, but the acknowledged changes make it %s", key, table, excerpt(got), want)
+	s.expect(got == want, "key %s of table %s has the value %s, but the acknowledged changes should result in %s", key, table, excerpt(got), want)
 }
 
 // table puts and removes a key with and without conditions (HTTPDRILL5), and drops its table and makes it again.
@@ -131,5 +131,5 @@ func listing(s *session) {
 		}
 	})
 	keys := list(s)
-	s.expect(len(keys) == 1 && keys[0] == strconv.Itoa(at), "table %s has the keys %v, but the acknowledged transactions leave key %d", name, keys, at)
+	s.expect(len(keys) == 1 && keys[0] == strconv.Itoa(at), "table %s has keys %v, but the acknowledged transactions should leave only key %d", name, keys, at)
 }

@@ -45,7 +45,7 @@ func transfers(s *session) {
 
 	// A transaction that allocates must return the same address each time.
 	x := s.change(to(routeTransact).with(`{"if":[{"address":"%s","word":%d}],"do":[{"malloc":{"size":%d}}]}`, into.wordAt(0), sum, blockSize), http.StatusOK)
-	s.expect(len(x.fields.Done) == 1, "a transaction with one malloc got %s", x.reply)
+	s.expect(len(x.fields.Done) == 1, "a transaction with one malloc returned %s", x.reply)
 	if s.err == nil {
 		a, _ := message.ParseAddr(x.fields.Done[0].Address) // the write fails if it is no address
 		receipt = s.adopt(a)

@@ -50,7 +50,7 @@ type Config struct {
 }
 
 // ErrNoAccess means that the cluster's HTTP API cannot be used from here.
-var ErrNoAccess = errors.New("no access over HTTP")
+var ErrNoAccess = errors.New("cannot access the HTTP API")
 
 // Workload is the HTTP clients of one drill.
 type Workload struct {
@@ -151,7 +151,7 @@ func (w *Workload) checkAccess(ctx context.Context) error {
 		}
 	}
 	if last.status == http.StatusUnauthorized || last.status == http.StatusForbidden {
-		return fmt.Errorf("%w: the nodes require a token without scopes; use the shell of `dmalloc up`, or `dmalloc drill`, which take one from --token-file", ErrNoAccess)
+		return fmt.Errorf("%w: the nodes require a token without scopes; use `dmalloc drill` or the shell of `dmalloc up`, which read one from --token-file", ErrNoAccess)
 	}
 	return fmt.Errorf("%w: %s", ErrNoAccess, last)
 }

@@ -60,7 +60,7 @@ func (c *client) write(number int, then func()) {
 	written := w.history.write(number, value, c.key.Public().Writer())
 	w.tell("%s writes %q to register %d", c.name, value, number)
 	c.run(signed.NewWrite(c.believes(), idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
-		w.tell("%s has written it under %s", c.name, r.Tag)
+		w.tell("%s completes the write with tag %s", c.name, r.Tag)
 		written()
 		c.ended(r)
 		then()
@@ -72,7 +72,7 @@ func (c *client) read(number int, then func(signed.Record)) {
 	seen := w.history.read(number)
 	w.tell("%s reads register %d", c.name, number)
 	c.run(signed.NewRead(c.believes(), idOf(number), w.nonce()), func(r signed.Record) {
-		w.tell("%s has read %q under %s", c.name, r.Value, r.Tag)
+		w.tell("%s reads %q with tag %s", c.name, r.Value, r.Tag)
 		seen(r)
 		c.ended(r)
 		then(r)
@@ -82,7 +82,7 @@ func (c *client) read(number int, then func(signed.Record)) {
 func (c *client) ended(r signed.Record) {
 	w := c.w
 	if w.Operations++; r.Tag.TS > w.history.writes {
-		w.fail("LIARS2: %s meets timestamp %d after %d writes", c.name, r.Tag.TS, w.history.writes)
+		w.fail("LIARS2: %s saw timestamp %d after only %d writes", c.name, r.Tag.TS, w.history.writes)
 	}
 }
 
@@ -98,7 +98,7 @@ func (c *client) resend(op *signed.Operation) {
 	switch {
 	case c.op != op || c.then == nil:
 	case w.now > c.began+patience:
-		w.fail("LIARS4: %s waits for ever for %s of replicas %v", c.name, op.Request().Op, op.Waiting())
+		w.fail("LIARS4: %s is stuck waiting for %s replies from replicas %v", c.name, op.Request().Op, op.Waiting())
 	default:
 		if w.chance(50) {
 			c.trust = w.trust
@@ -115,7 +115,7 @@ func (c *client) send() {
 	hear := func(a signed.Reply) { c.hear(op, a) }
 	to := op.Waiting()
 	if c.dies && q.Op == message.REGSTORE && q.Record.Writer.By == c.key.Public() {
-		w.tell("%s dies while it stores %s", c.name, q.Record.Tag)
+		w.tell("%s crashes while storing %s", c.name, q.Record.Tag)
 		to, c.op = to[w.dice.IntN(len(to)):][:1], nil
 	}
 	w.plot.overhear(&q, signed.Reply{})
@@ -141,7 +141,7 @@ func (c *client) hear(op *signed.Operation, a signed.Reply) {
 	ended := op.Step(a)
 	for _, e := range op.Evidence() {
 		if w.Convicted++; !w.weigh(e) {
-			w.fail("LIARS5: %s has evidence against replica %s that proves nothing", c.name, e.Member)
+			w.fail("LIARS5: %s has invalid evidence against replica %s", c.name, e.Member)
 		}
 	}
 	switch r, err := op.Result(); {

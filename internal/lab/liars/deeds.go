@@ -101,7 +101,7 @@ func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	if !ok {
 		return r, false
 	}
-	w.tell("the lying client has a certificate for %q under %s of register %d", r.Value, r.Tag, number)
+	w.tell("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
 	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
 	if slices.ContainsFunc(p.reserve[number], func(o signed.Record) bool { return o.Tag == r.Tag }) && !slices.ContainsFunc(w.replicas, outdated) {
 		w.fail("LIARS6: tag %s of register %d has two values", r.Tag, number)

@@ -56,7 +56,7 @@ func (h *history) read(number int) (ended func(signed.Record)) {
 			}
 		}
 		if h.wrong == nil {
-			h.wrong = fmt.Errorf("LIARS1: register %d has %q under %s, which that writer never wrote there", number, r.Value, r.Tag)
+			h.wrong = fmt.Errorf("LIARS1: register %d returned %q with tag %s, but that writer never wrote this value to it", number, r.Value, r.Tag)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (h *history) judge() error {
 		for i, a := range all {
 			for _, b := range all[i+1:] {
 				if h.wrong == nil && a.firstEnd < b.lastBegin && b.firstEnd < a.lastBegin {
-					h.wrong = fmt.Errorf("LIARS1: register %d has %q both before and after %q", number, a.text, b.text)
+					h.wrong = fmt.Errorf("LIARS1: register %d held %q both before and after %q", number, a.text, b.text)
 				}
 			}
 		}

@@ -136,7 +136,7 @@ func (p *plot) end(c *client) {
 	}
 	w.decide(message.REGKEY, message.KeyShut, message.Writer{Key: p.key.Public()})
 	w.play()
-	w.tell("the lying client is shut out")
+	w.tell("the lying client's key is revoked")
 	seen := now()
 	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
 	for i, tries := 0, 2; w.Err == nil && (i < len(p.reserve[0]) || tries > 0); {
@@ -157,7 +157,7 @@ func (p *plot) end(c *client) {
 		seen = next
 	}
 	if w.Left > 1+w.moves {
-		w.fail("LIARS3: the client that was shut out has left %d writes behind; members changed %d times", w.Left, w.moves)
+		w.fail("LIARS3: %d writes by the lying client took effect after its key was revoked; the membership changed %d times", w.Left, w.moves)
 	}
 }
 

@@ -183,7 +183,7 @@ func (w *world) move() {
 func (w *world) copyFrom(number int) {
 	if number == registers {
 		w.decide(message.REGDONE, w.trust.Registers.Epoch, nil)
-		w.tell("the move has ended in epoch %d", w.trust.Registers.Epoch)
+		w.tell("the move completes in epoch %d", w.trust.Registers.Epoch)
 		return
 	}
 	c := &client{w: w, name: "the mover"}
@@ -251,7 +251,7 @@ func (w *world) tell(format string, args ...any) {
 func (w *world) weigh(e signed.Evidence) bool {
 	what, err := w.trust.Convicts(&e)
 	if err == nil && !w.replicas[e.Member.Node].lies {
-		w.fail("LIARS5: replica %s is honest, and convicted: %s", e.Member, what)
+		w.fail("LIARS5: the evidence convicts honest replica %s: %s", e.Member, what)
 	}
 	return err == nil
 }

@@ -37,7 +37,7 @@ func (h *holder) absorbs(x *cell, value, token uint64) {
 	w := h.n.w
 	x.absorbed = append(x.absorbed, absorption{by: h, value: value, token: token, since: w.moment()})
 	if w.cfg.Tell {
-		w.say(x.name, "node %s absorbs %d under token %d", h.n.id, value, token)
+		w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
 	}
 }
 
@@ -76,12 +76,12 @@ func (h *holder) loses(x *cell) {
 			continue
 		}
 		if h.gave[x.company][a.token] {
-			w.fail("SIM11", x.name, "node %s gave back the lease with token %d, but %d, which it had absorbed, was not written back", h.n.id, a.token, a.value)
+			w.fail("SIM11", x.name, "node %s released the lease with token %d without writing back its cached value %d", h.n.id, a.token, a.value)
 		}
 		a.lost = true
 		w.did(vanished)
 		if w.cfg.Tell {
-			w.say(x.name, "%d, which node %s has absorbed under token %d, is lost", a.value, h.n.id, a.token)
+			w.say(x.name, "value %d, cached by node %s under token %d, is lost", a.value, h.n.id, a.token)
 		}
 	}
 	w.revert(x)
@@ -145,7 +145,7 @@ func (g *group) event(e company.LeaseEvent) {
 	case e.Ended:
 		g.ended(e.Lease)
 	case e.Lease.Token <= g.token:
-		g.w.fail("SIM10", "", "company %s gives token %d after %d", g.id, e.Lease.Token, g.token)
+		g.w.fail("SIM10", "", "company %s issued token %d after token %d", g.id, e.Lease.Token, g.token)
 	default:
 		g.token = e.Lease.Token
 	}
@@ -175,7 +175,7 @@ func (g *group) ended(l lease.Lease) {
 	g.over[l.Token] = true
 	shown := l.Message(g.id, g.id.Base())
 	if w.cfg.Tell {
-		w.say(w.pageOf(shown), "the lease of node %s with token %d is over", l.Node, l.Token)
+		w.say(w.pageOf(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
 	}
 	for _, x := range w.shared {
 		if l.WriteBack && x.company == g.id && shown.Address <= x.at && x.at < shown.Address+message.Addr(shown.Size) {
@@ -192,7 +192,7 @@ func (g *group) ended(l lease.Lease) {
 func (w *world) forgotten() {
 	for _, x := range w.shared {
 		for _, a := range x.absorbed {
-			w.fail("SIM11", x.name, "node %s absorbed %d under token %d, but it is neither written back nor lost", a.by.n.id, a.value, a.token)
+			w.fail("SIM11", x.name, "node %s cached value %d under token %d, but it was neither written back nor lost", a.by.n.id, a.value, a.token)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func (w *world) hold(h *holding) {
 			}
 			for _, y := range x.blocks {
 				if b.Company == y.Company && b.Behind < y.Behind+message.Addr(y.Size) && y.Behind < b.Behind+message.Addr(b.Size) {
-					w.fail("SIM3", h.name, "%d bytes at %s of %s lie over %d bytes at %s of %s", b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
+					w.fail("SIM3", h.name, "%d bytes at %s of %s share storage with %d bytes at %s of %s", b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
 				}
 			}
 		}
@@ -37,14 +37,14 @@ func (w *world) audit() {
 		if w.run(w.idle) && w.run(w.settled) {
 			return true
 		}
-		w.stuck(what + " does not come to an end: " + w.restless())
+		w.stuck(what + " did not finish: " + w.restless())
 		return false
 	}
 	if w.faults&Documents != 0 {
 		if !w.drain() { // edits that were given up may come yet
 			return
 		}
-		if w.sheet.healed = w.now; !rest("telling devices of the document") {
+		if w.sheet.healed = w.now; !rest("delivering the document to devices") {
 			return
 		}
 		w.sheet.judge()
@@ -52,14 +52,14 @@ func (w *world) audit() {
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
 		c.cell(x, record{about: x.name, client: c.name, kind: reads}, patience/2)
-		if !rest("the last reading") {
+		if !rest("the final read") {
 			return
 		}
 		final[x] = w.history[len(w.history)-1].out
 	}
 	for i := range registers {
 		c.register(registerAt(i), 0, patience/2)
-		if !rest("the last reading") {
+		if !rest("the final read") {
 			return
 		}
 	}
@@ -67,7 +67,7 @@ func (w *world) audit() {
 	if w.faults&Bank != 0 {
 		d := &deal{c: c}
 		d.readAll()
-		if d.start(patience / 2); !rest("the last counting of money") {
+		if d.start(patience / 2); !rest("the final read of the accounts") {
 			return
 		}
 		if w.closeBank(c); !rest("closing the bank") {
@@ -78,7 +78,7 @@ func (w *world) audit() {
 		if !w.drain() {
 			return
 		}
-		if w.readDesk(c); !rest("the last reading of documents") {
+		if w.readDesk(c); !rest("the final read of the documents") {
 			return
 		}
 	}
@@ -92,7 +92,7 @@ func (w *world) audit() {
 		if !h.gone && !h.shared {
 			for which := range h.ends {
 				c.readEnd(h, which, patience/2)
-				if !rest("the last reading") {
+				if !rest("the final read") {
 					return
 				}
 			}
@@ -123,23 +123,23 @@ func (w *world) freeAll(c *client, rest func(string) bool) {
 		if h == nil {
 			i := slices.IndexFunc(lost, func(l *holding) bool { return l.size == x.Size })
 			if i < 0 {
-				w.fail("SIM5", w.companyName(x.HomeCompany), "%d bytes at %s are allocated, but no client holds them, and no client is without an answer that asked for so many", x.Size, x.Address)
+				w.fail("SIM5", w.companyName(x.HomeCompany), "%d bytes at %s are allocated, but no client holds them, and no unanswered malloc has that size", x.Size, x.Address)
 				return
 			}
 			lost = slices.Delete(lost, i, i+1)
-			h = &holding{name: "a forgotten allocation", size: x.Size, at: x.Address}
+			h = &holding{name: "an orphaned allocation", size: x.Size, at: x.Address}
 		} else if h.size != x.Size {
-			w.fail("SIM5", h.name, "%s at %s has %d bytes, but %d were asked for", h.name, h.at, x.Size, h.size)
+			w.fail("SIM5", h.name, "%s at %s has %d bytes, but %d were requested", h.name, h.at, x.Size, h.size)
 			return
 		}
 		c.free(h, patience/2, c.begin(nil))
-		if !rest("freeing all") {
+		if !rest("freeing all allocations") {
 			return
 		}
 	}
 	for _, h := range w.holdings {
 		if !h.gone {
-			w.fail("SIM5", h.name, "%s at %s is held by a client, but not allocated", h.name, h.at)
+			w.fail("SIM5", h.name, "%s at %s is held by a client, but is not allocated", h.name, h.at)
 		}
 	}
 	w.nothing()
@@ -197,7 +197,7 @@ func (w *world) sameState() {
 			case first == nil:
 				first = b.Bytes()
 			case !bytes.Equal(first, b.Bytes()):
-				w.fail("SIM4", "", "node %s has another state of company %s after entry %d than the owner before it", o.n.id, g.id, o.applied)
+				w.fail("SIM4", "", "node %s differs from the previous owner in its state of company %s after entry %d", o.n.id, g.id, o.applied)
 			}
 		}
 	}
@@ -213,20 +213,20 @@ func (w *world) nothing() {
 				continue
 			}
 			if s := o.heap.Status(); s.Used != 0 || s.Count != 0 || len(o.heap.Extents(0, 1)) > 0 {
-				w.fail("SIM5", w.companyName(g.id), "everything was freed, and node %s has %d bytes and %d allocations of company %s", o.n.id, s.Used, s.Count, g.id)
+				w.fail("SIM5", w.companyName(g.id), "everything was freed, but node %s still has %d bytes in %d allocations of company %s", o.n.id, s.Used, s.Count, g.id)
 			}
 			if err := o.heap.Verify(); err != nil {
 				w.fail("SIM4", "", "company %s on node %s: %v", g.id, o.n.id, err)
 			}
 			if n := len(o.heap.AllLeases()); n > 0 {
-				w.fail("SIM5", w.companyName(g.id), "everything was freed, and company %s has %d leases", g.id, n)
+				w.fail("SIM5", w.companyName(g.id), "everything was freed, but company %s still has %d leases", g.id, n)
 			}
 			said := o.heap.String()
 			if first == "" {
 				first = said
 			}
 			if said != first {
-				w.fail("SIM4", "", "node %s tells another state of company %s after entry %d than the owner before it", o.n.id, g.id, o.applied)
+				w.fail("SIM4", "", "node %s differs from the previous owner in its reported status of company %s after entry %d", o.n.id, g.id, o.applied)
 			}
 		}
 	}

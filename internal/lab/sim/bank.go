@@ -49,7 +49,7 @@ func (w *world) openBank() bool {
 	if w.faults&Bank == 0 {
 		return true
 	}
-	s := w.newSession("the founder of the bank")
+	s := w.newSession("the bank's setup client")
 	open := len(w.plan.Companies) - 1
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
 		m := message.New(message.MALLOC)
@@ -66,7 +66,7 @@ func (w *world) openBank() bool {
 			}
 			s.do(id, first, forEver, func(a *message.Message, _ bool) {
 				if a.Status != message.Done {
-					w.fail("SIM9", aboutBank, "the accounts of company %s cannot be opened: %s", id, a.Text)
+					w.fail("SIM9", aboutBank, "cannot open the accounts in company %s: %s", id, a.Text)
 				}
 				open--
 			})
@@ -173,6 +173,6 @@ func (w *world) judgeBank() {
 		all = append(all, op)
 	}
 	if got := porcupine.CheckOperationsTimeout(model, all, judgeTime); got != porcupine.Ok {
-		w.fail("SIM15", aboutBank, "no order of the %d transactions explains what they have read: %s", len(all), got)
+		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(all), got)
 	}
 }

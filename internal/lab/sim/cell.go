@@ -31,7 +31,7 @@ type cell struct {
 
 // share allocates what clients share, in calm: one allocation within a company, and one over several.
 func (w *world) share() bool {
-	c := w.hire("the founder", 0)
+	c := w.hire("the setup client", 0)
 	sizes := []uint64{64, 128, w.largest() + message.PageSize}
 	for i, size := range sizes {
 		w.shareOne(c, i, size)
@@ -167,7 +167,7 @@ func (c *client) cell(x *cell, r record, patience int64) {
 			w.say(x.name, "%s gives up: %s", c.name, r.what())
 			open()
 		case a.Status != message.Done:
-			w.fail("SIM9", x.name, "%s asks to %s and is answered %s: %s", c.name, r.what(), a.Status, a.Text)
+			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.what(), a.Status, a.Text)
 		default:
 			r.ret, r.out, r.yes = w.moment(), a.Value, a.Size != 0
 			if r.kind == reads {
@@ -178,7 +178,7 @@ func (c *client) cell(x *cell, r record, patience int64) {
 			}
 			w.keep(r)
 			if w.cfg.Tell {
-				w.say(x.name, "%s ends: %s", c.name, r)
+				w.say(x.name, "%s completes: %s", c.name, r)
 			}
 		}
 		end()

@@ -48,7 +48,7 @@ func (c *client) die() {
 		c.w.unknown++
 		c.abandon()
 	}
-	c.w.say("", "%s dies and starts anew", c.name)
+	c.w.say("", "%s crashes and restarts", c.name)
 	c.busy, c.abandon = false, nil
 	c.s = c.w.newUser(c.name)
 	c.s.config = c.w.plan.Registers
@@ -156,7 +156,7 @@ func (c *client) register(id message.RegisterID, value uint64, patience int64) {
 			r.ret, r.out = w.moment(), out
 			w.keep(r)
 			if w.cfg.Tell {
-				w.say(r.about, "%s ends: %s", c.name, r)
+				w.say(r.about, "%s completes: %s", c.name, r)
 			}
 		} else {
 			w.unknown++
@@ -211,14 +211,14 @@ func (c *client) allocate(size uint64) {
 	c.things++
 	name := fmt.Sprintf("%s's allocation %d", c.name, c.things)
 	if w.cfg.Tell {
-		w.say(name, "%s asks for %d bytes", c.name, size)
+		w.say(name, "%s requests %d bytes", c.name, size)
 	}
 	end := c.begin(func() { w.lostMallocs = append(w.lostMallocs, &holding{size: size}) })
 	c.malloc(size, c.patience(), func(h *holding) {
 		if h != nil {
 			h.name = name
 			if w.cfg.Tell {
-				w.say(name, "%s has %d bytes at %s: %s", c.name, size, h.at, tellBlocks(h.blocks))
+				w.say(name, "%s receives %d bytes at %s: %s", c.name, size, h.at, tellBlocks(h.blocks))
 			}
 			w.hold(h)
 			c.held = append(c.held, h)
@@ -323,7 +323,7 @@ func (c *client) writeEnd(h *holding, which int) {
 			w.unknown++
 			maybe()
 		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s writes to %s at %s and is answered %s: %s", c.name, h.name, h.at, a.Status, a.Text)
+			w.fail("SIM9", h.name, "%s wrote to %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
 			e.value, e.written = value, true
 		}
@@ -343,10 +343,10 @@ func (c *client) readEnd(h *holding, which int, patience int64) {
 		case a == nil:
 			w.unknown++
 		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s reads %s at %s and is answered %s: %s", c.name, h.name, h.at, a.Status, a.Text)
+			w.fail("SIM9", h.name, "%s read %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
 			if got := number(a.Data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.strays, got) {
-				w.fail("SIM7", h.name, "%s reads %d from the %s of %s at %s; %d was acknowledged, and %v have unknown outcomes", c.name, got, endName(which),
+				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, endName(which),
 					h.name, h.at, e.value, e.maybe)
 			}
 		}
@@ -385,10 +385,10 @@ func (c *client) visit(h *holding, which int) {
 			w.unknown++
 		case h.gone: // and others may have its addresses
 		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s reads %s at %s, which another client holds, and is answered %s: %s", c.name, h.name, h.at, a.Status, a.Text)
+			w.fail("SIM9", h.name, "%s read %s at %s, which another client holds, and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
 			if got := number(a.Data); got != 0 && !slices.Contains(h.ends[which].tried, got) && !slices.Contains(w.strays, got) {
-				w.fail("SIM7", h.name, "%s reads %d from the %s of %s at %s, where nobody has written that", c.name, got, endName(which), h.name, h.at)
+				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, endName(which), h.name, h.at)
 			}
 		}
 		end()

@@ -107,7 +107,7 @@ func ParseFaults(s string) (Faults, error) {
 	for _, word := range strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || r == ',' }) {
 		i := slices.Index(faultNames, word)
 		if i < 0 {
-			return 0, message.Errorf(message.InvalidArgument, "%s is not a class of faults; use some of %s", message.Quote(word), strings.Join(faultNames, ", "))
+			return 0, message.Errorf(message.InvalidArgument, "unknown fault class %s; choose from %s", message.Quote(word), strings.Join(faultNames, ", "))
 		}
 		f |= 1 << i
 	}
@@ -132,7 +132,7 @@ func (r Result) Failed() bool { return r.Err != nil }
 
 func (r Result) String() string {
 	if !r.Failed() {
-		return fmt.Sprintf("%s: %d operations, %d of unknown outcome, %d events, trace %016x", r.Config, r.Operations, r.Unknown, r.Events, r.Hash)
+		return fmt.Sprintf("%s: %d operations, %d with unknown outcome, %d events, trace %016x", r.Config, r.Operations, r.Unknown, r.Events, r.Hash)
 	}
 	return fmt.Sprintf("%s: %s\n%s", r.Config, r.Err.Text, strings.Join(r.Story, "\n"))
 }

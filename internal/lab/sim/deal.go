@@ -115,7 +115,7 @@ func (d *deal) keep(ret int64) {
 	}
 	w := d.c.w
 	if w.cfg.Tell {
-		w.say(aboutBank, "%s has read %v of accounts %v and adds %v; known: %t", d.c.name, r.saw, r.read, r.add, ret != 0)
+		w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.saw, r.read, r.add, ret != 0)
 	}
 	w.bank.deals = append(w.bank.deals, r)
 }
@@ -156,7 +156,7 @@ func (d *deal) read(i int) {
 		case r == nil:
 			d.end()
 		case r.Status != message.Done:
-			d.c.w.fail("SIM9", aboutBank, "%s reads an account in company %s and is answered %s: %s", d.c.name, a.x.company, r.Status, r.Text)
+			d.c.w.fail("SIM9", aboutBank, "%s read an account in company %s and got %s: %s", d.c.name, a.x.company, r.Status, r.Text)
 		default:
 			d.saw(i, r)
 		}
@@ -294,7 +294,7 @@ func (d *deal) several() {
 // refused begins anew after a conflict, and finds fault with any other refusal.
 func (d *deal) refused(id message.CompanyID, a *message.Message) {
 	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have ended what took so long
-		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s is answered %s: %s", d.c.name, id, a.Status, a.Text)
+		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", d.c.name, id, a.Status, a.Text)
 	}
 	d.again()
 }

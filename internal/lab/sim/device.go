@@ -41,7 +41,7 @@ func (v *device) begin() {
 
 func (v *device) die() {
 	v.d.w.did(died)
-	v.d.w.say(aboutDocument, "%s dies and starts anew", v.name)
+	v.d.w.say(aboutDocument, "%s crashes and restarts", v.name)
 	v.s.close()
 	v.leave()
 	v.begin()
@@ -127,7 +127,7 @@ func (v *device) change() {
 	v.copy = v.copy.edit(next)
 	v.kept = v.copy
 	if is := text(v.copy.shown()); is != want {
-		w.fail("SIM20", aboutDocument, "%s was edited to be %s, and shows %s", v.name, want, is)
+		w.fail("SIM20", aboutDocument, "%s should show %s after its edit, but shows %s", v.name, want, is)
 	}
 	if w.cfg.Tell {
 		w.say(aboutDocument, "%s has %s", v.name, want)
@@ -152,7 +152,7 @@ func (v *device) send() {
 	v.repeated = id
 	m := changeOf(e)
 	if w.cfg.Tell {
-		w.say(aboutDocument, "%s sends edit %s, made on version %d", v.name, e.ID, e.Rev)
+		w.say(aboutDocument, "%s sends edit %s, based on version %d", v.name, e.ID, e.Rev)
 	}
 	w.ops++
 	v.s.do(v.d.company, m, 40+w.dice.Int64N(patienceAway), func(a *message.Message, _ bool) {
@@ -162,7 +162,7 @@ func (v *device) send() {
 			w.unknown++
 			return
 		case a.Status != message.Done:
-			w.fail("SIM9", aboutDocument, "edit %s of %s is answered %s: %s", e.ID, v.name, a.Status, a.Text)
+			w.fail("SIM9", aboutDocument, "edit %s of %s failed with %s: %s", e.ID, v.name, a.Status, a.Text)
 			return
 		case len(a.Data) == 0: // the company remembers the request, and the document has forgotten the edit
 			v.recall(id, e.ID)
@@ -170,7 +170,7 @@ func (v *device) send() {
 		}
 		r, err := document.ParseReport(a.Data, e)
 		if err != nil {
-			w.fail("SIM9", aboutDocument, "edit %s of %s has an answer that cannot be read: %v", e.ID, v.name, err)
+			w.fail("SIM9", aboutDocument, "cannot parse the reply to edit %s of %s: %v", e.ID, v.name, err)
 			return
 		}
 		v.answered(id, e.ID, a.Length, r)
@@ -195,7 +195,7 @@ func (v *device) answered(id, as string, rev uint64, r *document.Report) {
 		}
 	}
 	if deed := v.d.done[as]; deed == nil || deed.version > rev {
-		w.fail("SIM18", aboutDocument, "edit %s of %s is acknowledged for version %d, and is not in it", as, v.name, rev)
+		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version", as, v.name, rev)
 	}
 	if v.told[as] == nil {
 		v.told[as] = map[string]bool{}
@@ -323,7 +323,7 @@ func (v *device) read(c *watch.Copy) {
 		switch {
 		case a == nil:
 		case a.Status != message.Done:
-			v.d.w.fail("SIM9", aboutDocument, "%s reads the document and is answered %s: %s", v.name, a.Status, a.Text)
+			v.d.w.fail("SIM9", aboutDocument, "%s read the document and got %s: %s", v.name, a.Status, a.Text)
 		case a.Length == 0:
 			s = watch.Missing(a.Index, a.Value)
 		default:
@@ -377,16 +377,16 @@ func (v *device) hears(e *watch.Event) {
 	switch {
 	case e.Kind == watch.Gone:
 		if first := v.d.editions; len(first) > 0 && first[0].version <= e.State.Rev {
-			w.fail("SIM19", aboutDocument, "%s is told that the document is gone at version %d, and it is there since version %d", v.name, e.State.Rev, first[0].version)
+			w.fail("SIM19", aboutDocument, "%s was notified that the document does not exist at version %d, but it has existed since version %d", v.name, e.State.Rev, first[0].version)
 		}
 	case is == nil || is.hash != e.Hash:
-		w.fail("SIM19", aboutDocument, "%s is told of version %d with the hash %s, which the document never was", v.name, e.State.Rev, e.Hash)
+		w.fail("SIM19", aboutDocument, "%s was notified of version %d with hash %s, which the document never had", v.name, e.State.Rev, e.Hash)
 	case e.Kind != watch.Current && e.State.Rev <= v.rev:
-		w.fail("SIM19", aboutDocument, "%s is told version %d after %d", v.name, e.State.Rev, v.rev)
+		w.fail("SIM19", aboutDocument, "%s was notified of version %d after version %d", v.name, e.State.Rev, v.rev)
 	}
 	w.did(toldNews)
 	if w.cfg.Tell {
-		w.say(aboutDocument, "%s is told of version %d", v.name, e.State.Rev)
+		w.say(aboutDocument, "%s is notified of version %d", v.name, e.State.Rev)
 	}
 	v.rev, v.knows = e.State.Rev, e.Hash
 	v.reads(e)

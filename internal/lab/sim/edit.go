@@ -100,7 +100,7 @@ func (c *client) useDesk() {
 				n.put = done
 			}
 			if a.Length <= seen {
-				w.fail("SIM16", aboutDesk, "the edit %s has made version %d, and somebody had heard of %d before it began", e.ID, a.Length, seen)
+				w.fail("SIM16", aboutDesk, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.Length, seen)
 			}
 			p.version = max(p.version, a.Length)
 			w.did(edited)
@@ -124,7 +124,7 @@ func (w *world) repeat(p *paper, e *document.Edit) {
 				return
 			}
 			if report, err := document.ParseReport(a.Data, &again); err != nil {
-				w.fail("SIM16", aboutDesk, "the answer to the edit %s cannot be read: %v", e.ID, err)
+				w.fail("SIM16", aboutDesk, "cannot parse the reply to edit %s: %v", e.ID, err)
 			} else if report.Repeated {
 				w.did(editedAgain)
 			}
@@ -152,7 +152,7 @@ func (w *world) judgePaper(p *paper, a *message.Message) {
 	if a.Length > 0 {
 		s, err := document.ParseStored(a.Data[:a.Size])
 		if err != nil {
-			w.fail("SIM16", aboutDesk, "the document of company %s cannot be read: %v", p.company, err)
+			w.fail("SIM16", aboutDesk, "cannot read the document in company %s: %v", p.company, err)
 			return
 		}
 		for _, e := range s.Entries {
@@ -162,13 +162,13 @@ func (w *world) judgePaper(p *paper, a *message.Message) {
 	for _, n := range p.notes {
 		switch is := there[n.id]; {
 		case is && n.taken == done:
-			w.fail("SIM16", aboutDesk, "the note %s was taken away, and is in the document of company %s again", n.id, p.company)
+			w.fail("SIM16", aboutDesk, "note %s was removed, but reappeared in the document in company %s", n.id, p.company)
 		case !is && n.put == done && n.taken == never:
-			w.fail("SIM16", aboutDesk, "the note %s was acknowledged, and is not in the document of company %s", n.id, p.company)
+			w.fail("SIM16", aboutDesk, "note %s was acknowledged, but is missing from the document in company %s", n.id, p.company)
 		}
 		delete(there, n.id)
 	}
 	if len(there) > 0 {
-		w.fail("SIM16", aboutDesk, "the document of company %s has %d notes that nobody has put there", p.company, len(there))
+		w.fail("SIM16", aboutDesk, "the document in company %s has %d notes that no client added", p.company, len(there))
 	}
 }

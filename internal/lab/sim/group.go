@@ -122,7 +122,7 @@ func (g *group) lead(o *owner) {
 	g.term++
 	w.mix(1, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
 	if w.cfg.Tell {
-		w.say(aboutLeaders, "node %s is elected to lead company %s in term %d", g.leader.n.id, g.id, g.term)
+		w.say(aboutLeaders, "node %s is elected leader of company %s in term %d", g.leader.n.id, g.id, g.term)
 	}
 	for _, o := range g.owners {
 		if o.up() && o.follows() {
@@ -137,7 +137,7 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	alive := o.boot == boot && o.up()
 	switch {
 	case alive && o.n.cutOff, !alive && w.odds(2):
-		g.lose(b, "it reached nobody")
+		g.lose(b, "it reached no other node")
 	case w.has(Proposals) && w.odds(14):
 		g.lose(b, "Raft dropped it")
 	case !g.majority():
@@ -147,9 +147,9 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 		}
 		w.in(20+w.dice.Int64N(20), func() { g.arrive(o, boot, b, try+1) })
 	case b.Term != g.term && !w.has(Deposed):
-		g.lose(b, "its proposer no longer leads")
+		g.lose(b, "its proposer is no longer the leader")
 	case b.Term != g.term && w.odds(2):
-		g.lose(b, "its proposer no longer leads")
+		g.lose(b, "its proposer is no longer the leader")
 	default:
 		if b.Term != g.term {
 			w.did(deposed)
@@ -173,7 +173,7 @@ func (g *group) lose(b *message.Batch, why string) {
 	g.w.did(lost)
 	if g.w.cfg.Tell {
 		for _, m := range b.Messages {
-			g.w.say(g.about(m), "the entry of node %s with %s is lost: %s", b.Node, tell(m), why)
+			g.w.say(g.about(m), "the entry proposed by node %s for %s is lost: %s", b.Node, tell(m), why)
 		}
 	}
 }
@@ -245,7 +245,7 @@ func (g *group) sameAnswers(o *owner, index uint64, b *message.Batch, a *company
 		g.sums[index-1] = sum
 		g.first(index, b, a)
 	case had != sum:
-		g.w.fail("SIM4", "", "company %s: node %s gives another answer to entry %d than the owner that applied it first", g.id, o.n.id, index)
+		g.w.fail("SIM4", "", "company %s: node %s computed a different result for entry %d than the first owner that applied it", g.id, o.n.id, index)
 	}
 }
 

@@ -65,7 +65,7 @@ func (w *world) join() {
 			return // it was dismissed, and has left, before anybody heard that it had been admitted
 		}
 		if a.Status != message.Done {
-			w.fail("SIM9", "", "the directory refuses a node: %s", a.Text)
+			w.fail("SIM9", "", "the directory rejected a joining node: %s", a.Text)
 			return
 		}
 		n := w.nodes[a.Value]
@@ -91,14 +91,14 @@ func (w *world) dismiss(n *node) {
 	if stay < 3 || w.directory().Nodes[n.id].Leaving {
 		return
 	}
-	w.say("", "the admin dismisses node %s", n.id)
+	w.say("", "the admin removes node %s", n.id)
 	w.dismissing = true
 	m := message.New(message.DISMISS)
 	m.Value = uint64(n.id)
 	w.admin.do(0, m, forEver, func(a *message.Message, _ bool) {
 		w.dismissing = false
 		if a.Status != message.Done {
-			w.fail("SIM9", "", "the directory refuses to dismiss node %s: %s", n.id, a.Text)
+			w.fail("SIM9", "", "the directory rejected the removal of node %s: %s", n.id, a.Text)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func (n *node) gone() bool { return n.w.directory().Nodes[n.id].Gone }
 func (n *node) leaves() {
 	if n.up {
 		n.w.did(departed)
-		n.w.say("", "node %s leaves for good", n.id)
+		n.w.say("", "node %s leaves permanently", n.id)
 		n.stop()
 		for _, o := range n.owners {
 			o.lost = true
@@ -276,7 +276,7 @@ func (g *group) remove(replica uint64) {
 		}
 	}
 	if live <= all/2 {
-		g.w.fail("SIM12", "", "company %s: only %d of its %d voters have their disks after replica %d was removed", g.id, live, all, replica)
+		g.w.fail("SIM12", "", "company %s: only %d of its %d voters still have their disks after replica %d was removed", g.id, live, all, replica)
 	}
 }
 

@@ -149,7 +149,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.Questi
 		w.did(granted)
 		w.mix(8, uint64(w.now), uint64(n.id), a.Token)
 		if w.cfg.Tell {
-			w.say(w.pageOf(l), "node %s uses the lease %s of company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
+			w.say(w.pageOf(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
 		}
 		h.relabel(l)
 		w.exclusive(n, l)
@@ -164,7 +164,7 @@ func (w *world) exclusive(n *node, l message.Lease) {
 		}
 		for _, x := range o.holder.cache.Held(o.holder.clock()) {
 			if x.Company == l.Company && (x.Mode == "w" || l.Mode == "w") && x.Address < l.Address+message.Addr(l.Size) && l.Address < x.Address+message.Addr(x.Size) {
-				w.fail("SIM10", "", "node %s uses the lease %s on %s with token %d, and node %s the lease %s on %s with token %d", n.id, l.Mode, l.Address, l.Token, o.id, x.Mode, x.Address, x.Token)
+				w.fail("SIM10", "", "conflicting leases: node %s uses mode %s on %s with token %d, while node %s uses mode %s on %s with token %d", n.id, l.Mode, l.Address, l.Token, o.id, x.Mode, x.Address, x.Token)
 			}
 		}
 	}
@@ -371,7 +371,7 @@ func (h *holder) synced(s syncing) {
 	w.did(synced)
 	for _, a := range s.x.absorbed {
 		if a.by == h && !a.lost && a.since < s.began {
-			w.fail("SIM11", s.x.name, "node %s said that it had synced, but %d, which it had absorbed before, is not written back", h.n.id, a.value)
+			w.fail("SIM11", s.x.name, "node %s acknowledged a sync without writing back its cached value %d", h.n.id, a.value)
 		}
 	}
 }

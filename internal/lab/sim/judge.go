@@ -36,11 +36,11 @@ func (r record) what() string {
 	case writes:
 		return fmt.Sprintf("write %d to %s", r.in, r.about)
 	case swaps:
-		return fmt.Sprintf("replace %d by %d in %s", r.old, r.in, r.about)
+		return fmt.Sprintf("replace %d with %d in %s", r.old, r.in, r.about)
 	case adds:
 		return fmt.Sprintf("add %d to %s", r.in, r.about)
 	case reverts:
-		return fmt.Sprintf("go back to %d in %s", r.in, r.about)
+		return fmt.Sprintf("revert to %d in %s", r.in, r.about)
 	}
 	return "read " + r.about
 }
@@ -48,15 +48,15 @@ func (r record) what() string {
 func (r record) String() string {
 	switch {
 	case r.ret == 0:
-		return r.what() + ", whose outcome is unknown"
+		return r.what() + " (outcome unknown)"
 	case r.kind == writes, r.kind == reverts:
 		return r.what() + ", done"
 	case r.kind == swaps && !r.yes:
-		return fmt.Sprintf("%s, which had %d", r.what(), r.out)
+		return fmt.Sprintf("%s, which held %d", r.what(), r.out)
 	case r.kind == swaps:
 		return r.what() + ", done"
 	}
-	return fmt.Sprintf("%s, which had %d", r.what(), r.out)
+	return fmt.Sprintf("%s, which held %d", r.what(), r.out)
 }
 
 func (w *world) keep(r record) { w.history = append(w.history, r) }
@@ -111,7 +111,7 @@ func (w *world) judge() {
 			if name[0] == 'r' {
 				check = "SIM1"
 			}
-			w.fail(check, name, "no order of the %d operations on %s explains their answers: %s", len(parts[name]), name, got)
+			w.fail(check, name, "the %d operations on %s are not linearizable: %s", len(parts[name]), name, got)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func (w *world) sums(final map[*cell]uint64) {
 			continue
 		}
 		if got := final[x]; got < x.added || got > x.added+x.maybeAdded {
-			w.fail("SIM6", x.name, "%s is %d, but acknowledged additions make %d, and those of unknown outcome at most %d more", x.name, got, x.added, x.maybeAdded)
+			w.fail("SIM6", x.name, "%s is %d, but acknowledged adds total %d, and adds with unknown outcome at most %d more", x.name, got, x.added, x.maybeAdded)
 		}
 	}
 }

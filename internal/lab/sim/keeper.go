@@ -50,7 +50,7 @@ func (k *keeper) adopt(c message.Registers) {
 	}
 	w := k.n.w
 	if w.cfg.Tell {
-		w.say(aboutRegisters, "the keeper %s takes epoch %d", k.judge.Self, c.Epoch)
+		w.say(aboutRegisters, "register replica %s adopts epoch %d", k.judge.Self, c.Epoch)
 	}
 	if len(c.Next) == 0 {
 		k.n.later(100+w.dice.Int64N(200), k.sweep)
@@ -139,7 +139,7 @@ func (k *keeper) sync() {
 		}
 		if w := k.n.w; w.cfg.Tell {
 			x = k.cell(x.id)
-			w.say(x.id.String(), "the keeper %s has been brought %s and has %d under %s on disk", k.judge.Self, p.q.Tag, number(x.value), x.tag)
+			w.say(x.id.String(), "register replica %s received tag %s and has value %d with tag %s on disk", k.judge.Self, p.q.Tag, number(x.value), x.tag)
 		}
 		p.reply(k.judgeOf(p.q).Acknowledged(p.q))
 	}

@@ -48,7 +48,7 @@ func (g *group) inTime(index uint64, b *message.Batch, a *company.Applied) {
 			continue
 		}
 		if x.gaveUp != 0 && g.newest > x.gaveUp+soon && !g.waited[index] {
-			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was given up at t=%d and done at t=%d, after a request that began at t=%d", tell(m), x.gaveUp, g.w.now, g.newest)
+			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was abandoned at t=%d but applied at t=%d, after a request that began at t=%d", tell(m), x.gaveUp, g.w.now, g.newest)
 		}
 		g.newest = max(g.newest, x.began)
 	}

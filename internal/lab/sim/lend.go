@@ -32,7 +32,7 @@ func (c *client) lend() {
 	back := exclusive && w.has(Back) && !w.odds(4)
 	all, length := w.odds(6), uint64(200+w.dice.Int64N(3000))
 	if w.cfg.Tell {
-		w.say(x.name, "%s has node %s ask for a lease, to write: %t, with write-back: %t, for %d ms", c.name, id, exclusive, back, length)
+		w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, back, length)
 	}
 	x.near, c.focus, c.leased = id, 6, x
 	w.reach(id, func(n *node) {
@@ -69,7 +69,7 @@ func (c *call) askHolder() {
 	w, h := c.s.w, c.via
 	to, x, m, try, back := h.n.id, c.x, c.m, c.try, c.back
 	if w.cfg.Tell {
-		w.say(x.name, "%s asks node %s as a holder: %s%s", c.s.name, to, tell(m), again(try))
+		w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, tell(m), again(try))
 	}
 	reply := func(a *message.Message) { w.carry(func() { c.hear(to, try, a) }) }
 	w.reach(to, func(n *node) {

@@ -121,7 +121,7 @@ func (o *owner) revoke(l lease.Lease) {
 	w.did(revoked)
 	shown := l.Message(o.g.id, o.g.id.Base())
 	if w.cfg.Tell {
-		w.say(w.pageOf(shown), "node %s, which leads company %s, asks node %s for the lease with token %d", o.n.id, o.g.id, l.Node, l.Token)
+		w.say(w.pageOf(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
 	}
 	w.reach(l.Node, func(n *node) {
 		n.gives(shown, func() {

@@ -54,7 +54,7 @@ func (d *deal) reserve() {
 		d.s.finished(seq)
 		if a != nil && a.Status == message.Done {
 			b := message.Block{Address: a.Address, Size: m.Size, Company: to, Behind: a.Address}
-			d.lot.taken, d.lot.of = &holding{name: "an allocation of a transaction", size: m.Size, at: a.Address, blocks: []message.Block{b}}, of
+			d.lot.taken, d.lot.of = &holding{name: "an allocation made by a transaction", size: m.Size, at: a.Address, blocks: []message.Block{b}}, of
 		}
 		d.commit()
 	})

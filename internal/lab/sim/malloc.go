@@ -89,7 +89,7 @@ func (m *mallocing) next() {
 			m.c.took(to, m.size)
 			m.finish(&holding{size: m.size, at: a.Address, blocks: a.Blocks})
 		default:
-			m.c.w.fail("SIM9", m.c.w.companyName(to), "a MALLOC of %d bytes in company %s is answered %s: %s", m.size, to, a.Status, a.Text)
+			m.c.w.fail("SIM9", m.c.w.companyName(to), "a MALLOC of %d bytes in company %s failed with %s: %s", m.size, to, a.Status, a.Text)
 		}
 	})
 }
@@ -166,7 +166,7 @@ func (m *mallocing) commit() {
 			m.again = true
 			m.abort()
 		case a != nil && a.Status != message.Aborted: // an owner may have ended what took so long
-			m.c.w.fail("SIM9", m.c.w.companyName(home.Company), "the COMMIT of %s is answered %s: %s", m.txn, a.Status, a.Text)
+			m.c.w.fail("SIM9", m.c.w.companyName(home.Company), "the COMMIT of %s failed with %s: %s", m.txn, a.Status, a.Text)
 		default:
 			m.abort()
 		}
@@ -270,7 +270,7 @@ func (c *client) free(h *holding, patience int64, end func()) {
 	q.Address = h.at
 	s.do(home, q, patience, func(a *message.Message, _ bool) {
 		if a != nil && a.Status != message.Done {
-			c.w.fail("SIM9", h.name, "%s frees %s at %s and is answered %s: %s", c.name, h.name, h.at, a.Status, a.Text)
+			c.w.fail("SIM9", h.name, "%s freed %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		}
 		h.freed = a != nil
 		s.spans.Forget(h.at)

@@ -153,7 +153,7 @@ func (m *mover) settle() {
 	}
 	m.done = true
 	if w := m.n.w; w.cfg.Tell {
-		w.say(aboutRegisters, "node %s has copied what moves in epoch %d", m.n.id, m.config.Epoch)
+		w.say(aboutRegisters, "node %s has copied the registers that move in epoch %d", m.n.id, m.config.Epoch)
 	}
 	done := message.New(message.REGDONE)
 	done.Value = m.config.Epoch

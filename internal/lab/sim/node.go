@@ -116,7 +116,7 @@ func (n *node) announce() {
 		if a.Status == message.NoSuchNode && n.gone() {
 			n.leaves()
 		} else if a.Status != message.Done {
-			n.w.fail("SIM9", "", "the directory refuses the start of node %s: %s", n.id, a.Text)
+			n.w.fail("SIM9", "", "the directory rejected the start of node %s: %s", n.id, a.Text)
 		}
 	})
 }
@@ -203,7 +203,7 @@ func (n *node) lose() {
 			return
 		}
 		if a.Status != message.Done {
-			w.fail("SIM9", "", "the directory refuses the new incarnation of node %s: %s", n.id, a.Text)
+			w.fail("SIM9", "", "the directory rejected the new incarnation of node %s: %s", n.id, a.Text)
 			return
 		}
 		w.in(1+w.dice.Int64N(60), func() {
@@ -230,7 +230,7 @@ func (w *world) change() {
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
 	if w.cfg.Tell {
-		w.say(aboutRegisters, "the admin asks that nodes %v keep the registers", nodes)
+		w.say(aboutRegisters, "the admin moves the registers to nodes %v", nodes)
 	}
 	w.admin.do(0, m, attemptLong, func(*message.Message, bool) {})
 }

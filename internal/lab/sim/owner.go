@@ -330,7 +330,7 @@ func (o *owner) keep() {
 func (o *owner) fetch(from *owner) {
 	o.g.w.did(shipped)
 	if o.g.w.cfg.Tell {
-		o.g.w.say(aboutLeaders, "node %s takes the snapshot of node %s of company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
+		o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
 	}
 	if o.g.id == 0 {
 		o.dirSnapshot = from.dir.Snapshot()

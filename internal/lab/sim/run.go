@@ -31,7 +31,7 @@ func play(c Config) Result {
 	}
 	r := Result{Config: c, Operations: w.ops, Unknown: w.unknown, Events: w.events, Hash: w.hash, Deeds: w.deeds}
 	if f := w.failure; f != nil {
-		r.Check, r.Err = f.check, message.Errorf(message.Internal, "%s: %s; play it again with the same numbers", f.check, f.text)
+		r.Check, r.Err = f.check, message.Errorf(message.Internal, "%s: %s; rerun with the same seed and options to reproduce it", f.check, f.text)
 	}
 	if c.Tell {
 		r.Story = w.story()
@@ -42,7 +42,7 @@ func play(c Config) Result {
 // act plays everything but the judge.
 func (w *world) act() {
 	if !w.openBank() || !w.openSheet() || !w.share() || !w.until(max(calmUntil, w.now)) {
-		w.stuck("the shared allocations are not made")
+		w.stuck("the shared allocations were not created")
 		return
 	}
 	if w.faults&Snaps != 0 {
@@ -55,16 +55,16 @@ func (w *world) act() {
 	w.sheet.edit()
 	w.in(w.dice.Int64N(100), w.trouble)
 	if !w.until(troubleUntil) {
-		w.stuck("time does not go on")
+		w.stuck("simulated time stopped advancing")
 		return
 	}
 	w.heal()
 	if !w.run(w.idle) {
-		w.stuck("clients do not come to an end")
+		w.stuck("the clients did not finish")
 		return
 	}
 	if !w.run(w.settled) {
-		w.stuck("the cluster does not come to rest: " + w.restless())
+		w.stuck("the cluster did not become idle: " + w.restless())
 		return
 	}
 	w.audit()
@@ -89,7 +89,7 @@ func (w *world) stuck(what string) { w.fail("SIM8", "", "%s", what) }
 func (w *world) restless() string {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
-		return fmt.Sprintf("the registers' members are changing from %v to %v in epoch %d", d.Registers.Members, d.Registers.Next, d.Registers.Epoch)
+		return fmt.Sprintf("the register replicas are changing from %v to %v in epoch %d", d.Registers.Members, d.Registers.Next, d.Registers.Epoch)
 	}
 	for i, g := range w.groups {
 		for _, o := range d.Companies[i].Owners {
@@ -110,7 +110,7 @@ func (w *world) restless() string {
 		}
 	}
 	if c := w.next(d, 0); c.Op != message.NONE {
-		return fmt.Sprintf("the directory wants %s: %v", c.Op, c)
+		return fmt.Sprintf("the directory has a pending %s: %v", c.Op, c)
 	}
-	return "something is on its way"
+	return "events are still pending"
 }

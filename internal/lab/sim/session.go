@@ -149,7 +149,7 @@ func (c *call) attempt(hint message.NodeID) {
 	try, to, m := c.try, c.target(hint), c.m
 	w.mix(3, uint64(w.now), uint64(to), uint64(m.Op), m.Seq, uint64(c.company))
 	if w.cfg.Tell {
-		w.say(w.subject(c.company, m), "%s asks node %s: %s%s", c.s.name, to, tell(m), again(try))
+		w.say(w.subject(c.company, m), "%s sends to node %s: %s%s", c.s.name, to, tell(m), again(try))
 	}
 	reply := func(a *message.Message) {
 		w.carry(func() { c.hear(to, try, a) })
@@ -190,7 +190,7 @@ func (c *call) hear(from message.NodeID, try int, a *message.Message) {
 		return
 	}
 	if elsewhere && w.cfg.Tell {
-		w.say(w.subject(c.company, c.m), "%s hears of %s from node %s: %s", c.s.name, tell(c.m), from, a.Status)
+		w.say(w.subject(c.company, c.m), "%s receives a reply to %s from node %s: %s", c.s.name, tell(c.m), from, a.Status)
 	}
 	if !elsewhere {
 		c.hears(from, a)
@@ -234,7 +234,7 @@ func (c *call) hears(from message.NodeID, a *message.Message) {
 	}
 	w.mix(4, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)
 	if w.cfg.Tell {
-		w.say(w.subject(c.company, c.m), "%s hears of %s: %s", c.s.name, tell(c.m), tellAnswer(a))
+		w.say(w.subject(c.company, c.m), "%s receives a reply to %s: %s", c.s.name, tell(c.m), tellAnswer(a))
 	}
 	c.finish(a)
 }

@@ -65,9 +65,9 @@ func (w *world) openSheet() bool {
 	m := message.New(message.CHANGE)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte(sheetStretch), Data: []byte{1}})
 	open := false
-	w.newSession("the founder of the sheet").do(d.company, m, forEver, func(a *message.Message, _ bool) {
+	w.newSession("the document's setup client").do(d.company, m, forEver, func(a *message.Message, _ bool) {
 		if open = true; a.Status != message.Done {
-			w.fail("SIM9", aboutDocument, "there is no room for a document in company %s: %s", d.company, a.Text)
+			w.fail("SIM9", aboutDocument, "cannot allocate a document in company %s: %s", d.company, a.Text)
 		}
 	})
 	return w.run(func() bool { return open })
@@ -108,7 +108,7 @@ func (d *sheet) settled() bool {
 	for _, v := range d.devices {
 		if v.sending || !v.copy.settled() || len(d.editions) > 0 && v.knows != d.last().hash {
 			if d.w.now > d.healed+newsAfter {
-				d.w.fail("SIM19", aboutDocument, "%s was told version %d, hash %s, and nothing of the last one, %d, hash %s; it has sent everything: %t", v.name, v.rev, v.knows,
+				d.w.fail("SIM19", aboutDocument, "%s was notified of version %d (hash %s), but not of the latest version %d (hash %s); all its edits were sent: %t", v.name, v.rev, v.knows,
 					d.last().version, d.last().hash, v.copy.settled())
 			}
 			return false
@@ -131,12 +131,12 @@ func (d *sheet) judge() {
 	}
 	for _, v := range d.devices {
 		if is, want := text(v.copy.shown()), text(&d.last().Document); is != want {
-			d.w.fail("SIM20", aboutDocument, "%s has come to rest with %s, and the document is %s", v.name, is, want)
+			d.w.fail("SIM20", aboutDocument, "%s ended with %s, but the document is %s", v.name, is, want)
 		}
 		for id, told := range v.told {
 			for _, x := range d.done[id].unseen {
 				if !told[x] {
-					d.w.fail("SIM18", aboutDocument, "edit %s of %s has replaced %s, which it had not seen, and was not told so", id, v.name, x)
+					d.w.fail("SIM18", aboutDocument, "edit %s of %s replaced %s without having seen it, and the device was not notified", id, v.name, x)
 				}
 			}
 		}
@@ -176,19 +176,19 @@ func (d *sheet) hears(a *company.Applied) {
 func (d *sheet) becomes(k *company.KeyChange) {
 	w, was := d.w, d.last()
 	if k.Version <= was.version || k.Before != was.version {
-		w.fail("SIM19", aboutDocument, "the document is at version %d after %d, and the log says that it was at %d", k.Version, was.version, k.Before)
+		w.fail("SIM19", aboutDocument, "the document went to version %d from %d, but the log gives its previous version as %d", k.Version, was.version, k.Before)
 		return
 	}
 	next, report, err := document.Merge(was.stored, was.version, k.Edit)
 	e, err2 := document.ParseEdit(k.Edit)
 	if err != nil || err2 != nil || next == nil {
-		w.fail("SIM17", aboutDocument, "an edit was done that the document of before knows already, or does not take: %v, %v", err, err2)
+		w.fail("SIM17", aboutDocument, "an edit was applied that the previous document already contained or would reject: %v, %v", err, err2)
 		return
 	}
 	r, err := document.ParseReport(report, e)
 	s, err2 := document.ParseStored(next)
 	if err != nil || err2 != nil {
-		w.fail("SIM18", aboutDocument, "the document or a report cannot be read: %v, %v", err, err2)
+		w.fail("SIM18", aboutDocument, "cannot parse the document or a report: %v, %v", err, err2)
 		return
 	}
 	e.ID, _, _ = strings.Cut(e.ID, "/") // see editForgotten
@@ -198,7 +198,7 @@ func (d *sheet) becomes(k *company.KeyChange) {
 	forgotten := false
 	if had := d.done[e.ID]; had != nil {
 		if forgotten = was.Stored != nil && e.Rev < was.Forgotten; !forgotten {
-			w.fail("SIM17", aboutDocument, "edit %s was done in version %d, and again in version %d", e.ID, had.version, k.Version)
+			w.fail("SIM17", aboutDocument, "edit %s was applied in version %d and again in version %d", e.ID, had.version, k.Version)
 		}
 		w.did(forgot)
 	}
@@ -211,7 +211,7 @@ func (d *sheet) becomes(k *company.KeyChange) {
 	for i := range s.Entries {
 		x := nameOf(&s.Entries[i])
 		if there, known := d.sigs[x]; known && !there && !forgotten {
-			w.fail("SIM17", aboutDocument, "entry %s was replaced or removed, and edit %s has brought it back: it was done twice", x, e.ID)
+			w.fail("SIM17", aboutDocument, "entry %s was replaced or removed, but edit %s was applied twice and restored it", x, e.ID)
 		}
 		d.sigs[x] = true
 	}
@@ -235,7 +235,7 @@ func (d *sheet) replaced(e *document.Edit, r *document.Report, deed *deedOf, x *
 	}
 	d.w.did(unseen)
 	if !slices.ContainsFunc(r.Met, func(m document.Met) bool { return m.Entry.ID == x.ID && m.Entry.Sig == x.Sig && !m.Refused }) {
-		d.w.fail("SIM18", aboutDocument, "edit %s has replaced or removed %s, which its writer had not seen, and its report does not say so", e.ID, name)
+		d.w.fail("SIM18", aboutDocument, "edit %s replaced or removed %s, which its writer had not seen, but its report omits this", e.ID, name)
 	}
 	deed.unseen = append(deed.unseen, name)
 }
@@ -253,7 +253,7 @@ func (d *sheet) kept(e *document.Edit, r *document.Report, s *document.Stored) {
 			slices.ContainsFunc(r.Met, func(m document.Met) bool { return m.Refused && about(m.Change) }) {
 			continue
 		}
-		d.w.fail("SIM18", aboutDocument, "edit %s is done, but %s is not in the document, and its report does not say so", e.ID, nameOf(&c.Entry))
+		d.w.fail("SIM18", aboutDocument, "edit %s was applied, but %s is not in the document, and its report omits this", e.ID, nameOf(&c.Entry))
 	}
 }
 

@@ -48,7 +48,7 @@ func TestShrink(t *testing.T) {
 func TestStory(t *testing.T) {
 	r := Run(failing(t, noWriteBack))
 	last := r.Story[len(r.Story)-1]
-	if !strings.HasPrefix(last, r.Check+" does not hold: ") || !strings.Contains(last, r.Err.Text[4:20]) {
+	if !strings.HasPrefix(last, r.Check+" violated: ") || !strings.Contains(last, r.Err.Text[4:20]) {
 		t.Errorf("it ends with %q, the error is %q", last, r.Err.Text)
 	}
 	about, other := "register 0", "register 1"

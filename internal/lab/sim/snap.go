@@ -39,7 +39,7 @@ const (
 
 // open allocates the words, in calm, and has both begin.
 func (w *world) open() {
-	w.album = &album{w: w, shelf: image.NewShelf(), images: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the photographer")}
+	w.album = &album{w: w, shelf: image.NewShelf(), images: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
 	w.album.allocate(1)
 }
 
@@ -75,7 +75,7 @@ func (a *album) count(i int) {
 	a.counter.do(id, m, forEver, func(r *message.Message, _ bool) {
 		a.busy--
 		if r.Status != message.Done {
-			a.w.fail("SIM9", "", "the counter adds at %s and is answered %s: %s", a.words[i], r.Status, r.Text)
+			a.w.fail("SIM9", "", "the counter's add at %s failed with %s: %s", a.words[i], r.Status, r.Text)
 			return
 		}
 		a.count((i + 1) % len(a.words))
@@ -172,7 +172,7 @@ func (o *owner) drawn(all []company.Moment) {
 		name, im, err := m.Draw(a.shelf, &o.drawing)
 		m.End()
 		if err != nil {
-			o.g.w.fail("SIM14", "", "node %s cannot draw company %s: %v", o.n.id, o.g.id, err)
+			o.g.w.fail("SIM14", "", "node %s cannot build the chunk tree of company %s: %v", o.n.id, o.g.id, err)
 			return
 		}
 		var memory image.Name
@@ -184,10 +184,10 @@ func (o *owner) drawn(all []company.Moment) {
 		}
 		c := cut{o.g.id, m.Token, o.applied}
 		if !same(a.images, c, name) {
-			o.g.w.fail("SIM14", "", "node %s draws another image of company %s at entry %d than the first node that drew it", o.n.id, o.g.id, o.applied)
+			o.g.w.fail("SIM14", "", "node %s built a different chunk tree for company %s at entry %d than the first node that built one", o.n.id, o.g.id, o.applied)
 		}
 		if c.index = 0; !same(a.memories, c, memory) {
-			o.g.w.fail("SIM14", "", "company %s was held for snapshot %d, and node %s draws other bytes at entry %d than were drawn before", o.g.id, m.Token, o.n.id, o.applied)
+			o.g.w.fail("SIM14", "", "company %s was held for snapshot %d, but node %s captured different bytes at entry %d than an earlier capture", o.g.id, m.Token, o.n.id, o.applied)
 		}
 	}
 }
@@ -208,18 +208,18 @@ func (a *album) judge(token uint64) {
 		id, _ := at.Company()
 		memory, is := a.memories[cut{company: id, token: token}]
 		if !is {
-			a.w.fail("SIM14", "", "company %s was cut for snapshot %d, and nobody has drawn it", id, token)
+			a.w.fail("SIM14", "", "company %s was cut for snapshot %d, but no node captured it", id, token)
 			return
 		}
 		n, err := a.read(memory, uint64(at-id.Base()))
 		if err != nil {
-			a.w.fail("SIM14", "", "company %s cannot be read from snapshot %d: %v", id, token, err)
+			a.w.fail("SIM14", "", "cannot read company %s from snapshot %d: %v", id, token, err)
 			return
 		}
 		all = append(all, n)
 	}
 	if !slices.IsSortedFunc(all, func(x, y uint64) int { return int(int64(y - x)) }) || all[0] > all[len(all)-1]+1 {
-		a.w.fail("SIM14", "", "snapshot %d has %v in the words of the counter: that was at no instant", token, all)
+		a.w.fail("SIM14", "", "snapshot %d is inconsistent: the counters never held %v at the same time", token, all)
 	}
 }
 

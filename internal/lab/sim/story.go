@@ -152,7 +152,7 @@ func (w *world) story() []string {
 		out = append(out[:maxStory/2:maxStory/2], append([]string{fmt.Sprintf("      … %d lines …", n-maxStory)}, out[n-maxStory/2:]...)...)
 	}
 	if w.failure != nil {
-		out = append(out, fmt.Sprintf("%s does not hold: %s", w.failure.check, w.failure.text))
+		out = append(out, fmt.Sprintf("%s violated: %s", w.failure.check, w.failure.text))
 	}
 	return out
 }

@@ -79,13 +79,13 @@ func (n *node) crash(long int64) {
 
 func (n *node) revive() {
 	if !n.up && !n.retiring && !n.coming && !n.gone() {
-		n.w.say("", "node %s starts again", n.id)
+		n.w.say("", "node %s restarts", n.id)
 		n.start()
 	}
 }
 
 func (n *node) freeze(long int64) {
-	n.w.say("", "node %s freezes", n.id)
+	n.w.say("", "node %s pauses", n.id)
 	n.frozen, n.frozenAt = true, n.w.now
 	run := n.run
 	n.w.in(long, func() {
@@ -100,7 +100,7 @@ func (n *node) thaw() {
 	if !n.frozen {
 		return
 	}
-	n.w.say("", "node %s goes on", n.id)
+	n.w.say("", "node %s resumes", n.id)
 	n.frozen = false
 	n.stood += n.w.now - n.frozenAt
 	if n.w.now-n.frozenAt > gapLeast {
@@ -115,21 +115,21 @@ func (n *node) thaw() {
 }
 
 func (n *node) isolate(long int64) {
-	n.w.say("", "node %s is cut off from the others", n.id)
+	n.w.say("", "node %s is partitioned from the others", n.id)
 	n.cutOff = true
 	n.w.in(long, n.rejoin)
 }
 
 func (n *node) rejoin() {
 	if n.cutOff {
-		n.w.say("", "node %s reaches the others again", n.id)
+		n.w.say("", "node %s reconnects to the others", n.id)
 		n.cutOff = false
 	}
 }
 
 // heal ends all trouble.
 func (w *world) heal() {
-	w.say("", "all faults end")
+	w.say("", "all faults are healed")
 	w.calm, w.sheet.healed = true, w.now
 	for _, n := range w.nodes {
 		n.rejoin()

@@ -30,7 +30,7 @@ type Bug struct {
 // Init plants what the environment asks for. A package's test calls it from its init.
 func Init(plant func(name string) bool) {
 	if name := os.Getenv(Variable); name != "" && !plant(name) {
-		panic(Variable + "=" + name + " is no planted bug of this package")
+		panic(Variable + "=" + name + " is not a planted bug of this package")
 	}
 }
 
@@ -38,7 +38,7 @@ func Init(plant func(name string) bool) {
 func Fail(t *testing.T, names []string, bugs []Bug) {
 	for _, n := range names {
 		if !slices.ContainsFunc(bugs, func(b Bug) bool { return b.Name == n }) {
-			t.Errorf("%s can be planted, and no test is named that finds it", n)
+			t.Errorf("planted bug %s has no test that detects it", n)
 		}
 	}
 	clean := map[string]bool{}

@@ -153,7 +153,7 @@ func TestRunGoesOn(t *testing.T) {
 		verdicts = append(verdicts, got[i].Verdict())
 	}
 	want := []string{
-		"not measured: etcd is not installed: there is no p in PATH; on Debian: apt-get install q",
+		"not measured: etcd is not installed: p not found in PATH; on Debian, run apt-get install q",
 		"not met; ended after 2 rounds: dmalloc completed no operation in round 3: ",
 		"not measured: dmalloc in round 1: no more",
 	}

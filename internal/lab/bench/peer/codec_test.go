@@ -55,11 +55,11 @@ func TestRedisWrites(t *testing.T) {
 		code          message.Code
 	}{
 		{"+OK\r\n:2\r\n", "", message.Done},
-		{"+OK\r\n:1\r\n", "1 of Redis' 2 replicas have a write", message.Timeout},
+		{"+OK\r\n:1\r\n", "only 1 of 2 Redis replicas acknowledged a write", message.Timeout},
 		{"-OOM no memory\r\n:2\r\n", "OOM no memory", message.Unavailable},
 		{"+OK\r\n", "EOF", 0},
-		{"what?\r\n:2\r\n", "answered", message.Unsupported},
-		{"$99999999999\r\n:2\r\n", "answered", message.Unsupported},
+		{"what?\r\n:2\r\n", "unexpected reply", message.Unsupported},
+		{"$99999999999\r\n:2\r\n", "unexpected reply", message.Unsupported},
 	} {
 		_, err := answering(t, 2, c.answers).WriteAt(t.Context(), []byte("x"), 1)
 		switch {

@@ -41,7 +41,7 @@ func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, relea
 	}
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
-		return nil, nil, message.Errorf(message.Unsupported, "nothing can be watched here")
+		return nil, nil, message.Errorf(message.Unsupported, "this peer does not support watches")
 	}
 	d, err := h.Directory(ctx)
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *httpCrowd) watch(ctx context.Context, told func(rev uint64)) error {
 	}
 	defer a.Body.Close()
 	if a.StatusCode != http.StatusOK {
-		return message.Errorf(message.Unavailable, "the node answers %s", a.Status)
+		return message.Errorf(message.Unavailable, "the node returned %s", a.Status)
 	}
 	for lines := bufio.NewScanner(a.Body); lines.Scan(); {
 		if _, after, ok := bytes.Cut(lines.Bytes(), []byte(`"rev":"`)); ok {

@@ -65,7 +65,7 @@ func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (u
 	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%c.entries, p)}}}
 	done, err := c.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
 	if err == nil && len(done.Dropped) > 0 {
-		err = message.Errorf(message.Internal, "the document has lost an entry")
+		err = message.Errorf(message.Internal, "the edit dropped an entry of the document")
 	}
 	return done.Rev, err
 }

@@ -16,7 +16,7 @@ const (
 // members connects to all members of etcd, and says which of them leads.
 func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err error) {
 	if s.kind.name != Etcd {
-		return nil, 0, message.Errorf(message.Unsupported, "%s is not killed here", s.kind.name)
+		return nil, 0, message.Errorf(message.Unsupported, "failover is not supported for %s", s.kind.name)
 	}
 	var leader, self uint64
 	ids := map[uint64]int{}
@@ -27,7 +27,7 @@ func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err er
 		}
 		conns = append(conns, c)
 		if self, leader, err = c.status(ctx); err != nil {
-			return conns, 0, fmt.Errorf("ask etcd who leads: %w", err)
+			return conns, 0, fmt.Errorf("find the etcd leader: %w", err)
 		}
 		ids[self] = i
 	}
@@ -88,7 +88,7 @@ func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
 			break
 		}
 		if ctx.Err() != nil {
-			return 0, fmt.Errorf("etcd has taken no write after its leader was killed: %w", err)
+			return 0, fmt.Errorf("etcd accepted no write after its leader was killed: %w", err)
 		}
 		time.Sleep(tryAgain)
 	}

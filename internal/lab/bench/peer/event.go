@@ -34,14 +34,14 @@ type station interface {
 // stationOf has one connection change and the next one watch.
 func stationOf(ctx context.Context, conns []Conn) (s station, release func(), err error) {
 	if len(conns) < 2 {
-		return nil, nil, message.Errorf(message.InvalidArgument, "events need two connections")
+		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
 	}
 	if e, ok := conns[0].(*etcdConn); ok {
 		return &etcdStation{e, conns[1].(*etcdConn), e.take(16).Address}, func() {}, nil
 	}
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
-		return nil, nil, message.Errorf(message.Unsupported, "nothing can be watched here")
+		return nil, nil, message.Errorf(message.Unsupported, "this peer does not support watches")
 	}
 	_, release, err = documents(ctx, conns, DocumentEdit)
 	return &documentStation{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
@@ -171,7 +171,7 @@ func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
 		select {
 		case <-h.news:
 		case <-ctx.Done():
-			return time.Time{}, message.Errorf(message.Timeout, "the watcher was not told of revision %d", rev)
+			return time.Time{}, message.Errorf(message.Timeout, "the watcher did not receive revision %d", rev)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func follow(ctx context.Context, o *Order, s station) (Result, error) {
 	}
 	wg.Wait()
 	if len(done) == 0 {
-		return r, message.Errorf(message.Timeout, "no change ended within %v: %s", o.Length, r.Error)
+		return r, message.Errorf(message.Timeout, "no change completed within %v: %s", o.Length, r.Error)
 	}
 	last, cancel := context.WithTimeout(ctx, eventsLast)
 	defer cancel()
@@ -301,7 +301,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 			return at.Sub(begin), err
 		}
 		if ctx.Err() != nil {
-			return 0, fmt.Errorf("nothing was changed after the leader was killed: %w", err)
+			return 0, fmt.Errorf("no change succeeded after the leader was killed: %w", err)
 		}
 		time.Sleep(tryAgain)
 	}

@@ -11,16 +11,16 @@ import (
 
 // Works that are one feature of the heap each. They are measured as writes and reads.
 const (
-	WriteAll      = "write that every owner has"
-	WriteProvable = "write that can be proved"
-	WriteProved   = "write and its receipt"
-	Lookup        = "look-up of a name"
+	WriteAll      = "write acknowledged by all owners"
+	WriteProvable = "provable write"
+	WriteProved   = "write with receipt"
+	Lookup        = "name lookup"
 	HashThere     = "job sha256"
 	HashHere      = "read and SHA-256"
 	Picture       = "picture"
 	Status        = "status"
 	ReadWritten   = "read of written pages"
-	ReadPast      = "read from a snapshot"
+	ReadPast      = "snapshot read"
 )
 
 // features says of each such work whether it is measured as a write or a read, and what it does differently.
@@ -77,7 +77,7 @@ func proving(c *client.Conn, fetch bool) featureConn {
 		}
 		leaves := got.Leaves()
 		if len(leaves) != 1 {
-			return message.Errorf(message.Internal, "a write has %d receipts, and should have one", len(leaves))
+			return message.Errorf(message.Internal, "a write has %d receipts; expected 1", len(leaves))
 		}
 		_, err := c.Receipt(ctx, leaves[0])
 		return err

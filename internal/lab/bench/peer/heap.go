@@ -38,7 +38,7 @@ type places struct {
 func lease(ctx context.Context, o *Order, conns []Conn) (under []Conn, release func(), err error) {
 	h, ok := conns[0].(*client.Conn)
 	if !ok || o.Size > leasedBlock {
-		return nil, nil, message.Errorf(message.Unsupported, "%s has no leases of %d bytes", o.Peer, o.Size)
+		return nil, nil, message.Errorf(message.Unsupported, "%s does not support leases of %d bytes", o.Peer, o.Size)
 	}
 	a, err := h.Malloc(ctx, leasedBlock)
 	if err != nil {

@@ -43,7 +43,7 @@ func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 		return err
 	}
 	if line != fmt.Sprintf("VA %d\r\n", len(into)) {
-		return message.Errorf(message.NotAllocated, "memcached answered %q", line)
+		return message.Errorf(message.NotAllocated, "unexpected reply from memcached: %q", line)
 	}
 	if _, err = io.ReadFull(c.in, into); err == nil {
 		_, err = c.in.Discard(2)

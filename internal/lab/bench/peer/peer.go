@@ -101,7 +101,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	}
 	dial := dialers()[o.Peer]
 	if dial == nil || o.Connections < 1 || o.InFlight < 1 {
-		return Result{}, message.Errorf(message.InvalidArgument, "a measurement needs a known peer, a connection and an operation; this one has %d connections to %s and %d operations", o.Connections, message.Quote(o.Peer), o.InFlight)
+		return Result{}, message.Errorf(message.InvalidArgument, "a measurement requires a known peer, and at least one connection and one operation; got %d connections to %s and %d operations", o.Connections, message.Quote(o.Peer), o.InFlight)
 	}
 	conns, err := dialAll(ctx, &o, dial)
 	defer func() {
@@ -142,7 +142,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 // measure does work of package bench.
 func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, error) {
 	if !slices.Contains(bench.Kinds, work) {
-		return Result{}, message.Errorf(message.InvalidArgument, "%s cannot be measured", message.Quote(work))
+		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))
 	}
 	heaps := make([]bench.Heap, len(conns))
 	for i, c := range conns {
@@ -154,7 +154,7 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, 
 		return Result{}, err
 	}
 	if len(r.Rows) == 0 {
-		return Result{}, message.Errorf(message.Timeout, "no %s ended within %v", work, o.Length)
+		return Result{}, message.Errorf(message.Timeout, "no %s completed within %v", work, o.Length)
 	}
 	row := r.Rows[len(r.Rows)-1]
 	return Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors, Error: r.Error}, nil
@@ -208,9 +208,9 @@ func (k *keys) take(size uint64) message.Allocation {
 type noRegisters struct{}
 
 func (noRegisters) ReadRegister(context.Context, uint64) (client.Register, error) {
-	return client.Register{}, message.Errorf(message.Unsupported, "there are no registers here")
+	return client.Register{}, message.Errorf(message.Unsupported, "this peer does not support registers")
 }
 
 func (noRegisters) WriteRegister(context.Context, uint64, []byte) (message.Tag, error) {
-	return message.Tag{}, message.Errorf(message.Unsupported, "there are no registers here")
+	return message.Tag{}, message.Errorf(message.Unsupported, "this peer does not support registers")
 }

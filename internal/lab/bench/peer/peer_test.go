@@ -189,7 +189,7 @@ func TestStartThatEnds(t *testing.T) {
 	}, ready: func(context.Context, *Server) error { return errors.New("not yet") }}
 	_, err := k.start(limit(t), Config{Dir: dir})
 	var e *endedError
-	if !errors.As(err, &e) || !strings.Contains(err.Error(), "a shell ended (exit status 3): the port is taken") {
+	if !errors.As(err, &e) || !strings.Contains(err.Error(), "a shell exited (exit status 3): the port is taken") {
 		t.Error(err)
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 0 || times != 3 {

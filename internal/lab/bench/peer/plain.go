@@ -69,7 +69,7 @@ func receive(ctx context.Context, o *Order) error {
 	}
 	n, err := io.CopyBuffer(struct{ io.Writer }{to}, plain{c}, make([]byte, plainStep))
 	if err == nil && uint64(n) != o.Size {
-		err = fmt.Errorf("%d of %d bytes came", n, o.Size)
+		err = fmt.Errorf("received %d of %d bytes", n, o.Size)
 	}
 	return err
 }

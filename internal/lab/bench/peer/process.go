@@ -26,7 +26,7 @@ type endedError struct {
 	said string
 }
 
-func (e *endedError) Error() string { return fmt.Sprintf("%s ended (%v): %s", e.name, e.how, e.said) }
+func (e *endedError) Error() string { return fmt.Sprintf("%s exited (%v): %s", e.name, e.how, e.said) }
 
 func (e *endedError) Unwrap() error { return e.how }
 

@@ -16,7 +16,7 @@ const (
 	RedisSets   = "redis-benchmark sets random keys, 50 connections × 16 in flight"
 	RedisCounts = "redis-benchmark increments 16 keys, 3 connections"
 	RedisForks  = "latest_fork_usec after BGSAVE, with values of 1000 bytes"
-	PythonJSON  = "python3 writes and reads JSON, with all its objects from malloc"
+	PythonJSON  = "python3 encodes and decodes JSON, allocating all objects with malloc"
 )
 
 // Programs are these works.
@@ -78,7 +78,7 @@ func figure(ctx context.Context, pattern string, words ...string) (float64, erro
 	out, err := cmd.CombinedOutput()
 	found := regexp.MustCompile(pattern).FindSubmatch(out)
 	if err != nil || found == nil {
-		return 0, fmt.Errorf("%s has given no result (%v): %.500s", words[0], cmd.ProcessState, out)
+		return 0, fmt.Errorf("%s produced no result (%v): %.500s", words[0], cmd.ProcessState, out)
 	}
 	return strconv.ParseFloat(string(found[1]), 64)
 }

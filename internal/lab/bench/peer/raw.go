@@ -46,7 +46,7 @@ func dialGroups(ctx context.Context, o *Order, groups int) (Conn, error) {
 // startRaw starts the replicas in this process, for one connection that is none.
 func startRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 	if o.Connections != 1 {
-		return nil, message.Errorf(message.InvalidArgument, "Dragonboat in the client's own process takes 1 connection, not %d", o.Connections)
+		return nil, message.Errorf(message.InvalidArgument, "in-process Dragonboat requires 1 connection, not %d", o.Connections)
 	}
 	g, err := raw.Start(ctx, raw.Config{Dir: o.Dir, Replicas: o.Replicas, Tick: o.Raft.Tick, Election: o.Raft.Election, Heartbeat: o.Raft.Heartbeat})
 	if err != nil {

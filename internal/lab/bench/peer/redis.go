@@ -77,7 +77,7 @@ func (c *redisConn) answer() (a answer, err error) {
 		return a, err
 	}
 	if len(line) < 3 || line[len(line)-2] != '\r' {
-		return a, message.Errorf(message.Unsupported, "Redis answered %q", line)
+		return a, message.Errorf(message.Unsupported, "unexpected reply from Redis: %q", line)
 	}
 	kind, rest := line[0], string(line[1:len(line)-2])
 	switch kind {
@@ -89,7 +89,7 @@ func (c *redisConn) answer() (a answer, err error) {
 	n, err := strconv.ParseInt(rest, 10, 64)
 	switch {
 	case err != nil, kind != ':' && kind != '$', kind == '$' && n > redisMost:
-		return a, message.Errorf(message.Unsupported, "Redis answered %q", line)
+		return a, message.Errorf(message.Unsupported, "unexpected reply from Redis: %q", line)
 	case kind == ':':
 		return answer{number: n}, nil
 	case n < 0:
@@ -130,7 +130,7 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	}
 	got, waited := c.answer()
 	if waited == nil && int(got.number) < c.replicas {
-		waited = message.Errorf(message.Timeout, "%d of Redis' %d replicas have a write", got.number, c.replicas)
+		waited = message.Errorf(message.Timeout, "only %d of %d Redis replicas acknowledged a write", got.number, c.replicas)
 	}
 	return a, errors.Join(err, waited)
 }
@@ -157,7 +157,7 @@ func (c *redisConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error 
 		return err
 	}
 	if got.absent || len(got.text) != len(p) {
-		return message.Errorf(message.NotAllocated, "Redis gave %d bytes for %s, not %d", len(got.text), a, len(p))
+		return message.Errorf(message.NotAllocated, "Redis returned %d bytes for %s; expected %d", len(got.text), a, len(p))
 	}
 	copy(p, got.text)
 	return nil
@@ -211,7 +211,7 @@ func readyRedis(ctx context.Context, s *Server) error {
 		return err
 	}
 	if online := strings.Count(string(info.text), "state=online"); online < replicas {
-		return message.Errorf(message.Unavailable, "%d of %d replicas of Redis are online", online, replicas)
+		return message.Errorf(message.Unavailable, "only %d of %d Redis replicas are online", online, replicas)
 	}
 	c.replicas = replicas
 	_, err = c.do(ctx, true, "SET", "ready", "yes")

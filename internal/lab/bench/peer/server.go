@@ -68,7 +68,7 @@ func (m *Missing) Error() string {
 	if m.Why != "" {
 		return m.Why
 	}
-	return fmt.Sprintf("%s is not installed: there is no %s in PATH; on Debian: apt-get install %s", m.Peer, m.Program, m.Package)
+	return fmt.Sprintf("%s is not installed: %s not found in PATH; on Debian, run apt-get install %s", m.Peer, m.Program, m.Package)
 }
 
 // Server is a peer that is up.
@@ -92,7 +92,7 @@ func Start(ctx context.Context, name string, cfg Config) (*Server, error) {
 			return k.start(ctx, cfg)
 		}
 	}
-	return nil, message.Errorf(message.InvalidArgument, "%s is not a peer that can be started", message.Quote(name))
+	return nil, message.Errorf(message.InvalidArgument, "cannot start unknown peer %s", message.Quote(name))
 }
 
 // Processes are the ids of the peer's.
@@ -134,7 +134,7 @@ func (k kind) installed(ctx context.Context) (string, error) {
 	}
 	out, err := exec.CommandContext(ctx, path, k.ask).Output()
 	if err != nil {
-		return "", fmt.Errorf("ask %s for its version: %w", path, err)
+		return "", fmt.Errorf("get the version of %s: %w", path, err)
 	}
 	return k.version(string(out)), nil
 }
@@ -174,7 +174,7 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 		select {
 		case <-time.After(readyEvery):
 		case <-ctx.Done():
-			return fmt.Errorf("%w, and it was not ready: %w", context.Cause(ctx), err)
+			return fmt.Errorf("%w before the peer was ready: %w", context.Cause(ctx), err)
 		}
 	}
 }

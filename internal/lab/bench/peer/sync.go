@@ -82,7 +82,7 @@ func readyPouch(ctx context.Context, s *Server) error {
 // Sync copies all documents of PouchDB into a new database, and then again, when there is nothing new.
 func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error) {
 	if s.kind.name != PouchDB {
-		return 0, 0, message.Errorf(message.Unsupported, "%s has no documents", s.kind.name)
+		return 0, 0, message.Errorf(message.Unsupported, "%s does not support documents", s.kind.name)
 	}
 	dir, err := os.MkdirTemp(s.dir, "copy-")
 	if err != nil {
@@ -94,11 +94,11 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, Bound(), &said
 	out, err := cmd.Output()
 	if err != nil {
-		return 0, 0, fmt.Errorf("copy documents of PouchDB: %w: %.500s", err, said.String())
+		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w: %.500s", err, said.String())
 	}
 	var took struct{ First, Next float64 }
 	if err := json.Unmarshal(out, &took); err != nil {
-		return 0, 0, fmt.Errorf("PouchDB's copy says %.200q: %w", out, err)
+		return 0, 0, fmt.Errorf("unexpected output from PouchDB replication: %.200q: %w", out, err)
 	}
 	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 	return seconds(took.First), seconds(took.Next), nil
@@ -135,7 +135,7 @@ func FillDocuments(ctx context.Context, h *client.Heap) error {
 func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
-		return Result{}, message.Errorf(message.Unsupported, "there are no documents here")
+		return Result{}, message.Errorf(message.Unsupported, "this peer does not support documents")
 	}
 	dir, err := os.MkdirTemp(o.Dir, "copy-")
 	if err != nil {
@@ -164,7 +164,7 @@ func syncOnce(ctx context.Context, h *client.Conn, dir string) (time.Duration, e
 	}
 	took := time.Since(begin)
 	if n := len(c.Names()); n != SyncedDocuments {
-		return 0, message.Errorf(message.Internal, "the copy has %d documents, and there are %d", n, SyncedDocuments)
+		return 0, message.Errorf(message.Internal, "the local copy has %d documents; expected %d", n, SyncedDocuments)
 	}
 	return took, nil
 }

@@ -119,7 +119,7 @@ func (c twoConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64,
 	}
 	c.known.mu.Unlock()
 	if other == 0 {
-		return 0, message.Errorf(message.Unsupported, "all blocks are in company %s; a heap with several companies is needed", id)
+		return 0, message.Errorf(message.Unsupported, "all blocks are in company %s, but this benchmark requires several companies", id)
 	}
 	return 0, c.Atomically(ctx, func(tx *client.Tx) error {
 		if err := tx.WriteAt(p, a); err != nil {
@@ -164,7 +164,7 @@ func letters(p []byte) []byte {
 func (c *tableConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	row, err := c.TableGet(ctx, measured, name(a))
 	if err == nil && len(row.Value) != len(p)+2 {
-		err = message.Errorf(message.Internal, "%d bytes were put, and %d came back", len(p), len(row.Value)-2)
+		err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-2)
 	}
 	return err
 }

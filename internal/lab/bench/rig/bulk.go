@@ -108,7 +108,7 @@ func (c *Comparison) put(ctx context.Context, name string, size uint64) (message
 		Address message.Addr `json:"address"`
 	}
 	if err := json.NewDecoder(bytes.NewReader(out)).Decode(&first); err != nil {
-		return 0, 0, fmt.Errorf("the shell answered %q: %w", out, err)
+		return 0, 0, fmt.Errorf("unexpected output from the shell: %q: %w", out, err)
 	}
 	return first.Address, took, nil
 }

@@ -27,7 +27,7 @@ const (
 // to see what its users notice.
 func (s *Session) growth(ctx context.Context) error {
 	if s.cluster == nil {
-		return message.Errorf(message.Unsupported, "growth adds, removes and kills nodes; let bench start the cluster")
+		return message.Errorf(message.Unsupported, "the growth benchmark adds, removes and kills nodes, so it must start its own cluster; omit --connect")
 	}
 	c := s.cluster
 	nodes := len(c.Directory().Present())
@@ -37,7 +37,7 @@ func (s *Session) growth(ctx context.Context) error {
 	for at := uint64(0); at < s.Transfer; at += growthPiece {
 		a, err := s.heap.Malloc(ctx, growthPiece)
 		if err != nil {
-			return fmt.Errorf("allocate what is moved: %w", err)
+			return fmt.Errorf("allocate the data to move: %w", err)
 		}
 		_, _ = rng.Read(bytes)
 		if _, err := s.heap.WriteAt(ctx, bytes, a.Address); err != nil {
@@ -125,7 +125,7 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 	for last := ""; time.Since(quiet) < settledFor || seen < settledSeen; time.Sleep(20 * time.Millisecond) {
 		seen++
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("companies still change: %w", err)
+			return fmt.Errorf("wait for replica moves to finish: %w", err)
 		}
 		now, whole := "", true
 		all, err := w.s.heap.Companies(ctx)
@@ -138,7 +138,7 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 		}
 	}
 	if !since.IsZero() && !w.s.JSON {
-		fmt.Fprintf(w.s.Out, "  all companies had all owners, and nothing moved, after %.2f s\n", quiet.Sub(since).Seconds())
+		fmt.Fprintf(w.s.Out, "  all companies were fully replicated, with no moves in progress, after %.2f s\n", quiet.Sub(since).Seconds())
 	}
 	return nil
 }
@@ -200,8 +200,8 @@ func (w *growthWatch) moved(ctx context.Context) error {
 		return json.NewEncoder(w.s.Out).Encode(row)
 	}
 	const mib = 1 << 20
-	fmt.Fprintf(w.s.Out, "  node add, while idle: %.0f MiB were sent: snapshots %.0f, entries %.0f (%.0f sent again), everything else %.1f\n", got/mib, snapshots/mib, log/mib, again/mib, (got-snapshots-log)/mib)
-	fmt.Fprintf(w.s.Out, "  the %d replicas that moved hold %.0f MiB, the least that can be sent: %.2f times that was sent; an even share for the new node is %.0f MiB: %.2f times that was sent\n",
+	fmt.Fprintf(w.s.Out, "  node add, idle cluster: sent %.0f MiB (Raft snapshots %.0f, log entries %.0f of which %.0f were resent, other %.1f)\n", got/mib, snapshots/mib, log/mib, again/mib, (got-snapshots-log)/mib)
+	fmt.Fprintf(w.s.Out, "  the %d moved replicas hold %.0f MiB, the minimum to send (sent %.2f times that); an even share for the new node is %.0f MiB (sent %.2f times that)\n",
 		replicas, least/mib, got/least, share/mib, got/share)
 	return nil
 }

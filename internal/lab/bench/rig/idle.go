@@ -68,7 +68,7 @@ func processorTime(pids []int) (sum time.Duration, err error) {
 	for _, pid := range pids {
 		var used unix.Timespec
 		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock that clock_getcpuclockid(3) names on Linux
-			return 0, fmt.Errorf("the processor time of process %d cannot be read: %w", pid, err)
+			return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
 		}
 		sum += time.Duration(used.Nano())
 	}

@@ -25,7 +25,7 @@ const (
 // copying memory and against reads that a quorum confirms; and what it costs a write to have readers give back.
 func (s *Session) leases(ctx context.Context) error {
 	if s.Size == 0 || s.Size > leasedBytes {
-		return message.Errorf(message.InvalidArgument, "--size %d: reads of leased pages have 1 to %d bytes", s.Size, leasedBytes)
+		return message.Errorf(message.InvalidArgument, "invalid --size %d: leased reads must be 1 to %d bytes", s.Size, leasedBytes)
 	}
 	s.head()
 	for _, n := range []int{1, runtime.NumCPU()} {
@@ -90,7 +90,7 @@ func (s *Session) renew(ctx context.Context, h *client.Heap, a message.Addr) (st
 	var wg sync.WaitGroup
 	take := func() {
 		if _, err := h.Lease(ctx, a, "r", message.MaxLease*time.Millisecond); err != nil && ctx.Err() == nil {
-			fmt.Fprintf(s.Err, "dmalloc: no lease: %v\n", err)
+			fmt.Fprintf(s.Err, "dmalloc: cannot renew the lease: %v\n", err)
 		}
 	}
 	take()
@@ -122,7 +122,7 @@ func (s *Session) overConnections(ctx context.Context) error {
 			})
 			s.row("dmalloc", clients, took)
 			if err != nil {
-				fmt.Fprintf(s.Err, "dmalloc: the first error: %v\n", err)
+				fmt.Fprintf(s.Err, "dmalloc: first error: %v\n", err)
 			}
 		}
 		return ctx.Err()

@@ -69,7 +69,7 @@ type sharing struct {
 
 func (s *sharing) possible() error {
 	if s.cfg.Replicas < len(s.on) {
-		return &peer.Missing{Why: "shared memory is measured on three nodes; use --replicas 3"}
+		return &peer.Missing{Why: "the shared-memory benchmarks require three nodes; use --replicas 3"}
 	}
 	u, err := uffd.New(uffd.OpenDevice)
 	if err != nil {

@@ -52,7 +52,7 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 		return r, err
 	}
 	if err := json.Unmarshal(out, &r); err != nil {
-		return r, fmt.Errorf("the client of %s answered %q: %w", o.Peer, out, err)
+		return r, fmt.Errorf("unexpected output from the client of %s: %q: %w", o.Peer, out, err)
 	}
 	return r, nil
 }

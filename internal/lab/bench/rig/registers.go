@@ -31,7 +31,7 @@ func (s *Session) registers(ctx context.Context) error {
 					s.row(what.system, clients, row)
 				}
 				if r.Error != "" {
-					fmt.Fprintf(s.Err, "dmalloc: the first error: %s\n", r.Error)
+					fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)
 				}
 			}
 		}
@@ -62,7 +62,7 @@ func (s *Session) share(ctx context.Context) error {
 		}
 	}
 	if one+two > 0 {
-		fmt.Fprintf(s.Err, "%.2f %% of %.0f reads of registers took one round\n", 100*one/(one+two), one+two)
+		fmt.Fprintf(s.Err, "%.2f%% of %.0f register reads completed in one round trip\n", 100*one/(one+two), one+two)
 	}
 	return err
 }

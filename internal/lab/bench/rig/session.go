@@ -118,7 +118,7 @@ func (s *Session) Measure(ctx context.Context, name string) error {
 			return m.do(s, ctx)
 		}
 	}
-	return message.Errorf(message.InvalidArgument, "there is no measurement %s; use %s", message.Quote(name), strings.Join(Names(), ", "))
+	return message.Errorf(message.InvalidArgument, "unknown benchmark %s; choose from %s", message.Quote(name), strings.Join(Names(), ", "))
 }
 
 // mix measures operations of a mix, and raw Dragonboat beside them.
@@ -137,7 +137,7 @@ func (s *Session) mix(ctx context.Context) error {
 			s.row("dmalloc", clients, row)
 		}
 		if r.Error != "" {
-			fmt.Fprintf(s.Err, "dmalloc: the first error: %s\n", r.Error)
+			fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)
 		}
 	}
 	if s.NoRaw {
@@ -164,7 +164,7 @@ func (s *Session) mix(ctx context.Context) error {
 // failover measures how long no write succeeds after a leader was killed.
 func (s *Session) failover(ctx context.Context) error {
 	if s.control == nil {
-		return message.Errorf(message.Unsupported, "failover kills nodes, but the launcher of this cluster does not answer; let bench start the cluster")
+		return message.Errorf(message.Unsupported, "the failover benchmark kills nodes, but this cluster's launcher is unreachable; omit --connect to start a new cluster")
 	}
 	s.head()
 	row, err := bench.Failover(ctx, s.heap, leaderOf(s.heap), s.control, s.Rounds)
@@ -201,7 +201,7 @@ func (s *Session) allocations(ctx context.Context) error {
 		return err
 	}
 	replicas := len(d.Companies[1].Owners)
-	fmt.Fprintf(s.Err, "resident memory of all nodes grew from %s to %s: %.0f bytes for each allocation and replica, including %d bytes of data and the garbage collector's slack; MALLOC took %.2f times as long\n",
+	fmt.Fprintf(s.Err, "resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, including %d bytes of data and garbage collector overhead; malloc took %.2f times as long\n",
 		message.RoughSize(before), message.RoughSize(after), float64(after-min(before, after))/float64(len(live))/float64(replicas), s.Size, late.P50/early.P50)
 	return nil
 }

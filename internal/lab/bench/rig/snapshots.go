@@ -42,7 +42,7 @@ func (k *kept) do(ctx context.Context, work string) (took time.Duration, err err
 	if work == compare.SnapFirst || k.snapshots == 0 {
 		k.snapshots, k.changes = 0, 0
 		if err := k.renew(ctx); err != nil {
-			return 0, fmt.Errorf("begin anew: %w", err)
+			return 0, fmt.Errorf("reset the benchmark data: %w", err)
 		}
 		if took, err = k.snap(ctx); err != nil {
 			return 0, err
@@ -69,7 +69,7 @@ func (k *kept) next(ctx context.Context) (time.Duration, error) {
 	_, _ = rand.NewChaCha8([32]byte{2, byte(k.changes), byte(k.changes >> 8)}).Read(p)
 	at := k.changes * uint64(len(p)) * 7 % (k.size - uint64(len(p)) + 1) // far from the last one
 	if err := k.change(ctx, p, at); err != nil {
-		return 0, fmt.Errorf("change what is kept: %w", err)
+		return 0, fmt.Errorf("modify the benchmark data: %w", err)
 	}
 	took, err := k.snap(ctx)
 	if err == nil {
@@ -133,7 +133,7 @@ func (k *heapKeeper) remove(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if len(all) == 0 {
-		return 0, message.Errorf(message.Missing, "there is no snapshot to remove")
+		return 0, message.Errorf(message.Missing, "no snapshot found to remove")
 	}
 	begin := time.Now()
 	if _, _, err := k.c.shell(ctx, "snap rm "+all[0].ID); err != nil {

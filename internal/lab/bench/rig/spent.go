@@ -29,7 +29,7 @@ type spent struct {
 func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	h := s.cluster.Heap()
 	for _, c := range s.cluster.Directory().Companies[1:] {
-		if err := patiently(ctx, fmt.Sprintf("how many entries company %s has", c.ID), func() bool {
+		if err := patiently(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
 			applied := h.Applied(ctx, c.Owners[0].Node, c.ID, c.Owners[0].Replica)
 			x.entries += applied
 			return applied > 0
@@ -40,7 +40,7 @@ func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	x.nodes = len(s.cluster.Processes())
 	var nodes []client.Node
 	var stats []message.NodeStats
-	if err := patiently(ctx, "what each node has done", func() bool {
+	if err := patiently(ctx, "the nodes' statistics", func() bool {
 		nodes, _ = h.Nodes(ctx)
 		stats, _ = h.Stats(ctx)
 		return len(stats) == x.nodes && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.MemoryUse == nil })
@@ -79,7 +79,7 @@ func patiently(ctx context.Context, what string, ask func() bool) error {
 			return err
 		}
 	}
-	return message.Errorf(message.Unavailable, "nobody says %s", what)
+	return message.Errorf(message.Unavailable, "cannot read %s", what)
 }
 
 // processors is what all nodes have used of processors' time.

@@ -26,7 +26,7 @@ func tidyAfter(program, dir string) (*tidying, error) {
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start the process that deletes the files: %w", err)
+		return nil, fmt.Errorf("start the cleanup process: %w", err)
 	}
 	return &tidying{cmd, alive}, nil
 }
@@ -45,5 +45,5 @@ func Tidy(alive io.Reader, dir string) error {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	return fmt.Errorf("%s could not be deleted", dir)
+	return fmt.Errorf("cannot delete %s", dir)
 }
