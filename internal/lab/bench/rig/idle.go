@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"dmalloc/internal/sys/platform"
 )
 
 // restAfter is how long after its start, or its last work, a system counts as idle.
@@ -66,11 +66,11 @@ func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, 
 // processorTime is what processes of this machine have used together.
 func processorTime(pids []int) (sum time.Duration, err error) {
 	for _, pid := range pids {
-		var used unix.Timespec
-		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock that clock_getcpuclockid(3) names on Linux
+		used, err := platform.ProcessorTime(pid)
+		if err != nil {
 			return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
 		}
-		sum += time.Duration(used.Nano())
+		sum += used
 	}
 	return sum, nil
 }
