@@ -33,12 +33,12 @@ func browserAt(dir string, now time.Time) (path, password string, err error) {
 	}
 	var random [16]byte // the format slows guessing down only a little, so there must be nothing to guess
 	if _, err := rand.Read(random[:]); err != nil {
-		return "", "", &message.Error{Code: message.Internal, Text: "no random numbers", Err: err}
+		return "", "", &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}
 	password = hex.EncodeToString(random[:])
 	b, err := pkcs12.Modern2023.Encode(m.cert.PrivateKey, m.cert.Leaf, authorities, password)
 	if err != nil {
-		return "", "", &message.Error{Code: message.Internal, Text: "the certificate cannot be written for browsers", Err: err}
+		return "", "", &message.Error{Code: message.Internal, Text: "cannot encode the certificate as PKCS #12", Err: err}
 	}
 	path = filepath.Join(dir, browserFile)
 	if err := write(path, b, 0o600); err != nil {

@@ -33,7 +33,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 		pool.AddCert(a)
 		remark := span(a, now)
 		if exists(filepath.Join(dir, authorityKey)) {
-			remark += "; its key is here, too: nodes do not need it"
+			remark += "; ca.key is also in this directory (nodes do not need it)"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", authorityCertificate, a.Subject.CommonName, remark)
 	}
@@ -43,7 +43,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 		}
 	}
 	if err := w.Flush(); err != nil {
-		return nil, &message.Error{Code: message.Internal, Text: "certificates cannot be listed", Err: err}
+		return nil, &message.Error{Code: message.Internal, Text: "cannot list the certificates", Err: err}
 	}
 	return strings.Split(strings.TrimRight(out.String(), "\n"), "\n"), nil
 }
@@ -59,7 +59,7 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 		if err := fits(path, r, list, pool, now); err != nil {
 			return "UNUSABLE: " + err.Error()
 		}
-		return span(list[0], now) + "; its key is not here"
+		return span(list[0], now) + "; its key is not in this directory"
 	}
 	if _, err := read(dir, r, now); err != nil {
 		return "UNUSABLE: " + err.Error()
@@ -81,5 +81,5 @@ func span(c *x509.Certificate, now time.Time) string {
 	if now.After(c.NotAfter) {
 		return fmt.Sprintf("EXPIRED on %s", day(c.NotAfter))
 	}
-	return fmt.Sprintf("until %s (%d days)", day(c.NotAfter), left)
+	return fmt.Sprintf("valid until %s (%d days)", day(c.NotAfter), left)
 }

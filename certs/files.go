@@ -36,23 +36,23 @@ func readFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fault(message.InvalidArgument, path, "is missing: make certificates, or copy this one from where they were made")
+		return nil, fault(message.InvalidArgument, path, "is missing; create the certificates with `dmalloc certs DIR`, or copy this file from the directory where they were created")
 	case err != nil:
-		return nil, &message.Error{Code: message.Unavailable, Text: "certificates cannot be read", Err: err}
+		return nil, &message.Error{Code: message.Unavailable, Text: "cannot read the certificates", Err: err}
 	case !info.Mode().IsRegular():
-		return nil, fault(message.InvalidArgument, path, "is not a file: give the directory that holds the certificates")
+		return nil, fault(message.InvalidArgument, path, "is not a regular file; specify the directory that contains the certificates")
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, &message.Error{Code: message.Forbidden, Text: "certificates cannot be read; run dmalloc as the user who owns them", Err: err}
+		return nil, &message.Error{Code: message.Forbidden, Text: "cannot read the certificates (run dmalloc as the user who owns them)", Err: err}
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, &message.Error{Code: message.Unavailable, Text: path + " cannot be read", Err: err}
+		return nil, &message.Error{Code: message.Unavailable, Text: "cannot read " + path, Err: err}
 	}
 	if len(b) > maxFile {
-		return nil, fault(message.Corrupt, path, "has over %d bytes, which is too long for a certificate: copy it again", maxFile)
+		return nil, fault(message.Corrupt, path, "is larger than %d bytes, which is too large for a certificate; copy it again", maxFile)
 	}
 	return b, nil
 }
@@ -75,12 +75,12 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fault(message.Corrupt, path, "holds a damaged certificate (%v): copy it again", err)
+			return nil, fault(message.Corrupt, path, "contains a corrupt certificate (%v); copy it again", err)
 		}
 		list = append(list, c)
 	}
 	if len(list) == 0 {
-		return nil, fault(message.Corrupt, path, "holds no certificate: copy it again")
+		return nil, fault(message.Corrupt, path, "contains no certificate; copy it again")
 	}
 	return list, nil
 }
@@ -89,7 +89,7 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 func readKeyText(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err == nil && info.Mode().Perm()&others != 0 {
-		return nil, fault(message.Forbidden, path, "is a key that others can read (mode %04o): chmod 600 %s, and make a new one if somebody may have read it", info.Mode().Perm(), path)
+		return nil, fault(message.Forbidden, path, "is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed", info.Mode().Perm(), path)
 	}
 	return readFile(path)
 }
@@ -102,12 +102,12 @@ func readKey(path string) (crypto.Signer, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != keyType {
-		return nil, fault(message.Corrupt, path, "holds no private key: copy it again")
+		return nil, fault(message.Corrupt, path, "contains no private key; copy it again")
 	}
 	any, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	key, ok := any.(crypto.Signer)
 	if err != nil || !ok {
-		return nil, fault(message.Corrupt, path, "holds a damaged key: copy it again")
+		return nil, fault(message.Corrupt, path, "contains a corrupt key; copy it again")
 	}
 	return key, nil
 }
@@ -138,7 +138,7 @@ func write(path string, data []byte, mode os.FileMode) (err error) {
 }
 
 func unwritten(path string, err error) error {
-	return &message.Error{Code: message.Unavailable, Text: path + " cannot be written", Err: err}
+	return &message.Error{Code: message.Unavailable, Text: "cannot write " + path, Err: err}
 }
 
 // keep makes what was renamed in a directory last.

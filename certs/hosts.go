@@ -22,7 +22,7 @@ type names struct {
 // parseHosts sorts hosts into names and addresses, without repetitions, this machine's own first.
 func parseHosts(hosts []string) (names, error) {
 	if len(hosts) > maxHosts {
-		return names{}, message.Errorf(message.InvalidArgument, "%d hosts were given; a certificate names at most %d", len(hosts), maxHosts)
+		return names{}, message.Errorf(message.InvalidArgument, "%d hosts were specified, but a certificate can list at most %d", len(hosts), maxHosts)
 	}
 	var n names
 	for _, h := range append([]string{"localhost", "127.0.0.1", "::1"}, hosts...) {
@@ -31,7 +31,7 @@ func parseHosts(hosts []string) (names, error) {
 			continue
 		}
 		if !isName(h) {
-			return names{}, message.Errorf(message.InvalidArgument, "%q is neither the name nor the address of a host; leave out ports, brackets and zones", h)
+			return names{}, message.Errorf(message.InvalidArgument, "invalid host %q: expected a host name or IP address, without a port, brackets or a zone", h)
 		}
 		if h = strings.ToLower(h); !slices.Contains(n.dns, h) {
 			n.dns = append(n.dns, h)

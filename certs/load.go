@@ -153,14 +153,14 @@ func read(dir string, r Role, now time.Time) (*material, error) {
 	}
 	m := &material{pool: x509.NewCertPool()}
 	if m.cert, err = tls.X509KeyPair(text, secret); err != nil {
-		return nil, fault(message.Corrupt, at(r.key()), "does not fit %s (%v): copy both from where they were made", r.certificate(), err)
+		return nil, fault(message.Corrupt, at(r.key()), "does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
 	}
 	m.cert.Leaf = list[0]
 	for _, a := range authorities {
 		m.pool.AddCert(a)
 	}
 	if m.authorityEnd = authorityEnd(list, authorities); !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
-		return nil, fault(message.Forbidden, at(authorityCertificate), "expired on %s: make a new authority with `dmalloc certs NEWDIR`", day(m.authorityEnd))
+		return nil, fault(message.Forbidden, at(authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", day(m.authorityEnd))
 	}
 	if err := fits(at(r.certificate()), r, list, m.pool, now); err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, no
 		return fault(message.Forbidden, path, "cannot be used: %v", err)
 	}
 	if whose != r {
-		return fault(message.Forbidden, path, "is the certificate of %s, not of %s: copy the right one", whose, r)
+		return fault(message.Forbidden, path, "is the certificate of %s, not of %s; copy the correct file", whose, r)
 	}
 	if err := timely(path, leaf, now); err != nil {
 		return err
@@ -195,7 +195,7 @@ func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, no
 	for _, use := range uses {
 		o.KeyUsages = []x509.ExtKeyUsage{use}
 		if _, err := leaf.Verify(o); err != nil {
-			return fault(message.Forbidden, path, "is not signed by %s beside it for this use (%v): copy both from where they were made", authorityCertificate, err)
+			return fault(message.Forbidden, path, "is not signed for this purpose by the %s in the same directory (%v); copy both files from the directory where they were created", authorityCertificate, err)
 		}
 	}
 	return nil
@@ -204,10 +204,10 @@ func fits(path string, r Role, list []*x509.Certificate, pool *x509.CertPool, no
 // timely says that a certificate is valid now.
 func timely(path string, c *x509.Certificate, now time.Time) error {
 	if now.After(c.NotAfter) {
-		return fault(message.Forbidden, path, "expired on %s: renew the certificates with `dmalloc certs DIR --renew`", day(c.NotAfter))
+		return fault(message.Forbidden, path, "expired on %s; renew the certificates with `dmalloc certs DIR --renew`", day(c.NotAfter))
 	}
 	if now.Before(c.NotBefore) {
-		return fault(message.Forbidden, path, "is valid from %s, and here it is %s: set the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
+		return fault(message.Forbidden, path, "is not valid until %s, but this machine's clock shows %s; check the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
 	}
 	return nil
 }

@@ -54,14 +54,14 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 		return err
 	}
 	if nodes < 1 || nodes > int(message.MaxNodes) {
-		return message.Errorf(message.InvalidArgument, "certificates for %d nodes were asked for; a heap has 1 to %d", nodes, message.MaxNodes)
+		return message.Errorf(message.InvalidArgument, "cannot create certificates for %d nodes: a cluster has 1 to %d", nodes, message.MaxNodes)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return unwritten(dir, err)
 	}
 	all := roles(nodes)
 	if have := occupied(dir, all); have != "" {
-		return fault(message.InvalidArgument, filepath.Join(dir, have), "is there already, and nothing is overwritten: choose an empty directory, or renew what is there")
+		return fault(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or use --renew")
 	}
 	// Of two who make at once, one creates the key's file; the other has lost.
 	claim, err := os.OpenFile(filepath.Join(dir, authorityKey), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -111,7 +111,7 @@ func RenewAt(dir string, hosts []string, nodes int, now time.Time) error {
 
 func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 	if nodes < 0 || nodes > int(message.MaxNodes) {
-		return message.Errorf(message.InvalidArgument, "certificates for %d nodes were asked for; a heap has 1 to %d", nodes, message.MaxNodes)
+		return message.Errorf(message.InvalidArgument, "cannot create certificates for %d nodes: a cluster has 1 to %d", nodes, message.MaxNodes)
 	}
 	names, err := parseHosts(hosts)
 	if err != nil {
@@ -175,7 +175,7 @@ func newAuthority(now time.Time) (*authority, error) {
 	}
 	var id [4]byte // tells two authorities apart, for people and where one follows another
 	if _, err := rand.Read(id[:]); err != nil {
-		return nil, &message.Error{Code: message.Internal, Text: "no random numbers", Err: err}
+		return nil, &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}
 	c := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "dmalloc authority " + hex.EncodeToString(id[:])},
@@ -189,7 +189,7 @@ func newAuthority(now time.Time) (*authority, error) {
 		return nil, err
 	}
 	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		return nil, &message.Error{Code: message.Internal, Text: "the authority's certificate was made badly", Err: err}
+		return nil, &message.Error{Code: message.Internal, Text: "cannot parse the new CA certificate", Err: err}
 	}
 	return a, nil
 }
@@ -208,10 +208,10 @@ func readAuthority(dir string, now time.Time) (*authority, error) {
 	public, ok := key.Public().(*ecdsa.PublicKey)
 	i := slices.IndexFunc(list, func(c *x509.Certificate) bool { return ok && public.Equal(c.PublicKey) })
 	if i < 0 {
-		return nil, fault(message.InvalidArgument, path, "is not the key of %s: copy both from where they were made", authorityCertificate)
+		return nil, fault(message.InvalidArgument, path, "is not the key of %s; copy both files from the directory where they were created", authorityCertificate)
 	}
 	if end := list[i].NotAfter; now.After(end) {
-		return nil, fault(message.Forbidden, filepath.Join(dir, authorityCertificate), "expired on %s: make a new authority", day(end))
+		return nil, fault(message.Forbidden, filepath.Join(dir, authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", day(end))
 	}
 	return &authority{cert: list[i], key: key}, nil
 }
@@ -231,7 +231,7 @@ func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
 	}
 	uri, err := url.Parse(r.uri())
 	if err != nil {
-		return &message.Error{Code: message.Internal, Text: "the role has no URI", Err: err}
+		return &message.Error{Code: message.Internal, Text: "cannot build the URI for the role", Err: err}
 	}
 	end := now.AddDate(roleYears, 0, 0)
 	if end.After(a.cert.NotAfter) {
@@ -259,7 +259,7 @@ func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
 func (a *authority) sign(c *x509.Certificate, public crypto.PublicKey) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, c, a.cert, public, a.key)
 	if err != nil {
-		return nil, &message.Error{Code: message.Internal, Text: "the certificate of " + c.Subject.CommonName + " cannot be made", Err: err}
+		return nil, &message.Error{Code: message.Internal, Text: "cannot create the certificate of " + c.Subject.CommonName, Err: err}
 	}
 	return der, nil
 }
@@ -267,7 +267,7 @@ func (a *authority) sign(c *x509.Certificate, public crypto.PublicKey) ([]byte, 
 func newKey() (crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, &message.Error{Code: message.Internal, Text: "a key cannot be made", Err: err}
+		return nil, &message.Error{Code: message.Internal, Text: "cannot generate a key", Err: err}
 	}
 	return key, nil
 }
@@ -275,7 +275,7 @@ func newKey() (crypto.Signer, error) {
 func writeKey(path string, key crypto.Signer) error {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return &message.Error{Code: message.Internal, Text: "a key cannot be encoded", Err: err}
+		return &message.Error{Code: message.Internal, Text: "cannot encode a key", Err: err}
 	}
 	return write(path, pem.EncodeToMemory(&pem.Block{Type: keyType, Bytes: der}), 0o600)
 }

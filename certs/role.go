@@ -68,7 +68,7 @@ func (r Role) uri() string {
 // no role of a heap (CERTS5).
 func RoleOf(c *x509.Certificate) (Role, error) {
 	if len(c.URIs) != 1 {
-		return "", message.Errorf(message.Forbidden, "the certificate of %q has %d URIs; it needs exactly one, which says whose it is, such as %s",
+		return "", message.Errorf(message.Forbidden, "the certificate of %q has %d URIs, but needs exactly one that identifies its role, such as %s",
 			c.Subject.CommonName, len(c.URIs), Node(0).uri())
 	}
 	text := c.URIs[0].String()
@@ -80,7 +80,7 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 	if r := Role(rest); ok && r.valid() && r.uri() == text {
 		return r, nil
 	}
-	return "", message.Errorf(message.Forbidden, "the certificate of %q is for %q, which is no part of a heap; a node has %s",
+	return "", message.Errorf(message.Forbidden, "the certificate of %q has the URI %q, which is not a dmalloc role; a node's URI looks like %s",
 		c.Subject.CommonName, text, Node(0).uri())
 }
 
@@ -119,5 +119,5 @@ func (r Role) check() error {
 	if r.valid() {
 		return nil
 	}
-	return message.Errorf(message.InvalidArgument, "%q is no role: use %s, %s, or node-0 to node-%d", string(r), Client, Launcher, message.MaxNodes-1)
+	return message.Errorf(message.InvalidArgument, "invalid role %q: expected %s, %s, or node-0 to node-%d", string(r), Client, Launcher, message.MaxNodes-1)
 }

@@ -19,28 +19,30 @@ func certsCommand() *cobra.Command {
 	var renew, show, browser bool
 	cmd := &cobra.Command{
 		Use:   "certs DIR",
-		Short: "make the certificates with which nodes and clients know each other",
-		Long: `certs makes an authority for one heap in DIR, and certificates for its nodes, its launcher and its clients.
-With --certs DIR, up, shell and bench use TLS for everything, and refuse whoever has no certificate of this
-authority. A host needs ca.crt and the two files of each role that runs there, at the same path as here. Keep
-ca.key elsewhere: it can make a certificate for anybody.
+		Short: "create and renew the TLS certificates of a cluster",
+		Long: `Create a private certificate authority (CA) for one cluster in DIR, and issue certificates for its nodes, launcher
+and clients. With --certs DIR, commands such as up, shell and bench use mutual TLS for all connections and reject
+peers without a certificate from this CA.
 
-  dmalloc certs DIR                         for nodes on this machine
-  dmalloc certs DIR --hosts alpha,10.0.0.2  for nodes that have these names and addresses
-  dmalloc certs DIR --renew                 for another year; running nodes take the new files by themselves
-  dmalloc certs DIR --show                  lists the certificates, and until when they are good
-  dmalloc certs DIR --browser               writes browser.p12, which browsers import to open the cluster's page`,
+Copy ca.crt to every host, with the certificate and key of each role that runs there, using the same path as on
+this machine. Store ca.key somewhere safe: anyone who has it can issue certificates.
+
+  dmalloc certs DIR                         create certificates for nodes on this machine
+  dmalloc certs DIR --hosts alpha,10.0.0.2  create certificates for nodes on these hosts
+  dmalloc certs DIR --renew                 renew for one year; running nodes reload the files automatically
+  dmalloc certs DIR --show                  list the certificates and their expiry dates
+  dmalloc certs DIR --browser               write browser.p12, which a browser needs to open the web page`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given := cmd.Flags().Changed
 			if show && (renew || given("hosts") || given("nodes")) {
-				return usage("--show only lists certificates: leave out --show, or --renew, --hosts and --nodes")
+				return usage("--show cannot be combined with --renew, --hosts or --nodes")
 			}
 			if browser && (show || renew || given("hosts") || given("nodes")) {
-				return usage("--browser only writes browser.p12 from the certificates in DIR: leave out the other options")
+				return usage("--browser cannot be combined with other options: it only exports the existing client certificate to browser.p12")
 			}
 			if given("nodes") && nodes < 1 {
-				return usage("--nodes %d: a cluster has at least one node", nodes)
+				return usage("invalid --nodes %d: a cluster needs at least one node", nodes)
 			}
 			if browser {
 				return forBrowser(args[0])
@@ -67,11 +69,11 @@ ca.key elsewhere: it can make a certificate for anybody.
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&hosts, "hosts", nil, "names and addresses of the nodes, besides localhost, 127.0.0.1 and ::1")
-	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("how many nodes the certificates are for (%d; with --renew, as many as there are)", cluster.DefaultNodes))
-	fl.BoolVar(&renew, "renew", false, "make the certificates good for another year, and add those that are missing")
-	fl.BoolVar(&show, "show", false, "list the certificates")
-	fl.BoolVar(&browser, "browser", false, "write browser.p12 with a client's certificate and key, for browsers")
+	fl.StringSliceVar(&hosts, "hosts", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
+	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", cluster.DefaultNodes))
+	fl.BoolVar(&renew, "renew", false, "renew the certificates for one year, and create any that are missing")
+	fl.BoolVar(&show, "show", false, "list the certificates and their expiry dates")
+	fl.BoolVar(&browser, "browser", false, "export the client certificate and key to browser.p12, for use in a browser")
 	return cmd
 }
 
@@ -81,7 +83,7 @@ func forBrowser(dir string) error {
 	if err != nil {
 		return certsExit(err)
 	}
-	fmt.Printf("%s has a client's certificate and its key. Import it in the browser's settings, under certificates, with the password\n\n  %s\n\nand import %s there as an authority for web sites.\n",
+	fmt.Printf("Wrote the client certificate and key to %s. Import this file in your browser's certificate settings, with the password\n\n  %s\n\nThen import %s as a trusted certificate authority for websites.\n",
 		path, password, filepath.Join(dir, "ca.crt"))
 	return nil
 }
@@ -96,7 +98,7 @@ func certsExit(err error) error {
 	return exit{exitFailed, err}
 }
 
-const certsUsage = "use the certificates in this directory, which dmalloc certs makes, for all connections"
+const certsUsage = "use mutual TLS for all connections, with the certificates in this directory (see dmalloc certs)"
 
 // as returns the options to connect in a role, with its certificate from a directory; "" means no certificate.
 // The options include the token from the environment.

@@ -33,7 +33,7 @@ func find(ctx context.Context, address string, own client.Options) (c *client.Co
 	if strings.Contains(address, "://") {
 		u, err := url.Parse(address)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, "", message.Errorf(message.InvalidArgument, "%s is no address of a node; give HOST:PORT, such as 127.0.0.1:%d; `nodes` shows the addresses", message.Quote(address), cluster.UsualPort)
+			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), cluster.UsualPort)
 		}
 		if at, err = messagesAt(ctx, u.Scheme, u.Host, own); err == nil {
 			c, err = client.DialWith(ctx, at, own)
@@ -79,11 +79,11 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 	}
 	a, err := web.RoundTrip(r) // no redirections: only the address that was given is asked
 	if err != nil {
-		return "", message.Errorf(message.Unavailable, "no node of a cluster answers at %s://%s: %v", scheme, host, err)
+		return "", message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}
 	defer a.Body.Close()
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is an address for HTTP, which needs a token without scopes; set %s to one, or give the address for messages, such as 127.0.0.1:%d; `nodes` shows both", host, tokenVariable, cluster.UsualPort)
+		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, cluster.UsualPort)
 	}
 	var said struct{ Nodes []client.Node }
 	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&said) == nil {
@@ -94,5 +94,5 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 			}
 		}
 	}
-	return "", message.Errorf(message.InvalidArgument, "%s is an address for HTTP, and this needs the one for messages, such as 127.0.0.1:%d; `nodes` shows both", host, cluster.UsualPort)
+	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, cluster.UsualPort)
 }

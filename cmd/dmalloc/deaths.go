@@ -49,10 +49,10 @@ func heirs(f client.Failover) string {
 		words = append(words, fmt.Sprintf("node %s leads %s after %.2f s", x.Node, x.Company.Name(), float64(x.GapMS)/1000))
 	}
 	for _, c := range f.WithoutLeader {
-		words = append(words, c.Name()+" has no leader (`status` says what would bring one back)")
+		words = append(words, c.Name()+" has no leader (run `status` to see how to restore it)")
 	}
 	if more := len(words) - mostHeirs; more > 0 {
-		words = append(words[:mostHeirs], fmt.Sprintf("%d more companies: `leaders` lists them", more))
+		words = append(words[:mostHeirs], fmt.Sprintf("%d more companies (run `leaders` to list them)", more))
 	}
 	return strings.Join(words, "; ")
 }

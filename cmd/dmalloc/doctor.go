@@ -50,9 +50,14 @@ func doctorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor [--data DIR] [--hostfile FILE] [--connect HOST:PORT]",
 		Short: "check ports, disk, clock, limits, versions, certificates and hosts",
-		Long: `doctor checks what a cluster needs from this machine. Each check prints a line: PASS, WARN (a cluster may be slow, or an
-optional program is missing) or FAIL (a cluster will not start here, or will not keep its promises). With --connect
-doctor also asks a cluster that is up. It leaves nothing behind. The exit status is 1 if a check failed.`,
+		Long: `Check whether this machine can run a cluster. With --connect, also check a running cluster. Each check prints
+one of three results:
+
+  PASS  no problem was found
+  WARN  the cluster may be slow, or an optional tool is missing
+  FAIL  the cluster will not start, or cannot meet its guarantees
+
+The checks leave no files behind. The exit status is 1 if any check fails.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			facts, err := f.facts(cmd.Context(), cmd.Flags().Changed("nodes"))
@@ -70,16 +75,16 @@ doctor also asks a cluster that is up. It leaves nothing behind. The exit status
 		},
 	}
 	fl := cmd.Flags()
-	fl.IntVarP(&f.nodes, "nodes", "n", cluster.DefaultNodes, "how many nodes will run here")
-	pathVar(fl, &f.data, "data", "", "the directory that will keep the data")
-	pathVar(fl, &f.hostfile, "hostfile", "", "check that these hosts can be reached")
-	fl.StringVar(&f.agent, "agent", cluster.DefaultAgent, "how hosts that are not this machine are reached: AGENT HOST COMMAND…")
+	fl.IntVarP(&f.nodes, "nodes", "n", cluster.DefaultNodes, "number of nodes that will run on this machine")
+	pathVar(fl, &f.data, "data", "", "data directory to check")
+	pathVar(fl, &f.hostfile, "hostfile", "", "check that the hosts in this file are reachable")
+	fl.StringVar(&f.agent, "agent", cluster.DefaultAgent, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
-	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "also ask the cluster whose node listens there")
-	fl.IntVar(&f.port, "port", 0, "port of node 0's messages; node i listens on PORT+i")
-	fl.StringVar(&f.http, "http", "", "HOST:PORT of node 0's HTTP; node i listens on PORT+i")
-	fl.Var(&f.memory, "memory", "bytes of heap that each node will give")
-	fl.StringVarP(&f.output, "output", "o", "table", "how findings are printed: table or json")
+	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "also check the running cluster that has a node at this HOST:PORT")
+	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
+	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i")
+	fl.Var(&f.memory, "memory", "heap memory that each node will contribute")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table or json")
 	return cmd
 }
 
@@ -87,13 +92,13 @@ doctor also asks a cluster that is up. It leaves nothing behind. The exit status
 func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts, err error) {
 	switch {
 	case f.output != "table" && f.output != "json":
-		return facts, usage("-o %s: use table or json", f.output)
+		return facts, usage("invalid -o %s: expected table or json", f.output)
 	case f.nodes < 1 || f.nodes > message.MaxNodes:
-		return facts, usage("-n %d: a cluster has 1 to %d nodes", f.nodes, message.MaxNodes)
+		return facts, usage("invalid -n %d: a cluster has 1 to %d nodes", f.nodes, message.MaxNodes)
 	case f.port < 0 || f.port > 65535:
-		return facts, usage("--port %d: ports go from 1 to 65535", f.port)
+		return facts, usage("invalid --port %d: expected 1 to 65535", f.port)
 	case len(strings.Fields(f.agent)) == 0:
-		return facts, usage("--agent is empty; use for example ssh")
+		return facts, usage("--agent is empty; specify a remote shell, such as ssh")
 	}
 	if f.hostfile != "" {
 		all, err := cluster.ReadHostfile(f.hostfile)
@@ -194,7 +199,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 		return nil
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s gave no answer within %v", words[0], hostTime)
+		return fmt.Errorf("%s did not respond within %v", words[0], hostTime)
 	}
 	if last := strings.TrimSpace(said.String()); last != "" {
 		err = errors.New(message.Quote(last))
@@ -232,7 +237,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 			out.Clocks[n.ID] = doctor.Offset{Ahead: time.Duration(n.Clock.AheadMS) * time.Millisecond, Within: time.Duration(n.Clock.WithinMS) * time.Millisecond}
 		}
 		if n.DiskFree > 0 && n.DiskFree < doctor.LittleDisk {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("node %s has %s left on its disk", n.ID, message.RoughSize(n.DiskFree)))
+			out.Warnings = append(out.Warnings, fmt.Sprintf("node %s has only %s of free disk space", n.ID, message.RoughSize(n.DiskFree)))
 		}
 	}
 	return out

@@ -93,7 +93,7 @@ func runJoin(ctx context.Context, f joinFlags, out io.Writer) error {
 			return exit{exitUsage, err}
 		}
 		if needsToken(err) {
-			err = fmt.Errorf("%w. A joining node takes its token from --token-file: give it a copy of the cluster's file", err)
+			err = fmt.Errorf("%w; to give a joining node a token, pass a copy of the cluster's token file with --token-file", err)
 		}
 		return unreached(err, f.certs)
 	}
@@ -116,14 +116,14 @@ func asJoiner(dir string) (client.Options, error) {
 func (f *joinFlags) places() error {
 	host, _, err := net.SplitHostPort(f.address)
 	if err != nil {
-		return usage("--join %s is not HOST:PORT; nodes shows the addresses", f.address)
+		return usage("invalid --join %s: expected HOST:PORT; run `nodes` to list the addresses", f.address)
 	}
 	mine := host
 	if f.listen == "" || f.http == "" {
 		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 			c, err := net.DialTimeout("tcp", f.address, joinTime)
 			if err != nil {
-				return message.Errorf(message.Unavailable, "no node answers at %s: %v", f.address, unwrapped(err))
+				return message.Errorf(message.Unavailable, "cannot reach a node at %s: %v", f.address, unwrapped(err))
 			}
 			mine, _, _ = net.SplitHostPort(c.LocalAddr().String())
 			_ = c.Close()
@@ -137,7 +137,7 @@ func (f *joinFlags) places() error {
 	}
 	host, _, err = net.SplitHostPort(f.listen)
 	if ip := net.ParseIP(host); err != nil || host == "" || ip != nil && ip.IsUnspecified() {
-		return usage("--listen %s: give the HOST:PORT by which the other nodes reach this one", f.listen)
+		return usage("invalid --listen %s: expected the specific HOST:PORT at which other nodes can reach this node", f.listen)
 	}
 	if f.host == "" {
 		f.host = "localhost"
@@ -155,7 +155,7 @@ func (f *joinFlags) places() error {
 func (f *joinFlags) open() (free func(), err error) {
 	if f.data == "" {
 		if f.data, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "no temporary directory can be made: %v; set TMPDIR, or give --data", err)
+			return nil, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
 		dir := f.data
 		return func() { _ = os.RemoveAll(dir) }, nil
@@ -164,12 +164,12 @@ func (f *joinFlags) open() (free func(), err error) {
 		err = os.MkdirAll(f.data, 0o700)
 	}
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "the data directory cannot be used: %v; give a directory that can be written", err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", err)
 	}
 	lock := flock.New(filepath.Join(f.data, "join.lock"))
 	got, err := lock.TryLock()
 	if err != nil || !got {
-		return nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; end that one, or give another directory", f.data)
+		return nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; stop that node or choose another directory", f.data)
 	}
 	if warning := cluster.VolatileWarning(f.data); warning != "" {
 		tell("dmalloc: warning: %s", warning)
@@ -194,7 +194,7 @@ func (f *joinFlags) admit(ctx context.Context, own client.Options) (me joined, d
 		return me, nil, err
 	}
 	if me.ID != message.NoNode && me.Settings.Cluster != d.Settings.Cluster {
-		return me, nil, message.Errorf(message.InvalidArgument, "%s holds node %s of cluster %s, and at %s is cluster %s; give another directory, or the address of a node of that one",
+		return me, nil, message.Errorf(message.InvalidArgument, "%s belongs to node %s of cluster %s, but the node at %s is in cluster %s; choose another directory, or join through a node of the original cluster",
 			f.data, me.ID, me.Settings.Cluster, f.address, d.Settings.Cluster)
 	}
 	if me.ID == message.NoNode {
@@ -213,11 +213,11 @@ func (f *joinFlags) admit(ctx context.Context, own client.Options) (me joined, d
 			return me, nil, err
 		}
 	} else if f.memory != 0 && uint64(f.memory) != me.Memory {
-		return me, nil, message.Errorf(message.InvalidArgument, "node %s joined with --memory %s, which cannot change; leave the option out", me.ID, message.FormatSize(me.Memory))
+		return me, nil, message.Errorf(message.InvalidArgument, "node %s joined with --memory %s, which cannot be changed; omit the option", me.ID, message.FormatSize(me.Memory))
 	}
 	me.Settings.ReplaceAfter, me.Settings.Cache, me.Settings.WriteBack, me.Settings.Runs, me.Settings.Acks = d.Settings.ReplaceAfter, d.Settings.Cache, d.Settings.WriteBack, d.Settings.Runs, d.Settings.Acks
 	if n := d.Node(me.ID); n != nil && n.Gone {
-		return me, nil, message.Errorf(message.InvalidArgument, "node %s has left the cluster, and the files in %s cannot be used again; give another directory to join as a new node", me.ID, f.data)
+		return me, nil, message.Errorf(message.InvalidArgument, "node %s has been removed from the cluster, so its files in %s cannot be reused; choose another directory to join as a new node", me.ID, f.data)
 	}
 	me.Known = nil
 	for _, n := range d.Present() {
@@ -250,10 +250,10 @@ func (f *joinFlags) read() (me joined, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return joined{Key: rand.Uint64() | 1, ID: message.NoNode}, nil
 	case err != nil:
-		return me, message.Errorf(message.InvalidArgument, "%s cannot be read: %v", path, err)
+		return me, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
 	}
 	if err := text.UnmarshalJSON(b, &me); err != nil || me.Key == 0 {
-		return me, message.Errorf(message.InvalidArgument, "%s is damaged (%v); bring it back from a copy, or give another directory", path, err)
+		return me, message.Errorf(message.InvalidArgument, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
 	}
 	return me, nil
 }
@@ -265,7 +265,7 @@ func (f *joinFlags) save(me joined) error {
 		err = cluster.ReplaceFile(path, append(b, '\n'))
 	}
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "%s cannot be written: %v", path, err)
+		return message.Errorf(message.InvalidArgument, "cannot write %s: %v", path, err)
 	}
 	return nil
 }
@@ -306,7 +306,7 @@ func (o onlyErrors) Write(line []byte) (int, error) {
 func listenAs(what, address, called string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "this node cannot listen at %s for %s: %v", address, what, unwrapped(err))
+		return nil, message.Errorf(message.InvalidArgument, "cannot listen on %s for %s: %v", address, what, unwrapped(err))
 	}
 	host, _, _ := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
@@ -320,7 +320,7 @@ func listenAs(what, address, called string) (net.Listener, error) {
 func (f *joinFlags) serve(ctx context.Context, me joined, d *message.Directory, out io.Writer) error {
 	own, err := as(f.certs, certs.Node(me.ID))
 	if err != nil {
-		return exit{exitUsage, fmt.Errorf("this is node %s: %w; dmalloc certs %s --renew --nodes %d makes its certificate", me.ID, err, f.certs, me.ID+1)}
+		return exit{exitUsage, fmt.Errorf("load the certificate of node %s: %w; run `dmalloc certs %s --renew --nodes %d` to create it", me.ID, err, f.certs, me.ID+1)}
 	}
 	called, _, _ := net.SplitHostPort(f.listen)
 	messages, err := listenAs("messages", f.listen, called)

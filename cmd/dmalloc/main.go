@@ -43,13 +43,13 @@ func (e exit) Unwrap() error { return e.err }
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dmalloc",
-		Short: "a heap that a whole cluster shares, and the shell that starts, shows, breaks and heals it",
-		Long: `dmalloc gives a cluster one heap. Every machine can allocate a block, write it, read it and free it. A block is
-kept on several machines, so it is still there when one of them dies.
+		Short: "run, inspect and test a heap that is replicated across a cluster",
+		Long: `dmalloc provides one heap for a whole cluster. Any machine can allocate, write, read and free blocks of memory.
+Each block is replicated on several nodes, so it survives the failure of a machine.
 
-  dmalloc up -n 5                    start five nodes on this machine and open a shell; h lists its commands
-  dmalloc up -n 3 -c 'm 100; t'      start three nodes, run two commands, stop the nodes
-  dmalloc shell --connect HOST:PORT  open a shell on a cluster that is up`,
+  dmalloc up -n 5                    start five local nodes and open a shell (type h for help)
+  dmalloc up -n 3 -c 'm 100; t'      start three nodes, run two commands, and stop
+  dmalloc shell --connect HOST:PORT  open a shell on a running cluster`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       version(),
@@ -69,9 +69,9 @@ kept on several machines, so it is still there when one of them dies.
 	for _, c := range cmd.Commands() { // cobra's own two
 		switch c.Name() {
 		case "help":
-			c.Short = "show the help of a command"
+			c.Short = "show help for a command"
 		case "completion":
-			c.Short = "write a script that lets bash, zsh, fish or PowerShell complete commands and options"
+			c.Short = "generate a completion script for bash, zsh, fish or PowerShell"
 		}
 	}
 	cmd.Flags().BoolP("help", "h", false, "show this help")
@@ -87,17 +87,17 @@ type group struct {
 }
 
 // manuals is the title of the group to which cobra's own commands belong, too.
-const manuals = "Read more"
+const manuals = "Documentation"
 
 func groups() []group {
 	docs := docsCommand()
 	docs.AddCommand(manCommand())
 	return []group{
 		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), nodeCommand(), certsCommand()}},
-		{"Run programs on it", []*cobra.Command{runCommand(), preloadCommand()}},
-		{"Keep and move a heap", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
-		{"Find out what is wrong", []*cobra.Command{topCommand(), doctorCommand(), sysdumpCommand()}},
-		{"Test and measure", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
+		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand()}},
+		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
+		{"Monitor and troubleshoot", []*cobra.Command{topCommand(), doctorCommand(), sysdumpCommand()}},
+		{"Test and benchmark", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
 		{manuals, []*cobra.Command{docs}},
 	}
 }
@@ -164,7 +164,7 @@ func (p *patience) Set(text string) error {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < minPatience || d > maxPatience {
-		return message.Errorf(message.InvalidArgument, "%s is not for how long a node may be dead: use %v to %v, or never", message.Quote(text), minPatience, maxPatience)
+		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never", message.Quote(text), minPatience, maxPatience)
 	}
 	*p = patience(d.Milliseconds())
 	return nil

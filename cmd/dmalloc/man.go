@@ -18,7 +18,7 @@ import (
 // its own, because cobra's loses the examples of a description and prints each switch as --name[=false].
 func manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "write the man pages into a directory", Hidden: true, Args: cobra.ExactArgs(1),
+		Use: "man DIR", Short: "write the man pages to a directory", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			date, err := pageDate()
 			if err != nil {
@@ -50,7 +50,7 @@ func pageDate() (string, error) {
 	if text := os.Getenv("SOURCE_DATE_EPOCH"); text != "" {
 		seconds, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return "", usage("SOURCE_DATE_EPOCH is %q; give the seconds since 1970, or unset it", text)
+			return "", usage("invalid SOURCE_DATE_EPOCH %q: expected the number of seconds since 1970", text)
 		}
 		now = time.Unix(seconds, 0)
 	}
@@ -176,9 +176,9 @@ func commandManual(cmd *cobra.Command, date string) string {
 		r.section("EXIT STATUS")
 		for _, s := range []struct{ status, means string }{
 			{strconv.Itoa(exitOK), "All commands succeeded."},
-			{strconv.Itoa(exitFailed), "A command of the shell failed; the others ran."},
-			{strconv.Itoa(exitUsage), "The command line was wrong."},
-			{strconv.Itoa(exitNone), "No cluster could be started or reached."},
+			{strconv.Itoa(exitFailed), "A shell command failed. The remaining commands still ran, unless -e was given."},
+			{strconv.Itoa(exitUsage), "The command line was invalid."},
+			{strconv.Itoa(exitNone), "The cluster could not be started or reached."},
 		} {
 			r.term(s.status)
 			r.line(s.means)
@@ -206,7 +206,7 @@ func (r *roff) option(f *pflag.Flag) {
 	}
 	r.term(name)
 	if f.Value.Type() != "bool" && f.DefValue != "" && f.DefValue != "0" && f.DefValue != "[]" {
-		does += "; without it " + f.DefValue
+		does += " (default " + f.DefValue + ")"
 	}
 	r.line(does)
 }
@@ -216,9 +216,9 @@ func shellManual(date, markdown string) string {
 	var r roff
 	r.title(shellPage, 7, date)
 	r.section("NAME")
-	fmt.Fprintf(&r, "%s \\- the commands of dmalloc's shell\n", plain.Replace(shellPage))
+	fmt.Fprintf(&r, "%s \\- commands of the dmalloc shell\n", plain.Replace(shellPage))
 	r.section("DESCRIPTION")
-	r.line("`dmalloc up` and `dmalloc shell` open a shell that takes these commands. `h` lists them there, and `h COMMAND` explains one.")
+	r.line("These commands are available in the shell that `dmalloc up` and `dmalloc shell` open. In the shell, `h` lists them and `h COMMAND` describes one.")
 	r.markdown(markdown)
 	r.section("SEE ALSO")
 	r.line("dmalloc(1), dmalloc-up(1), dmalloc-shell(1)")

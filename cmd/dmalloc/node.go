@@ -38,14 +38,17 @@ func nodeCommand() *cobra.Command {
 	var debug, insecure bool
 	cmd := &cobra.Command{
 		Use:   "node [--config FILE] | node --join HOST:PORT",
-		Short: "run one node, as the launcher, ssh or systemd starts it",
-		Long: `node runs one node of a cluster. Its configuration is a line of JSON, read from --config or from standard
-input; lines {"peers":[…]} that follow on standard input say where the other nodes listen now. It prints
-{"event":"listening",…}, {"event":"ready"} and {"event":"failed",…} lines on standard output.
+		Short: "run a single node, or join one to a running cluster",
+		Long: `Run a single node.
 
-With --join it needs no launcher: it asks the node at HOST:PORT to be let into its cluster, prints its number and its
-addresses, and serves until SIGTERM. Started again with the same --data it is the same node; node remove ID in any
-shell with a launcher, or being away for longer than --replace-after, moves what it holds to others.`,
+With --join, the node needs no launcher, so systemd can run it. It joins the cluster through the node at HOST:PORT,
+prints its id and addresses, and serves until it receives SIGTERM. When restarted with the same --data, it keeps
+its id. If it is down for longer than the cluster's --replace-after, its replicas move to other nodes, but it
+remains a member and can return. To remove it permanently, run ` + "`node remove ID`" + ` in a shell.
+
+Without --join, the node runs as the launcher (` + "`dmalloc up`" + `) starts it. It reads its configuration as one line of
+JSON from --config or standard input, followed by a {"peers":[…]} line on standard input whenever peer addresses
+change. It prints {"event":"listening",…}, {"event":"ready"} and {"event":"failed",…} on standard output.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
@@ -63,7 +66,7 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 			}
 			if join.address != "" {
 				if file != "" {
-					return usage("--join asks the cluster for its configuration: leave out --config")
+					return usage("--join cannot be combined with --config: a joining node gets its configuration from the cluster")
 				}
 				join.certs, join.insecure, join.debug, join.origins, join.pagers = dir, insecure, debug, origins, pagers
 				join.public = public
@@ -75,11 +78,11 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 				return runJoin(cmd.Context(), join, os.Stdout)
 			}
 			if cmd.Flags().Changed("join") {
-				return usage("--join is empty; give it the HOST:PORT of any node of the cluster, which `nodes` shows")
+				return usage("--join is empty; specify the HOST:PORT of any node in the cluster (run `nodes` to list the addresses)")
 			}
 			for _, name := range []string{"data", "listen", "http", "host", "memory", "spill"} {
 				if cmd.Flags().Changed(name) {
-					return usage("--%s goes with --join", name)
+					return usage("--%s requires --join", name)
 				}
 			}
 			lines := bufio.NewReaderSize(os.Stdin, 1<<20)
@@ -90,11 +93,11 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 				first, err = lines.ReadBytes('\n')
 			}
 			if err != nil && len(first) == 0 {
-				return usage("read the node's configuration: %v", err)
+				return usage("read node configuration: %v", err)
 			}
 			var cfg cluster.NodeConfig
 			if err := text.UnmarshalJSON(first, &cfg); err != nil {
-				return usage("the node's configuration in %s: %v", cmp.Or(file, "standard input"), err)
+				return usage("invalid node configuration in %s: %v", cmp.Or(file, "standard input"), err)
 			}
 			cfg.Debug, cfg.Insecure = cfg.Debug || debug, cfg.Insecure || insecure
 			if dir != "" {
@@ -113,12 +116,12 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 	}
 	pathVar(cmd.Flags(), &file, "config", "", "read the configuration from this file instead of standard input")
 	fl := cmd.Flags()
-	fl.StringVar(&join.address, "join", "", "join the cluster that has a node at this HOST:PORT")
-	pathVar(fl, &join.data, "data", "", "with --join: keep everything in this directory. Without it the files are temporary, and the next start is a new node")
-	fl.StringVar(&join.listen, "listen", "", "with --join: HOST:PORT at which the other nodes reach this one. Without it a free port is found")
-	fl.StringVar(&join.http, "http", "", "with --join: HOST:PORT for HTTP. Without it a free port on loopback is found")
-	fl.StringVar(&join.host, "host", "", "with --join: the name of this machine. The owners of a company are kept on different machines where possible")
-	fl.Var(&join.memory, "memory", "with --join: bytes of heap that this node gives. Without it the node gives as much as the others")
+	fl.StringVar(&join.address, "join", "", "join the cluster through the node at this HOST:PORT")
+	pathVar(fl, &join.data, "data", "", "with --join: data directory (default: a temporary directory, so that every start joins as a new node)")
+	fl.StringVar(&join.listen, "listen", "", "with --join: HOST:PORT at which other nodes reach this node (default: a free port)")
+	fl.StringVar(&join.http, "http", "", "with --join: HTTP address, as HOST:PORT (default: a free port on loopback)")
+	fl.StringVar(&join.host, "host", "", "with --join: name of this host; a company's replicas are placed on different hosts where possible")
+	fl.Var(&join.memory, "memory", "with --join: heap memory that this node contributes (default: the cluster's --memory)")
 	pathVar(fl, &join.spill, "spill", "", "with --join: "+spillUsage)
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	pathVar(cmd.Flags(), &tokens, "token-file", "", tokensUsage)
@@ -126,7 +129,7 @@ shell with a launcher, or being away for longer than --replace-after, moves what
 	cmd.Flags().StringArrayVar(&publicURLs, "public-url", nil, publicUsage)
 	cmd.Flags().StringSliceVar(&hosts, "pager-hosts", nil, pagersUsage)
 	cmd.Flags().BoolVar(&insecure, "insecure", false, insecureUsage)
-	cmd.Flags().BoolVar(&debug, "debug", false, "serve profiles at /debug/pprof/ of the node's HTTP")
+	cmd.Flags().BoolVar(&debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/")
 	return cmd
 }
 
@@ -159,7 +162,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	listen := func(what, address string) (net.Listener, error) {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "node %s cannot listen at %s for %s: %v", cfg.ID, address, what, unwrapped(err))
+			return nil, message.Errorf(message.InvalidArgument, "node %s cannot listen on %s for %s: %v", cfg.ID, address, what, unwrapped(err))
 		}
 		return reachedAs(l, cfg.Called), nil
 	}
@@ -187,7 +190,7 @@ func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out 
 	}
 	first, err := next()
 	if err != nil {
-		return fail(fmt.Errorf("wait for the peers' addresses: %w", err))
+		return fail(fmt.Errorf("wait for peer addresses: %w", err))
 	}
 	kept, guard := &journal{}, auth.NewGuard(cfg.Tokens)
 	n, err := node.Start(node.Config{
@@ -271,7 +274,7 @@ func readTold(in *bufio.Reader) (p cluster.Told, err error) {
 		return p, err
 	}
 	if err := json.Unmarshal(line, &p); err != nil {
-		return p, fmt.Errorf("read what the launcher says: %w", err)
+		return p, fmt.Errorf("read message from launcher: %w", err)
 	}
 	return p, nil
 }

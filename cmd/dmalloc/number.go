@@ -18,14 +18,14 @@ func (n number) Set(text string) error {
 	digits, negative := strings.CutPrefix(text, "-")
 	value, err := message.ParseNumber(digits)
 	if errors.Is(err, strconv.ErrSyntax) {
-		return errors.New("give a whole number, such as 5")
+		return errors.New("expected an integer, such as 5")
 	}
 	plain := strconv.FormatUint(value, 10)
 	if negative {
 		plain = "-" + plain
 	}
 	if err != nil || n.Value.Set(plain) != nil {
-		return errors.New("the number is too large or too small")
+		return errors.New("the number is out of range")
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-const pagersUsage = "hosts that nodes may call for namespaces with the pager remote: HOST:PORT, with commas between them. HOST:PORT=FILE names a file whose first line is the token that the host wants"
+const pagersUsage = "comma-separated HOST:PORT addresses that nodes may contact for namespaces that use the remote pager; with HOST:PORT=FILE, the first line of FILE is sent as the token"
 
 // readPagerHosts judges what --pager-hosts was given.
 func readPagerHosts(given []string) (all []message.PagerHost, err error) {
@@ -26,11 +26,11 @@ func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 				b, err = text.Decode(b)
 			}
 			if err != nil {
-				return nil, usage("--pager-hosts: the token for %s: %v", address, err)
+				return nil, usage("--pager-hosts: read the token for %s: %v", address, err)
 			}
 			line, _, _ := bytes.Cut(b, []byte("\n"))
 			if h.Token = strings.TrimSpace(string(line)); h.Token == "" || strings.ContainsAny(h.Token, " \t") {
-				return nil, usage("--pager-hosts: the first line of %s is no token; it is one word", file)
+				return nil, usage("--pager-hosts: invalid token in %s: the first line must be a single word", file)
 			}
 		}
 		all = append(all, h)

@@ -24,7 +24,7 @@ func (p *path) Set(text string) error {
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "~ stands for the home directory, and there is none: %v", err)
+		return message.Errorf(message.InvalidArgument, "cannot expand ~ to the home directory: %v", err)
 	}
 	*p = path(filepath.Join(home, text[1:]))
 	return nil

@@ -55,7 +55,7 @@ func hostsAtStake(d *message.Directory, hosts []cluster.Host) string {
 		return ""
 	}
 	if len(used) == 1 {
-		return fmt.Sprintf("all copies are on %s, because all nodes fit into its slots: give it fewer slots in the hostfile, or start more nodes with -n", used[0])
+		return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", used[0])
 	}
 	var fatal []string
 	for _, m := range used {
@@ -75,9 +75,9 @@ func hostsAtStake(d *message.Directory, hosts []cluster.Host) string {
 	if len(fatal) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("if %s fails, part of the heap has no majority until it is back", strings.Join(fatal, " or "))
+	text := fmt.Sprintf("if %s fails, part of the heap loses its majority until the host returns", strings.Join(fatal, " or "))
 	if len(used) == 2 {
-		text += "; three hosts would survive the loss of one"
+		text += "; use three hosts to tolerate the loss of one"
 	}
 	return text
 }
@@ -92,7 +92,7 @@ func pageAddress(http string, cfg cluster.Config) string {
 	if cfg.Certs == "" {
 		return "http://" + http + "/"
 	}
-	return "https://" + http + "/ (once it has a certificate: dmalloc certs " + cfg.Certs + " --browser)"
+	return "https://" + http + "/ (the browser needs a certificate: run `dmalloc certs " + cfg.Certs + " --browser`)"
 }
 
 // another is the line that opens a second shell on a cluster.

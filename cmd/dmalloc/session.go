@@ -36,30 +36,30 @@ type sessionFlags struct {
 
 func (f *sessionFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringArrayVarP(&f.commands, "command", "c", nil, "run these commands, separated by ';', and leave")
-	pathVar(fl, &f.script, "file", "f", "run the commands of this file, one a line, and leave")
-	fl.StringVarP(&f.output, "output", "o", "table", "how results are printed: table, json or csv")
-	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "how long a command may take before it answers unavailable or timeout")
+	fl.StringArrayVarP(&f.commands, "command", "c", nil, "run these commands, separated by ';', and exit")
+	pathVar(fl, &f.script, "file", "f", "run the commands in this file, one per line, and exit")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
+	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for each command, after which it fails with unavailable or timeout")
 	fl.BoolVarP(&f.stop, "stop-on-error", "e", false, "stop at the first command that fails")
-	fl.BoolVarP(&f.yes, "yes", "y", false, "never ask")
-	fl.StringVar(&f.color, "color", "auto", "auto, on or off")
-	fl.Var(&f.graphs, "graph", "keep this DOT file current, for xdot: FILE with the allocations, or cluster=FILE, or elections=FILE. It may be given several times")
+	fl.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	fl.StringVar(&f.color, "color", "auto", "colored output: auto, on or off")
+	fl.Var(&f.graphs, "graph", "keep a DOT file up to date, for viewing with xdot: FILE (allocations), cluster=FILE or elections=FILE; repeatable")
 }
 
 // check judges the flags before anything is started.
 func (f *sessionFlags) check() error {
 	if f.script != "" && f.script != "-" {
 		if _, err := os.Stat(f.script); err != nil {
-			return usage("the script cannot be read: %v", err)
+			return usage("cannot read the script: %v", err)
 		}
 	}
 	switch f.output {
 	case "table", "json", "csv":
 	default:
-		return usage("-o %s: use table, json or csv", f.output)
+		return usage("invalid -o %s: expected table, json or csv", f.output)
 	}
 	if f.timeout < time.Millisecond {
-		return usage("--timeout %v is too short; use for example 5s", f.timeout)
+		return usage("--timeout %v is too short; use at least 1ms, for example 5s", f.timeout)
 	}
 	return nil
 }
@@ -133,11 +133,11 @@ func (d *drawings) Set(text string) error {
 		if slices.Contains(pictures, what) {
 			g = drawing{what, file}
 		} else if near := repl.Nearest(strings.ToLower(what), pictures); near != "" && !strings.ContainsAny(what, "./") {
-			return fmt.Errorf("%s is no picture; did you mean %s=%s? A file of that name is ./%s", message.Quote(what), near, file, text)
+			return fmt.Errorf("unknown graph %s; did you mean %s=%s? For a file with that name, write ./%s", message.Quote(what), near, file, text)
 		}
 	}
 	if g.file == "" {
-		return errors.New("name a file, as in --graph cluster=cluster.dot")
+		return errors.New("missing file name, as in --graph cluster=cluster.dot")
 	}
 	if err := (*path)(&g.file).Set(g.file); err != nil {
 		return err

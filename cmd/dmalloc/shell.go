@@ -22,7 +22,7 @@ func shellCommand() *cobra.Command {
 	var address, dir string
 	cmd := &cobra.Command{
 		Use:   "shell [--connect HOST:PORT]",
-		Short: "open the shell on a cluster that is already up",
+		Short: "open a shell on a running cluster",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.check(); err != nil {
@@ -32,7 +32,7 @@ func shellCommand() *cobra.Command {
 				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.UsualPort))
 			}
 			if address == "" {
-				return usage("shell needs --connect HOST:PORT or DMALLOC_CONNECT; nodes shows the addresses")
+				return usage("no cluster address: use --connect HOST:PORT or set DMALLOC_CONNECT (`nodes` lists the addresses)")
 			}
 			c, control, own, err := attach(cmd.Context(), address, dir, f.timeout)
 			if err != nil {
@@ -44,7 +44,7 @@ func shellCommand() *cobra.Command {
 		},
 	}
 	f.add(cmd)
-	cmd.Flags().StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT; at a terminal 127.0.0.1:7000)")
+	cmd.Flags().StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or 127.0.0.1:7000 in an interactive shell)")
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	return cmd
 }
@@ -71,7 +71,7 @@ func attach(ctx context.Context, address, dir string, patience time.Duration) (*
 // unreached says why there is no cluster, and what to do where certificates are wanted.
 func unreached(err error, dir string) error {
 	if dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err) {
-		err = fmt.Errorf("%w; --certs DIR gives the certificates", err)
+		err = fmt.Errorf("%w; pass the certificates with --certs DIR", err)
 	}
 	if message.CodeOf(err) == message.InvalidArgument {
 		return exit{exitUsage, err}

@@ -19,17 +19,17 @@ func sysdumpCommand() *cobra.Command {
 	var address, dir string
 	cmd := &cobra.Command{
 		Use:   "sysdump --connect HOST:PORT FILE",
-		Short: "collect status, logs, tables, metrics and goroutines of every node into one .tar.gz",
-		Long: `sysdump collects what every node says of itself into one archive. It needs no majority: one node that answers is
-enough to start from. Nodes that do not answer are named in problems.txt in the archive. It holds no data of
-the heap and no secrets.`,
+		Short: "collect diagnostics from every node into a .tar.gz archive",
+		Long: `Collect the status, logs, tables, metrics and goroutine stacks of every node into one archive. No majority is
+required: one reachable node is enough. The file problems.txt in the archive lists the nodes that did not respond.
+The archive contains no heap data and no secrets.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" {
-				return usage("sysdump needs --connect HOST:PORT or DMALLOC_CONNECT; nodes shows the addresses")
+				return usage("no cluster address: use --connect HOST:PORT or set DMALLOC_CONNECT (`nodes` lists the addresses)")
 			}
 			if args[0] == "-" {
-				return usage("sysdump cannot write to standard output; name a file, such as sysdump.tar.gz")
+				return usage("sysdump cannot write to standard output; specify a file, such as sysdump.tar.gz")
 			}
 			own, err := as(dir, certs.Client)
 			if err != nil {
@@ -50,7 +50,7 @@ the heap and no secrets.`,
 			if err != nil {
 				return exit{exitFailed, err}
 			}
-			fmt.Printf("%d files from %d nodes in %s\n", sum.Files, sum.Nodes, args[0])
+			fmt.Printf("wrote %d files from %d nodes to %s\n", sum.Files, sum.Nodes, args[0])
 			for _, p := range sum.Problems {
 				fmt.Fprintf(os.Stderr, "dmalloc: not collected: %s\n", p)
 			}

@@ -73,7 +73,7 @@ func (f *joinFlags) followGuard(ctx context.Context, address string, own client.
 		return nil
 	}
 	if peer.Guard == nil && f.token == "" {
-		return message.Errorf(message.InvalidArgument, "the cluster at %s has tokens, and runs as another Unix user or on another machine; give this node a copy of its token file with --token-file. The file needs a token without scopes", address)
+		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token without scopes)", address)
 	}
 	f.guard = auth.NewGuard(slices.Concat(f.tokens, peer.Guard.Tokens()))
 	if f.tokens == nil {

@@ -73,35 +73,35 @@ func (f *upFlags) given(cmd *cobra.Command) {
 
 func (f *upFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.IntVarP(&f.nodes, "nodes", "n", 0, "number of nodes (default: as many as --data holds or DOTFILE names, or 20)")
-	pathVar(fl, &f.hostfile, "hostfile", "", "the hosts to run on, in Open MPI's format (default: this machine)")
-	fl.IntVar(&f.replicas, "replicas", 0, "owners of each company (default 3)")
-	fl.IntVar(&f.companies, "companies", 0, "number of companies that share the memory (default: one for each node). Where nodes share processors, fewer companies make small writes cheaper")
-	fl.IntVar(&f.keepers, "register-replicas", 0, "replicas of each register (default 3). With 2, a register cannot be used while one of its nodes is down")
-	fl.StringVar(&f.registers, "registers", "", "plain or signed. Signed registers bear replicas that lie: one of 4, or with 7 nodes or more two of 7 (default plain)")
-	fl.Var(&f.memory, "memory", "bytes of heap that each node gives (default 1GiB)")
-	fl.Var(&f.patience, "replace-after", "how long a node may be dead before others take its place: a duration, or never (default 1m)")
-	fl.Var(&f.cache, "cache", "bytes of leased pages that each node keeps (default 64MiB)")
-	fl.BoolVar(&f.back, "write-back", false, "let a node with an exclusive lease keep writes to itself until sync, release or the end of the lease: faster, but they are lost if the node dies")
-	fl.IntVar(&f.runs, "runs", 0, "small blocks that each node sets aside at a time and hands out by itself; most small allocations then need no log entry (default 0: none; 64 is a good number)")
-	fl.StringVar(&f.acks, "acks", "", "how many owners of a company must have a change of the heap before it is acknowledged: majority or all. With all, changes wait while an owner is down (default majority)")
-	pathVar(fl, &f.data, "data", "", "keep everything in this directory (default: a temporary one that is removed at the end)")
+	fl.IntVarP(&f.nodes, "nodes", "n", 0, "number of nodes (default: the number in --data or DOTFILE, otherwise 20)")
+	pathVar(fl, &f.hostfile, "hostfile", "", "file that lists the hosts to run on, in Open MPI format (default: this machine)")
+	fl.IntVar(&f.replicas, "replicas", 0, "number of owners (replicas) of each company (default 3)")
+	fl.IntVar(&f.companies, "companies", 0, "number of companies (shards); when nodes share CPUs, fewer companies make small writes faster (default: one per node)")
+	fl.IntVar(&f.keepers, "register-replicas", 0, "number of replicas of each register; with 2, a register is unavailable while either node is down (default 3)")
+	fl.StringVar(&f.registers, "registers", "", "register protocol: plain or signed; signed registers tolerate Byzantine replicas: 1 of 4, or 2 of 7 with at least 7 nodes (default plain)")
+	fl.Var(&f.memory, "memory", "heap memory that each node contributes (default 1GiB)")
+	fl.Var(&f.patience, "replace-after", "how long a node may be down before its replicas move to other nodes: a duration, or never (default 1m)")
+	fl.Var(&f.cache, "cache", "size of each node's cache of leased pages (default 64MiB)")
+	fl.BoolVar(&f.back, "write-back", false, "buffer writes under an exclusive lease until the lease is synced, released or ended; faster, but buffered writes are lost if the node fails")
+	fl.IntVar(&f.runs, "runs", 0, "number of small blocks that a node preallocates at a time, so that most small allocations need no log entry; try 64 (default 0: disabled)")
+	fl.StringVar(&f.acks, "acks", "", "owners that must store a change before it is acknowledged: majority or all; with all, changes block while an owner is down (default majority)")
+	pathVar(fl, &f.data, "data", "", "data directory of a persistent cluster (default: a temporary directory, deleted on exit)")
 	pathVar(fl, &f.spill, "spill", "", spillUsage)
-	fl.StringVar(&f.http, "http", "", "HOST:PORT of node 0's HTTP; node i listens on PORT+i (default: 127.0.0.1:8000 at a terminal, else free ports)")
-	fl.IntVar(&f.port, "port", 0, "port of node 0's messages; node i listens on PORT+i (default: 7000 at a terminal, else free ports)")
-	fl.StringVar(&f.agent, "agent", "ssh", "the program that reaches other hosts, run as AGENT HOST COMMAND…")
-	fl.StringVar(&f.binary, "remote-binary", "", "the path of dmalloc on other hosts (default: its path here)")
+	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i (default: 127.0.0.1:8000 if interactive, otherwise free ports)")
+	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i (default: 7000 if interactive, otherwise free ports)")
+	fl.StringVar(&f.agent, "agent", "ssh", "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.binary, "remote-binary", "", "path of the dmalloc binary on other hosts (default: the same as on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
 	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)
 	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
-	fl.BoolVar(&f.debug, "debug", false, "serve profiles at /debug/pprof/ of every node's HTTP")
-	fl.BoolVar(&f.drills, "drills", false, "allow faults that can damage the data in --data: full disks and corrupted files")
-	fl.BoolVar(&f.upgrade, "upgrade", false, "let the cluster in --data keep what newer versions added; older programs cannot open it afterwards")
-	pathVar(fl, &f.restore, "restore", "", "begin with the heap of this file, which the command snap save wrote; - is standard input")
-	fl.BoolVarP(&f.quiet, "quiet", "q", false, "print nothing while starting and stopping")
+	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/ on every node")
+	fl.BoolVar(&f.drills, "drills", false, "allow injected faults that can damage the data in --data, such as full disks and corrupted files")
+	fl.BoolVar(&f.upgrade, "upgrade", false, "upgrade the cluster in --data to the latest data format; older versions of dmalloc cannot open it afterwards")
+	pathVar(fl, &f.restore, "restore", "", "restore the heap from this snapshot file, written by snap save; use - for standard input")
+	fl.BoolVarP(&f.quiet, "quiet", "q", false, "suppress startup and shutdown messages")
 }
 
 // upCommand starts a cluster, opens a shell on it, and stops it.
@@ -111,10 +111,14 @@ func upCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up [DOTFILE]",
 		Short: "start a cluster and open a shell on it",
-		Long: `up starts nodes as processes, waits until every company has a leader, and opens a shell. If a company in
---data has lost its majority, the shell opens anyway, so that you can repair it. Leaving the shell
-stops every node. DOTFILE gives the links between nodes as an undirected graph of node ids, such as
-graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }. Nodes without a link send along the shortest path.`,
+		Long: `Start the nodes as separate processes, wait until every company (shard) has a leader, and open a shell.
+Exiting the shell stops all nodes. If a company in --data has lost its majority, the shell still opens, so that
+you can repair it.
+
+By default every node has a direct link to every other. DOTFILE defines a different topology as an undirected
+graph of node ids. Messages between nodes without a direct link are relayed along the shortest path:
+
+  graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := s.check(); err != nil {
@@ -151,10 +155,10 @@ graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }. Nodes without a link send along 
 			}
 			s.own, s.tokenFile = c.own, f.tokens
 			if !f.quiet && len(s.commands) == 0 && s.script == "" {
-				fmt.Fprintf(os.Stderr, "another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
+				fmt.Fprintf(os.Stderr, "to open another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 			}
 			if !f.quiet && s.interactive() {
-				fmt.Fprintf(os.Stderr, "in a browser: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
+				fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
 			}
 			return s.run(ctx, c.heap, c.launcher)
 		},
@@ -177,42 +181,42 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	case "plain", "signed":
 		cfg.Signed = new(f.registers == "signed")
 	default:
-		return cfg, usage("--registers %s: choose plain or signed", message.Quote(f.registers))
+		return cfg, usage("invalid --registers %s: expected plain or signed", message.Quote(f.registers))
 	}
 	if f.runsGiven {
 		cfg.Runs = &f.runs
 	}
 	if f.runs < 0 || f.runs > message.MaxRun {
-		return cfg, usage("--runs %d: choose 1 to %d blocks, or 0 for none", f.runs, message.MaxRun)
+		return cfg, usage("invalid --runs %d: expected 1 to %d blocks, or 0 to disable preallocation", f.runs, message.MaxRun)
 	}
 	if f.acks != "" {
 		if _, err := message.ParseAcks(f.acks); err != nil {
-			return cfg, usage("--acks %s: choose majority or all", f.acks)
+			return cfg, usage("invalid --acks %s: expected majority or all", f.acks)
 		}
 		if message.AcksAsSet.All(f.acks) && f.runs > 0 {
-			return cfg, usage("--acks all with --runs %d: a node hands out blocks of a run by itself, before other owners know of it; leave one of the two out", f.runs)
+			return cfg, usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
 		}
 	}
 	if f.cacheGiven && f.cache == 0 {
-		return cfg, usage("--cache 0: leases need a cache; leave the option out, or give a size such as 4MiB")
+		return cfg, usage("invalid --cache 0: leases require a cache; omit the option, or specify a size such as 4MiB")
 	}
 	if f.nodesGiven && f.nodes < 1 {
-		return cfg, usage("-n %d: a cluster has at least one node", f.nodes)
+		return cfg, usage("invalid -n %d: a cluster needs at least one node", f.nodes)
 	}
 	if f.replicasGiven && f.replicas < 1 {
-		return cfg, usage("--replicas %d: a company has at least one owner", f.replicas)
+		return cfg, usage("invalid --replicas %d: a company needs at least one owner", f.replicas)
 	}
 	if f.companiesGiven && (f.companies < 1 || f.companies > message.MaxCompany) {
-		return cfg, usage("--companies %d: a heap has 1 to %d companies", f.companies, message.MaxCompany)
+		return cfg, usage("invalid --companies %d: a heap has 1 to %d companies", f.companies, message.MaxCompany)
 	}
 	if f.keepersGiven && f.keepers < 1 {
-		return cfg, usage("--register-replicas %d: a register has at least one replica", f.keepers)
+		return cfg, usage("invalid --register-replicas %d: a register needs at least one replica", f.keepers)
 	}
 	if f.memoryGiven && f.memory == 0 {
-		return cfg, usage("--memory 0: a node needs memory; give a size such as 64MiB")
+		return cfg, usage("invalid --memory 0: specify a positive size, such as 64MiB")
 	}
 	if f.port < 0 || f.port > 65535 {
-		return cfg, usage("--port %d: ports go from 1 to 65535", f.port)
+		return cfg, usage("invalid --port %d: expected 1 to 65535", f.port)
 	}
 	var err error
 	if cfg.Origins, err = readOrigins("allow-origin", f.origins); err != nil {
@@ -255,7 +259,7 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	}
 	if f.http != "" {
 		if _, _, err := net.SplitHostPort(f.http); err != nil {
-			return cfg, usage("--http %s is not HOST:PORT, such as 127.0.0.1:8000", f.http)
+			return cfg, usage("invalid --http %s: expected HOST:PORT, such as 127.0.0.1:8000", f.http)
 		}
 	}
 	return cfg, nil
@@ -292,11 +296,11 @@ func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 }
 
 const (
-	spillUsage    = "keep the heap's pages in scratch files in this directory, on every host, so that the heap may be larger than memory (default: in memory)"
-	tokensUsage   = "a file with one token per line, optionally followed by scopes such as documents:todo; # begins a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
-	originsUsage  = "let web pages of this site, such as https://app.example, use documents over HTTP; may be given again for other sites"
-	publicUsage   = "the address at which a reverse proxy serves this cluster, such as https://heap.example; requests may then name that host and come from its pages. Repeat it for several addresses"
-	insecureUsage = "listen where other machines can connect, without certificates: anybody who connects can read and change everything"
+	spillUsage    = "store heap pages in scratch files in this directory on each host, so that the heap can be larger than RAM (default: in memory)"
+	tokensUsage   = "require a token from this file: one per line, optionally followed by scopes such as documents:todo; # starts a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
+	originsUsage  = "allow web pages from this origin, such as https://app.example, to use documents over HTTP (CORS); repeatable"
+	publicUsage   = "URL at which a reverse proxy serves the cluster, such as https://heap.example; nodes accept it as Host and Origin; repeatable"
+	insecureUsage = "allow non-loopback addresses without certificates; unless --token-file is set, anyone who can connect can read and change all data"
 )
 
 // readOrigins parses the values of a flag that takes web origins.
@@ -360,7 +364,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	if own.Certs != nil {
 		scheme = "https"
 		if until := own.Certs.Expires(); time.Until(until) < health.RenewalTime {
-			advice := fmt.Sprintf("`dmalloc certs %s --renew` makes new certificates", cfg.Certs)
+			advice := fmt.Sprintf("run `dmalloc certs %s --renew` to renew the certificates", cfg.Certs)
 			if !until.Before(own.Certs.AuthorityExpires()) {
 				advice = health.ReplaceAdvice
 			}
@@ -408,7 +412,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	show.done()
 	if leaderless != "" {
 		if !old { // a new cluster has nothing to repair
-			return nil, fmt.Errorf("gave up after a minute: %s", leaderless)
+			return nil, fmt.Errorf("timed out after one minute: %s", leaderless)
 		}
 		cfg.Notice(leaderless + "; " + repairAdvice(c.leaderlessOwners(ctx) != nil, cfg.Data))
 	}
@@ -431,7 +435,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
-			tell("registers are signed: of the %d replicas of each, %d may lie or be down", r, signed.Liars(r))
+			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.Liars(r))
 		}
 	}
 	return c, nil
@@ -446,9 +450,9 @@ func entryNode(d *message.Directory) message.Node {
 // fewReplicas says what registers with so few replicas do not survive.
 func fewReplicas(r int) string {
 	if r == 1 {
-		return "each register has 1 replica: it cannot be used while its node is down, and is lost with its node's disk"
+		return "each register has 1 replica: it is unavailable while its node is down, and is lost if that node's disk fails"
 	}
-	return "each register has 2 replicas: it cannot be used while one of its two nodes is down; 3 replicas survive that"
+	return "each register has 2 replicas: it is unavailable while either node is down; use 3 replicas to tolerate one failure"
 }
 
 func count(n int, one, more string) string {
@@ -462,11 +466,11 @@ func count(n int, one, more string) string {
 func kept(cfg cluster.Config, old bool) string {
 	switch {
 	case cfg.Data == "":
-		return "the data is deleted at the end (--data DIR keeps it)"
+		return "data is deleted on exit (use --data DIR to keep it)"
 	case old:
-		return "the data is kept in " + cfg.Data
+		return "data is stored in " + cfg.Data
 	}
-	return "the data is kept in " + cfg.Data + ", which is new"
+	return "data is stored in " + cfg.Data + " (new cluster)"
 }
 
 // Close stops the cluster. Nothing of it is left behind.

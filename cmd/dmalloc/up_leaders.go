@@ -90,9 +90,9 @@ func (c *running) leaderlessOwners(ctx context.Context) []message.NodeID {
 // cannot repair the directory itself.
 func repairAdvice(directoryDown bool, data string) string {
 	if !directoryDown {
-		return "`status` shows what is missing. Use `revive` for nodes that still have their files, and `recover` if a majority is lost for good"
+		return "run `status` for details. Use `revive` for nodes that still have their files, or `recover` if a majority is permanently lost"
 	}
-	return fmt.Sprintf("while the directory (company 0) has no leader, neither `revive --wipe` nor `recover` can work, even if a message above suggests it. "+
-		"Put the files of its dead owners back and `revive` them; `status` shows which. If the files are lost for good, exit and rescue a snapshot: "+
+	return fmt.Sprintf("while the directory (company 0) has no leader, `revive --wipe` and `recover` cannot work, even if an earlier message suggests them. "+
+		"Run `status` to find its dead owners, restore their files, and `revive` them. If the files are permanently lost, exit and recover from a heap snapshot: "+
 		"`dmalloc snap ls --data %[1]s`, `dmalloc snap save ID FILE --data %[1]s`, then `dmalloc up --restore FILE` with a new --data directory", data)
 }

@@ -43,25 +43,27 @@ func verifyCommand() *cobra.Command {
 	var output, keys, data string
 	cmd := &cobra.Command{
 		Use:   "verify FILE [--keys FILE]",
-		Short: "check a snapshot's file, a receipt, or evidence against a liar, without a cluster",
-		Long: `verify reads all of a file that ` + "`snap save`" + ` wrote, and compares every piece with its checksum. It says what is in the file,
-or what is wrong with it.
+		Short: "verify a snapshot file, a receipt, or evidence against a replica, offline",
+		Long: `Verify a file without a cluster. The file type is detected automatically. If FILE is -, standard input is read.
 
-For a receipt, it checks that the operation is in a log that enough nodes have signed. --keys names the file that
-` + "`keys FILE`" + ` wrote: keep it where the people who run the cluster cannot change it. That file lists the nodes and says how
-many must sign, which is 2 with three replicas. Any of the listed nodes count, whether or not they own the receipt's company.
-Signatures of unknown keys are ignored.
+For a snapshot file written by ` + "`snap save`" + `, check every chunk against its checksum, and print a summary of the
+contents or a description of the damage.
 
-Of evidence that ` + "`reg evidence`" + ` wrote it checks that a replica's signatures contradict each other. With --keys it also checks
-that they are those of the node that is accused.
+For a receipt, check that the operation is included in a log signed by enough nodes. --keys names the file written
+by ` + "`keys FILE`" + `; store it where the cluster's operators cannot modify it. That file lists the nodes and the number
+of signatures required, which is 2 with three replicas. A signature from any listed node counts, whether or not
+the node owns the receipt's company. Signatures from unknown keys are ignored.
 
-- is standard input. The exit status is 0 if the file is whole and true, and 1 if not.`,
+For evidence written by ` + "`reg evidence`" + `, check that a replica signed contradictory statements. With --keys, also
+check that the signatures belong to the accused node.
+
+The exit status is 0 if the file is valid, and 1 if it is not.`,
 		Example: "  dmalloc verify heap.snap\n  zstd -dc heap.snap.zst | dmalloc verify -\n" +
 			"  dmalloc verify hello.tlog-proof --keys keys.txt\n  dmalloc verify hello.tlog-proof --keys keys.txt --data hello.txt",
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
-				return usage("-o %s: use table or json", output)
+				return usage("invalid -o %s: expected table or json", output)
 			}
 			f, err := openSnapshotFile(args[0])
 			if err != nil {
@@ -90,9 +92,9 @@ that they are those of the node that is accused.
 			return nil
 		},
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "how the answer is printed: table or json")
-	pathVar(cmd.Flags(), &keys, "keys", "", "of a receipt or of evidence: the file with the cluster's keys")
-	pathVar(cmd.Flags(), &data, "data", "", "of a receipt: the file whose bytes should have been written")
+	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table or json")
+	pathVar(cmd.Flags(), &keys, "keys", "", "for a receipt or evidence: file with the cluster's public keys")
+	pathVar(cmd.Flags(), &data, "data", "", "for a receipt: file with the data that the operation should have written")
 	return cmd
 }
 
@@ -117,7 +119,7 @@ func check(f io.Reader, name, keys, data string) (said any, text string, err err
 		return c, c.text(), nil
 	}
 	if keys != "" || data != "" {
-		return nil, "", usage("%s is no receipt, and --keys and --data are for receipts: they begin with %s", name, chain.Title)
+		return nil, "", usage("%s is not a receipt, so --keys and --data do not apply; a receipt starts with %s", name, chain.Title)
 	}
 	v, err := verify(r, name)
 	if err != nil {
@@ -130,7 +132,7 @@ func check(f io.Reader, name, keys, data string) (said any, text string, err err
 func openSnapshotFile(name string) (*os.File, error) {
 	if name == "-" {
 		if columns(os.Stdin) > 0 {
-			return nil, usage("standard input is a terminal, and a snapshot cannot be typed; name a file, or use a pipe")
+			return nil, usage("cannot read a snapshot from a terminal; specify a file or use a pipe")
 		}
 		return os.Stdin, nil
 	}
@@ -140,7 +142,7 @@ func openSnapshotFile(name string) (*os.File, error) {
 	}
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		_ = f.Close()
-		return nil, usage("%s is a directory; name a file that `snap save` wrote, or use dmalloc snap ls --data %s", name, name)
+		return nil, usage("%s is a directory; specify a file written by `snap save`, or run `dmalloc snap ls --data %s`", name, name)
 	}
 	return f, nil
 }
@@ -163,13 +165,13 @@ func verify(r io.Reader, name string) (verified, error) {
 
 func (v verified) text() string {
 	taken, _ := time.Parse(time.RFC3339, v.Taken)
-	s := fmt.Sprintf("%s is whole: snapshot %.8s of %s", v.File, v.ID, taken.Local().Format(time.DateTime))
+	s := fmt.Sprintf("%s is intact: snapshot %.8s, taken %s", v.File, v.ID, taken.Local().Format(time.DateTime))
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
 	what := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies")
 	if v.Since == "" {
-		return fmt.Sprintf("%s\nit has %s; the file has %s\n", s, what, message.RoughSize(v.Bytes))
+		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, what, message.RoughSize(v.Bytes))
 	}
-	return fmt.Sprintf("%s\nit has only what changed since snapshot %.8s, which must be loaded first: %s, in %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes))
+	return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes))
 }

@@ -20,16 +20,19 @@ import (
 func snapCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snap ls|save --data DIR",
-		Short: "take snapshots out of the directories of a cluster that is down",
-		Long: `snap reads the snapshots that nodes have on their disks, without starting them: after a disaster they may be all
-that is left. DIR is what ` + "`dmalloc up --data`" + ` had. If the nodes were on several hosts, copy their directories to one, and
-give --data once for each. Nothing is written to DIR, so it may be mounted read-only.
+		Short: "list and export the snapshots of a stopped cluster",
+		Long: `Read heap snapshots directly from the nodes' files, without starting the nodes. Use this for disaster recovery,
+when the cluster can no longer start.
 
-Of a cluster that is up, the shell's command snap does this and more:
+DIR is the directory that was passed to ` + "`dmalloc up --data`" + `. If the nodes ran on several hosts, copy their data
+directories to one host and repeat --data for each. DIR is never modified, so it can be mounted read-only.
+
+For a running cluster, use the shell's snap command instead:
+
   dmalloc shell --connect HOST:PORT -c 'snap save last heap.snap'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("dmalloc snap has ls and save, not %s; the shell has more subcommands, which this lists: dmalloc shell -c 'h snap'", message.Quote(args[0]))
+				return fmt.Errorf("unknown subcommand %s: `dmalloc snap` supports ls and save; the shell's snap command has more (run `dmalloc shell -c 'h snap'`)", message.Quote(args[0]))
 			}
 			return nil
 		},
@@ -42,7 +45,7 @@ Of a cluster that is up, the shell's command snap does this and more:
 // albums opens the directories of the flag --data.
 func albums(dirs []string) (*snapshots.Offline, error) {
 	if len(dirs) == 0 {
-		return nil, usage("give --data DIR, the directory of a cluster that is down; for one that is up: dmalloc shell --connect HOST:PORT -c 'snap ls'")
+		return nil, usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
 	}
 	for i := range dirs {
 		if err := (*path)(&dirs[i]).Set(dirs[i]); err != nil {
@@ -56,13 +59,13 @@ func albums(dirs []string) (*snapshots.Offline, error) {
 	return a, nil
 }
 
-const dataDirsUsage = "the directory of a cluster that is down; may be given several times"
+const dataDirsUsage = "data directory of a stopped cluster; repeatable"
 
 func snapListCommand() *cobra.Command {
 	var dirs []string
 	cmd := &cobra.Command{
 		Use:   "ls --data DIR",
-		Short: "list the snapshots that the nodes of a dead cluster have",
+		Short: "list the snapshots in a stopped cluster's data directory",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			a, err := albums(dirs)
@@ -96,8 +99,8 @@ func snapSaveCommand() *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use:     "save ID FILE --data DIR",
-		Short:   "write a snapshot of a dead cluster into a file",
-		Long:    "save writes a snapshot into a file, which `dmalloc up --restore FILE` and `snap load FILE` read. The ID `last` means the newest snapshot. - is standard output.",
+		Short:   "export a snapshot from a stopped cluster's data directory",
+		Long:    "Write a heap snapshot to FILE, for use with `dmalloc up --restore FILE` or `snap load FILE`.\nThe ID `last` selects the newest snapshot. If FILE is -, the snapshot is written to standard output.",
 		Example: "  dmalloc snap save 3f9a heap.snap --data /srv/heap\n  dmalloc snap save 3f9a - --data /srv/heap | zstd > heap.snap.zst",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -114,7 +117,7 @@ func snapSaveCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringArrayVar(&dirs, "data", nil, dataDirsUsage)
-	cmd.Flags().StringVar(&since, "since", "", "leave out what this snapshot has: the file can only be loaded where that is")
+	cmd.Flags().StringVar(&since, "since", "", "write only the changes since this snapshot, which must be present wherever the file is loaded")
 	return cmd
 }
 
@@ -131,7 +134,7 @@ func saveDead(a *snapshots.Offline, id, since, file string) error {
 			return err
 		}
 		if base == n {
-			return message.Errorf(message.InvalidArgument, "--since %s is the same snapshot; name an earlier one", since)
+			return message.Errorf(message.InvalidArgument, "--since %s is the snapshot being saved; specify an earlier one", since)
 		}
 		if known, err = image.AllNames(a, base); err != nil {
 			return err
@@ -163,7 +166,7 @@ func saveDead(a *snapshots.Offline, id, since, file string) error {
 	}
 	err = repl.ReplacePrivateFile(file, write)
 	if err == nil {
-		fmt.Printf("saved %.8s in %s: %s\n", n, file, message.RoughSize(size))
+		fmt.Printf("saved snapshot %.8s to %s (%s)\n", n, file, message.RoughSize(size))
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 func wardenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "warden",
-		Short:  "keep the nodes of one host (started by up)",
+		Short:  "run the host agent, which manages the nodes on one host (started by up)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -91,17 +91,17 @@ func hire(ctx context.Context, c *Config, host string, event func(*agent, report
 			a.address = r.Address
 			return a, nil
 		}
-		err = message.Errorf(message.InvalidArgument, "host %s has another version of dmalloc, which speaks version %d to its launcher and not %d; install the same program there", host, r.Version, wardenVersion)
+		err = message.Errorf(message.InvalidArgument, "host %s has a different version of dmalloc (host agent protocol %d, expected %d); install the same version on every host", host, r.Version, wardenVersion)
 	case <-a.gone:
-		why := "it ended before it was ready"
+		why := "the host agent exited before it was ready"
 		if code := a.cmd.ProcessState.ExitCode(); !isLocal(host) && (code == notFound || code == notRunnable) {
-			why = fmt.Sprintf("dmalloc must be at %s there, or --remote-binary say where it is", command[len(command)-len(c.WardenArgs)-1])
+			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", command[len(command)-len(c.WardenArgs)-1])
 		}
 		err = a.failed(why)
 	case <-ctx.Done():
 		why := context.Cause(ctx).Error()
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			why = fmt.Sprintf("no answer within %v", helloPatience)
+			why = fmt.Sprintf("no response within %v", helloPatience)
 		}
 		err = a.failed(why)
 	}
@@ -118,7 +118,7 @@ func remotePath(binary string) (string, error) {
 		}
 	}
 	if !plainPath(binary) {
-		return "", message.Errorf(message.InvalidArgument, "%s cannot be run on another host: a shell there would change the path; give a plain path with --remote-binary", message.Quote(binary))
+		return "", message.Errorf(message.InvalidArgument, "cannot run %s on another host: the path contains characters that the remote shell would interpret; specify a plain path with --remote-binary", message.Quote(binary))
 	}
 	return binary, nil
 }
@@ -127,7 +127,7 @@ func (a *agent) failed(why string) error {
 	if last := a.last.String(); last != "" {
 		why += ": " + last
 	}
-	return message.Errorf(message.Unavailable, "the nodes of host %s cannot be reached: %s", a.host, why)
+	return message.Errorf(message.Unavailable, "cannot reach the nodes on host %s: %s", a.host, why)
 }
 
 func (a *agent) write(in io.WriteCloser) {
@@ -186,7 +186,7 @@ func (a *agent) ask(ctx context.Context, o order) (report, error) {
 	a.mu.Lock()
 	if a.pending == nil {
 		a.mu.Unlock()
-		return report{}, a.failed("its warden has ended")
+		return report{}, a.failed("the host agent has exited")
 	}
 	a.number++
 	o.Number = a.number
@@ -200,7 +200,7 @@ func (a *agent) ask(ctx context.Context, o order) (report, error) {
 	select {
 	case a.queue <- o:
 	case <-a.gone:
-		return report{}, a.failed("its warden has ended")
+		return report{}, a.failed("the host agent has exited")
 	case <-ctx.Done():
 		return report{}, ctx.Err()
 	}
@@ -212,7 +212,7 @@ func (a *agent) ask(ctx context.Context, o order) (report, error) {
 		case r := <-answer:
 			return r, r.err()
 		default:
-			return report{}, a.failed("its warden has ended")
+			return report{}, a.failed("the host agent has exited")
 		}
 	case <-ctx.Done():
 		return report{}, ctx.Err()

@@ -23,15 +23,15 @@ const (
 // start runs a node in its directory, which it makes.
 func (w *warden) start(o order) (report, error) {
 	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s is already running, as process %d", o.Node, c.cmd.Process.Pid)
+		return report{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", o.Node, c.cmd.Process.Pid)
 	}
 	if o.Kept {
 		if names, err := dataFiles(o.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
-			return report{}, message.Errorf(message.Corrupt, "the files of node %s in %s are gone; start it with revive %s --wipe", o.Node, o.Dir, o.Node)
+			return report{}, message.Errorf(message.Corrupt, "the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", o.Node, o.Dir, o.Node)
 		}
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; give a directory that can be written", o.Node, o.Dir, err)
+		return report{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; choose a writable directory", o.Node, o.Dir, err)
 	}
 	w.putCopy(o.Dir)
 	path, err := program("")
@@ -48,12 +48,12 @@ func (w *warden) start(o order) (report, error) {
 	c.cmd.Stdout, c.cmd.Stderr = c.output, c.last
 	in, err := c.cmd.StdinPipe()
 	if err != nil {
-		return report{}, message.Errorf(message.Busy, "node %s cannot be started: %v", o.Node, err)
+		return report{}, message.Errorf(message.Busy, "cannot start node %s: %v", o.Node, err)
 	}
 	started := make(chan error, 1)
 	w.spawn <- func() { started <- c.cmd.Start() }
 	if err := <-started; err != nil {
-		return report{}, message.Errorf(message.Busy, "node %s cannot be started: %v", o.Node, err)
+		return report{}, message.Errorf(message.Busy, "cannot start node %s: %v", o.Node, err)
 	}
 	c.input = newFeeder(in)
 	c.input.put(o.Line)
@@ -66,7 +66,7 @@ func (w *warden) start(o order) (report, error) {
 // await reaps a process and tells how it ended.
 func (w *warden) await(c *child) {
 	err := c.cmd.Wait()
-	how := "ended by itself"
+	how := "exited with status 0"
 	var status *exec.ExitError
 	if errors.As(err, &status) {
 		how = status.Error()
@@ -102,7 +102,7 @@ func program(path string) (string, error) {
 func executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
-		return "", message.Errorf(message.Unsupported, "the program cannot find itself to start nodes: %v", err)
+		return "", message.Errorf(message.Unsupported, "cannot locate the dmalloc binary to start nodes: %v", err)
 	}
 	return path, nil
 }

@@ -131,7 +131,7 @@ func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Durati
 func (l *Launcher) Announce(_ context.Context, text string) error {
 	text = strings.TrimSpace(text)
 	if text == "" || len(text) > message.MaxAnnounced {
-		return message.Errorf(message.InvalidArgument, "an announcement has 1 to %d bytes, and this one has %d", message.MaxAnnounced, len(text))
+		return message.Errorf(message.InvalidArgument, "an announcement must be 1 to %d bytes long, but this one is %d", message.MaxAnnounced, len(text))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +144,7 @@ func (l *Launcher) Announce(_ context.Context, text string) error {
 		c.said, c.count = now, 0
 	}
 	if c.count++; c.count > announceMost {
-		return message.Errorf(message.Busy, "there were %d announcements in this second; try again", announceMost)
+		return message.Errorf(message.Busy, "too many announcements: the limit is %d per second; try again", announceMost)
 	}
 	c.add(now, message.Announced, message.NoNode, text)
 	l.wake()

@@ -23,11 +23,11 @@ func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	switch {
 	case err != nil:
 	case m.state == Dead:
-		err = message.Errorf(message.AlreadyDead, "node %s is dead already", id)
+		err = message.Errorf(message.AlreadyDead, "node %s is already dead", id)
 	case m.killing:
-		err = message.Errorf(message.AlreadyDead, "node %s is being killed already", id)
+		err = message.Errorf(message.AlreadyDead, "node %s is already being killed", id)
 	case l.living() == 1:
-		err = message.Errorf(message.InvalidArgument, "node %s is the last one alive; `exit` stops the cluster", id)
+		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `exit` to stop the cluster", id)
 	}
 	return m, err
 }
@@ -73,7 +73,7 @@ func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
 	return l.freeze(ctx, id, "STOP", Paused, func(m *member) error {
 		switch m.state {
 		case Paused:
-			return message.Errorf(message.InvalidArgument, "node %s is paused already", id)
+			return message.Errorf(message.InvalidArgument, "node %s is already paused", id)
 		case Starting:
 			return message.Errorf(message.InvalidArgument, "node %s is still starting; wait until it is alive", id)
 		}
@@ -85,7 +85,7 @@ func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
 func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 	return l.freeze(ctx, id, "CONT", Alive, func(m *member) error {
 		if m.state != Paused {
-			return message.Errorf(message.AlreadyAlive, "node %s is %s and not paused", id, m.state)
+			return message.Errorf(message.AlreadyAlive, "node %s is %s, not paused", id, m.state)
 		}
 		return nil
 	})
@@ -95,7 +95,7 @@ func (l *Launcher) freeze(ctx context.Context, id message.NodeID, signal, state 
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil && (m.state == Dead || m.killing) {
-		err = message.Errorf(message.AlreadyDead, "node %s is dead; bring it back with revive %s", id, id)
+		err = message.Errorf(message.AlreadyDead, "node %s is dead; run `revive %s` to restart it", id, id)
 	}
 	if err == nil {
 		err = refuse(m)
@@ -107,7 +107,7 @@ func (l *Launcher) freeze(ctx context.Context, id message.NodeID, signal, state 
 	a, run := l.agents[m.host], m.run
 	l.mu.Unlock()
 	if a == nil {
-		return message.Errorf(message.AlreadyDead, "node %s has just died with the warden of its host", id)
+		return message.Errorf(message.AlreadyDead, "node %s has just died, because its host agent exited", id)
 	}
 	if _, err := a.ask(ctx, order{Do: doSignal, Node: id, Run: run, Signal: signal}); err != nil {
 		return fmt.Errorf("send SIG%s to node %s: %w", signal, id, err)
@@ -178,11 +178,11 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 func (m *member) revivable() error {
 	switch {
 	case m.killing:
-		return message.Errorf(message.AlreadyAlive, "node %s is being killed; try again when it is dead", m.id)
+		return message.Errorf(message.AlreadyAlive, "node %s is being killed; try again once it has exited", m.id)
 	case m.state == Paused:
-		return message.Errorf(message.InvalidArgument, "node %s is paused, not dead; bring it back with resume %s", m.id, m.id)
+		return message.Errorf(message.InvalidArgument, "node %s is paused, not dead; run `resume %s` to continue it", m.id, m.id)
 	case m.state != Dead:
-		return message.Errorf(message.AlreadyAlive, "node %s is %s", m.id, m.state)
+		return message.Errorf(message.AlreadyAlive, "node %s is already %s", m.id, m.state)
 	}
 	return nil
 }
@@ -214,14 +214,14 @@ func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress f
 	}
 	r, err := a.ask(ctx, order{Do: doAside, Node: m.id, Dir: m.dir})
 	if err != nil {
-		return false, fmt.Errorf("move the old files of node %s aside: %w", m.id, err)
+		return false, fmt.Errorf("move aside the old files of node %s: %w", m.id, err)
 	}
 	if r.Dir != "" {
-		progress(fmt.Sprintf("the old files of node %s are in %s now", m.id, r.Dir))
+		progress(fmt.Sprintf("moved the old files of node %s to %s", m.id, r.Dir))
 	}
 	if l.cfg.Retire != nil {
 		if err := l.cfg.Retire(ctx, m.id, incarnation); err != nil {
-			return false, fmt.Errorf("tell the directory that node %s lost its files: %w", m.id, err)
+			return false, fmt.Errorf("record in the directory that node %s lost its files: %w", m.id, err)
 		}
 	}
 	l.mu.Lock()
@@ -275,7 +275,7 @@ func (l *Launcher) settled(ctx context.Context, m *member, run uint64, what stri
 		return reached(), nil
 	})
 	if err != nil && ctx.Err() != nil && err == ctx.Err() {
-		return &message.Error{Code: gaveUp(err), Text: fmt.Sprintf("node %s is still starting; see nodes", m.id), Err: err}
+		return &message.Error{Code: gaveUp(err), Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id), Err: err}
 	}
 	return err
 }

@@ -147,7 +147,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Patience = or(c.Patience, DefaultPatience)
 	if len(strings.Fields(c.Agent)) == 0 {
-		return bad("the agent is empty; give a program that runs AGENT HOST COMMAND, such as ssh")
+		return bad("--agent is empty; specify a remote shell that is run as AGENT HOST COMMAND, such as ssh")
 	}
 	if c.NodeArgs == nil {
 		c.NodeArgs = []string{"node"}
@@ -162,19 +162,19 @@ func (c Config) withDefaults() (Config, error) {
 		c.Notice = func(string) {}
 	}
 	if c.Nodes < 0 || c.Nodes > message.MaxNodes {
-		return bad("%d nodes cannot be started; ask for 1 to %d", c.Nodes, message.MaxNodes)
+		return bad("invalid number of nodes %d: expected 1 to %d", c.Nodes, message.MaxNodes)
 	}
 	if c.Replicas < 0 || c.Replicas > message.MaxReplicas {
-		return bad("%d replicas are not possible; ask for 1 to %d", c.Replicas, message.MaxReplicas)
+		return bad("invalid number of replicas %d: expected 1 to %d", c.Replicas, message.MaxReplicas)
 	}
 	if c.Companies < 0 || c.Companies > message.MaxCompany {
-		return bad("%d companies are not possible; ask for 1 to %d", c.Companies, message.MaxCompany)
+		return bad("invalid number of companies %d: expected 1 to %d", c.Companies, message.MaxCompany)
 	}
 	if c.RegisterReplicas < 0 || c.RegisterReplicas > message.MaxReplicas {
-		return bad("%d replicas of a register are not possible; ask for 1 to %d", c.RegisterReplicas, message.MaxReplicas)
+		return bad("invalid number of register replicas %d: expected 1 to %d", c.RegisterReplicas, message.MaxReplicas)
 	}
 	if c.Runs != nil && (*c.Runs < 0 || *c.Runs > message.MaxRun) {
-		return bad("runs of %d blocks are not possible; ask for 1 to %d, or 0 for none", *c.Runs, message.MaxRun)
+		return bad("invalid run length %d: expected 1 to %d blocks, or 0 to disable preallocation", *c.Runs, message.MaxRun)
 	}
 	if c.Acks != "" {
 		if _, err := message.ParseAcks(c.Acks); err != nil {
@@ -183,23 +183,23 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	for _, n := range []int{c.Tick, c.Election, c.Heartbeat, c.LogShards, c.Executors} {
 		if n < 0 {
-			return bad("a setting of Raft is %d; they are positive", n)
+			return bad("invalid Raft setting %d: must be positive", n)
 		}
 	}
 	if c.Certs != "" {
 		var err error
 		if c.Certs, err = filepath.Abs(c.Certs); err != nil { // nodes have working directories of their own
-			return bad("the certificates in %s cannot be found: %v", message.Quote(c.Certs), err)
+			return bad("cannot resolve the certificate directory %s: %v", message.Quote(c.Certs), err)
 		}
 	}
 	if c.Spill != "" {
 		var err error
 		if c.Spill, err = filepath.Abs(c.Spill); err != nil {
-			return bad("the directory %s for pages cannot be found: %v", message.Quote(c.Spill), err)
+			return bad("cannot resolve the spill directory %s: %v", message.Quote(c.Spill), err)
 		}
 	}
 	if c.RemoteBinary != "" && !plainPath(c.RemoteBinary) {
-		return bad("%s cannot be run on another host: give --remote-binary a path without spaces and signs that a shell would read", message.Quote(c.RemoteBinary))
+		return bad("cannot run %s on another host: the --remote-binary path must not contain spaces or shell metacharacters", message.Quote(c.RemoteBinary))
 	}
 	return c, nil
 }
@@ -219,7 +219,7 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 		s := found.Settings
 		c.change(&s)
 		if s.Version < withRuns && s.Runs != 0 {
-			return s, message.Errorf(message.InvalidArgument, "%s holds a cluster of version %d, which has no runs; leave --runs out, or raise the cluster first with the command upgrade", c.Data, s.Version)
+			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
 		}
 		return s, c.agrees(found)
 	}
@@ -238,18 +238,18 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
 	}
 	if s.Election < 5*s.Heartbeat {
-		return s, message.Errorf(message.InvalidArgument, "an election timeout of %d ticks is too short for a heartbeat each %d; give at least %d",
+		return s, message.Errorf(message.InvalidArgument, "an election timeout of %d ticks is too short for a heartbeat interval of %d; use at least %d",
 			s.Election, s.Heartbeat, 5*s.Heartbeat)
 	}
 	for _, company := range ring.Plan(s, nil).Companies[1:] {
 		if company.Capacity == 0 {
-			return s, message.Errorf(message.InvalidArgument, "%s a node are too little for %d companies; give --memory at least %s",
+			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %d companies; set --memory to at least %s",
 				message.SizeText(s.Memory), s.Companies, message.FormatSize(ring.PieceSize))
 		}
 	}
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
-		return s, fmt.Errorf("draw the cluster's id: %w", err)
+		return s, fmt.Errorf("generate cluster id: %w", err)
 	}
 	s.Cluster = hex.EncodeToString(id[:])
 	return s, nil
@@ -265,9 +265,9 @@ func (c *Config) sign(s *message.Settings) error {
 	}
 	switch n := s.RegisterReplicas; {
 	case n != signed.FewestReplicas && n != signed.MostReplicas:
-		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; give --register-replicas 4 to bear one liar, or 7 to bear two", n)
+		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; use --register-replicas 4 to tolerate one Byzantine replica, or 7 to tolerate two", n)
 	case s.Nodes < n:
-		return message.Errorf(message.InvalidArgument, "signed registers with %d replicas need %d nodes, and the cluster has %d; start it with -n %d", n, n, s.Nodes, n)
+		return message.Errorf(message.InvalidArgument, "signed registers with %d replicas need %d nodes, but the cluster has %d; start it with -n %d", n, n, s.Nodes, n)
 	}
 	return nil
 }
@@ -305,25 +305,25 @@ func or[T comparable](a, b T) T {
 func (c *Config) agrees(found *kept) error {
 	s := &found.Settings
 	differ := func(what string, made, asked any) error {
-		return message.Errorf(message.InvalidArgument, "%s holds a cluster of %s %v, and %v was asked for; leave the option out, or give another directory",
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
 			c.Data, what, made, asked)
 	}
 	switch {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):
-		return message.Errorf(message.InvalidArgument, "%s holds a cluster of %d nodes%s, and %d were asked for; start it with -n %d, or give another directory",
+		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d nodes%s, but %d were requested; start it with -n %d or choose another directory",
 			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids()))
 	case c.Replicas != 0 && c.Replicas != s.Replicas:
-		return message.Errorf(message.InvalidArgument, "%s holds a cluster with %d replicas, and %d were asked for; start it with --replicas %d, or give another directory",
+		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d replicas, but %d were requested; start it with --replicas %d or choose another directory",
 			c.Data, s.Replicas, c.Replicas, s.Replicas)
 	case c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
-		return differ("register replicas", s.RegisterReplicas, c.RegisterReplicas)
+		return differ("--register-replicas", s.RegisterReplicas, c.RegisterReplicas)
 	case c.Signed != nil && *c.Signed != s.Signed:
 		kind := map[bool]string{false: "plain", true: "signed"}
-		return differ("registers that are", kind[s.Signed], kind[*c.Signed])
+		return differ("--registers", kind[s.Signed], kind[*c.Signed])
 	case c.Companies != 0 && c.Companies != s.Companies:
-		return differ("companies", s.Companies, c.Companies)
+		return differ("--companies", s.Companies, c.Companies)
 	case c.Memory != 0 && c.Memory != s.Memory:
-		return differ("memory", message.SizeText(s.Memory), message.SizeText(c.Memory))
+		return differ("--memory", message.SizeText(s.Memory), message.SizeText(c.Memory))
 	case c.Tick != 0 && c.Tick != s.Tick:
 		return differ("tick", s.Tick, c.Tick)
 	case c.Election != 0 && c.Election != s.Election:
@@ -335,7 +335,7 @@ func (c *Config) agrees(found *kept) error {
 	case c.Executors != 0 && c.Executors != s.Executors:
 		return differ("executors", s.Executors, c.Executors)
 	case c.Topology != nil && !slices.Equal(c.Topology, s.Topology):
-		return message.Errorf(message.InvalidArgument, "%s holds a cluster with another network; leave the DOT file out, or give another directory", c.Data)
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with a different network topology; omit the DOT file or choose another directory", c.Data)
 	}
 	return nil
 }
@@ -352,14 +352,14 @@ func (c *Config) addresses(id message.NodeID, host string, allHere bool) (listen
 		httpHost, digits, err = net.SplitHostPort(c.HTTP)
 		first, bad := strconv.ParseUint(digits, 10, 16)
 		if err != nil || bad != nil {
-			return "", "", message.Errorf(message.InvalidArgument, "%s is not an address for HTTP; give HOST:PORT such as 127.0.0.1:8000", message.Quote(c.HTTP))
+			return "", "", message.Errorf(message.InvalidArgument, "invalid HTTP address %s: expected HOST:PORT, such as 127.0.0.1:8000", message.Quote(c.HTTP))
 		}
 		if first != 0 {
 			httpPort = int(first) + int(id)
 		}
 	}
 	if port < 0 || port > 65535 || httpPort > 65535 {
-		return "", "", message.Errorf(message.InvalidArgument, "node %s would need port %d, and ports end at 65535; give a smaller one", id, max(port, httpPort))
+		return "", "", message.Errorf(message.InvalidArgument, "node %s would need port %d, but the highest port is 65535; choose a lower base port", id, max(port, httpPort))
 	}
 	return net.JoinHostPort(c.bind(host, allHere), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
 }

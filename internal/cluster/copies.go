@@ -111,7 +111,7 @@ func foreign(dir, cluster, host string) error {
 	all, paths := copies(dir)
 	for i, k := range all {
 		if k.Settings.Cluster != cluster {
-			return message.Errorf(message.InvalidArgument, "%s on host %s holds the files of another cluster, %s; to go on with that one, copy %s from there into the data directory here, and else give another directory",
+			return message.Errorf(message.InvalidArgument, "%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",
 				dir, host, k.Settings.Cluster, paths[i])
 		}
 	}

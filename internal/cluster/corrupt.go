@@ -18,19 +18,19 @@ const flips = 8 // bits that are flipped by one order, or all that there are
 // corrupt flips bits in the files of a node without a process.
 func (w *warden) corrupt(o order) (report, error) {
 	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s runs in %s; kill it first", o.Node, o.Dir)
+		return report{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s; kill it first", o.Node, o.Dir)
 	}
 	targets, err := keptFiles(o.Dir)
 	if err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "the files of node %s cannot be read: %v", o.Node, err)
+		return report{}, message.Errorf(message.InvalidArgument, "cannot read the files of node %s: %v", o.Node, err)
 	}
 	if len(targets) == 0 {
-		return report{}, message.Errorf(message.InvalidArgument, "node %s keeps nothing in %s that could be corrupted", o.Node, o.Dir)
+		return report{}, message.Errorf(message.InvalidArgument, "node %s has no files to corrupt in %s", o.Node, o.Dir)
 	}
 	done := chooseFlips(targets, o.Seed)
 	for _, f := range done {
 		if err := flip(filepath.Join(o.Dir, f.File), f.Offset, f.Bit); err != nil {
-			return report{}, message.Errorf(message.InvalidArgument, "%s of node %s cannot be changed: %v", f.File, o.Node, err)
+			return report{}, message.Errorf(message.InvalidArgument, "cannot modify %s of node %s: %v", f.File, o.Node, err)
 		}
 	}
 	return report{Flips: done}, nil

@@ -93,7 +93,7 @@ func said(a *message.Message) *message.Message {
 // reply may be called before take returns.
 func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*message.Message)) {
 	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
-		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher started cluster %016x, and the order is for cluster %016x; connect to a node of that cluster", own, m.Token)))
+		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
 		return
 	}
 	if m.Op == message.STATUS || m.Op == message.FAULTS && m.Size == message.AllProcesses {
@@ -103,11 +103,11 @@ func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*messa
 	}
 	order := orders[m.Op]
 	if order == nil {
-		reply(said(m.Answer(message.Unsupported, "the launcher does not answer "+m.Op.String())))
+		reply(said(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
 		return
 	}
 	if m.Value > uint64(message.MaxNodes) {
-		reply(said(m.Answer(message.NoSuchNode, "there is no such node; `nodes` lists them")))
+		reply(said(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
 		return
 	}
 	slots := l.desk.slots
@@ -117,7 +117,7 @@ func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*messa
 	select {
 	case slots <- struct{}{}:
 	default:
-		reply(said(m.Answer(message.Busy, fmt.Sprintf("the launcher has %d orders under way; try again", deskSlots))))
+		reply(said(m.Answer(message.Busy, fmt.Sprintf("the launcher is busy with %d requests; try again", deskSlots))))
 		return
 	}
 	l.mu.Lock()
@@ -131,7 +131,7 @@ func (l *Launcher) take(m *message.Message, by message.NodeID, reply func(*messa
 	l.mu.Unlock()
 	if closing {
 		<-slots
-		reply(said(m.Answer(message.Unavailable, "the cluster is being stopped")))
+		reply(said(m.Answer(message.Unavailable, "the cluster is shutting down")))
 	}
 }
 
@@ -192,7 +192,7 @@ func (l *Launcher) part(m *message.Message, by message.NodeID, order doer) bool 
 			err = l.Return(l.stopping, by, after)
 		}
 		if err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyDead {
-			l.cfg.Notice(fmt.Sprintf("node %s was told to end or pause itself, which failed: %v", by, err))
+			l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", by, err))
 		}
 	})
 	return true
@@ -313,7 +313,7 @@ func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 
 func milliseconds(n int64) (time.Duration, error) {
 	if n > math.MaxInt64/int64(time.Millisecond) || n < 0 {
-		return 0, message.Errorf(message.InvalidArgument, "a fault cannot last for %d ms; give a shorter time, or none", n)
+		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %d ms; specify a shorter duration, or none", n)
 	}
 	return time.Duration(n) * time.Millisecond, nil
 }
@@ -324,7 +324,7 @@ func asked[T any](m *message.Message) (q T, err error) {
 		return q, nil
 	}
 	if err := strictJSON(m.Data, &q); err != nil {
-		return q, message.Errorf(message.InvalidArgument, "the data of %s is not what the launcher reads: %v", m.Op, err)
+		return q, message.Errorf(message.InvalidArgument, "invalid %s request to the launcher: %v", m.Op, err)
 	}
 	return q, nil
 }

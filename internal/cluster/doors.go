@@ -108,7 +108,7 @@ func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal st
 		return nil // the warden has just ended, and mapd with it
 	}
 	if _, err := a.ask(ctx, order{Do: doMachine, Node: id, Signal: signal}); err != nil {
-		return fmt.Errorf("reach the mapd of node %s: %w", id, err)
+		return fmt.Errorf("signal mapd of node %s: %w", id, err)
 	}
 	return nil
 }

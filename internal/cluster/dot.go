@@ -22,15 +22,15 @@ const maxDot = 32 << 20
 func ReadTopology(path string, n int) (edges []message.Edge, doubts []string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "the network cannot be read: %v", err)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxDot+1)) // a pipe or a device has no size to check
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "the network cannot be read: %v", err)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
 	}
 	if len(b) > maxDot {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for a network; check that it is the right file", path, message.SizeText(maxDot))
+		return nil, nil, message.Errorf(message.InvalidArgument, "%s exceeds the %s limit for a topology file; check that it is the right file", path, message.SizeText(maxDot))
 	}
 	if b, err = text.Decode(b); err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
@@ -51,7 +51,7 @@ func ReadTopology(path string, n int) (edges []message.Edge, doubts []string, er
 // one. name is for errors only.
 func ParseTopology(name, text string, n int) (edges []message.Edge, doubts []string, err error) {
 	if n < 0 || n > message.MaxNodes {
-		return nil, nil, message.Errorf(message.InvalidArgument, "a network of %d nodes cannot be read; there are 1 to %d", n, message.MaxNodes)
+		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
 	}
 	p := &dotParser{lexer: lexer{name: name, text: plainSpace(text), line: 1, column: 1}, nodes: or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
 	if err := p.graph(); err != nil {
@@ -101,10 +101,10 @@ func (p *dotParser) graph() error {
 		}
 	}
 	if p.next.keyword("digraph") {
-		return p.at(p.next, "a digraph has directed edges, and links go both ways: write graph and --")
+		return p.at(p.next, "digraph is not supported, because links are bidirectional; use graph and --")
 	}
 	if !p.next.keyword("graph") {
-		return p.at(p.next, "%s where the graph should begin: write graph { 0 -- 1; }", p.next)
+		return p.at(p.next, "unexpected %s; expected a graph, such as graph { 0 -- 1; }", p.next)
 	}
 	if err := p.advance(); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (p *dotParser) graph() error {
 		return err
 	}
 	if p.next.kind != end {
-		return p.at(p.next, "%s after the end of the graph: one file holds one graph", p.next)
+		return p.at(p.next, "unexpected %s after the graph; the file must contain exactly one graph", p.next)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ type place struct {
 // block reads "{ statements }" and gives the nodes in it.
 func (p *dotParser) block() ([]place, error) {
 	if p.depth++; p.depth > maxDepth+1 { // the graph itself is a block too
-		return nil, p.at(p.next, "subgraphs are nested more than %d deep", maxDepth)
+		return nil, p.at(p.next, "subgraphs are nested more than %d levels deep", maxDepth)
 	}
 	latency := p.latency
 	defer func() { p.depth, p.latency = p.depth-1, latency }()
@@ -163,11 +163,11 @@ func (p *dotParser) statement() ([]place, error) {
 	case first.kind == ';':
 		return nil, p.advance()
 	case first.kind == end:
-		return nil, p.at(first, "the file ends within the graph: a } is missing")
+		return nil, p.at(first, "unexpected end of file: missing }")
 	case first.kind == '{' || first.keyword("subgraph"):
 		return p.chain(first)
 	case first.kind != word:
-		return nil, p.at(first, "%s where a node should stand", first)
+		return nil, p.at(first, "unexpected %s; expected a node", first)
 	}
 	if err := p.advance(); err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (p *dotParser) chain(first token) ([]place, error) {
 	ends := [][]place{nodes}
 	for {
 		if p.next.kind == arrow {
-			return nil, p.at(p.next, "-> is a directed edge, and links go both ways: write --")
+			return nil, p.at(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
 		}
 		if p.next.kind != line {
 			break
@@ -260,10 +260,10 @@ func (p *dotParser) nodesAt(t token) ([]place, error) {
 func (p *dotParser) node(t token) (message.NodeID, error) {
 	n, err := strconv.ParseUint(t.text, 10, 32)
 	if err != nil {
-		return 0, p.at(t, "%s is not the number of a node: nodes are 0 to %d", t, p.nodes-1)
+		return 0, p.at(t, "invalid node id %s: expected 0 to %d", t, p.nodes-1)
 	}
 	if n >= uint64(p.nodes) {
-		return 0, p.at(t, "there is no node %d: with %d nodes they are 0 to %d; start more with -n", n, p.nodes, p.nodes-1)
+		return 0, p.at(t, "node %d does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n", n, p.nodes, p.nodes-1)
 	}
 	for p.next.kind == ':' {
 		if err := p.advance(); err != nil {
@@ -279,12 +279,12 @@ func (p *dotParser) node(t token) (message.NodeID, error) {
 
 func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) error {
 	if a == b {
-		return p.at(t, "an edge from node %s to itself is no link", a)
+		return p.at(t, "node %s cannot have an edge to itself", a)
 	}
 	ends := [2]message.NodeID{min(a, b), max(a, b)}
 	have, ok := p.edges[ends]
 	if ok && have.latency != latency {
-		return p.at(t, "the edge %s -- %s has latency %s here and %s in line %d", ends[0], ends[1], latency, have.latency, have.line)
+		return p.at(t, "edge %s -- %s has latency %s here, but %s on line %d", ends[0], ends[1], latency, have.latency, have.line)
 	}
 	if !ok {
 		p.edges[ends] = edgeAt{latency, t.line}
@@ -343,9 +343,9 @@ func (p *dotParser) doubt(key token, edges bool) {
 	if len(p.doubts) == maxDoubts || !likeLatency(key.text) || edges && key.text == latencyName {
 		return
 	}
-	why := fmt.Sprintf("%s means nothing; write %s", message.Quote(key.text), latencyName)
+	why := fmt.Sprintf("unknown attribute %s is ignored; did you mean %s?", message.Quote(key.text), latencyName)
 	if key.text == latencyName {
-		why = `latency is an edge's, as in 0 -- 1 [latency="20ms"]; edge [latency="20ms"] is for all edges below it`
+		why = `latency applies only to edges: use 0 -- 1 [latency="20ms"] for one edge, or edge [latency="20ms"] for all later edges`
 	}
 	p.doubts = append(p.doubts, fmt.Sprintf("%s:%d:%d: %s", p.name, key.line, key.column, why))
 }
@@ -373,10 +373,10 @@ const maxLatency = time.Minute
 func (p *dotParser) duration(t token) (time.Duration, error) {
 	d, err := time.ParseDuration(t.text)
 	if err != nil {
-		return 0, p.at(t, "latency %s is not a duration such as 20ms", t)
+		return 0, p.at(t, "invalid latency %s: expected a duration, such as 20ms", t)
 	}
 	if d < 0 || d > maxLatency {
-		return 0, p.at(t, "latency %s is not between 0 and %s", d, maxLatency)
+		return 0, p.at(t, "invalid latency %s: expected 0 to %s", d, maxLatency)
 	}
 	return d.Truncate(time.Microsecond), nil
 }
@@ -400,13 +400,13 @@ func (p *dotParser) connected() error {
 	}
 	for n := range reached {
 		if p.nodes > 1 && len(near[n]) == 0 {
-			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, and every node from 0 to %d needs one; add one such as %d -- %d",
+			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, but every node from 0 to %d needs one; add an edge such as %d -- %d",
 				p.name, n, p.nodes-1, n, (n+1)%p.nodes)
 		}
 	}
 	for n, ok := range reached {
 		if !ok {
-			return message.Errorf(message.InvalidArgument, "%s: node %d cannot be reached from node 0; add an edge that joins the parts of the network", p.name, n)
+			return message.Errorf(message.InvalidArgument, "%s: node %d is unreachable from node 0; add an edge to connect the graph", p.name, n)
 		}
 	}
 	return nil

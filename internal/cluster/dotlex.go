@@ -18,7 +18,7 @@ const (
 )
 
 // kindNames are for errors.
-var kindNames = map[rune]string{end: "the end of the file", word: "a name or number", line: "--", arrow: "->"}
+var kindNames = map[rune]string{end: "end of file", word: "a name or number", line: "--", arrow: "->"}
 
 type token struct {
 	kind         rune
@@ -99,7 +99,7 @@ func (l *lexer) space() error {
 		case strings.HasPrefix(rest, "/*"):
 			n := strings.Index(rest[2:], "*/")
 			if n < 0 {
-				return l.at(l.here(end), "a comment begins with /* and does not end")
+				return l.at(l.here(end), "unterminated /* comment")
 			}
 			l.step(n + 4)
 		default:
@@ -140,7 +140,7 @@ func (l *lexer) scan() (token, error) {
 		}
 		if n == 0 {
 			r, _ := utf8.DecodeRuneInString(rest)
-			return t, l.at(t, "the character %q is not part of a graph", r)
+			return t, l.at(t, "unexpected character %q", r)
 		}
 		t.kind, t.text = word, rest[:n]
 		l.step(n)
@@ -174,7 +174,7 @@ func (l *lexer) quoted(t token) (token, error) {
 			return t, err
 		}
 		if !strings.HasPrefix(l.text[l.pos:], `"`) {
-			return t, l.at(l.here(end), "a quoted string should stand after +")
+			return t, l.at(l.here(end), "expected a quoted string after +")
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (l *lexer) piece(b *strings.Builder) error {
 			b.WriteByte(rest[i])
 		}
 	}
-	return l.at(l.here(end), "a quoted string begins here and does not end")
+	return l.at(l.here(end), "unterminated quoted string")
 }
 
 // html reads an HTML string, which ends with the > that closes its first <.
@@ -224,7 +224,7 @@ func (l *lexer) html(t token) (token, error) {
 			}
 		}
 	}
-	return t, l.at(t, "an HTML string begins here and does not end")
+	return t, l.at(t, "unterminated HTML string")
 }
 
 // advance takes the next token.
@@ -236,7 +236,7 @@ func (p *dotParser) advance() (err error) {
 // expect goes over a token of a kind.
 func (p *dotParser) expect(kind rune) error {
 	if p.next.kind != kind {
-		return p.at(p.next, "%s where %s should stand", p.next, kindName(kind))
+		return p.at(p.next, "unexpected %s; expected %s", p.next, kindName(kind))
 	}
 	return p.advance()
 }

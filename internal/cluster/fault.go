@@ -33,15 +33,15 @@ func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration)
 		return client.Fault{}, err
 	}
 	if lasts < 0 {
-		return client.Fault{}, message.Errorf(message.InvalidArgument, "a fault cannot last for %s; give a time above 0, such as 5s", lasts)
+		return client.Fault{}, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive duration, such as 5s", lasts)
 	}
 	if f.Kind == fault.DiskFull {
-		if err := l.harmless("fill a disk"); err != nil {
+		if err := l.harmless("filling a disk"); err != nil {
 			return client.Fault{}, err
 		}
 	}
 	if f.Kind == fault.Lying && f.Lie != fault.Silent && !l.Settings().Signed {
-		if err := l.harmless("have a node lie in registers that are not signed"); err != nil {
+		if err := l.harmless("making a node lie about unsigned registers"); err != nil {
 			return client.Fault{}, err
 		}
 	}
@@ -83,7 +83,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	turn := l.turned()
 	l.mu.Unlock()
 	if choice.ID != 0 && len(ended) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "there is no fault %d, or it has ended; `faults` lists those that last", choice.ID)
+		return nil, message.Errorf(message.InvalidArgument, "fault %d does not exist or has already ended; run `faults` to list the active faults", choice.ID)
 	}
 	l.sendPeers()
 	now, all := time.Now(), []client.Fault{}
@@ -140,7 +140,7 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	case err != nil:
 		return err
 	case after <= 0:
-		return message.Errorf(message.InvalidArgument, "node %s cannot come back after %s; give a time above 0, such as 5s", id, after)
+		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
 	case m.parting:
 		m.after = after
 		return nil
@@ -166,7 +166,7 @@ func (l *Launcher) restore(now time.Time) {
 				bring = func() error { return l.Resume(l.stopping, m.id) }
 			}
 			if err := bring(); err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyAlive {
-				l.cfg.Notice(fmt.Sprintf("node %s does not come back: %v", m.id, err))
+				l.cfg.Notice(fmt.Sprintf("could not bring node %s back: %v", m.id, err))
 			}
 		})
 	}
@@ -188,7 +188,7 @@ func (l *Launcher) harmless(what string) error {
 	if l.store.dir == "" || l.cfg.Drills {
 		return nil
 	}
-	return message.Errorf(message.Unsupported, "the data in %s is kept, and to %s could hurt it: start the cluster with --drills to allow it, or without --data", l.store.dir, what)
+	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, what)
 }
 
 // links refuses a fault on links that the network does not have: what two nodes without one say to each other
@@ -201,11 +201,11 @@ func (l *Launcher) links(f fault.Fault) error {
 	linked := func(a, b message.NodeID) bool {
 		return slices.ContainsFunc(edges, func(e message.Edge) bool { return e.A == a && e.B == b || e.A == b && e.B == a })
 	}
-	const which = "a fault needs a link, and `graph FILE cluster` draws all links"
+	const which = "faults apply only to direct links (run `graph FILE cluster` to draw them)"
 	switch f.Kind {
 	case fault.Slow, fault.Drop:
 		if !linked(f.Node, f.Other) {
-			return message.Errorf(message.InvalidArgument, "nodes %s and %s have no link, and their messages pass through other nodes; %s", f.Node, f.Other, which)
+			return message.Errorf(message.InvalidArgument, "nodes %s and %s have no direct link, so other nodes relay their messages; %s", f.Node, f.Other, which)
 		}
 	case fault.Partition, fault.OneWay:
 		for i, g := range f.Groups {
@@ -217,7 +217,7 @@ func (l *Launcher) links(f fault.Fault) error {
 				}
 			}
 		}
-		return message.Errorf(message.InvalidArgument, "%s cuts nothing: no link joins the groups; %s", f, which)
+		return message.Errorf(message.InvalidArgument, "%s has no effect, because no link connects the groups; %s", f, which)
 	}
 	return nil
 }
@@ -278,7 +278,7 @@ func (l *Launcher) expire() {
 			l.sendPeers()
 		}
 		for _, f := range ended {
-			l.cfg.Notice(fmt.Sprintf("fault %d is over: %s", f.ID, f))
+			l.cfg.Notice(fmt.Sprintf("fault %d has ended: %s", f.ID, f))
 		}
 	}
 }
@@ -286,13 +286,13 @@ func (l *Launcher) expire() {
 // Corrupt flips bits in the kept files of a node that is down. The same seed does the same to the same files;
 // with 0 one is drawn.
 func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error) {
-	if err := l.harmless("corrupt files"); err != nil {
+	if err := l.harmless("corrupting files"); err != nil {
 		return message.Damage{}, err
 	}
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil && (m.state != Dead || m.killing) {
-		err = message.Errorf(message.AlreadyAlive, "node %s is %s and uses its files; kill %s first", id, m.state, id)
+		err = message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, m.state, id)
 	}
 	l.mu.Unlock()
 	if err != nil {

@@ -21,7 +21,7 @@ func (k *kept) history() string {
 	if came == 0 && left == 0 {
 		return ""
 	}
-	text := fmt.Sprintf(" (made with %d", k.Settings.Nodes)
+	text := fmt.Sprintf(" (created with %d", k.Settings.Nodes)
 	if n := came + left - k.goneFirst(); n > 0 {
 		text += fmt.Sprintf(", %d added", n)
 	}
@@ -49,7 +49,7 @@ func (l *Launcher) registry() (Registry, error) {
 			return r, nil
 		}
 	}
-	return nil, message.Errorf(message.Unavailable, "the cluster is still starting, and nodes can be added or removed only when it is up; try again")
+	return nil, message.Errorf(message.Unavailable, "cannot add or remove nodes while the cluster is starting; try again")
 }
 
 // AddNode admits another node and starts it, on a host that has room where none is named. It returns when the
@@ -72,7 +72,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err := l.certified(ctx, directory, wanted); err != nil {
 		return client.Node{}, err
 	}
-	progress("asking the directory to admit a node")
+	progress("registering the new node in the directory")
 	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: wanted.Host, Key: wanted.Key})
 	if err != nil {
 		return client.Node{}, fmt.Errorf("admit a node: %w", err)
@@ -83,7 +83,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	}
 	if err := l.bringUp(ctx, m, progress); err != nil {
 		return client.Node{}, &message.Error{Code: message.CodeOf(err), Err: err,
-			Text: fmt.Sprintf("node %s was admitted but does not take part yet: %v; `revive %s` starts it again, and `node remove %s` lets it go", id, err, id, id)}
+			Text: fmt.Sprintf("node %s was admitted but has not joined yet: %v; run `revive %s` to restart it, or `node remove %s` to remove it", id, err, id, id)}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,7 +99,7 @@ func (l *Launcher) wanted(host string) (added, error) {
 		return added{}, err
 	}
 	if l.span() >= message.MaxNodes {
-		return added{}, message.Errorf(message.InvalidArgument, "the cluster has had %d nodes, which is the limit: an id is never used again", message.MaxNodes)
+		return added{}, message.Errorf(message.InvalidArgument, "the cluster has used all %d node ids, and ids are never reused", message.MaxNodes)
 	}
 	host, err := l.room(host)
 	if err != nil {
@@ -119,7 +119,7 @@ func (l *Launcher) wanted(host string) (added, error) {
 	}
 	var key [8]byte
 	if _, err := rand.Read(key[:]); err != nil {
-		return added{}, fmt.Errorf("draw the key of a node: %w", err)
+		return added{}, fmt.Errorf("generate node key: %w", err)
 	}
 	a := added{ID: message.NoNode, Host: host, Key: binary.LittleEndian.Uint64(key[:]) | 1}
 	l.kept.Added = append(l.kept.Added, a)
@@ -142,7 +142,7 @@ func (l *Launcher) certified(ctx context.Context, directory Registry, a added) e
 		}
 	}
 	if _, err := certs.Load(l.cfg.Certs, certs.Node(id)); err != nil {
-		return message.Errorf(message.InvalidArgument, "the next node is node %s, and its certificate cannot be used: %v; `dmalloc certs %s --renew --nodes %d` makes a new one", id, err, l.cfg.Certs, id+1)
+		return message.Errorf(message.InvalidArgument, "cannot use the certificate for the new node %s: %v; run `dmalloc certs %s --renew --nodes %d` to create it", id, err, l.cfg.Certs, id+1)
 	}
 	return nil
 }
@@ -159,15 +159,15 @@ func (l *Launcher) room(host string) (string, error) {
 	}
 	if host != "" {
 		if err := checkHost(host); err != nil {
-			return "", message.Errorf(message.InvalidArgument, "%v; give a host of the hostfile", err)
+			return "", message.Errorf(message.InvalidArgument, "%v; specify a host from the hostfile", err)
 		}
 		if l.allHere && !isLocal(host) {
-			return "", message.Errorf(message.InvalidArgument, "all nodes listen on loopback, which host %s does not reach; start the cluster with a hostfile that names both hosts", host)
+			return "", message.Errorf(message.InvalidArgument, "host %s cannot reach the cluster, because all nodes listen on loopback; start the cluster with a hostfile that lists both hosts", host)
 		}
 		for _, h := range l.cfg.Hosts {
 			if machine(h.Name) == machine(host) {
 				if h.Most > 0 && used[machine(host)] >= h.Most {
-					return "", message.Errorf(message.InvalidArgument, "host %s has %d nodes, the most that its max_slots allows; name another host, or raise max_slots", host, used[machine(host)])
+					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machine(host)])
 				}
 				return or(names[machine(host)], h.Name), nil
 			}
@@ -181,7 +181,7 @@ func (l *Launcher) room(host string) (string, error) {
 			}
 		}
 	}
-	return "", message.Errorf(message.InvalidArgument, "every slot of the hostfile is taken; raise its slots, or name the host: node add HOST")
+	return "", message.Errorf(message.InvalidArgument, "all slots in the hostfile are in use; add slots, or choose a host with `node add HOST`")
 }
 
 // enter puts an admitted node into the books.
@@ -189,7 +189,7 @@ func (l *Launcher) enter(id message.NodeID, a added) (*member, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := l.find(id); m != nil {
-		return nil, message.Errorf(message.Internal, "the directory gave the id of node %s to another one", id)
+		return nil, message.Errorf(message.Internal, "the directory assigned node id %s, which is already in use", id)
 	}
 	listen, httpListen, err := l.cfg.addresses(id, a.Host, l.allHere)
 	if err == nil {
@@ -243,8 +243,8 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 		return err
 	}
 	l.sendPeers()
-	progress(fmt.Sprintf("node %s reads the directory", m.id))
-	if err := l.settled(ctx, m, run, "take part", func() bool { return m.state != Starting }); err != nil {
+	progress(fmt.Sprintf("node %s is loading the directory", m.id))
+	if err := l.settled(ctx, m, run, "join the cluster", func() bool { return m.state != Starting }); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -306,7 +306,7 @@ func (l *Launcher) removing(ctx context.Context, id message.NodeID) (message.Rem
 	r := l.leaving[id]
 	l.mu.Unlock()
 	if r == nil {
-		return message.Removal{}, message.Errorf(message.NoSuchNode, "node %s is not leaving; `nodes` shows how it is", id)
+		return message.Removal{}, message.Errorf(message.NoSuchNode, "node %s is not being removed; run `nodes` to check its state", id)
 	}
 	l.mu.Lock()
 	before := r.state
@@ -347,17 +347,17 @@ func (l *Launcher) dismiss(ctx context.Context, id message.NodeID) error {
 	l.mu.Unlock()
 	switch {
 	case n == nil:
-		return message.Errorf(message.NoSuchNode, "there is no node %s; `nodes` lists them", id)
+		return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
 	case n.Gone && m == nil:
-		return message.Errorf(message.NoSuchNode, "node %s has left the cluster already", id)
+		return message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
 	case n.Gone || n.Leaving: // by another launcher, or before a start
 	case staying(d, id) == 0:
-		return message.Errorf(message.InvalidArgument, "node %s is the last one that stays, and no other node could take over what it holds; `exit` stops the cluster", id)
+		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; use `exit` to stop the cluster", id)
 	case last:
-		return message.Errorf(message.InvalidArgument, "node %s is the last one alive, and no other node could take over what it holds; revive another node first", id)
+		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; revive another node first", id)
 	default:
 		if err := directory.Dismiss(ctx, id); err != nil {
-			return fmt.Errorf("let node %s leave: %w", id, err)
+			return fmt.Errorf("remove node %s: %w", id, err)
 		}
 	}
 	return l.drainNode(id, d)
@@ -388,7 +388,7 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	if d != nil {
 		r.state.Of = len(owned(d, id))
 		if want, have := d.Settings.Replicas, staying(d, id); have < want {
-			r.state.Note = fmt.Sprintf("%d nodes are left, so companies have %d owners instead of %d until a node is added", have, have, want)
+			r.state.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
 		}
 	}
 	l.leaving[id] = r
@@ -481,10 +481,10 @@ func (l *Launcher) lookAt(id message.NodeID) (gone bool, text string, left int) 
 	case len(holds) > 0:
 		return false, fmt.Sprintf("node %s still owns %s", id, companiesText(holds)), len(holds)
 	case keepsRegisters(d, id):
-		return false, fmt.Sprintf("the registers of node %s are moving", id), 0
+		return false, fmt.Sprintf("moving the registers off node %s", id), 0
 	}
 	_ = directory.Gone(ctx, id) // refused, or already so: the next look says
-	return false, fmt.Sprintf("node %s is empty and about to go", id), 0
+	return false, fmt.Sprintf("node %s has no data left and is about to leave", id), 0
 }
 
 func companiesText(all []message.CompanyID) string {
@@ -525,7 +525,7 @@ func (l *Launcher) letGo(id message.NodeID) error {
 		err = err2
 	}
 	if err != nil {
-		return fmt.Errorf("node %s has left, but its process or its files in %s may still be there: %w", id, m.dir, err)
+		return fmt.Errorf("node %s has left, but its process or its files in %s may remain: %w", id, m.dir, err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func LocalHosts() []Host { return []Host{{Name: localHost, Slots: message.MaxNod
 func ReadHostfile(path string) ([]Host, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "the hostfile cannot be read: %v", err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot read the hostfile: %v", err)
 	}
 	defer f.Close()
 	return ParseHostfile(path, f)
@@ -108,13 +108,13 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n+1, err)
 	}
 	if len(hosts) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "%s names no host; write one \"host slots=K\" a line", name)
+		return nil, message.Errorf(message.InvalidArgument, "%s lists no hosts; add one \"host slots=K\" line per host", name)
 	}
 	return hosts, nil
 }
 
 func longHostLine(name string, line int) error {
-	return message.Errorf(message.InvalidArgument, "%s:%d: the line is longer than %s; a hostfile has one \"host slots=K\" on each line", name, line, message.SizeText(maxHostLine))
+	return message.Errorf(message.InvalidArgument, "%s:%d: the line is longer than %s; expected one \"host slots=K\" entry per line", name, line, message.SizeText(maxHostLine))
 }
 
 // anyLine splits at line ends of every system: "\n", "\r\n" and "\r".
@@ -152,14 +152,14 @@ func parseHost(line string) (name string, r room, err error) {
 	for rest := words[1:]; len(rest) > 0; rest = rest[3:] {
 		key := rest[0]
 		if key != "slots" && key != "max_slots" && key != "max-slots" {
-			return "", r, fmt.Errorf("%s is unknown; after the host come slots=K and max_slots=M", message.Quote(key))
+			return "", r, fmt.Errorf("unknown setting %s: expected slots=K or max_slots=M after the host name", message.Quote(key))
 		}
 		key = strings.ReplaceAll(key, "-", "_")
 		if len(rest) < 3 || rest[1] != "=" {
-			return "", r, fmt.Errorf("%s needs a number, as in %s=4", key, key)
+			return "", r, fmt.Errorf("%s requires a number, as in %s=4", key, key)
 		}
 		if key == "slots" && r.given || key == "max_slots" && r.most > 0 {
-			return "", r, fmt.Errorf("%s is given twice", key)
+			return "", r, fmt.Errorf("%s is specified twice", key)
 		}
 		n, err := parseCount(key, rest[2])
 		if err != nil {
@@ -177,7 +177,7 @@ func parseHost(line string) (name string, r room, err error) {
 func parseCount(key, digits string) (int, error) {
 	n, err := strconv.ParseUint(digits, 10, 31)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%s=%s is not a number from 1 on", key, message.Quote(digits))
+		return 0, fmt.Errorf("invalid %s=%s: expected a positive integer", key, message.Quote(digits))
 	}
 	return int(n), nil
 }
@@ -197,7 +197,7 @@ func checkHost(name string) error {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_@:[]%", r))
 	}
 	if len(name) > maxHostName || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, bad) {
-		return fmt.Errorf("%s is not the name of a host", message.Quote(name))
+		return fmt.Errorf("invalid host name %s", message.Quote(name))
 	}
 	return nil
 }
@@ -216,10 +216,10 @@ func Assign(hosts []Host, n int) ([]string, error) {
 		}
 	}
 	if n < 1 || n > message.MaxNodes {
-		return nil, message.Errorf(message.InvalidArgument, "%d nodes cannot be started; ask for 1 to %d", n, message.MaxNodes)
+		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d: expected 1 to %d", n, message.MaxNodes)
 	}
 	if len(names) < n {
-		return nil, message.Errorf(message.InvalidArgument, "%d nodes were asked for, and the hostfile has %d slots; ask for fewer or raise its slots", n, total)
+		return nil, message.Errorf(message.InvalidArgument, "%d nodes were requested, but the hostfile has only %d slots; start fewer nodes or add slots", n, total)
 	}
 	return names, nil
 }

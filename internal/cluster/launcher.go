@@ -61,7 +61,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		return nil, err
 	}
 	if s.lost != "" {
-		cfg.Notice(fmt.Sprintf("%s in %s %s; the copy that each node keeps stands in for it", clusterFile, s.dir, s.lost))
+		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.lost))
 	}
 	l := &Launcher{cfg: cfg, store: s, desk: newDesk(), agents: map[string]*agent{}, homes: map[string]string{}, called: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
 	l.stopping, l.stop = context.WithCancel(context.Background())
@@ -135,7 +135,7 @@ func (l *Launcher) plan(found *kept) error {
 		l.kept.Hosts = found.Hosts // the first directory is computed from them at each start
 		for id, host := range hosts {
 			if old := found.Hosts[id]; machine(old) != machine(host) {
-				return message.Errorf(message.InvalidArgument, "the files of node %d are on host %s, but the hostfile puts the node on %s; give the hostfile that the cluster was made with, or another directory", id, old, host)
+				return message.Errorf(message.InvalidArgument, "the files of node %d are on host %s, but the hostfile places the node on %s; use the hostfile that the cluster was created with, or choose another directory", id, old, host)
 			}
 		}
 		l.kept.Made = found.Made
@@ -170,7 +170,7 @@ func (l *Launcher) freePorts() error {
 				continue
 			}
 			if other, ok := taken[address]; ok {
-				return message.Errorf(message.InvalidArgument, "nodes %s and %s would both listen on %s; choose --port and --http further apart", other, m.id, address)
+				return message.Errorf(message.InvalidArgument, "nodes %s and %s would both listen on %s; choose --port and --http ranges that do not overlap", other, m.id, address)
 			}
 			taken[address] = m.id
 			try, err := net.Listen("tcp", address)
@@ -260,7 +260,7 @@ func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
 // open refuses what comes after Close.
 func (l *Launcher) open(closing bool) error {
 	if closing {
-		return message.Errorf(message.Canceled, "the cluster is being stopped")
+		return message.Errorf(message.Canceled, "the cluster is shutting down")
 	}
 	return nil
 }
@@ -290,7 +290,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
 	if slices.Contains(l.kept.Lost, m.id) {
-		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; bring it back with revive %s", m.id, m.id)
+		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
 		m.reason = m.failure.Error()
 		l.mu.Unlock()
 		return
@@ -321,7 +321,7 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 					return err
 				}
 				if !m.noticed {
-					notices = append(notices, fmt.Sprintf("node %s stays dead: %s", m.id, m.reason))
+					notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
 				}
 				m.noticed, done[m.id] = true, true
 				continue
@@ -337,7 +337,7 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 			l.cfg.Notice(notice)
 		}
 		if alive == 0 {
-			return message.Errorf(message.Corrupt, "no node could be started: the files of every one were altered or are gone; bring the directory back from a copy")
+			return message.Errorf(message.Corrupt, "no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
 		}
 		for i, id := range fresh {
 			l.cfg.Progress(Progress{stage, id, len(done) - len(fresh) + i + 1, len(l.nodes)})
@@ -377,10 +377,10 @@ func (l *Launcher) without(done map[message.NodeID]bool) error {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	if formed {
-		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; the start goes on without, and `status` shows what is missing", l.cfg.Patience, names))
+		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; continuing startup anyway (run `status` for details)", l.cfg.Patience, names))
 		return nil
 	}
-	return message.Errorf(message.Timeout, "gave up after %v in which no further node became ready; these are missing: %s", l.cfg.Patience, names)
+	return message.Errorf(message.Timeout, "startup timed out: no node became ready for %v; still waiting for %s", l.cfg.Patience, names)
 }
 
 // mostNamed is how many nodes a message names.
@@ -398,7 +398,7 @@ func (l *Launcher) late(ctx context.Context, stage string, done map[message.Node
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = message.Canceled
 	}
-	return &message.Error{Code: code, Text: fmt.Sprintf("gave up waiting for the nodes: %d of %d are not %s, among them %s", len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", ")), Err: ctx.Err()}
+	return &message.Error{Code: code, Text: fmt.Sprintf("stopped waiting for the nodes: %d of %d are not %s, including %s", len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", ")), Err: ctx.Err()}
 }
 
 // tolerable is the error for a node that died while the cluster started, nil where the others go on

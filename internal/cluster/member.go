@@ -264,14 +264,14 @@ func (l *Launcher) exited(m *member, r report) string {
 	case m.killing:
 		reason = reasonKilled
 	case r.Last != "" && r.Text != byForce: // such an end comes without a word
-		reason += "; its last words: " + r.Last
+		reason += "; last output: " + r.Last
 	}
 	expected, pid := m.killing || m.awaited > 0 || l.closing, m.pid
 	m.die(reason)
 	if expected {
 		return ""
 	}
-	return fmt.Sprintf("node %s (process %d) is dead: %s", m.id, pid, reason)
+	return fmt.Sprintf("node %s (process %d) died: %s", m.id, pid, reason)
 }
 
 // lost takes in that a warden is gone, and its nodes with it.
@@ -281,14 +281,14 @@ func (l *Launcher) lost(a *agent) {
 	if l.agents[a.host] == a {
 		if !l.closing {
 			delete(l.agents, a.host)
-			notice = fmt.Sprintf("the nodes of host %s are dead: the process that keeps them there has ended", a.host)
+			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
 			if last := a.last.String(); last != "" {
 				notice += ": " + last
 			}
 		}
 		for _, m := range l.nodes {
 			if m.host == a.host && m.state != Dead {
-				m.die("the warden of host " + a.host + " ended")
+				m.die("the host agent on " + a.host + " exited")
 			}
 		}
 		l.wake()
@@ -349,7 +349,7 @@ func (l *Launcher) OnPeers(f func([]message.Node)) {
 func cannotListen(id message.NodeID, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		_, port, _ := net.SplitHostPort(address)
-		return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: port %s is in use; end what uses it, or choose another port", id, address, port)
+		return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: port %s is in use; stop the process that uses it, or choose another port", id, address, port)
 	}
 	return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: %v", id, address, err)
 }
@@ -362,7 +362,7 @@ func (l *Launcher) member(id message.NodeID) (*member, error) {
 	if slices.Contains(l.kept.Gone, id) {
 		return nil, message.Errorf(message.NoSuchNode, "node %s has left the cluster", id)
 	}
-	return nil, message.Errorf(message.NoSuchNode, "the launcher has no node %s; it started nodes %s", id, l.listed())
+	return nil, message.Errorf(message.NoSuchNode, "node %s is not managed by this launcher, which started nodes %s", id, l.listed())
 }
 
 // find is nil if there is no such node. l.mu is held.
@@ -388,7 +388,7 @@ func (l *Launcher) listed() string {
 		}
 	}
 	if len(missing) > 0 {
-		text += " without " + strings.Join(missing, ", ")
+		text += " except " + strings.Join(missing, ", ")
 	}
 	return text
 }

@@ -70,20 +70,20 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 		return l.startMonkey(ctx, q)
 	case message.MonkeyStop:
 		if k == nil || !k.tell().Running {
-			return message.Monkey{}, message.Errorf(message.InvalidArgument, "no monkey is at work; `monkey start` sends one")
+			return message.Monkey{}, message.Errorf(message.InvalidArgument, "the monkey is not running; run `monkey start` to start it")
 		}
 		k.stop()
 		select {
 		case <-k.over:
 		case <-ctx.Done():
-			return message.Monkey{}, message.Errorf(message.Timeout, "the monkey has been told to stop, and still heals what it broke; `monkey` shows it")
+			return message.Monkey{}, message.Errorf(message.Timeout, "the monkey is stopping, but is still healing its faults; run `monkey` to check on it")
 		}
 	case "":
 		if k == nil {
-			return message.Monkey{Kinds: map[string]int{}, Script: []string{}, Text: "no monkey has been at work; `monkey start` sends one"}, nil
+			return message.Monkey{Kinds: map[string]int{}, Script: []string{}, Text: "the monkey has not run yet; run `monkey start` to start it"}, nil
 		}
 	default:
-		return message.Monkey{}, message.Errorf(message.InvalidArgument, "a monkey cannot %s; it can start and stop", message.Quote(string(q.Do)))
+		return message.Monkey{}, message.Errorf(message.InvalidArgument, "unknown monkey action %s: expected start or stop", message.Quote(string(q.Do)))
 	}
 	return k.tell(), nil
 }
@@ -95,19 +95,19 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		witness = l.cfg.Witness()
 	}
 	if witness == nil || l.cfg.Pranks == nil {
-		return none, message.Errorf(message.Unsupported, "this launcher has no monkey; start the cluster with `dmalloc up`")
+		return none, message.Errorf(message.Unsupported, "this launcher does not support the monkey; start the cluster with `dmalloc up`")
 	}
 	if q.EveryMS == 0 {
 		q.EveryMS = monkeyEvery.Milliseconds()
 	}
 	if q.EveryMS < message.MonkeyFastestMS || q.EveryMS > message.MonkeySlowestMS {
-		return none, message.Errorf(message.InvalidArgument, "a monkey cannot do a fault every %v; use 1s to 1h", time.Duration(q.EveryMS)*time.Millisecond)
+		return none, message.Errorf(message.InvalidArgument, "invalid fault interval %v: expected 1s to 1h", time.Duration(q.EveryMS)*time.Millisecond)
 	}
 	if _, err := milliseconds(q.ForMS); err != nil {
 		return none, err
 	}
 	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups {
-		return none, message.Errorf(message.InvalidArgument, "a monkey cannot aim at %s; use %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
+		return none, message.Errorf(message.InvalidArgument, "invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
 	}
 	if q.Seed == 0 {
 		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to be typed again
@@ -131,7 +131,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	l.mu.Lock()
 	err = l.open(l.closing)
 	if err == nil && l.monkey != nil && l.monkey.tell().Running {
-		err = message.Errorf(message.InvalidArgument, "a monkey is at work already; `monkey stop` ends it")
+		err = message.Errorf(message.InvalidArgument, "the monkey is already running; run `monkey stop` to stop it")
 	}
 	if err == nil {
 		l.monkey = k
@@ -188,7 +188,7 @@ func summary(is message.Monkey) string {
 	took := time.Duration(is.TookMS) * time.Millisecond
 	text := fmt.Sprintf("%s in %s, %s", counted(is.Faults, "fault"), round(took), counted(is.Elections, "election"))
 	if is.LongestMS > 0 {
-		text += fmt.Sprintf(", longest without a leader %.1f s", float64(is.LongestMS)/1000)
+		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(is.LongestMS)/1000)
 	}
 	switch {
 	case is.Wrong != "":
@@ -235,10 +235,10 @@ func (k *monkey) now(what string) { k.note(func(is *message.Monkey) { is.Now = w
 // run plays until ctx ends, and then judges.
 func (k *monkey) run(ctx context.Context, pranks []Prank) {
 	defer close(k.over)
-	k.announce(fmt.Sprintf("the monkey is at work, with seed %d", k.asked.Seed))
+	k.announce(fmt.Sprintf("the monkey started with seed %d", k.asked.Seed))
 	for round := 1; ctx.Err() == nil && len(pranks) > 0; round++ {
 		for _, p := range pranks {
-			k.now("it waits for the next fault")
+			k.now("waiting to inject the next fault")
 			if !idle(ctx, time.Until(k.last.Add(p.After))) {
 				break
 			}
@@ -261,7 +261,7 @@ func (k *monkey) run(ctx context.Context, pranks []Prank) {
 			pranks, err = k.l.cfg.Pranks(k.asked, round, r)
 		}
 		if err != nil && ctx.Err() == nil { // there may be fewer nodes now
-			k.announce("the monkey stops: " + err.Error())
+			k.announce("the monkey is stopping: " + err.Error())
 			break
 		}
 	}
@@ -272,13 +272,13 @@ func (k *monkey) run(ctx context.Context, pranks []Prank) {
 func (k *monkey) finish() {
 	ctx, cancel := context.WithTimeout(k.l.stopping, monkeyEnds)
 	defer cancel()
-	k.now("it compares the owners")
+	k.now("comparing the replicas")
 	k.count(ctx)
 	k.verify(ctx, true)
 	k.note(func(is *message.Monkey) {
 		is.Running, is.Now, is.TookMS = false, "", time.Since(k.began).Milliseconds()
 	})
-	k.announce("the monkey has stopped: " + k.tell().Text)
+	k.announce("the monkey stopped: " + k.tell().Text)
 }
 
 // announce tells those who watch the cluster.
@@ -303,7 +303,7 @@ func idle(ctx context.Context, d time.Duration) bool {
 
 // play does one prank, if that costs no majority now, and ends it.
 func (k *monkey) play(ctx context.Context, p Prank) {
-	k.now("it waits until all nodes have caught up")
+	k.now("waiting for all nodes to catch up")
 	r, states, ok := k.calm(ctx, true)
 	if !ok {
 		return
@@ -323,7 +323,7 @@ func (k *monkey) play(ctx context.Context, p Prank) {
 	heal, cancel := context.WithTimeout(k.l.stopping, monkeyEnds) // also where it was told to stop
 	defer cancel()
 	end(heal)
-	k.now("it waits until all is well again")
+	k.now("waiting for the cluster to recover")
 	rest, done := context.WithTimeout(heal, monkeyRests)
 	k.calm(rest, false)
 	done()
@@ -418,7 +418,7 @@ func (k *monkey) begin(ctx context.Context, p Prank, words string, victim messag
 			err = l.Revive(ctx, victim, false, nil)
 		}
 		if err != nil && message.CodeOf(err) != message.AlreadyAlive && l.stopping.Err() == nil {
-			l.cfg.Notice(fmt.Sprintf("the monkey cannot bring node %s back: %v", victim, err))
+			l.cfg.Notice(fmt.Sprintf("the monkey could not bring node %s back: %v", victim, err))
 		}
 	}, nil
 }
@@ -449,7 +449,7 @@ func (k *monkey) write(p Prank, words string, at time.Time) {
 		is.Kinds[p.Kind]++
 	})
 	k.written = at
-	k.announce("the monkey: " + line)
+	k.announce("the monkey ran: " + line)
 }
 
 // count counts the elections since it began.
@@ -482,7 +482,7 @@ func (k *monkey) verify(ctx context.Context, wait bool) {
 			missing = missing || v.Missing != ""
 			if v.Wrong != "" {
 				k.note(func(is *message.Monkey) { is.Wrong = v.Wrong })
-				k.announce("the monkey has found a difference: " + v.Wrong)
+				k.announce("the monkey found replicas that differ: " + v.Wrong)
 				k.stop()
 			}
 		}

@@ -14,9 +14,9 @@ type OpenError struct{ Address string }
 func (e *OpenError) Error() string {
 	address, any := strings.CutSuffix(e.Address, ":0")
 	if any {
-		address += ", at any port,"
+		address += " (any port)"
 	}
-	return fmt.Sprintf("%s can be reached from other machines, and anybody there could read and change everything: make certificates with dmalloc certs DIR and give --certs DIR, or accept the risk with --insecure", address)
+	return fmt.Sprintf("refusing to listen on %s without certificates: other machines could connect, and read and change all data; create certificates with `dmalloc certs DIR` and pass --certs DIR, or accept the risk with --insecure", address)
 }
 
 // Unwrap gives its class.

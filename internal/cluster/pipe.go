@@ -54,10 +54,10 @@ func (p *Pipe) Answered(e Errand) {
 func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, error) {
 	b, err := m.Append(nil)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be sent to the launcher: %v", m.Op, err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot send %s to the launcher: %v", m.Op, err)
 	}
 	if len(b) > maxErrand {
-		return nil, message.Errorf(message.InvalidArgument, "%s has %d bytes, and the launcher takes at most %d; describe it in fewer words", m.Op, len(b), maxErrand)
+		return nil, message.Errorf(message.InvalidArgument, "the %s request is %d bytes, but the launcher accepts at most %d; shorten it", m.Op, len(b), maxErrand)
 	}
 	answer := make(chan *message.Message, 1)
 	p.mu.Lock()
@@ -88,7 +88,7 @@ func unanswered(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = message.Canceled
 	}
-	return &message.Error{Code: code, Text: "the launcher has not answered in time. It may still do what was asked; `nodes` and `faults` show it"}
+	return &message.Error{Code: code, Text: "the launcher did not respond in time, so the outcome is unknown; run `nodes` and `faults` to check"}
 }
 
 // errand does what a node asks by its pipe, and sends the answer back.
@@ -100,7 +100,7 @@ func (l *Launcher) errand(a *agent, id message.NodeID, run uint64, e *Errand) {
 	l.take(m, id, func(back *message.Message) {
 		b, err := back.Append(nil)
 		if err != nil {
-			b, _ = said(m.Answer(message.Internal, "the launcher's answer cannot be encoded: "+err.Error())).Append(nil)
+			b, _ = said(m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())).Append(nil)
 		}
 		a.tell(order{Do: doAnswer, Node: id, Run: run, Line: string(message.JSON(Told{Answer: &Errand{e.Number, b}}))})
 	})

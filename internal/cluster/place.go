@@ -82,7 +82,7 @@ func (l *Launcher) place(ctx context.Context, host string) error {
 				return fmt.Errorf("host %s: %w", host, err)
 			}
 			if known = r.Address; known == "" {
-				return message.Errorf(message.Unavailable, "no address is known at which the other hosts reach host %s; write addresses into the hostfile in the place of names", host)
+				return message.Errorf(message.Unavailable, "cannot determine the address at which other hosts reach host %s; use IP addresses instead of names in the hostfile", host)
 			}
 		}
 		listen, called = known, known
@@ -195,20 +195,20 @@ func (l *Launcher) meet(ctx context.Context, only string) error {
 			}
 		}
 		if ctx.Err() != nil {
-			return &message.Error{Code: message.Canceled, Text: "the start was given up", Err: context.Cause(ctx)}
+			return &message.Error{Code: message.Canceled, Text: "startup was canceled", Err: context.Cause(ctx)}
 		}
 		if len(all) == 0 {
 			return nil
 		}
 		if try == reachTries {
 			slices.Sort(all)
-			advice := "see that no firewall is between them, and that the hostfile has names or addresses that are right on every host"
+			advice := "check that no firewall blocks the connection, and that the names or addresses in the hostfile are valid on every host"
 			if l.cfg.Port == 0 {
-				advice += fmt.Sprintf("; with --port %d, nodes use the ports from %[1]d on, which a firewall can let through", UsualPort)
+				advice += fmt.Sprintf("; with --port %d, nodes use fixed ports from %[1]d up, which you can open in a firewall", UsualPort)
 			}
 			return message.Errorf(message.Unavailable, "%s; %s", strings.Join(all, "; "), advice)
 		}
-		l.cfg.Progress(Progress{"hosts that reach each other", message.NoNode, len(paths) - len(all), len(paths)})
+		l.cfg.Progress(Progress{"connections between hosts", message.NoNode, len(paths) - len(all), len(paths)})
 	}
 }
 
@@ -259,7 +259,7 @@ func (l *Launcher) reach(ctx context.Context, from string, to []way) error {
 		a := l.agents[from]
 		l.mu.Unlock()
 		if a == nil {
-			return fmt.Errorf("the nodes of host %s are gone", from)
+			return fmt.Errorf("the nodes on host %s are down", from)
 		}
 		r, err := a.ask(ctx, order{Do: doReach, To: addresses})
 		if err != nil {
@@ -305,7 +305,7 @@ func tryAll(ctx context.Context, addresses []string) []string {
 				_ = c.Close()
 				return
 			}
-			failures[i] = "no answer"
+			failures[i] = "no response"
 			var op *net.OpError
 			if ctx.Err() == nil && errors.As(err, &op) {
 				failures[i] = op.Err.Error()

@@ -70,7 +70,7 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return &message.Error{Code: gaveUp(ctx.Err()), Text: "the nodes lost power and are not back yet; they start by themselves, and `nodes` shows when", Err: ctx.Err()}
+		return &message.Error{Code: gaveUp(ctx.Err()), Text: "the nodes lost power and are not back yet; they restart automatically (run `nodes` to check)", Err: ctx.Err()}
 	}
 }
 
@@ -133,11 +133,11 @@ func (l *Launcher) cutPower(v doomed) error {
 		return nil
 	case late != nil && a != nil && !l.closing:
 		l.killLater(a, v.member)
-		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, and is killed with SIGKILL instead", v.id, powerPatience)
+		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, so it is being killed with SIGKILL instead", v.id, powerPatience)
 	case late != nil:
 		return late
 	case v.failure != nil:
-		return fmt.Errorf("node %s ended with an error during the power failure: %w", v.id, v.failure)
+		return fmt.Errorf("node %s exited with an error during the power failure: %w", v.id, v.failure)
 	}
 	return nil
 }

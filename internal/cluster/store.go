@@ -118,13 +118,13 @@ func (k *kept) check() error {
 	}
 	for i, a := range k.Added {
 		if a.ID != message.NoNode && (int64(a.ID) < int64(n) || a.ID >= message.MaxNodes || k.late(a.ID) != &k.Added[i]) {
-			return fmt.Errorf("node %s was not added", a.ID)
+			return fmt.Errorf("invalid id %s in the list of added nodes", a.ID)
 		}
 	}
 	ids := k.ids()
 	for _, id := range slices.Concat(k.Lost, k.Leaving) {
 		if !slices.Contains(ids, id) {
-			return fmt.Errorf("there is no node %s", id)
+			return fmt.Errorf("node %s does not exist", id)
 		}
 	}
 	if len(ids) == 0 {
@@ -150,15 +150,15 @@ func openStore(dir string) (*store, *kept, error) {
 		err = os.MkdirAll(abs, 0o700)
 	}
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "the data directory %s cannot be used: %v; give a directory that can be written", dir, err)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot use data directory %s: %v; choose a writable directory", dir, err)
 	}
 	s := &store{dir: abs, lock: flock.New(filepath.Join(abs, lockFile))}
 	ok, err := s.lock.TryLock()
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "the data directory %s cannot be locked: %v; give a directory that can be written", dir, err)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot lock data directory %s: %v; choose a writable directory", dir, err)
 	}
 	if !ok {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s is in use by another dmalloc with process id %s; end that one, or give another directory", dir, s.holder())
+		return nil, nil, message.Errorf(message.InvalidArgument, "%s is in use by another dmalloc (process id %s); stop that process or choose another directory", dir, s.holder())
 	}
 	found, err := s.read()
 	if err == nil {
@@ -194,12 +194,12 @@ func (s *store) read() (*kept, error) {
 		return nil, s.empty()
 	}
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be read: %v", path, err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
 	}
 	k, err := decodeKept(s.dir, path, b)
 	if message.CodeOf(err) == message.Corrupt {
 		if c := copied(s.dir); c != nil {
-			s.lost = "was damaged"
+			s.lost = "was corrupt"
 			return c, nil
 		}
 	}
@@ -219,7 +219,7 @@ func decodeKept(dir, path string, b []byte) (*kept, error) {
 		return nil, damaged(path, err)
 	}
 	if v := version.Settings.Version; v < oldestVersion || v > DataVersion {
-		return nil, message.Errorf(message.InvalidArgument, "%s has version %d, and this program reads versions %d to %d; use the program that made the data, or give another directory", dir, v, oldestVersion, DataVersion)
+		return nil, message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory", dir, v, oldestVersion, DataVersion)
 	}
 	var k kept
 	if err := strictJSON(b, &k); err != nil {
@@ -232,14 +232,14 @@ func decodeKept(dir, path string, b []byte) (*kept, error) {
 }
 
 func damaged(path string, err error) error {
-	return message.Errorf(message.Corrupt, "%s is damaged (%v); bring it back from a copy, or give another directory", path, err)
+	return message.Errorf(message.Corrupt, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
 }
 
 // empty refuses a directory that holds something else than a cluster.
 func (s *store) empty() error {
 	names, err := dataFiles(s.dir)
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", s.dir, err)
+		return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", s.dir, err)
 	}
 	for _, name := range names {
 		if name == lockFile || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
@@ -250,9 +250,9 @@ func (s *store) empty() error {
 				_ = syscall.Rmdir(filepath.Join(s.dir, name)) // left by a failed start; a new volume stays
 				continue
 			}
-			return message.Errorf(message.Corrupt, "%s holds %s but no %s, and the nodes cannot use their files without it; bring it back from a copy, or give another directory", s.dir, name, clusterFile)
+			return message.Errorf(message.Corrupt, "%s contains %s but no %s, which the nodes need in order to use their files; restore it from a backup or choose another directory", s.dir, name, clusterFile)
 		}
-		return message.Errorf(message.InvalidArgument, "%s is not empty and holds no cluster, only %s; give a new or empty directory", s.dir, message.Quote(name))
+		return message.Errorf(message.InvalidArgument, "%s is not empty (it contains %s) and is not a dmalloc data directory; choose a new or empty directory", s.dir, message.Quote(name))
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func (s *store) save(k *kept) error {
 	}
 	path := filepath.Join(s.dir, clusterFile)
 	if err := ReplaceFile(path, k.encode()); err != nil {
-		return message.Errorf(message.InvalidArgument, "%s cannot be written: %v; give a directory that can be written", path, err)
+		return message.Errorf(message.InvalidArgument, "cannot write %s: %v; choose a writable directory", path, err)
 	}
 	return nil
 }

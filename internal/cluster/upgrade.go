@@ -31,7 +31,7 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 		return 0, err
 	}
 	if format, err = directory.Raise(ctx); err != nil {
-		return 0, fmt.Errorf("raise the cluster's format: %w", err)
+		return 0, fmt.Errorf("upgrade the data format: %w", err)
 	}
 	return format, nil
 }

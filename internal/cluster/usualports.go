@@ -45,7 +45,7 @@ func (c *Config) usualPorts(nodes int) {
 		if busy == 0 {
 			c.Port, c.HTTP = port, net.JoinHostPort("127.0.0.1", strconv.Itoa(http))
 			if taken != 0 {
-				c.Notice(fmt.Sprintf("port %d is taken: nodes listen on %d and up, their HTTP on %d and up", taken, port, http))
+				c.Notice(fmt.Sprintf("port %d is in use; using message ports from %d and HTTP ports from %d instead", taken, port, http))
 			}
 			return
 		}
@@ -53,7 +53,7 @@ func (c *Config) usualPorts(nodes int) {
 			taken = busy
 		}
 	}
-	c.Notice(fmt.Sprintf("port %d and others after it are taken: nodes listen on free ports; see nodes", taken))
+	c.Notice(fmt.Sprintf("port %d and the alternative ranges are in use; using free ports instead (run `nodes` to list them)", taken))
 }
 
 // firstTaken is the first of some ports on loopback that another program listens on; 0 if there is none.

@@ -102,7 +102,7 @@ func VolatileWarning(dir string) string {
 			continue
 		}
 		if kind := map[uint32]string{unix.TMPFS_MAGIC: "tmpfs", unix.RAMFS_MAGIC: "ramfs"}[uint32(s.Type)]; kind != "" {
-			return fmt.Sprintf("%s is on %s, which is stored in memory, so its data will be lost when the machine restarts; give --data a directory on a disk", path, kind)
+			return fmt.Sprintf("%s is on %s, which is stored in memory, so its data will be lost when the machine restarts; point --data to a directory on a disk", path, kind)
 		}
 	}
 	return ""

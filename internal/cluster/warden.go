@@ -171,7 +171,7 @@ func (w *warden) obey(o order) {
 		doPlace: w.place, doReach: w.reach, doUnmap: w.unmap, doMachine: w.machine,
 	}
 	var r report
-	err := error(message.Errorf(message.Unsupported, "the warden does not know the order %s", message.Quote(o.Do)))
+	err := error(message.Errorf(message.Unsupported, "the host agent does not support the command %s", message.Quote(o.Do)))
 	if f := table[o.Do]; f != nil {
 		r, err = f(o)
 	}
@@ -190,10 +190,10 @@ func (w *warden) openHome(o order) (report, error) {
 	if home == "" {
 		var err error
 		if home, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return report{}, message.Errorf(message.InvalidArgument, "no temporary directory can be made: %v; set TMPDIR, or give --data", err)
+			return report{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
 	} else if err := os.MkdirAll(home, 0o700); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "%s cannot be used: %v; give a directory that can be written", home, err)
+		return report{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", home, err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), homePatience)
 	defer cancel()
@@ -201,9 +201,9 @@ func (w *warden) openHome(o order) (report, error) {
 	ok, err := lock.TryLockContext(ctx, 10*time.Millisecond)
 	if !ok {
 		if err == nil || errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("nodes of another launcher still use it; end that one first")
+			err = errors.New("it is still in use by the nodes of another launcher; stop that launcher first")
 		}
-		return report{}, message.Errorf(message.InvalidArgument, "%s cannot be used: %v", home, err)
+		return report{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
 	}
 	if err := foreign(home, o.Cluster, o.Host); err != nil {
 		_ = lock.Unlock()
@@ -222,7 +222,7 @@ func (w *warden) send(o order) (report, error) {
 	}
 	c := w.nodes[o.Node]
 	if c == nil || c.run != o.Run || !c.alive() {
-		return report{}, message.Errorf(message.AlreadyDead, "node %s has no process", o.Node)
+		return report{}, message.Errorf(message.AlreadyDead, "node %s is not running", o.Node)
 	}
 	if o.Do == doAnswer {
 		c.input.answer(o.Line)
@@ -235,11 +235,11 @@ func (w *warden) send(o order) (report, error) {
 func (w *warden) signal(o order) (report, error) {
 	s, ok := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[o.Signal]
 	if !ok {
-		return report{}, message.Errorf(message.Unsupported, "the warden does not send the signal %s", message.Quote(o.Signal))
+		return report{}, message.Errorf(message.Unsupported, "the host agent does not support signal %s", message.Quote(o.Signal))
 	}
 	c := w.nodes[o.Node]
 	if c == nil || c.run != o.Run || !c.alive() {
-		return report{}, message.Errorf(message.AlreadyDead, "node %s has no process", o.Node)
+		return report{}, message.Errorf(message.AlreadyDead, "node %s is not running", o.Node)
 	}
 	if err := c.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return report{}, fmt.Errorf("send SIG%s to node %s: %w", o.Signal, o.Node, err)
@@ -264,10 +264,10 @@ func (c *child) stopped() error {
 			return nil
 		}
 		if err != nil && err != unix.EINTR {
-			return fmt.Errorf("see node %s stop: %w", c.node, err)
+			return fmt.Errorf("wait for node %s to stop: %w", c.node, err)
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("node %s was sent SIGSTOP and does not stop", c.node)
+			return fmt.Errorf("node %s did not stop after SIGSTOP", c.node)
 		}
 	}
 	return nil
@@ -276,14 +276,14 @@ func (c *child) stopped() error {
 // aside moves a directory to the first free name with .lost-1, .lost-2, …
 func (w *warden) aside(o order) (report, error) {
 	if c := w.nodes[o.Node]; c != nil && c.alive() {
-		return report{}, message.Errorf(message.AlreadyAlive, "node %s runs in %s", o.Node, o.Dir)
+		return report{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s", o.Node, o.Dir)
 	}
 	if _, err := os.Lstat(o.Dir); errors.Is(err, os.ErrNotExist) {
 		return report{}, nil
 	}
 	to, err := moveAside(o.Dir)
 	if err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "the old files of node %s cannot be moved aside: %v", o.Node, err)
+		return report{}, message.Errorf(message.InvalidArgument, "cannot move aside the old files of node %s: %v", o.Node, err)
 	}
 	return report{Dir: to}, nil
 }
@@ -303,7 +303,7 @@ func (w *warden) remove(o order) (report, error) {
 		delete(w.nodes, o.Node)
 	}
 	if err := removeFiles(o.Dir); err != nil {
-		return report{}, message.Errorf(message.InvalidArgument, "the files of node %s cannot be deleted: %v", o.Node, err)
+		return report{}, message.Errorf(message.InvalidArgument, "cannot delete the files of node %s: %v", o.Node, err)
 	}
 	return report{}, nil
 }

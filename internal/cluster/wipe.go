@@ -32,7 +32,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	if len(owners) == 0 || 2*intact > len(owners) {
 		return nil
 	}
-	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, and only %d of its %d owners would have their files. "+
-		"Put the missing files back and use `revive` without --wipe, or rescue a snapshot with `dmalloc snap ls --data DIR`, `dmalloc snap save ID FILE --data DIR` and `dmalloc up --restore FILE`",
+	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, but only %d of its %d owners would still have their files. "+
+		"Restore the missing files and use `revive` without --wipe, or recover from a heap snapshot with `dmalloc snap ls --data DIR`, `dmalloc snap save ID FILE --data DIR` and `dmalloc up --restore FILE`",
 		id, intact, len(owners))
 }

@@ -94,7 +94,7 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	sameUser := false
 	switch {
 	case errors.As(err, &bad):
-		why = message.Errorf(message.InvalidArgument, "%s; this port is for dmalloc's nodes and clients", bad.Why)
+		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
 	case err != nil: // gone, silent, or a refusal: there is nobody to talk to
 		t.count(hellosRefused)
 		return nil, hello{}, false
@@ -109,7 +109,7 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	}
 	if why == nil && int(t.open.Add(1)) > t.cfg.Limits.Connections {
 		t.open.Add(-1)
-		why = message.Errorf(message.Busy, "node %s has %d connections; close some", t.cfg.Self, t.cfg.Limits.Connections)
+		why = message.Errorf(message.Busy, "node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
 	}
 	if why != nil {
 		t.count(hellosRefused)

@@ -23,7 +23,7 @@ func readFrame(r *bufio.Reader, bound int, lend bool) (frame, error) {
 	}
 	n := binary.LittleEndian.Uint32(head)
 	if n < headSize || uint64(n) > uint64(bound) {
-		return frame{}, malformed("length %d is not in %d..%d", n, headSize, bound)
+		return frame{}, malformed("frame length %d is outside the range %d..%d", n, headSize, bound)
 	}
 	if _, err := r.Discard(lengthSize); err != nil {
 		return frame{}, err

@@ -74,7 +74,7 @@ func (t *Transport) put(l *link, q *queue, f *frame, m *message.Message) error {
 	}
 	if v, _ := q.put(f, m, due); v != queued {
 		t.count(framesDropped)
-		return unsent(f.dst, message.Busy, "the connection to it takes nothing now")
+		return unsent(f.dst, message.Busy, "the connection's send queue is full")
 	}
 	t.count(framesOut)
 	q.flush()
@@ -108,7 +108,7 @@ func (t *Transport) Call(ctx context.Context, to message.NodeID, m *message.Mess
 		return o.m, o.err
 	case <-ctx.Done():
 		cancel()
-		return nil, gaveUp(ctx, to, "the caller did not wait for its answer")
+		return nil, gaveUp(ctx, to, "the caller stopped waiting for the reply")
 	}
 }
 
@@ -157,14 +157,14 @@ func (t *Transport) ask(f *frame, m *message.Message, w wait) (uint64, *LinkErro
 	}
 	switch v {
 	case tooMany:
-		return 0, unsent(f.dst, message.Busy, "%d requests are under way; wait for answers before you send more", t.cfg.Limits.Pending)
+		return 0, unsent(f.dst, message.Busy, "%d requests are already in flight; wait for replies before sending more", t.cfg.Limits.Pending)
 	case unfit:
-		e = unsent(f.dst, message.InvalidArgument, "the request cannot be encoded")
+		e = unsent(f.dst, message.InvalidArgument, "cannot encode the request")
 		e.Err = err
 		return 0, e
 	case full:
 		t.count(requestsRefused)
-		return 0, unsent(f.dst, message.Busy, "%s wait to be sent to it; wait for answers before you send more", message.SizeText(uint64(q.most)))
+		return 0, unsent(f.dst, message.Busy, "the send queue is full (%s); wait for replies before sending more", message.SizeText(uint64(q.most)))
 	}
 	e = unsent(f.dst, message.Unavailable, "the connection was just lost")
 	e.Err = l.outlets[classMessage].failure()
@@ -205,7 +205,7 @@ func (t *Transport) SendRaft(to message.NodeID, incarnation uint64, parts ...[]b
 		f.payload, f.more = parts[0], parts[1:]
 	}
 	if n := f.rest() - len(f.prefix); n > MaxRaft {
-		return unsent(to, message.InvalidArgument, "a Raft batch of %d bytes is over the limit of %d", n, MaxRaft)
+		return unsent(to, message.InvalidArgument, "a Raft batch of %d bytes exceeds the limit of %d", n, MaxRaft)
 	}
 	if e := t.forward(f); e != nil {
 		return e
@@ -239,7 +239,7 @@ func (t *Transport) forward(f *frame) *LinkError {
 	}
 	if v, _ := q.put(f, nil, due); v != queued {
 		t.count(framesDropped)
-		return unsent(f.dst, message.Busy, "%s wait to be sent to it", message.SizeText(uint64(q.most)))
+		return unsent(f.dst, message.Busy, "the send queue is full (%s)", message.SizeText(uint64(q.most)))
 	}
 	t.count(framesOut)
 	q.flush()
@@ -265,7 +265,7 @@ func (w *chunkWait) answer(f frame) {
 // a stream is under way at a time, which is all the flow control that snapshots need.
 func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error {
 	if len(payload) > MaxRaft {
-		return unsent(to, message.InvalidArgument, "a chunk of %d bytes is over the limit of %d", len(payload), MaxRaft)
+		return unsent(to, message.InvalidArgument, "a chunk of %d bytes exceeds the limit of %d", len(payload), MaxRaft)
 	}
 	w := &chunkWait{got: make(chan error, 1)}
 	f := &frame{kind: kindChunk, src: t.cfg.Self, dst: to, prefix: t.address(incarnation), payload: payload}
@@ -278,14 +278,14 @@ func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnatio
 	select {
 	case err := <-w.got:
 		if errors.Is(err, errNotTaken) {
-			return &LinkError{To: to, Code: message.Unavailable, Sent: true, Text: "its snapshot stream was refused", Err: err}
+			return &LinkError{To: to, Code: message.Unavailable, Sent: true, Text: "the Raft snapshot stream was rejected", Err: err}
 		}
 		return err
 	case <-patience.C:
 		t.pending.remove(id)
-		return &LinkError{To: to, Code: message.Timeout, Sent: true, Text: "a chunk of a snapshot was not taken in time"}
+		return &LinkError{To: to, Code: message.Timeout, Sent: true, Text: "a Raft snapshot chunk was not acknowledged in time"}
 	case <-ctx.Done():
 		t.pending.remove(id)
-		return gaveUp(ctx, to, "the snapshot was given up")
+		return gaveUp(ctx, to, "the Raft snapshot transfer was canceled")
 	}
 }

@@ -42,7 +42,7 @@ type conn struct {
 	why  error // why it ended; set once, before queue is closed
 }
 
-var errHungUp = errors.New("closed by this side")
+var errHungUp = errors.New("connection closed locally")
 
 // run carries the connection until it breaks or ctx ends, and says why.
 func (c *conn) run(ctx context.Context) error {
@@ -127,7 +127,7 @@ func (c *conn) read() error {
 				c.t.count(malformedFrames)
 			}
 			if errors.Is(err, io.EOF) {
-				err = errors.New("the other side closed it")
+				err = errors.New("connection closed by the peer")
 			}
 			return err
 		}
@@ -161,7 +161,7 @@ func (c *conn) write() error {
 		c.queue.written(taken)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			c.t.count(slowClosed)
-			return message.Errorf(message.Unavailable, "the other side has not read for %v", c.t.cfg.Limits.Stall)
+			return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.Stall)
 		}
 		if err != nil {
 			return err
@@ -236,6 +236,6 @@ func (c *conn) send(f *frame, m *message.Message) (verdict, error) {
 func (c *conn) must(f *frame, m *message.Message) {
 	if v, _ := c.send(f, m); v == full {
 		c.t.count(slowClosed)
-		c.close(errors.New("the other side does not read its answers"))
+		c.close(errors.New("the peer is not reading its replies"))
 	}
 }

@@ -43,10 +43,10 @@ func (o *outlet) open() (*queue, *LinkError) {
 	t, node := o.link.t, o.link.node
 	peer := o.link.peer.Load()
 	if peer == nil || peer.Address == "" {
-		return nil, unsent(node, message.Unavailable, "no address of it is known")
+		return nil, unsent(node, message.Unavailable, "its address is unknown")
 	}
 	if wait := o.after - t.now(); wait > 0 {
-		e := unsent(node, message.Unavailable, "it could not be reached at %s and is tried again in %v", peer.Address, time.Duration(wait).Round(time.Millisecond))
+		e := unsent(node, message.Unavailable, "unreachable at %s (next attempt in %v)", peer.Address, time.Duration(wait).Round(time.Millisecond))
 		e.Err = o.why
 		return nil, e
 	}
@@ -113,13 +113,13 @@ func (o *outlet) tell(q *queue, why error) {
 			unsent[a.id] = true
 			continue
 		}
-		e := &LinkError{Code: message.Unavailable, Text: fmt.Sprintf("node %s cannot be reached", o.link.node), Err: why}
+		e := &LinkError{Code: message.Unavailable, Text: fmt.Sprintf("node %s is unreachable", o.link.node), Err: why}
 		_ = t.forward(e.frame(t.cfg.Self, a.src, a.id)) // dropped and counted if that fails, too
 	}
 	t.pending.sweep(q, unsent, func(to message.NodeID, sent bool) *LinkError {
 		text := "the connection was lost"
 		if o.link.node != to {
-			text = fmt.Sprintf("the connection to node %s, through which it is reached, was lost", o.link.node)
+			text = fmt.Sprintf("the connection to the relaying node %s was lost", o.link.node)
 		}
 		return &LinkError{To: to, Code: message.Unavailable, Sent: sent, Text: text, Err: why}
 	})
@@ -176,23 +176,23 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 
 func (t *Transport) introduce(nc net.Conn, h hello) (welcome, error) {
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {
-		return welcome{}, fmt.Errorf("say hello: %w", err)
+		return welcome{}, fmt.Errorf("send handshake: %w", err)
 	}
 	got, err := t.awaitHello(nc, h)
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
 		return welcome{}, refusal
 	}
 	if err != nil {
-		return welcome{}, fmt.Errorf("read the hello: %w", rejected(err))
+		return welcome{}, fmt.Errorf("read handshake: %w", rejected(err))
 	}
 	if err := t.genuine(nc, got.hello); err != nil {
 		return welcome{}, err
 	}
 	if h.to != message.NoNode && got.from != h.to {
-		return welcome{}, message.Errorf(message.NoSuchNode, "node %s listens there, not node %s", got.from, h.to)
+		return welcome{}, message.Errorf(message.NoSuchNode, "the address belongs to node %s, not node %s", got.from, h.to)
 	}
 	if got.version != Version || (h.cluster != 0 && got.cluster != h.cluster) {
-		return welcome{}, message.Errorf(message.Forbidden, "another cluster or version answered")
+		return welcome{}, message.Errorf(message.Forbidden, "the peer belongs to another cluster or uses another protocol version")
 	}
 	return got, nil
 }
@@ -221,9 +221,9 @@ func (t *Transport) Identify(ctx context.Context, address string) (Greeting, err
 		return Greeting{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
 	}
 	if err != nil {
-		e := &message.Error{Op: "transport.Identify", Code: message.Unavailable, Text: "no node answers at " + address, Err: err}
+		e := &message.Error{Op: "transport.Identify", Code: message.Unavailable, Text: "cannot reach a node at " + address, Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
-			e.Code, e.Text = message.Forbidden, "the node at "+address+" and this side do not talk to each other"
+			e.Code, e.Text = message.Forbidden, "the handshake with the node at "+address+" failed"
 		}
 		return Greeting{}, e
 	}

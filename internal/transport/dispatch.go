@@ -66,13 +66,13 @@ func (c *conn) dispatch(f *frame) error {
 func (c *conn) admit(f *frame) error {
 	switch {
 	case f.kind == kindHello || f.kind == kindRefuse:
-		return malformed("a second hello")
+		return malformed("unexpected second handshake")
 	case f.kind.class() != c.class && f.kind != kindFailed:
-		return malformed("kind %d on a %s connection", f.kind, c.class)
+		return malformed("unexpected frame kind %d on a %s connection", f.kind, c.class)
 	case c.node == message.NoNode && (f.kind != kindRequest || f.src != message.NoNode || len(f.trail) > 0):
-		return malformed("a client sends requests in its own name, nothing else")
+		return malformed("a client may send only its own requests")
 	case c.node != message.NoNode && (f.src == message.NoNode || f.lastHop() != c.node):
-		return malformed("node %s sends in the name of node %s", c.node, f.lastHop())
+		return malformed("node %s sent a frame that claims to be from node %s", c.node, f.lastHop())
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (c *conn) request(f *frame, from message.NodeID, role Role, payload []byte)
 	}
 	m.Path = x.path
 	if t.cfg.Handle == nil {
-		x.reply(m.Answer(message.Unsupported, "this side answers no requests"))
+		x.reply(m.Answer(message.Unsupported, "this endpoint does not serve requests"))
 		return nil
 	}
 	t.cfg.Handle(c.ctx, Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.asksSince()}, m, x.reply)
@@ -135,11 +135,11 @@ func (x *exchange) reply(a *message.Message) {
 	switch {
 	case v == unfit:
 		own = *message.New(message.OK)
-		own.Status, own.Text = message.Internal, fmt.Sprintf("node %s made an answer that cannot be encoded: %v", c.t.cfg.Self, err)
+		own.Status, own.Text = message.Internal, fmt.Sprintf("node %s cannot encode its reply: %v", c.t.cfg.Self, err)
 	case v == full: // only what reads has long answers: nothing was done
 		c.t.count(requestsRefused)
 		own = *message.New(message.OK)
-		own.Status, own.Text = message.Busy, fmt.Sprintf("too many answers of node %s wait to be read; read them before you ask for more", c.t.cfg.Self)
+		own.Status, own.Text = message.Busy, fmt.Sprintf("node %s has too many unread replies for this connection; read them before sending more requests", c.t.cfg.Self)
 	default:
 		return
 	}
@@ -178,7 +178,7 @@ func (c *conn) relay(f *frame) {
 		return
 	}
 	if f.kind.asks() && f.kind != kindChunk && t.cfg.Gap.Stood(c.asksSince()) {
-		c.must(unsent(f.dst, message.Unavailable, "node %s stood still while it had the request; send it again", t.cfg.Self).frame(t.cfg.Self, f.src, f.id), nil)
+		c.must(unsent(f.dst, message.Unavailable, "node %s was suspended while it held the request; send it again", t.cfg.Self).frame(t.cfg.Self, f.src, f.id), nil)
 		return
 	}
 	t.count(relayed)
@@ -189,7 +189,7 @@ func (c *conn) relay(f *frame) {
 	if c.node == message.NoNode {
 		if n := c.relaying.Add(1); int(n) > t.cfg.Limits.Relayed {
 			c.relaying.Add(-1)
-			e = unsent(f.dst, message.Busy, "node %s carries %d requests of this client; wait for answers before you send more", t.cfg.Self, n-1)
+			e = unsent(f.dst, message.Busy, "node %s is already relaying %d requests for this client; wait for replies before sending more", t.cfg.Self, n-1)
 		} else {
 			onward.src, onward.kind, onward.prefix = t.cfg.Self, kindGuest, []byte{byte(c.role)}
 			client := &relayedRequest{c: c, id: f.id, to: f.dst}
@@ -231,7 +231,7 @@ func (c *conn) failed(f *frame) {
 		return
 	}
 	w.fail(&LinkError{To: w.to, Code: message.Code(f.payload[0]), Sent: f.payload[1] != 0,
-		Text: fmt.Sprintf("node %s could not pass the request on: %s", f.src, clean(f.payload[2:]))})
+		Text: fmt.Sprintf("node %s could not relay the request: %s", f.src, clean(f.payload[2:]))})
 }
 
 // relayedRequest is a client's request that this node sends under an id of its own.
@@ -249,7 +249,7 @@ func (r *relayedRequest) pass(f frame) {
 	back.dst, back.id = message.NoNode, r.id
 	back.trail = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(f.trail)+hopSize), f.trail...), uint32(r.c.t.cfg.Self))
 	if v, _ := r.c.send(&back, nil); v == full {
-		r.fail(&LinkError{To: r.to, Code: message.Busy, Sent: true, Text: "too many answers wait to be read; read them before you ask for more"})
+		r.fail(&LinkError{To: r.to, Code: message.Busy, Sent: true, Text: "too many replies are unread; read them before sending more requests"})
 	}
 }
 

@@ -18,7 +18,7 @@ type LinkError struct {
 func (e *LinkError) Error() string {
 	known := "nothing was sent"
 	if e.Sent {
-		known = "whether it arrived is not known"
+		known = "the request may or may not have arrived"
 	}
 	text := e.Text
 	if e.Err != nil {

@@ -165,7 +165,7 @@ func isNode(n message.NodeID) bool { return n < message.MaxNodes }
 // parseFrame reads a frame that fills b, which has no length before it.
 func parseFrame(b []byte) (frame, error) {
 	if len(b) < headSize {
-		return frame{}, malformed("%d bytes are no frame", len(b))
+		return frame{}, malformed("a frame of %d bytes is too short", len(b))
 	}
 	f := frame{
 		kind: kind(b[0]),
@@ -174,23 +174,23 @@ func parseFrame(b []byte) (frame, error) {
 		id:   binary.LittleEndian.Uint64(b[10:]),
 	}
 	if f.kind == 0 || f.kind >= kindEnd {
-		return frame{}, malformed("unknown kind %d", b[0])
+		return frame{}, malformed("unknown frame kind %d", b[0])
 	}
 	for _, n := range [...]message.NodeID{f.src, f.dst} {
 		if !isNode(n) && n != message.NoNode {
-			return frame{}, malformed("%d is no node", uint32(n))
+			return frame{}, malformed("invalid node id %d", uint32(n))
 		}
 	}
 	rest := b[headSize:]
 	hops := int(b[1]) * hopSize
 	if hops > len(rest) {
-		return frame{}, malformed("%d hops in %d bytes", b[1], len(rest))
+		return frame{}, malformed("%d hops do not fit in %d bytes", b[1], len(rest))
 	}
 	cut := len(rest) - hops
 	f.payload, f.trail = rest[:cut:cut], rest[cut:]
 	for _, n := range f.path() {
 		if !isNode(n) {
-			return frame{}, malformed("%d is no node that relays", uint32(n))
+			return frame{}, malformed("invalid relay node id %d", uint32(n))
 		}
 	}
 	return f, nil

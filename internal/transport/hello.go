@@ -40,7 +40,7 @@ func parseHello(b []byte) (hello, error) {
 		return hello{}, err
 	}
 	if f.kind != kindHello || f.id != 0 || len(f.trail) != 0 || len(f.payload) != helloSize || string(f.payload[:len(magic)]) != magic {
-		return hello{}, malformed("not a dmalloc hello")
+		return hello{}, malformed("not a dmalloc handshake")
 	}
 	p := f.payload[len(magic):]
 	return hello{from: f.src, to: f.dst, version: p[0], class: class(p[1]),
@@ -55,17 +55,17 @@ func readHello(nc net.Conn) (hello, error) {
 	}
 	n := binary.LittleEndian.Uint32(head[:])
 	if likeTLS(head[:]) {
-		return hello{}, malformed("this is not dmalloc's protocol but TLS, and this side has no certificates")
+		return hello{}, malformed("received a TLS handshake, but no certificates are configured here")
 	}
 	if n < headSize || n > maxRefusal {
-		return hello{}, malformed("this is not dmalloc's protocol")
+		return hello{}, malformed("not the dmalloc protocol")
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(nc, b[:1]); err != nil {
 		return hello{}, err
 	}
 	if k := kind(b[0]); k != kindRefuse && (k != kindHello || n != uint32(helloLength)) {
-		return hello{}, malformed("this is not dmalloc's protocol")
+		return hello{}, malformed("not the dmalloc protocol")
 	}
 	if _, err := io.ReadFull(nc, b[1:]); err != nil {
 		return hello{}, err
@@ -90,7 +90,7 @@ func refusalFrame(self message.NodeID, err *message.Error) *frame {
 // refusal is the error that a refuse frame carries.
 func refusal(f *frame) error {
 	if len(f.payload) == 0 || !message.Code(f.payload[0]).Valid() {
-		return malformed("a refusal without a reason")
+		return malformed("the peer refused the connection without a reason")
 	}
 	return message.Errorf(message.Code(f.payload[0]), "refused: %s", clean(f.payload[1:]))
 }
@@ -123,17 +123,17 @@ func (t *Transport) judge(h hello) *message.Error {
 	self := t.cfg.Self
 	switch {
 	case h.version > directory.Latest && h.class != classMessage:
-		return message.Errorf(message.Unsupported, "the cluster has format %d, and the program of node %s supports formats up to %d; install the newer program", h.version, self, directory.Latest)
+		return message.Errorf(message.Unsupported, "the cluster has data format %d, but the dmalloc binary on node %s supports formats up to %d; install a newer version", h.version, self, directory.Latest)
 	case h.version != Version && (h.version <= directory.Unannounced || h.class == classMessage):
-		return message.Errorf(message.Unsupported, "version %d of the protocol was offered, node %s speaks %d; use the same dmalloc on both sides", h.version, self, Version)
+		return message.Errorf(message.Unsupported, "the peer offered protocol version %d, but node %s uses version %d; use the same version of dmalloc on both sides", h.version, self, Version)
 	case h.class >= classes || (h.from == message.NoNode && h.class != classMessage):
-		return message.Errorf(message.InvalidArgument, "%s connections are not for a client", h.class)
+		return message.Errorf(message.InvalidArgument, "clients cannot open %s connections", h.class)
 	case h.cluster != t.cfg.Cluster && (h.cluster != 0 || h.from != message.NoNode):
 		return message.Errorf(message.Forbidden, "node %s belongs to cluster %016x, not to %016x; check the address", self, t.cfg.Cluster, h.cluster)
 	case h.to != self && h.to != message.NoNode:
-		return message.Errorf(message.NoSuchNode, "node %s listens here, not node %s; check the address", self, h.to)
+		return message.Errorf(message.NoSuchNode, "this address belongs to node %s, not node %s; check the address", self, h.to)
 	case h.from == self:
-		return message.Errorf(message.Forbidden, "another node connected as node %s, too; two nodes have one id", self)
+		return message.Errorf(message.Forbidden, "duplicate node id: another node also connected as node %s", self)
 	}
 	return nil
 }

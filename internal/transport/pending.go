@@ -43,7 +43,7 @@ func (w *wait) answer(f frame) {
 	}
 	m, err := message.Decode(f.payload)
 	if err != nil {
-		w.fail(&LinkError{To: w.to, Code: message.Internal, Sent: true, Text: "its answer cannot be read", Err: err})
+		w.fail(&LinkError{To: w.to, Code: message.Internal, Sent: true, Text: "cannot decode the reply", Err: err})
 		return
 	}
 	w.sink.Done(w.tag, m, nil)
@@ -94,7 +94,7 @@ func (p *pending) add(w *wait) (id uint64, ok bool) {
 	p.mu.Unlock()
 	for i := range old {
 		w := &old[i]
-		w.fail(&LinkError{To: w.to, Code: message.Timeout, Sent: true, Text: "it did not answer"})
+		w.fail(&LinkError{To: w.to, Code: message.Timeout, Sent: true, Text: "no reply was received"})
 	}
 	return id, ok
 }

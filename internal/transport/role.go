@@ -53,7 +53,7 @@ func (t *Transport) role(nc net.Conn, h hello) Role {
 // guest takes apart the request of a client that a node passes on: as whom the client acts, and the request.
 func guest(f *frame) (Role, []byte, error) {
 	if len(f.payload) == 0 || Role(f.payload[0]) >= RoleNode {
-		return RoleClient, nil, malformed("a client's request that does not say as whom it was sent")
+		return RoleClient, nil, malformed("a relayed client request has no valid role")
 	}
 	return Role(f.payload[0]), f.payload[1:], nil
 }

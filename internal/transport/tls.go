@@ -55,7 +55,7 @@ func (t *Transport) shake(nc net.Conn) (net.Conn, bool) {
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && plain.Conn != nil {
 		refuse(nc, refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden,
-			"node %s takes TLS connections only: give this side the certificates of its heap", t.cfg.Self)))
+			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)))
 		return nil, false
 	}
 	drain(nc) // TLS has sent its alert, which must not be lost
@@ -66,7 +66,7 @@ func (t *Transport) shake(nc net.Conn) (net.Conn, bool) {
 func (t *Transport) holder(nc net.Conn) (message.NodeID, *message.Error) {
 	state := nc.(secure).ConnectionState()
 	if len(state.VerifiedChains) == 0 {
-		return message.NoNode, message.Errorf(message.Forbidden, "no certificate was shown and verified")
+		return message.NoNode, message.Errorf(message.Forbidden, "the peer presented no verified certificate")
 	}
 	n, err := t.cfg.TLS.Whose(state.PeerCertificates[0])
 	if err != nil {
@@ -83,7 +83,7 @@ func (t *Transport) entitled(nc net.Conn, h hello) *message.Error {
 	}
 	n, why := t.holder(nc)
 	if why == nil && h.from != message.NoNode && h.from != n && !plantedName {
-		why = message.Errorf(message.Forbidden, "the certificate shown is %s, and the hello claims to be %s: use the certificate of that node",
+		why = message.Errorf(message.Forbidden, "the peer presented %s certificate, but claims to be %s; use that node's certificate",
 			possessive(n), person(h.from))
 	}
 	return why
@@ -105,7 +105,7 @@ func (t *Transport) wrap(nc net.Conn, address string) (net.Conn, error) {
 	}
 	c := t.cfg.TLS.Client()
 	if c == nil {
-		return nil, message.Errorf(message.Internal, "there is no TLS configuration to dial with")
+		return nil, message.Errorf(message.Internal, "no TLS client configuration is available")
 	}
 	c = c.Clone()
 	host, _, err := net.SplitHostPort(address)
@@ -128,7 +128,7 @@ func (t *Transport) genuine(nc net.Conn, h hello) error {
 	}
 	n, why := t.holder(nc)
 	if why == nil && n != h.from && !plantedName {
-		why = message.Errorf(message.Forbidden, "%s answered with %s certificate", person(h.from), possessive(n))
+		why = message.Errorf(message.Forbidden, "%s presented %s certificate", person(h.from), possessive(n))
 	}
 	if why != nil {
 		return why
@@ -163,9 +163,9 @@ func explain(err error, first *firstBytes) error {
 	var unverified *tls.CertificateVerificationError
 	switch {
 	case first.plain():
-		return message.Errorf(message.Forbidden, "the other side does not speak TLS, and this side does: give both the heap's certificates, or neither")
+		return message.Errorf(message.Forbidden, "the peer does not use TLS; configure the cluster's certificates on both sides or on neither")
 	case errors.As(err, &unverified):
-		return &message.Error{Code: message.Forbidden, Text: "the certificate of the other side was not accepted" + advice(unverified.Err), Err: unverified.Err}
+		return &message.Error{Code: message.Forbidden, Text: "the peer's certificate was rejected" + advice(unverified.Err), Err: unverified.Err}
 	}
 	return fmt.Errorf("TLS handshake: %w", rejected(err))
 }
@@ -177,7 +177,7 @@ func rejected(err error) error {
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return err
 	}
-	return &message.Error{Code: message.Forbidden, Text: "the other side refused this side's TLS: renew its certificate, or copy it again from where it was made", Err: remote.Err}
+	return &message.Error{Code: message.Forbidden, Text: "the peer rejected the local certificate (renew it, or copy it again from the directory where it was created)", Err: remote.Err}
 }
 
 // advice on a certificate that could not be verified.
@@ -187,11 +187,11 @@ func advice(err error) string {
 	var stranger x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &stranger):
-		return ", because another authority has signed it: copy the certificates of both sides from one place"
+		return " because it was signed by a different authority (copy the certificates for both sides from the same directory)"
 	case errors.As(err, &name):
-		return ", because it does not name this host: renew it with all hosts"
+		return " because it does not list this host (renew it with all hosts in --hosts)"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return ", because it has expired or is not valid yet: renew it, or set the clock"
+		return " because it has expired or is not valid yet (renew it, or check the clock)"
 	}
 	return ""
 }

@@ -92,7 +92,7 @@ func readTokens(r io.Reader) (tokens [][]byte, err error) {
 		return nil, err
 	}
 	if json.Unmarshal(list, &tokens) != nil {
-		return nil, malformed("the token list after the hello is not valid JSON")
+		return nil, malformed("the token list after the handshake is not valid JSON")
 	}
 	return tokens, nil
 }

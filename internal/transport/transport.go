@@ -124,10 +124,10 @@ type Transport struct {
 // New makes a Transport and begins to listen, if there is a listener.
 func New(cfg Config) (*Transport, error) {
 	if cfg.Self != message.NoNode && !isNode(cfg.Self) {
-		return nil, message.Errorf(message.InvalidArgument, "%d is not a node id: ids go from 0 to %d", uint32(cfg.Self), message.MaxNodes-1)
+		return nil, message.Errorf(message.InvalidArgument, "invalid node id %d: expected 0 to %d", uint32(cfg.Self), message.MaxNodes-1)
 	}
 	if cfg.Listener != nil && cfg.Self == message.NoNode {
-		return nil, message.Errorf(message.InvalidArgument, "a client cannot listen: give it a node id or no listener")
+		return nil, message.Errorf(message.InvalidArgument, "a client cannot listen: set a node id or remove the listener")
 	}
 	if err := cfg.TLS.check(cfg.Listener != nil); err != nil {
 		return nil, err
@@ -293,17 +293,17 @@ func (t *Transport) Path(to message.NodeID) []message.NodeID {
 // hop is the link on which a frame for a node leaves.
 func (t *Transport) hop(to message.NodeID) (*link, *LinkError) {
 	if !isNode(to) {
-		return nil, unsent(to, message.NoSuchNode, "there is no such node: ids go from 0 to %d", message.MaxNodes-1)
+		return nil, unsent(to, message.NoSuchNode, "no such node: ids range from 0 to %d", message.MaxNodes-1)
 	}
 	if to == t.cfg.Self {
-		return nil, unsent(to, message.InvalidArgument, "that is this node itself")
+		return nil, unsent(to, message.InvalidArgument, "a node cannot send to itself")
 	}
 	if t.cfg.Self == message.NoNode {
 		return t.entry(to)
 	}
 	next, ok := t.routes.Load().hop(to)
 	if !ok {
-		return nil, unsent(to, message.Unavailable, "no path leads there; a node on the way is down or the topology has no link")
+		return nil, unsent(to, message.Unavailable, "no route: a relaying node is down, or the topology has no path")
 	}
 	return t.link(next), nil
 }
@@ -319,7 +319,7 @@ func (t *Transport) entry(to message.NodeID) (*link, *LinkError) {
 			return l, nil
 		}
 	}
-	return nil, unsent(to, message.Unavailable, "no address of any node is known")
+	return nil, unsent(to, message.Unavailable, "no node addresses are known")
 }
 
 func (l *link) known() bool {

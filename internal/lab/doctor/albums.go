@@ -20,27 +20,27 @@ func albums(f Facts) (out []Finding) {
 		case a.Broken || a.Damaged > 0:
 			what := a.Err
 			if a.Damaged > 0 {
-				what = counted(a.Damaged, "piece is", "pieces are") + " damaged"
+				what = counted(a.Damaged, "chunk is", "chunks are") + " damaged"
 			}
-			out = append(out, finding(check, Warn, "keep this directory, start the cluster, and use `snap check`: it mends them from other nodes", "%s: %s", a.Dir, what))
+			out = append(out, finding(check, Warn, "keep this directory, start the cluster, and run `snap check` to repair the snapshots from other nodes", "%s: %s", a.Dir, what))
 		case a.Err != "":
-			out = append(out, finding(check, Fail, "make the directory and its files readable and writable for the user who starts the cluster", "%s cannot be read: %s", a.Dir, a.Err))
+			out = append(out, finding(check, Fail, "make the directory and its files readable and writable for the user who starts the cluster", "cannot read %s: %s", a.Dir, a.Err))
 		}
 	}
 	if d := f.Disk; d != nil && d.Total > 0 && d.Free < LittleDisk && bytes > d.Free {
-		out = append(out, finding(check, Warn, "remove some with `snap rm`; with less than "+message.SizeText(LittleDisk)+" free, no new one can be taken", "they take %s, and %s are free", message.RoughSize(bytes), message.RoughSize(d.Free)))
+		out = append(out, finding(check, Warn, "remove old snapshots with `snap rm`; a new snapshot needs at least "+message.SizeText(LittleDisk)+" of free space", "snapshots use %s, and only %s is free", message.RoughSize(bytes), message.RoughSize(d.Free)))
 	}
 	if len(out) > 0 || len(f.Albums) == 0 {
 		return out
 	}
 	if busy > 0 {
-		return append(out, finding(check, Pass, "", "not read, because the cluster is up; `snap check` reads them"))
+		return append(out, finding(check, Pass, "", "not checked, because the cluster is running; use `snap check` instead"))
 	}
 	says := fmt.Sprintf("%s on the disks of %s, %s", counted(snapshots, "snapshot", "snapshots"), plural(len(f.Albums)), message.RoughSize(bytes))
 	if unread > 0 {
-		return append(out, finding(check, Pass, "", "%s; there was no time to read all of them: `snap check` does", says))
+		return append(out, finding(check, Pass, "", "%s; only some were checked before the time limit (`snap check` checks all of them)", says))
 	}
-	return append(out, finding(check, Pass, "", "%s, and all of it is whole", says))
+	return append(out, finding(check, Pass, "", "%s, all intact", says))
 }
 
 func counted(n int, one, more string) string {

@@ -33,7 +33,7 @@ func certificates(f Facts) (out []Finding) {
 		return nil
 	}
 	if c.Err != "" {
-		return []Finding{finding("certs", Fail, "give --certs a directory that `dmalloc certs` made", "%s", c.Err)}
+		return []Finding{finding("certs", Fail, "point --certs to a directory created by `dmalloc certs`", "%s", c.Err)}
 	}
 	authority := c.Expiries[0]
 	out = append(out, c.finding(authority, 0, health.ReplaceAdvice))

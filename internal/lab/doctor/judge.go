@@ -166,7 +166,7 @@ func ports(f Facts) (out []Finding) {
 			free++
 			continue
 		}
-		out = append(out, finding("ports", Fail, "stop the program that listens there, or choose other ports with --port and --http; if your cluster is up, it is that program", "cannot listen on %s: %s", p.Address, p.Err))
+		out = append(out, finding("ports", Fail, "stop the process that uses the port, or choose other ports with --port and --http; this is expected if your cluster is already running", "cannot listen on %s: %s", p.Address, p.Err))
 	}
 	if len(out) == 0 && free > 0 {
 		out = append(out, finding("ports", Pass, "", "%d of %d are free: %s", free, len(f.Ports), f.Ports[0].Address+more(len(f.Ports)-1)))
@@ -187,25 +187,25 @@ func disk(f Facts) (out []Finding) {
 		return nil
 	}
 	if d.Err != "" {
-		return []Finding{finding("data", Fail, "name a directory that you can write to, with --data", "%s cannot be used: %s", d.Dir, d.Err)}
+		return []Finding{finding("data", Fail, "choose a writable directory with --data", "cannot use %s: %s", d.Dir, d.Err)}
 	}
 	where := d.Dir
 	if d.Temporary {
-		where += " (temporary; --data DIR checks another one)"
+		where += " (temporary; use --data DIR to check another directory)"
 	}
-	out = append(out, finding("data", Pass, "", "%s can be written", where))
+	out = append(out, finding("data", Pass, "", "%s is writable", where))
 	if d.InMemory && !d.Temporary {
-		out = append(out, finding("data", Warn, "give --data a directory on a disk", "%s is stored in memory (tmpfs or ramfs), so its data will be lost when the machine restarts", d.Dir))
+		out = append(out, finding("data", Warn, "point --data to a directory on a disk", "%s is stored in memory (tmpfs or ramfs), so its data will be lost when the machine restarts", d.Dir))
 	}
 	empty := uint64(max(f.Nodes, 1)) * nodeDisk
-	space := fmt.Sprintf("%s are free; an empty cluster of %s needs %s, and each node up to %d times what it holds and %s more",
+	space := fmt.Sprintf("%s free; an empty cluster of %s needs %s, and each node can grow to %d times its data plus %s",
 		message.RoughSize(d.Free), plural(max(f.Nodes, 1)), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
 	switch {
 	case d.Total == 0:
 	case d.Free < max(noDisk, empty):
-		out = append(out, finding("space", Fail, "make room, or choose another file system", "%s", space))
+		out = append(out, finding("space", Fail, "free some disk space, or choose another file system", "%s", space))
 	case d.Free < LittleDisk || d.Free < f.Memory:
-		out = append(out, finding("space", Warn, "make room: the logs alone can take several times as much as is written", "%s", space))
+		out = append(out, finding("space", Warn, "free some disk space: the write-ahead logs alone can grow to several times the data written", "%s", space))
 	default:
 		out = append(out, finding("space", Pass, "", "%s", space))
 	}
@@ -213,9 +213,9 @@ func disk(f Facts) (out []Finding) {
 		return out
 	}
 	p50, p99 := Quantile(d.Syncs, 0.50), Quantile(d.Syncs, 0.99)
-	says := fmt.Sprintf("%d syncs of 4 KiB: p50 %s, p99 %s", len(d.Syncs), round(p50), round(p99))
+	says := fmt.Sprintf("%d fsyncs of 4 KiB: p50 %s, p99 %s", len(d.Syncs), round(p50), round(p99))
 	if p99 > slowSync {
-		out = append(out, finding("fsync", Warn, "every acknowledged change waits for a sync: use a faster disk, or stop other programs that write to it", "%s; over %v is slow", says, slowSync))
+		out = append(out, finding("fsync", Warn, "every change waits for an fsync: use a faster disk, or stop other programs that write to this one", "%s; expected at most %v", says, slowSync))
 	} else {
 		out = append(out, finding("fsync", Pass, "", "%s", says))
 	}
@@ -240,11 +240,11 @@ func clock(f Facts) []Finding {
 	case c == nil:
 		return nil
 	case c.Backwards > 0:
-		return []Finding{finding("clock", Fail, "the system's monotonic clock is broken; timeouts and elections rely on it", "it went backwards %d times", c.Backwards)}
+		return []Finding{finding("clock", Fail, "the system's monotonic clock is broken; timeouts and elections rely on it", "the monotonic clock went backwards %d times", c.Backwards)}
 	case max(c.Drift, -c.Drift) > jumpedClock:
-		return []Finding{finding("clock", Warn, "the clock is being set, or time synchronisation jumps; make it slew instead", "the wall clock moved by %v against the monotonic one", c.Drift.Round(time.Millisecond))}
+		return []Finding{finding("clock", Warn, "the clock is being stepped; configure time synchronization to slew it instead", "the wall clock moved by %v relative to the monotonic clock", c.Drift.Round(time.Millisecond))}
 	}
-	return []Finding{finding("clock", Pass, "", "monotonic, and the wall clock agrees")}
+	return []Finding{finding("clock", Pass, "", "the monotonic clock and the wall clock agree")}
 }
 
 func limits(f Facts) (out []Finding) {
@@ -256,23 +256,23 @@ func limits(f Facts) (out []Finding) {
 	want := filesBase + filesANode*nodes
 	switch {
 	case l.Files < want/2:
-		out = append(out, finding("files", Fail, fmt.Sprintf("raise it: ulimit -n %d", want), "%d files can be open; %s need %d", l.Files, plural(f.Nodes), want))
+		out = append(out, finding("files", Fail, fmt.Sprintf("raise the limit: ulimit -n %d", want), "the open file limit is %d; required for %s: %d", l.Files, plural(f.Nodes), want))
 	case l.Files < want:
-		out = append(out, finding("files", Warn, fmt.Sprintf("raise it: ulimit -n %d", want), "%d files can be open; %s need up to %d", l.Files, plural(f.Nodes), want))
+		out = append(out, finding("files", Warn, fmt.Sprintf("raise the limit: ulimit -n %d", want), "the open file limit is %d; required for %s: up to %d", l.Files, plural(f.Nodes), want))
 	default:
-		out = append(out, finding("files", Pass, "", "%d files can be open; %s need up to %d", l.Files, plural(f.Nodes), want))
+		out = append(out, finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d", l.Files, plural(f.Nodes), want))
 	}
 	if l.Memory > 0 {
 		level, do := Pass, ""
 		if l.Memory < nodes*nodeMemory {
-			level, do = Warn, "start fewer nodes here with -n, or spread them with --hostfile"
+			level, do = Warn, "start fewer nodes on this machine with -n, or spread them over hosts with --hostfile"
 		}
-		out = append(out, finding("memory", level, do, "%s available; %s need about %s when nearly empty",
+		out = append(out, finding("memory", level, do, "%s available; required for %s with an empty heap: about %s",
 			message.RoughSize(l.Memory), plural(f.Nodes), message.RoughSize(nodes*nodeMemory)))
 	}
 	level, do := Pass, ""
 	if f.Nodes > crowded*l.Cores {
-		level, do = Warn, "a machine this crowded can lose leaders by slowness alone; start fewer nodes here, or spread them with --hostfile"
+		level, do = Warn, "an overloaded machine can cause spurious elections; start fewer nodes on it, or spread them over hosts with --hostfile"
 	}
 	return append(out, finding("cores", level, do, "%d for %s", l.Cores, plural(f.Nodes)))
 }
@@ -289,7 +289,7 @@ func paging(f Facts) []Finding {
 	case f.Paging == nil:
 		return nil
 	case f.Paging.Err != "":
-		return []Finding{finding("programs", Warn, "only run --shm, run --keep and shared memory by touch need userfaultfd", "%s", f.Paging.Err)}
+		return []Finding{finding("programs", Warn, "userfaultfd is needed only for `run --shm`, `run --keep` and demand-paged shared memory", "%s", f.Paging.Err)}
 	}
 	return []Finding{finding("programs", Pass, "", "userfaultfd works, so programs can map shared memory")}
 }
@@ -299,7 +299,7 @@ func tools(f Facts) (out []Finding) {
 		if t.Found {
 			out = append(out, finding(t.Name, Pass, "", "found"))
 		} else {
-			out = append(out, finding(t.Name, Warn, "install it if you want to "+t.For+"; dmalloc itself does not need it", "not found"))
+			out = append(out, finding(t.Name, Warn, "install it if you want to "+t.For+"; it is optional", "not found"))
 		}
 	}
 	return out
@@ -307,14 +307,14 @@ func tools(f Facts) (out []Finding) {
 
 func hosts(f Facts) (out []Finding) {
 	if f.HostErr != "" {
-		out = append(out, finding("hostfile", Fail, "correct the hostfile: one `host slots=K` a line", "%s", f.HostErr))
+		out = append(out, finding("hostfile", Fail, "fix the hostfile: each line has the form `host slots=K`", "%s", f.HostErr))
 	}
 	for _, h := range f.Hosts {
 		if h.Err == "" {
-			out = append(out, finding("host "+h.Name, Pass, "", "can be reached"))
+			out = append(out, finding("host "+h.Name, Pass, "", "reachable"))
 			continue
 		}
-		out = append(out, finding("host "+h.Name, Fail, "the agent must reach it without asking for a password or anything else: try it by hand, or choose another with --agent", "cannot be reached: %s", h.Err))
+		out = append(out, finding("host "+h.Name, Fail, "the remote shell must connect without prompting, for a password or anything else; test it manually, or choose another with --agent", "unreachable: %s", h.Err))
 	}
 	return out
 }
@@ -328,20 +328,20 @@ func cluster(f Facts) (out []Finding) {
 		return []Finding{finding("cluster", Fail, "check --certs or DMALLOC_TOKEN, and whether the nodes' certificates have expired", "%s", c.Err)}
 	}
 	if c.Err != "" {
-		return []Finding{finding("cluster", Fail, "use the address of a live node; `nodes` shows them", "%s", c.Err)}
+		return []Finding{finding("cluster", Fail, "use the address of a running node; `nodes` lists the addresses", "%s", c.Err)}
 	}
 	switch c.State {
 	case "healthy":
 		out = append(out, finding("cluster", Pass, "", "%s", c.Verdict))
 	case "degraded":
-		out = append(out, finding("cluster", Warn, "`status` says more", "%s", c.Verdict))
+		out = append(out, finding("cluster", Warn, "run `status` for details", "%s", c.Verdict))
 	default:
-		out = append(out, finding("cluster", Fail, "`status` says more", "%s", c.Verdict))
+		out = append(out, finding("cluster", Fail, "run `status` for details", "%s", c.Verdict))
 	}
 	out = append(out, versions(c), clocks(c))
 	out = append(out, nodeCertificates(c)...)
 	for _, w := range c.Warnings {
-		out = append(out, finding("cluster", Warn, "`status` shows it, too", "%s", w))
+		out = append(out, finding("cluster", Warn, "run `status` for details", "%s", w))
 	}
 	return out
 }
@@ -360,13 +360,13 @@ func versions(c *Cluster) Finding {
 	says := strings.Join(words, "; ")
 	switch {
 	case len(by) == 0:
-		return finding("versions", Warn, "revive a node and ask again", "no node said its version")
+		return finding("versions", Warn, "revive a node and try again", "no node reported its version")
 	case len(by) > 1:
-		return finding("versions", Warn, "restart the nodes that are behind", "the nodes run different versions: %s", says)
+		return finding("versions", Warn, "restart the outdated nodes with the newer version", "the nodes run different versions: %s", says)
 	case by[c.Own] == nil:
-		return finding("versions", Warn, "use the program that the nodes were started with", "this program is version %s, the nodes run %s", c.Own, says)
+		return finding("versions", Warn, "use the same version of dmalloc as the nodes", "this binary is version %s, but the nodes run %s", c.Own, says)
 	}
-	return finding("versions", Pass, "", "%s, as this program", says)
+	return finding("versions", Pass, "", "%s, the same as this binary", says)
 }
 
 // clocks compares the nodes' clocks with this machine's.
@@ -382,9 +382,9 @@ func clocks(c *Cluster) Finding {
 		}
 	}
 	if len(off) > 0 {
-		return finding("clocks", Warn, "set the clocks by NTP: times in logs and certificates depend on them", "%s", strings.Join(off, ", "))
+		return finding("clocks", Warn, "synchronize the clocks with NTP; log timestamps and certificate validity depend on them", "%s", strings.Join(off, ", "))
 	}
-	return finding("clocks", Pass, "", "%s, at most %v away from this machine's clock", plural(len(c.Clocks)), most)
+	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural(len(c.Clocks)), most)
 }
 
 func order[T any](m map[message.NodeID]T) []message.NodeID {

@@ -51,7 +51,7 @@ func existing(dir string) (string, error) {
 		info, err := os.Stat(at)
 		switch {
 		case err == nil && !info.IsDir():
-			return "", fmt.Errorf("%s is no directory", at)
+			return "", fmt.Errorf("%s is not a directory", at)
 		case err == nil:
 			return at, nil
 		case !errors.Is(err, os.ErrNotExist) || at == filepath.Dir(at):
@@ -131,13 +131,13 @@ func MeasurePorts(address string, nodes int) []Port {
 	host, text, err := net.SplitHostPort(address)
 	first, perr := strconv.Atoi(text)
 	if err != nil || perr != nil {
-		return []Port{{address, "it is not HOST:PORT"}}
+		return []Port{{address, "expected HOST:PORT"}}
 	}
 	var all []Port
 	for i := range nodes {
 		p := Port{Address: net.JoinHostPort(host, strconv.Itoa(first+i))}
 		if first+i > 65535 {
-			p.Err = "ports end at 65535"
+			p.Err = "the highest port is 65535"
 		} else if l, err := net.Listen("tcp", p.Address); err != nil {
 			p.Err = short(err)
 		} else {
@@ -160,7 +160,7 @@ func MeasurePaging() *Paging {
 
 // MeasureTools looks for programs that show pictures.
 func MeasureTools() []Tool {
-	all := []Tool{{Name: "graphviz", For: "turn pictures into SVG or PNG (dot)"}, {Name: "xdot", For: "watch pictures that --graph keeps current"}}
+	all := []Tool{{Name: "graphviz", For: "render graphs as SVG or PNG (dot)"}, {Name: "xdot", For: "view the live graphs that --graph writes"}}
 	for i, program := range []string{"dot", "xdot"} {
 		_, err := exec.LookPath(program)
 		all[i].Found = err == nil

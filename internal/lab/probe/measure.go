@@ -39,7 +39,7 @@ func (s *server) measure(o Order) (r Result, err error) {
 			}
 		}
 		if got := pages[i][0].Load(); got != o.Arg {
-			return fmt.Errorf("page %d has %d, and %d was written", i, got, o.Arg)
+			return fmt.Errorf("page %d contains %d, but %d was written", i, got, o.Arg)
 		}
 		return nil
 	}
@@ -74,7 +74,7 @@ func (s *server) measure(o Order) (r Result, err error) {
 	case Trips:
 		return trips(o.Arg, len(pages))
 	default:
-		err = fmt.Errorf("a probe cannot %q", o.Verb)
+		err = fmt.Errorf("unknown probe command %q", o.Verb)
 	}
 	return r, err
 }

@@ -101,7 +101,7 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 func (p *Probe) Do(ctx context.Context, o Order) (Result, error) {
 	if p.busy {
 		if _, _ = p.await(ctx); p.busy {
-			return Result{}, message.Errorf(message.Busy, "the program still waits for a page")
+			return Result{}, message.Errorf(message.Busy, "the program is still waiting for a page")
 		}
 	}
 	p.busy, _ = true, p.orders.Encode(o) // await notices a process that has ended
@@ -115,9 +115,9 @@ func (p *Probe) await(ctx context.Context) (Result, error) {
 	case r, lives := <-p.results:
 		switch p.busy = false; {
 		case !lives:
-			return r, message.Errorf(message.Internal, "a program on shared memory has ended by itself")
+			return r, message.Errorf(message.Internal, "a program using shared memory exited unexpectedly")
 		case r.Lost:
-			return r, message.Errorf(message.Lost, "a program on shared memory got a SIGBUS")
+			return r, message.Errorf(message.Lost, "a program using shared memory received SIGBUS")
 		case r.Failure != "":
 			return r, errors.New(r.Failure)
 		}

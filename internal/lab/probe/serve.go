@@ -53,7 +53,7 @@ func (s *server) do(o Order) (r Result, err error) {
 		}
 		return r, err
 	case s.Region == nil:
-		return r, fmt.Errorf("%q comes before %q", open, o.Verb)
+		return r, fmt.Errorf("%q must precede %q", open, o.Verb)
 	case o.Address == 0:
 		return s.measure(o)
 	}

@@ -55,7 +55,7 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 	next := func() (syscall.WaitStatus, error) {
 		var r report
 		if err := reports.Decode(&r); err != nil {
-			return 0, fmt.Errorf("its supervisor ended unexpectedly: %w", err)
+			return 0, fmt.Errorf("its supervisor exited unexpectedly: %w", err)
 		}
 		if r.Error != "" {
 			return 0, errors.New(r.Error)

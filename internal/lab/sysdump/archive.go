@@ -49,7 +49,7 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 			o.Progress(fmt.Sprintf(format, args...))
 		}
 	}
-	say("asking the cluster")
+	say("querying the cluster")
 	cluster, d := collectCluster(ctx, s)
 	if err := a.part(cluster); err != nil {
 		return a.sum, err
@@ -115,7 +115,7 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part)
 func (a *archive) part(p *part) error {
 	for _, f := range p.files {
 		if a.sum.Bytes+int64(len(f.data)) > maxAll {
-			p.problems = append(p.problems, problem{f.name, "left out: the archive would be larger than " + message.SizeText(maxAll)})
+			p.problems = append(p.problems, problem{f.name, "omitted: the archive would exceed " + message.SizeText(maxAll)})
 			continue
 		}
 		if err := a.file(f.name, f.data); err != nil {
@@ -131,10 +131,10 @@ func (a *archive) part(p *part) error {
 func (a *archive) file(name string, data []byte) error {
 	h := &tar.Header{Typeflag: tar.TypeReg, Name: a.root + name, Mode: 0o600, Size: int64(len(data)), ModTime: a.now, Format: tar.FormatPAX}
 	if err := a.tar.WriteHeader(h); err != nil {
-		return fmt.Errorf("write %s into the archive: %w", name, err)
+		return fmt.Errorf("write %s to the archive: %w", name, err)
 	}
 	if _, err := a.tar.Write(data); err != nil {
-		return fmt.Errorf("write %s into the archive: %w", name, err)
+		return fmt.Errorf("write %s to the archive: %w", name, err)
 	}
 	a.sum.Files++
 	a.sum.Bytes += int64(len(data))
@@ -151,16 +151,16 @@ func (a *archive) finish(o Options) error {
 	if err := a.file("problems.txt", []byte(problems+"\n")); err != nil {
 		return err
 	}
-	about := fmt.Sprintf("sysdump of a dmalloc cluster, %s, by dmalloc %s\n%d nodes answered, %d did not; problems.txt says what is missing and why\n\n%s",
+	about := fmt.Sprintf("sysdump of a dmalloc cluster, taken %s by dmalloc %s\n%d nodes responded, %d did not; see problems.txt for what is missing and why\n\n%s",
 		o.Now.UTC().Format(time.RFC3339), o.Version, a.sum.Nodes, a.sum.Silent, a.index.String())
 	if err := a.file("index.txt", []byte(about)); err != nil {
 		return err
 	}
 	if err := a.tar.Close(); err != nil {
-		return fmt.Errorf("end the archive: %w", err)
+		return fmt.Errorf("close the archive: %w", err)
 	}
 	if err := a.gz.Close(); err != nil {
-		return fmt.Errorf("end the archive: %w", err)
+		return fmt.Errorf("close the archive: %w", err)
 	}
 	return nil
 }

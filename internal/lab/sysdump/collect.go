@@ -61,11 +61,11 @@ func (p *part) fail(what string, err error) {
 // add keeps a file within the bounds (SYSDUMP2).
 func (p *part) add(name string, data []byte) {
 	if len(data) > maxFile {
-		data = append(bytes.Clone(data[:maxFile]), "\n… cut\n"...)
-		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("cut at %s", message.SizeText(maxFile))})
+		data = append(bytes.Clone(data[:maxFile]), "\n… truncated\n"...)
+		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("truncated at %s", message.SizeText(maxFile))})
 	}
 	if p.size += len(data); p.size > maxNode {
-		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("left out: the files of one node are limited to %s", message.SizeText(maxNode))})
+		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("omitted: each node's files are limited to %s", message.SizeText(maxNode))})
 		p.size -= len(data)
 		return
 	}
@@ -76,7 +76,7 @@ func (p *part) add(name string, data []byte) {
 func (p *part) addJSON(name string, data []byte) {
 	clean, err := withoutSecrets(data)
 	if err != nil {
-		p.fail(name, fmt.Errorf("the answer is not JSON: %w", err))
+		p.fail(name, fmt.Errorf("the reply is not valid JSON: %w", err))
 		return
 	}
 	p.add(name, clean)
@@ -190,7 +190,7 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 // take asks one question and keeps the answer.
 func (p *part) take(ctx context.Context, s Source, n message.NodeID, q question) {
 	if ctx.Err() != nil {
-		p.fail(q.name, fmt.Errorf("not asked: the node had used up its %v", NodeTime))
+		p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", NodeTime))
 		return
 	}
 	a, err := s.Ask(ctx, n, q.ask)

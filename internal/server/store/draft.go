@@ -68,7 +68,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 		return err
 	}
 	if len(p.Body) > image.MaxBody {
-		return message.Errorf(message.InvalidArgument, "a piece of a snapshot has %d bytes, and at most %d are possible", len(p.Body), image.MaxBody)
+		return message.Errorf(message.InvalidArgument, "a snapshot chunk is %d bytes, but the limit is %d", len(p.Body), image.MaxBody)
 	}
 	s := d.s
 	s.mu.Lock()
@@ -89,7 +89,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 			return err
 		}
 		if !found {
-			return message.Errorf(message.Internal, "IMAGE4: piece %s of a snapshot names %s, which is not there", n, below)
+			return message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", n, below)
 		}
 		if !d.let(below) { // otherwise what the draft needed it for is this piece
 			e.count++
@@ -147,7 +147,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 			return err
 		}
 		if !found {
-			return message.Errorf(message.Internal, "piece %s of a snapshot is to be kept, and is not there", n)
+			return message.Errorf(message.Internal, "cannot retain snapshot chunk %s: it is missing", n)
 		}
 		if !d.let(n) {
 			e.count++

@@ -25,7 +25,7 @@ func encodeLabel(value []byte, roots []image.Name) []byte {
 }
 
 func decodeLabel(name string, b []byte) (Label, error) {
-	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry of %s has %d bytes", message.Quote(name), len(b))
+	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for %s has an invalid length of %d bytes", message.Quote(name), len(b))
 	if len(b) < 4 {
 		return Label{}, damaged
 	}
@@ -234,7 +234,7 @@ func (s *Store) Clear() error {
 // Mend puts the right bytes in the place of damaged ones.
 func (s *Store) Mend(n image.Name, p image.Piece) error {
 	if p.Name() != n {
-		return message.Errorf(message.Corrupt, "piece %s of a snapshot came with other bytes", n)
+		return message.Errorf(message.Corrupt, "the data received for snapshot chunk %s does not match its hash", n)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +244,7 @@ func (s *Store) Mend(n image.Name, p image.Piece) error {
 	}
 	at, err := s.packs.add(p.Body)
 	if err != nil {
-		return fmt.Errorf("mend a snapshot: %w", err)
+		return fmt.Errorf("repair a snapshot: %w", err)
 	}
 	s.move(n, e, at)
 	return s.settle()

@@ -143,7 +143,7 @@ func (l *Ledger) Gaps() (out []Gap, err error) {
 	for ok := all.First(); ok; ok = all.Next() {
 		k, v := all.Key(), all.Value()
 		if len(k) != treeKey+8 || len(v) != 8+len(chain.Hash{}) {
-			return nil, errors.Join(message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap has %d and %d bytes", len(k), len(v)), all.Close())
+			return nil, errors.Join(message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v)), all.Close())
 		}
 		out = append(out, Gap{Tree{message.CompanyID(binary.BigEndian.Uint32(k[1:])), binary.BigEndian.Uint64(k[5:])},
 			int64(binary.BigEndian.Uint64(k[treeKey:])), int64(binary.BigEndian.Uint64(v)), chain.Hash(v[8:])})
@@ -172,7 +172,7 @@ func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 		}
 	}
 	if edge.Checkpoint(chain.Origin{}).Root != g.Root {
-		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s came from another node and do not lead to the root that they should", g.From, g.To-1, g.Company)
+		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
 	}
 	return l.db.Delete(g.key('g', g.From), pebble.NoSync)
 }
@@ -200,7 +200,7 @@ func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
 func (l *Ledger) get(k []byte, what string) ([]byte, error) {
 	v, closer, err := l.db.Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, message.Errorf(message.Missing, "%s is not on this node", what)
+		return nil, message.Errorf(message.Missing, "%s is not stored on this node", what)
 	}
 	if err != nil {
 		return nil, unread(err)
@@ -225,7 +225,7 @@ func (h Hashes) ReadHashes(at []int64) ([]chain.Hash, error) {
 		level, k := tlog.SplitStoredHashIndex(n)
 		_, some, err := h.l.row(h.t, (k+1)<<level-1) // the leaf that has completed the part
 		if message.CodeOf(err) == message.Missing {
-			some, err = h.l.get(h.t.key('h', n), fmt.Sprintf("a hash of the tree of company %s", h.t.Company))
+			some, err = h.l.get(h.t.key('h', n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
 			level = 0
 		}
 		if err != nil {

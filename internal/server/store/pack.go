@@ -195,7 +195,7 @@ func second(_ bool, err error) error { return err }
 
 func (p *packs) noted(err error) error {
 	if err != nil {
-		p.lost = fmt.Errorf("%w; snapshots need this node to be started anew", err)
+		p.lost = fmt.Errorf("%w; restart this node to use snapshots again", err)
 	}
 	return p.lost
 }
@@ -259,7 +259,7 @@ func (p *packs) read(l lies) ([]byte, error) {
 	defer p.mu.RUnlock()
 	x := p.all[l.pack]
 	if x == nil || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) || l.at > x.size || l.length > x.size-l.at {
-		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not have %d bytes at %d", p.path(l.pack), l.length, l.at)
+		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not contain %d bytes at offset %d", p.path(l.pack), l.length, l.at)
 	}
 	b := make([]byte, l.length)
 	if written := x.size - uint64(len(p.buf)); x == p.end && l.at >= written {
@@ -278,7 +278,7 @@ func (p *packs) body(l lies, size uint64) ([]byte, error) {
 	if err != nil || l.length == size {
 		return b, err
 	}
-	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %d bytes of %s at %d are no piece of %d bytes", l.length, p.path(l.pack), l.at, size)
+	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.at, size)
 	if n, err := snappy.DecodedLen(b); err != nil || uint64(n) != size || size > image.MaxBody {
 		return nil, damaged
 	}

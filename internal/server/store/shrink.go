@@ -56,7 +56,7 @@ func (s *Store) due() ([]uint64, error) {
 		return nil, nil
 	}
 	if err := s.packs.leave(all); err != nil {
-		return nil, fmt.Errorf("make room where snapshots were: %w", err)
+		return nil, fmt.Errorf("reclaim snapshot space: %w", err)
 	}
 	return all, s.flush()
 }
@@ -100,7 +100,7 @@ func (s *Store) moveAll(some []resident) error {
 		}
 		at, err := s.packs.append(len(raw), func(end []byte) int { return copy(end, raw) })
 		if err != nil {
-			return fmt.Errorf("make room where snapshots were: %w", err)
+			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
 		s.move(r.name, e, at)
 	}
@@ -142,7 +142,7 @@ func (s *Store) discard(all []uint64) error {
 	}
 	for _, number := range all {
 		if err := s.packs.remove(number); err != nil {
-			return fmt.Errorf("make room where snapshots were: %w", err)
+			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
 	}
 	return nil

@@ -145,7 +145,7 @@ func (s *Store) recover() error {
 	live := map[uint64]uint64{}
 	err := s.each('p', func(key, value []byte) error {
 		if len(key) != 8 || len(value) != 8 {
-			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry of a file has %d bytes", len(key)+len(value))
+			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a file entry has an invalid length of %d bytes", len(key)+len(value))
 		}
 		live[binary.BigEndian.Uint64(key)] = binary.BigEndian.Uint64(value)
 		return nil
@@ -164,7 +164,7 @@ func (s *Store) recover() error {
 	err = s.each('t', func(key, value []byte) error {
 		n := image.Name(key)
 		if len(value) != 8 {
-			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a need of piece %s has %d bytes", n, len(value))
+			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a reference to chunk %s has an invalid length of %d bytes", n, len(value))
 		}
 		s.loose[n], s.noted[n] = binary.BigEndian.Uint64(value), true
 		for range s.loose[n] {
@@ -253,7 +253,7 @@ func (s *Store) written(n image.Name) (e entry, found bool, err error) {
 		return entry{}, false, err
 	}
 	if e, found = decodeEntry(v); !found {
-		return e, false, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry of piece %s has %d bytes", n, len(v))
+		return e, false, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for chunk %s has an invalid length of %d bytes", n, len(v))
 	}
 	return e, true, nil
 }
@@ -277,7 +277,7 @@ func (s *Store) one(n image.Name) (image.Piece, error) {
 			return image.Piece{}, err
 		}
 		if !found {
-			return image.Piece{}, message.Errorf(message.Missing, "piece %s of a snapshot is not on this node", n)
+			return image.Piece{}, message.Errorf(message.Missing, "snapshot chunk %s is not stored on this node", n)
 		}
 		p, err := s.piece(n, e)
 		if err == nil {
@@ -298,7 +298,7 @@ func (s *Store) piece(n image.Name, e entry) (image.Piece, error) {
 	if p := (image.Piece{Kind: e.kind, Body: body}); err == nil && p.Name() == n {
 		return p, nil
 	}
-	return image.Piece{}, message.Errorf(message.Corrupt, "piece %s of a snapshot is damaged on this node's disk", n)
+	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
 }
 
 // bodies brings the bodies to the disk that entries are about to say of that they are there. s.mu is held.
@@ -389,7 +389,7 @@ func (s *Store) settle() error {
 // room refuses to write more where the log needs what is left of the disk: STORE4.
 func (s *Store) room() error {
 	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.Least {
-		return message.Errorf(message.OutOfMemory, "the disk of this node has less than %s left, which are for its log; the snapshot was not taken, remove some or make room", message.SizeText(s.cfg.Least))
+		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.Least))
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func Test(t *testing.T, all ...Operation) {
 	}
 	for _, o := range all {
 		if n := testing.AllocsPerRun(calls, o.Do); n > o.Most {
-			t.Errorf("%s allocates %v times; at most %v", o.Name, n, o.Most)
+			t.Errorf("%s allocates %v times, want at most %v", o.Name, n, o.Most)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
 			_ = t.Close()
-			return nil, message.Errorf(message.Unavailable, "group %d of raw Dragonboat has no leader, or not the one that it should have: %v", g, err)
+			return nil, message.Errorf(message.Unavailable, "raw Dragonboat group %d has no leader, or not the expected one: %v", g, err)
 		}
 	}
 }

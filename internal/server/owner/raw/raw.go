@@ -86,7 +86,7 @@ func Version() string {
 func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 	g := &Group{}
 	if g.dir, err = os.MkdirTemp(cfg.Dir, "dmalloc-raw-"); err != nil {
-		return nil, fmt.Errorf("make a directory for raw Dragonboat: %w", err)
+		return nil, fmt.Errorf("create a directory for raw Dragonboat: %w", err)
 	}
 	defer func() {
 		if err != nil {

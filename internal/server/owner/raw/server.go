@@ -30,7 +30,7 @@ type ServerConfig struct {
 // that group's leader in Value. Of several groups each replica takes the lead of its share once.
 func Serve(ctx context.Context, cfg ServerConfig) error {
 	if cfg.Index < 0 || cfg.Index >= len(cfg.Raft) {
-		return message.Errorf(message.InvalidArgument, "there is no replica %d; there are %d, from 0 on", cfg.Index, len(cfg.Raft))
+		return message.Errorf(message.InvalidArgument, "replica %d does not exist: there are %d, numbered from 0", cfg.Index, len(cfg.Raft))
 	}
 	l, err := net.Listen("tcp", cfg.Listen)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 	var do func(context.Context) error
 	group := int(m.Company)
 	if group >= s.groups {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("there are %d groups, from 0 on", s.groups)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("no such group: there are %d, numbered from 0", s.groups)))
 		return
 	}
 	switch m.Op {
@@ -104,13 +104,13 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 	case message.READ:
 		do = func(ctx context.Context) error { return confirm(ctx, s.host, group) }
 	default:
-		reply(m.Answer(message.Unsupported, m.Op.String()+" is not supported by Dragonboat alone"))
+		reply(m.Answer(message.Unsupported, m.Op.String()+" is not supported by raw Dragonboat"))
 		return
 	}
 	select {
 	case s.slots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, "too many operations are under way"))
+		reply(m.Answer(message.Busy, "too many operations are in progress"))
 		return
 	}
 	s.busy.Go(func() {
@@ -128,7 +128,7 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 func (s *server) leader(m *message.Message, group int) *message.Message {
 	id, _, ok, err := s.host.GetLeaderID(uint64(shard + group))
 	if err != nil || !ok {
-		return m.Answer(message.Unavailable, "no leader is known here")
+		return m.Answer(message.Unavailable, "this replica knows of no leader")
 	}
 	a := m.Answer(message.Done, "")
 	a.Value = id - 1

@@ -144,7 +144,7 @@ func (c *checker) replicasAgree() error {
 				"the log is missing, though the replica has a snapshot")
 		case r.wanted > r.newest:
 			return damagef(filepath.Join(k.host, "snapshot-part-*", "snapshot-"+name, snapshotDir(r.wanted)), 0,
-				"the snapshot that the log starts from is missing")
+				"the Raft snapshot that the log starts from is missing")
 		}
 	}
 	return nil
@@ -158,7 +158,7 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 	}
 	st, err := f.Stat()
 	if err == nil && !st.Mode().IsRegular() {
-		err = errors.New("it is not a file")
+		err = errors.New("not a regular file")
 	}
 	if err != nil {
 		_ = f.Close() // opened for reading only
@@ -188,7 +188,7 @@ func (c *checker) records(path string, keep bool, each func(begin, end int64, da
 func (c *checker) finished(path string, keep bool, each func(begin, end int64, data []byte) error) error {
 	t, err := c.records(path, keep, each)
 	if err == nil && t.torn {
-		err = damagef(path, t.end, "%s, although it was finished", t.why)
+		err = damagef(path, t.end, "%s, although the file was completely written", t.why)
 	}
 	return err
 }
@@ -199,13 +199,13 @@ func (c *checker) oneRecord(path string) ([]byte, error) {
 	count := 0
 	err := c.finished(path, true, func(begin, _ int64, data []byte) error {
 		if count++; count > 1 {
-			return flawf(begin, "there is a second record")
+			return flawf(begin, "unexpected second record")
 		}
 		content = append(content, data...)
 		return nil
 	})
 	if err == nil && count == 0 {
-		err = damagef(path, 0, "it is empty")
+		err = damagef(path, 0, "the file is empty")
 	}
 	return content, err
 }

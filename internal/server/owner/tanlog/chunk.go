@@ -78,7 +78,7 @@ func (s *scanner) scan() (tail, error) {
 		}
 	}
 	if s.inside {
-		return tail{torn: true, end: s.end, why: "the last record lacks its end"}, nil
+		return tail{torn: true, end: s.end, why: "the last record is incomplete"}, nil
 	}
 	return tail{end: s.end}, nil
 }
@@ -95,7 +95,7 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 			if n == blockSize {
 				return "", flawf(at, "the padding at the end of the block is not zero")
 			}
-			return "the file ends within the header of a record", nil
+			return "the file ends in the middle of a record header", nil
 		}
 		if zero(rest[:headerSize]) {
 			return s.zeroTail(rest, at)
@@ -117,19 +117,19 @@ func (s *scanner) chunk(c []byte, at int64, atBlockEnd bool) error {
 	kind := c[6]
 	switch {
 	case kind < fullChunk || kind > lastChunk:
-		return flawf(at, "no part of a record has type %d", kind)
+		return flawf(at, "invalid record fragment type %d", kind)
 	case checksum(c[6:]) != binary.LittleEndian.Uint32(c):
-		return flawf(at, "the record's checksum differs from its bytes")
+		return flawf(at, "record checksum mismatch")
 	case !s.inside && kind != fullChunk && kind != firstChunk:
-		return flawf(at, "the beginning of a record is missing")
+		return flawf(at, "the first fragment of a record is missing")
 	case s.inside && kind != middleChunk && kind != lastChunk:
-		return flawf(at, "the end of the record before is missing")
+		return flawf(at, "the last fragment of the previous record is missing")
 	case (kind == firstChunk || kind == middleChunk) && !atBlockEnd:
-		return flawf(at, "part of a record ends before its block")
+		return flawf(at, "a record fragment ends before the end of its block")
 	}
 	if s.keep {
 		if len(s.data)+len(c) > maxKept {
-			return flawf(at, "the record is longer than any that is written")
+			return flawf(at, "the record exceeds the maximum length")
 		}
 		s.data = append(s.data, c[headerSize:]...)
 	}
@@ -151,12 +151,12 @@ func (s *scanner) chunk(c []byte, at int64, atBlockEnd bool) error {
 // zeroTail judges a block that goes on with a header of zeros: torn if nothing else follows in the file.
 func (s *scanner) zeroTail(rest []byte, at int64) (string, error) {
 	if !zero(rest) {
-		return "", flawf(at, "there are zeros instead of a record, and data behind them")
+		return "", flawf(at, "found zeros instead of a record, followed by more data")
 	}
 	for {
 		n, err := io.ReadFull(s.r, s.block[:])
 		if !zero(s.block[:n]) {
-			return "", flawf(at, "there are zeros instead of a record, and data behind them")
+			return "", flawf(at, "found zeros instead of a record, followed by more data")
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return "the file ends in zeros", nil
@@ -171,19 +171,19 @@ func (s *scanner) zeroTail(rest []byte, at int64) (string, error) {
 // its length is what was altered (TANLOG3).
 func (s *scanner) cut(rest []byte, at int64, end int) (string, error) {
 	if end > blockSize {
-		return "", flawf(at, "a record's part is longer than its block")
+		return "", flawf(at, "a record fragment is longer than its block")
 	}
 	if kind := rest[6]; kind < fullChunk || kind > lastChunk {
-		return "", flawf(at, "no part of a record has type %d", kind)
+		return "", flawf(at, "invalid record fragment type %d", kind)
 	}
 	if lengthAltered(rest) {
-		return "", flawf(at, "the length of a record differs from its bytes")
+		return "", flawf(at, "the record length does not match its contents")
 	}
 	if behind, ok := findChunk(rest[1:]); ok {
-		return "", flawf(at, "a record's length leads beyond the end of the file, but a whole one begins at offset %d",
+		return "", flawf(at, "a record extends past the end of the file, but a complete record starts at offset %d",
 			at+1+int64(behind))
 	}
-	return "the file ends within a record", nil
+	return "the file ends in the middle of a record", nil
 }
 
 // lengthAltered says whether a chunk's checksum is right for another length than it has: for all that is

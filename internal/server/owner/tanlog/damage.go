@@ -17,9 +17,9 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("kept file %s was altered: at offset %d, %s. The node refuses to start from it, "+
-		"because acknowledged writes could be lost without notice; the files are kept as they are. "+
-		"Run `revive ID --wipe` to start the node empty and let it rejoin from the others", e.File, e.Offset, e.Why)
+	return fmt.Sprintf("data file %s is corrupt: at offset %d, %s. The node will not start from it, "+
+		"because acknowledged writes could be silently lost; the files were left unchanged. "+
+		"Run `revive ID --wipe` to start the node empty and resynchronize it from the other replicas", e.File, e.Offset, e.Why)
 }
 
 // Unwrap gives the error its class.
@@ -55,10 +55,10 @@ func named(file string, err error) error {
 	case errors.As(err, &f):
 		return &DamageError{file, f.offset, f.why}
 	case errors.Is(err, syscall.EIO):
-		return damagef(file, 0, "the disk cannot read it (%v)", err)
+		return damagef(file, 0, "the disk reported a read error (%v)", err)
 	case errors.Is(err, fs.ErrNotExist):
 		return damagef(file, 0, "the file is missing")
 	}
 	return &message.Error{Op: "tanlog.Check", Code: message.Unavailable,
-		Text: fmt.Sprintf("cannot read kept file %s; make it readable and start again", file), Err: err}
+		Text: fmt.Sprintf("cannot read data file %s (make it readable and restart the node)", file), Err: err}
 }

@@ -106,7 +106,7 @@ func unnamedLogs(dir string, files databaseFiles, m *manifest) error {
 			return named(path, err)
 		}
 		if st.Size() > 0 {
-			return damagef(filepath.Join(dir, m.name()), m.end, "it does not name %s, which holds records", logName(n))
+			return damagef(filepath.Join(dir, m.name()), m.end, "the manifest does not list %s, which contains records", logName(n))
 		}
 	}
 	return nil
@@ -122,7 +122,7 @@ func (c *checker) logs(dir string, files databaseFiles, m *manifest, r *replica)
 		last := i == len(live)-1
 		indexed := slices.Contains(files.indexes, n)
 		if !slices.Contains(files.logs, n) {
-			return damagef(filepath.Join(dir, logName(n)), 0, "the file is missing, though %s names it", m.name())
+			return damagef(filepath.Join(dir, logName(n)), 0, "the file is missing, though %s lists it", m.name())
 		}
 		if !indexed && !last {
 			return damagef(filepath.Join(dir, indexName(n)), 0, "the file is missing, though a newer log file exists")
@@ -157,7 +157,7 @@ func (c *checker) logFile(dir string, n uint64, mayBeTorn bool, at []place) (boo
 			at = at[1:]
 		}
 		if len(at) > 0 && at[0].offset < begin {
-			return flawf(begin, "%s names offset %d, where no record begins", indexName(at[0].index), at[0].offset)
+			return flawf(begin, "%s refers to offset %d, which is not the start of a record", indexName(at[0].index), at[0].offset)
 		}
 		return nil
 	})
@@ -165,9 +165,9 @@ func (c *checker) logFile(dir string, n uint64, mayBeTorn bool, at []place) (boo
 	case err != nil:
 		return false, err
 	case t.torn && !mayBeTorn:
-		return false, damagef(path, t.end, "%s, although the file was finished", t.why)
+		return false, damagef(path, t.end, "%s, although the file was completely written", t.why)
 	case len(at) > 0:
-		return false, damagef(path, t.end, "it ends, but %s names a record at offset %d", indexName(at[0].index), at[0].offset)
+		return false, damagef(path, t.end, "the file ends, but %s refers to a record at offset %d", indexName(at[0].index), at[0].offset)
 	case t.torn:
 		c.report.Torn = append(c.report.Torn, Torn{path, t.end, t.why})
 	}

@@ -58,7 +58,7 @@ func (c *checker) index(dir string, r *indexReader) (uint64, error) {
 		return 0, err
 	}
 	if r.records == 0 || (r.records-1)%partCount != 0 || (r.records-1)/partCount != r.replicas {
-		return 0, damagef(path, 0, "it has %d records for %d replicas", r.records, r.replicas)
+		return 0, damagef(path, 0, "the index has %d records for %d replicas", r.records, r.replicas)
 	}
 	return r.snapshot, nil
 }
@@ -78,7 +78,7 @@ func (r *indexReader) record(begin int64, data []byte) error {
 		return r.entries(begin, part, d)
 	}
 	if !ok || !d.done() {
-		return flawf(begin, "its record %d cannot be read", r.records)
+		return flawf(begin, "cannot decode index record %d", r.records)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (r *indexReader) record(begin int64, data []byte) error {
 func (r *indexReader) entries(begin int64, part uint64, d decoder) error {
 	count, ok := d.number()
 	if !ok || part != entriesPart && count > 1 {
-		return flawf(begin, "its record %d cannot be read", r.records)
+		return flawf(begin, "cannot decode index record %d", r.records)
 	}
 	for ; count > 0 && ok; count-- {
 		var e indexEntry
@@ -101,7 +101,7 @@ func (r *indexReader) entries(begin int64, part uint64, d decoder) error {
 		_, ok = d.number() // up to where the log was compacted
 	}
 	if !ok || !d.done() {
-		return flawf(begin, "its record %d cannot be read", r.records)
+		return flawf(begin, "cannot decode index record %d", r.records)
 	}
 	return nil
 }
@@ -119,14 +119,14 @@ func (r *indexReader) entry(begin int64, part uint64, e indexEntry) error {
 		right = e.log <= r.log && e.end == stateEnd
 	}
 	if !right || e.offset > math.MaxInt64 {
-		return flawf(begin, "it points at entries %d to %d in log file %d, which cannot be", e.start, e.end, e.log)
+		return flawf(begin, "the index refers to an invalid range, entries %d to %d in log file %d", e.start, e.end, e.log)
 	}
 	if part == snapshotPart {
 		r.snapshot = max(r.snapshot, e.start)
 	}
 	if !r.manifest.live[e.log] {
 		if r.final {
-			return flawf(begin, "it points at log file %d, which %s does not name", e.log, r.manifest.name())
+			return flawf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())
 		}
 		return nil // the state or snapshot was written anew since
 	}

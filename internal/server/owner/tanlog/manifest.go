@@ -48,7 +48,7 @@ func (c *checker) manifest(dir string) (*manifest, error) {
 	name, _ := strings.CutSuffix(string(content), "\n")
 	number, ok := parseNumbered(name, "MANIFEST-", "")
 	if !ok || name == string(content) {
-		return nil, damagef(current, headerSize, "it names no manifest")
+		return nil, damagef(current, headerSize, "the file does not name a manifest")
 	}
 	m := &manifest{number: number, live: map[uint64]bool{}, dropped: map[uint64]bool{}}
 	path := filepath.Join(dir, name)
@@ -60,7 +60,7 @@ func (c *checker) manifest(dir string) (*manifest, error) {
 	// The first manifest begins with one record. Each later one is named by CURRENT only after it
 	// got a second, the change for which it was made.
 	if m.records < 1 || m.number > 1 && m.records < 2 {
-		return nil, damagef(path, t.end, "it ends after %d records, before it was in use", m.records)
+		return nil, damagef(path, t.end, "the manifest is incomplete: it ends after %d records", m.records)
 	}
 	if t.torn {
 		c.report.Torn = append(c.report.Torn, Torn{path, t.end, t.why})
@@ -77,22 +77,22 @@ func (m *manifest) apply(begin int64, data []byte) error {
 		tag, n, ok := d.pair()
 		switch {
 		case !ok:
-			return flawf(begin, "its record ends within a number")
+			return flawf(begin, "a manifest record ends in the middle of a number")
 		case tag == nextFileTag:
 		case tag == dropFileTag && (m.live[n] || m.dropped[n]):
 			delete(m.live, n)
 			m.dropped[n] = true
 		case tag == dropFileTag:
-			return flawf(begin, "it drops log file %d, which it never named", n)
+			return flawf(begin, "the manifest removes log file %d, which it never added", n)
 		case tag == newFileTag:
 			added = append(added, n)
 		default:
-			return flawf(begin, "it has a change of unknown kind %d", tag)
+			return flawf(begin, "unknown manifest change type %d", tag)
 		}
 	}
 	for _, n := range added {
 		if m.dropped[n] {
-			return flawf(begin, "it adds log file %d, which it dropped before", n)
+			return flawf(begin, "the manifest adds log file %d, which it already removed", n)
 		}
 		m.live[n] = true
 	}

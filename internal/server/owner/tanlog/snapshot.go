@@ -80,7 +80,7 @@ func (c *checker) snapshot(path string) error {
 func checkSnapshot(r io.Reader, size int64) error {
 	blocks := size - snapshotHeaderSize - snapshotTailSize
 	if blocks < 0 {
-		return flawf(size, "it ends before its header and tail")
+		return flawf(size, "the file is too short for a snapshot header and trailer")
 	}
 	head := make([]byte, snapshotHeaderSize)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -95,14 +95,14 @@ func checkSnapshot(r io.Reader, size int64) error {
 		return err
 	}
 	if !bytes.Equal(sum, want) {
-		return flawf(0, "the checksum of its blocks differs from its header's")
+		return flawf(0, "the checksum of the blocks does not match the header")
 	}
 	end := make([]byte, snapshotTailSize)
 	if _, err := io.ReadFull(r, end); err != nil {
 		return err
 	}
 	if binary.LittleEndian.Uint64(end) != uint64(blocks) || !bytes.Equal(end[8:], snapshotMagic) {
-		return flawf(size-snapshotTailSize, "its last %d bytes are not the end of a snapshot of this size", snapshotTailSize)
+		return flawf(size-snapshotTailSize, "the last %d bytes are not a valid trailer for a snapshot of this size", snapshotTailSize)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func snapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	for left > 0 {
 		n := min(left, snapshotBlockSize+checksumSize)
 		if n <= checksumSize {
-			return nil, flawf(at, "its last block is cut")
+			return nil, flawf(at, "the last block is truncated")
 		}
 		one.Reset()
 		if _, err := io.CopyBuffer(one, io.LimitReader(r, n-checksumSize), buf); err != nil {
@@ -126,7 +126,7 @@ func snapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 			return nil, err
 		}
 		if binary.BigEndian.Uint32(sum[:]) != one.Sum32() {
-			return nil, flawf(at, "the checksum of a block differs from its bytes")
+			return nil, flawf(at, "block checksum mismatch")
 		}
 		_, _ = all.Write(sum[:]) // a hash never fails
 		at += n
@@ -148,11 +148,11 @@ const (
 func snapshotHeader(head []byte) ([]byte, error) {
 	size := binary.LittleEndian.Uint64(head)
 	if size > snapshotHeaderSize-8-checksumSize {
-		return nil, flawf(0, "the header is longer than its place")
+		return nil, flawf(0, "the header exceeds its maximum size")
 	}
 	body := head[8 : 8+size]
 	if !zero(head[8+size:]) {
-		return nil, flawf(int64(8+size), "the place behind the header is not zero")
+		return nil, flawf(int64(8+size), "the padding after the header is not zero")
 	}
 	var own, blocks []byte
 	var format, kind uint64
@@ -168,7 +168,7 @@ func snapshotHeader(head []byte) ([]byte, error) {
 			}
 		}
 		if !ok || tag&7 != 2 && tag&7 != 0 {
-			return nil, flawf(int64(8+from), "the header cannot be read")
+			return nil, flawf(int64(8+from), "cannot decode the header")
 		}
 		switch tag {
 		case headerChecksumTag:
@@ -183,10 +183,10 @@ func snapshotHeader(head []byte) ([]byte, error) {
 	}
 	sum := crc32.Update(crc32.ChecksumIEEE(body[:own1]), crc32.IEEETable, body[own2:])
 	if len(own) != checksumSize || binary.BigEndian.Uint32(own) != sum {
-		return nil, flawf(0, "the header's checksum differs from its bytes")
+		return nil, flawf(0, "header checksum mismatch")
 	}
 	if format != snapshotFormat || kind != 0 {
-		return nil, flawf(0, "it has format %d and checksums of kind %d, which this version does not write", format, kind)
+		return nil, flawf(0, "unsupported snapshot format %d with checksum type %d", format, kind)
 	}
 	return blocks, nil
 }
@@ -203,13 +203,13 @@ func (c *checker) flagFile(path string) error {
 	case err != nil:
 		return named(path, err)
 	case len(b) > maxFlagFile:
-		return damagef(path, maxFlagFile, "it is longer than any that is written")
+		return damagef(path, maxFlagFile, "the file exceeds the maximum length")
 	case len(b) < digestSize:
-		return damagef(path, 0, "it ends within its digest")
+		return damagef(path, 0, "the file ends in the middle of its digest")
 	}
 	sum := md5.Sum(b[digestSize:])
 	if !bytes.Equal(sum[md5.Size-digestSize:], b[:digestSize]) {
-		return damagef(path, 0, "its digest differs from its bytes")
+		return damagef(path, 0, "digest mismatch")
 	}
 	return nil
 }
