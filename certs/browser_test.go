@@ -38,7 +38,7 @@ func TestBrowser(t *testing.T) {
 }
 
 func TestBrowserNeedsCertificates(t *testing.T) {
-	if _, _, err := Browser(t.TempDir()); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "make certificates") {
+	if _, _, err := Browser(t.TempDir()); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "create the certificates") {
 		t.Errorf("an empty directory: %v", err)
 	}
 	if _, _, err := browserAt(made(t, 1), monday.AddDate(2, 0, 0)); message.CodeOf(err) != message.Forbidden {

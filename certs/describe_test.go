@@ -22,12 +22,12 @@ func TestDescribe(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"ca.crt        dmalloc authority ........  until 2040-07-01 (3353 days); its key is here, too: nodes do not need it",
-		"launcher.crt  launcher                    until 2031-07-01 (65 days); for localhost, heap.example, 127.0.0.1, ::1",
-		"client.crt    client                      until 2031-07-01 (65 days)",
-		"node-0.crt    node 0                      until 2031-07-01 (65 days); for localhost, heap.example, 127.0.0.1, ::1",
-		"node-1.crt    node 1                      UNUSABLE: DIR/node-1.key is a key that others can read (mode 0644): chmod 600 DIR/node-1.key, and make a new one if somebody may have read it",
-		"node-2.crt    node 2                      until 2031-07-01 (65 days); its key is not here",
+		"ca.crt        dmalloc authority ........  valid until 2040-07-01 (3353 days); ca.key is also in this directory (nodes do not need it)",
+		"launcher.crt  launcher                    valid until 2031-07-01 (65 days); for localhost, heap.example, 127.0.0.1, ::1",
+		"client.crt    client                      valid until 2031-07-01 (65 days)",
+		"node-0.crt    node 0                      valid until 2031-07-01 (65 days); for localhost, heap.example, 127.0.0.1, ::1",
+		"node-1.crt    node 1                      UNUSABLE: DIR/node-1.key is a private key that other users can read (mode 0644); run chmod 600 DIR/node-1.key, and replace the key if it may have been exposed",
+		"node-2.crt    node 2                      valid until 2031-07-01 (65 days); its key is not in this directory",
 	}
 	if len(lines) != len(want) {
 		t.Fatalf("%d lines:\n%s", len(lines), strings.Join(lines, "\n"))

@@ -26,21 +26,21 @@ func TestLoadRefusals(t *testing.T) {
 		says  []string
 	}{
 		{"no authority", remove("ca.crt"), message.InvalidArgument, []string{"ca.crt is missing"}},
-		{"no certificate", remove("node-0.crt"), message.InvalidArgument, []string{"node-0.crt is missing", "make certificates, or copy"}},
+		{"no certificate", remove("node-0.crt"), message.InvalidArgument, []string{"node-0.crt is missing", "`dmalloc certs DIR`, or copy"}},
 		{"no key", remove("node-0.key"), message.InvalidArgument, []string{"node-0.key is missing"}},
 		{"an open key", func(_ *testing.T, dir string) error { return os.Chmod(filepath.Join(dir, "node-0.key"), 0o640) },
-			message.Forbidden, []string{"node-0.key is a key that others can read (mode 0640)", "chmod 600"}},
-		{"an empty certificate", fill("node-0.crt", ""), message.Corrupt, []string{"node-0.crt holds no certificate"}},
-		{"a damaged certificate", fill("node-0.crt", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), message.Corrupt, []string{"node-0.crt holds a damaged"}},
-		{"a damaged authority", fill("ca.crt", "junk"), message.Corrupt, []string{"ca.crt holds no"}},
-		{"a huge file", fill("ca.crt", strings.Repeat("x", maxFile+1)), message.Corrupt, []string{"ca.crt has over"}},
-		{"an empty key", fill("node-0.key", ""), message.Corrupt, []string{"node-0.key does not fit node-0.crt"}},
-		{"another key", take(other, "node-0.key", "node-0.key"), message.Corrupt, []string{"node-0.key does not fit node-0.crt"}},
-		{"another authority", take(other, "ca.crt", "ca.crt"), message.Forbidden, []string{"node-0.crt is not signed by ca.crt"}},
+			message.Forbidden, []string{"node-0.key is a private key that other users can read (mode 0640)", "chmod 600"}},
+		{"an empty certificate", fill("node-0.crt", ""), message.Corrupt, []string{"node-0.crt contains no certificate"}},
+		{"a damaged certificate", fill("node-0.crt", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"), message.Corrupt, []string{"node-0.crt contains a corrupt"}},
+		{"a damaged authority", fill("ca.crt", "junk"), message.Corrupt, []string{"ca.crt contains no"}},
+		{"a huge file", fill("ca.crt", strings.Repeat("x", maxFile+1)), message.Corrupt, []string{"ca.crt is larger than"}},
+		{"an empty key", fill("node-0.key", ""), message.Corrupt, []string{"node-0.key does not match node-0.crt"}},
+		{"another key", take(other, "node-0.key", "node-0.key"), message.Corrupt, []string{"node-0.key does not match node-0.crt"}},
+		{"another authority", take(other, "ca.crt", "ca.crt"), message.Forbidden, []string{"node-0.crt is not signed for this purpose by the ca.crt"}},
 		{"a directory", func(_ *testing.T, dir string) error {
 			_ = os.Remove(filepath.Join(dir, "node-0.crt"))
 			return os.Mkdir(filepath.Join(dir, "node-0.crt"), 0o700)
-		}, message.InvalidArgument, []string{"node-0.crt is not a file"}},
+		}, message.InvalidArgument, []string{"node-0.crt is not a regular file"}},
 		{"node 1's", func(t *testing.T, dir string) error {
 			_ = take(dir, "node-1.key", "node-0.key")(t, dir)
 			return take(dir, "node-1.crt", "node-0.crt")(t, dir)
@@ -61,7 +61,7 @@ func TestLoadRefusals(t *testing.T) {
 				return err
 			}
 			return write(filepath.Join(dir, "node-0.crt"), encodeCertificate(der), 0o644)
-		}, message.Forbidden, []string{"node-0.crt is not signed by ca.crt beside it for this use", "incompatible key usage"}},
+		}, message.Forbidden, []string{"node-0.crt is not signed for this purpose by the ca.crt in the same directory", "incompatible key usage"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := made(t, 2)
@@ -74,12 +74,12 @@ func TestLoadRefusals(t *testing.T) {
 	}
 	dir := made(t, 1)
 	_, err := loadAt(dir, Node(0), clock(monday.AddDate(1, 0, 1)))
-	says(t, err, message.Forbidden, "node-0.crt expired on 2031-07-01: renew")
+	says(t, err, message.Forbidden, "node-0.crt expired on 2031-07-01; renew")
 	_, err = loadAt(dir, Node(0), clock(monday.AddDate(0, 0, -1)))
-	says(t, err, message.Forbidden, "valid from 2030-07-01", "here it is 2030-06-30", "set the clock")
+	says(t, err, message.Forbidden, "not valid until 2030-07-01", "clock shows 2030-06-30", "check the clock")
 	for _, r := range []Role{"", "node-", "node-01", "node-x", "node-4294967296", "../node-0", "ca", Node(message.NoNode), Node(message.MaxNodes)} {
 		_, err = Load(dir, r)
-		says(t, err, message.InvalidArgument, "is no role")
+		says(t, err, message.InvalidArgument, "invalid role")
 	}
 }
 
@@ -160,7 +160,7 @@ func TestReload(t *testing.T) {
 	if err := os.Chmod(filepath.Join(dir, "node-0.key"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	says(t, c.Problem(), message.Forbidden, "others can read")
+	says(t, c.Problem(), message.Forbidden, "other users can read")
 	_ = os.Chmod(filepath.Join(dir, "node-0.key"), 0o600)
 	now = monday.AddDate(3, 0, 0)
 	says(t, c.Problem(), message.Forbidden, "expired on")

@@ -118,7 +118,7 @@ func TestMakeOverwritesNothing(t *testing.T) {
 		if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		says(t, MakeAt(dir, nil, 2, monday), message.InvalidArgument, path+" is there already", "nothing is overwritten")
+		says(t, MakeAt(dir, nil, 2, monday), message.InvalidArgument, path+" already exists", "will not be overwritten")
 		if got := listed(t, dir); len(got) != 1 {
 			t.Errorf("%v is left", got)
 		}
@@ -127,7 +127,7 @@ func TestMakeOverwritesNothing(t *testing.T) {
 		}
 	}
 	dir := made(t, 1)
-	says(t, Make(dir, nil, 1), message.InvalidArgument, "is there already")
+	says(t, Make(dir, nil, 1), message.InvalidArgument, "already exists")
 }
 
 // Of many who make at once in one directory, one succeeds and its files are whole (CERTS1).
@@ -164,14 +164,14 @@ func TestMakeFails(t *testing.T) {
 		says  string
 	}{
 		{"no nodes", nil, 0, "0 nodes"},
-		{"too many nodes", nil, int(message.MaxNodes) + 1, "nodes were asked for"},
-		{"a port", []string{"10.0.0.1:7000"}, 1, `"10.0.0.1:7000" is neither the name nor the address of a host`},
-		{"brackets", []string{"[::1]"}, 1, "leave out ports, brackets"},
+		{"too many nodes", nil, int(message.MaxNodes) + 1, "cannot create certificates for"},
+		{"a port", []string{"10.0.0.1:7000"}, 1, `invalid host "10.0.0.1:7000"`},
+		{"brackets", []string{"[::1]"}, 1, "without a port, brackets"},
 		{"a zone", []string{"fe80::1%eth0"}, 1, "zone"},
-		{"nothing", []string{""}, 1, `"" is neither the name nor the address of a host`},
-		{"a wildcard", []string{"*.example"}, 1, "is neither the name nor the address of a host"},
-		{"a line break", []string{"a\nb"}, 1, "is neither the name nor the address of a host"},
-		{"a long label", []string{strings.Repeat("x", 64)}, 1, "is neither the name nor the address of a host"},
+		{"nothing", []string{""}, 1, `invalid host ""`},
+		{"a wildcard", []string{"*.example"}, 1, "invalid host"},
+		{"a line break", []string{"a\nb"}, 1, "invalid host"},
+		{"a long label", []string{strings.Repeat("x", 64)}, 1, "invalid host"},
 		{"many", make([]string, 1001), 1, "at most 1000"},
 	} {
 		dir := filepath.Join(t.TempDir(), "new")

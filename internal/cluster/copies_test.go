@@ -36,7 +36,7 @@ func TestCopiesStandIn(t *testing.T) {
 	path := filepath.Join(data, clusterFile)
 	for name, spoil := range map[string]func() error{
 		"was missing": func() error { return os.Remove(path) },
-		"was damaged": func() error { return os.WriteFile(path, []byte("{"), 0o600) },
+		"was corrupt": func() error { return os.WriteFile(path, []byte("{"), 0o600) },
 	} {
 		if err := spoil(); err != nil {
 			t.Fatal(err)

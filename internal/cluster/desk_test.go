@@ -184,11 +184,11 @@ func TestPipe(t *testing.T) {
 	ctx, cancel := context.WithTimeout(within(t), time.Millisecond)
 	defer cancel()
 	_, err := p.Call(ctx, orderFor(message.DIE, 9, 1))
-	refused(t, err, message.Timeout, "may still")
+	refused(t, err, message.Timeout, "the outcome is unknown")
 	long := message.New(message.FAULT)
 	long.Data = make([]byte, maxErrand)
 	_, err = p.Call(within(t), long)
-	refused(t, err, message.InvalidArgument, "fewer words")
+	refused(t, err, message.InvalidArgument, "shorten it")
 	if len(p.waiting) != 0 {
 		t.Errorf("%d are still waited for", len(p.waiting))
 	}

@@ -66,17 +66,17 @@ func TestParseTopologyRefuses(t *testing.T) {
 		words []string
 	}{
 		{7, original, []string{"node 0 has no edge", "0 -- 1"}},
-		{2, "", []string{"net.dot:1:1:", "end of the file", "graph {"}},
+		{2, "", []string{"net.dot:1:1:", "end of file", "graph {"}},
 		{2, "digraph { 0 -> 1 }", []string{"net.dot:1:1:", "digraph", "--"}},
-		{2, "graph { 0 -> 1 }", []string{"net.dot:1:11:", "->", "write --"}},
+		{2, "graph { 0 -> 1 }", []string{"net.dot:1:11:", "->", "use --"}},
 		{2, "graph {\n  0 -- 1;\n  1 -- 0 [latency=2ms];\n}", []string{"net.dot:3:8:", "0 -- 1", "0s", "2ms", "line 2"}},
-		{2, "graph { 0 -- 0 }", []string{"1:14:", "node 0 to itself"}},
-		{2, "graph { 0 -- 2 }", []string{"1:14:", "no node 2", "0 to 1"}},
+		{2, "graph { 0 -- 0 }", []string{"1:14:", "node 0 cannot have an edge to itself"}},
+		{2, "graph { 0 -- 2 }", []string{"1:14:", "node 2 does not exist", "0 to 1"}},
 		{2, "graph { a -- 1 }", []string{"1:9:", `"a"`, "0 to 1"}},
 		{2, "graph { 0 -- -1 }", []string{"1:14:", `"-1"`}},
 		{2, "graph { 0 -- 1.0 }", []string{`"1.0"`}},
 		{2, "graph { 0 -- 99999999999999999999 }", []string{"99999999999999999999"}},
-		{2, "graph { subgraph s { 0 -- 2 } }", []string{"1:27:", "no node 2"}},
+		{2, "graph { subgraph s { 0 -- 2 } }", []string{"1:27:", "node 2 does not exist"}},
 		{2, "graph { 0 -- { 0 1 } }", []string{"1:16:", "to itself"}},
 		{2, "graph { { 0 -- 1 }", []string{"1:19:", "}"}},
 		{2, "graph " + strings.Repeat("{", 1e6), []string{"nested"}},
@@ -86,19 +86,19 @@ func TestParseTopologyRefuses(t *testing.T) {
 		{2, "graph { 0 -- ; 1 }", []string{"1:14:", "name or number"}},
 		{2, "graph { 0 -- 1 } graph { }", []string{"1:18:", "one graph"}},
 		{2, "graph { 0 -- 1 [latency=20] }", []string{`"20"`, "20ms"}},
-		{2, "graph { 0 -- 1 [latency=-20ms] }", []string{"between 0 and"}},
-		{2, "graph { 0 -- 1 [latency=2h] }", []string{"between 0 and"}},
+		{2, "graph { 0 -- 1 [latency=-20ms] }", []string{"expected 0 to"}},
+		{2, "graph { 0 -- 1 [latency=2h] }", []string{"expected 0 to"}},
 		{2, "graph { 0 -- 1 [latency=20ms }", []string{"1:30:", "name or number"}},
 		{2, "graph { 0 -- 1 /* so", []string{"1:16:", "/*"}},
 		{2, "graph { \"0 -- 1 }", []string{"1:9:", "quoted string"}},
 		{2, "graph { <b>0</b> -- 1 }", []string{"1:9:", `"b"`}},
 		{2, "graph { 0 -- 1 [label=<b<i>] }", []string{"1:23:", "HTML"}},
 		{2, "graph { 0 -- 1 & }", []string{"1:16:", "'&'"}},
-		{4, "graph { 0 -- 1; 2 -- 3 }", []string{"node 2", "cannot be reached"}},
+		{4, "graph { 0 -- 1; 2 -- 3 }", []string{"node 2", "is unreachable"}},
 		{3, "graph { 0 -- 1 }", []string{"node 2 has no edge"}},
 		{-1, "graph { }", []string{"1 to 1024"}},
 		{0, "graph { 0 -- 1; 3 -- 1 }", []string{"node 2 has no edge", "0 to 3"}},
-		{0, "graph { 0 -- 1024 }", []string{"1:14:", "no node 1024"}},
+		{0, "graph { 0 -- 1024 }", []string{"1:14:", "node 1024 does not exist"}},
 	} {
 		got, _, err := ParseTopology("net.dot", c.text, c.n)
 		if err == nil {
@@ -114,8 +114,8 @@ func TestParseTopologyRefuses(t *testing.T) {
 // A latency that is written otherwise would leave a link fast, and nothing would show it.
 func TestLatencyMisspelt(t *testing.T) {
 	for text, word := range map[string]string{
-		"graph { 0 -- 1 [Latency=100ms] }":                     `1:17: "Latency" means nothing; write latency`,
-		"graph { edge [latenzy=\"100ms\"]; 0 -- 1 }":           `"latenzy" means nothing; write latency`,
+		"graph { 0 -- 1 [Latency=100ms] }":                     `1:17: unknown attribute "Latency" is ignored; did you mean latency?`,
+		"graph { edge [latenzy=\"100ms\"]; 0 -- 1 }":           `unknown attribute "latenzy" is ignored; did you mean latency?`,
 		"graph { 0 -- 1 [latnecy=1ms, color=red] }":            `"latnecy"`,
 		"graph { 0 -- 1 [latency_ms=100] }":                    `"latency_ms"`,
 		"graph { latency=100ms; 0 -- 1 }":                      "edge [latency=",

@@ -96,7 +96,7 @@ func TestFaultsReachNodes(t *testing.T) {
 		t.Errorf("healed %+v, %v; node 2 sees %+v", ended, err, view("2"))
 	}
 	_, err = l.Heal(ctx, "3")
-	refused(t, err, message.InvalidArgument, "no fault 3", "`faults` lists")
+	refused(t, err, message.InvalidArgument, "fault 3 does not exist", "run `faults`")
 	_, err = l.Heal(ctx, "everything")
 	refused(t, err, message.InvalidArgument, "everything")
 	if got := listed(t, l); !slices.Equal(got, []string{"partition 0|1,2", "clock 1 +2s"}) {
@@ -115,7 +115,7 @@ func TestFaultsReachNodes(t *testing.T) {
 		refused(t, err, code)
 	}
 	_, err = l.Fault(ctx, "clock 1 +2s", -time.Second)
-	refused(t, err, message.InvalidArgument, "cannot last")
+	refused(t, err, message.InvalidArgument, "invalid fault duration")
 }
 
 // A node that says nothing does not hold up a command for ever, and no other node for a moment.
@@ -155,7 +155,7 @@ func TestFaultsEndByThemselves(t *testing.T) {
 	eventually(t, "the notice of it", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return slices.Equal(notices, []string{"fault 3 is over: clock 1 +2s"})
+		return slices.Equal(notices, []string{"fault 3 has ended: clock 1 +2s"})
 	})
 	all, err := l.Faults(within(t))
 	if err != nil || all[0].LeftMS != 0 || all[1].LeftMS < 1 || all[1].LeftMS > time.Hour.Milliseconds() {
@@ -212,7 +212,7 @@ func TestCorrupt(t *testing.T) {
 	ctx := within(t)
 	dir := filepath.Join(left(t, tmp)[0], "node-1")
 	_, err := l.Corrupt(ctx, 1, 7)
-	refused(t, err, message.AlreadyAlive, "kill 1 first")
+	refused(t, err, message.AlreadyAlive, "`kill 1` first")
 	_, err = l.Corrupt(ctx, 2, 7)
 	refused(t, err, message.NoSuchNode)
 	if err := l.Kill(ctx, 1); err != nil {
@@ -239,7 +239,7 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = l.Corrupt(ctx, 1, 7)
-	refused(t, err, message.InvalidArgument, "cannot be read")
+	refused(t, err, message.InvalidArgument, "cannot read")
 }
 
 func contents(t *testing.T, dir string) map[string][]byte {
@@ -374,7 +374,7 @@ func TestReturn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	refused(t, l.Return(ctx, 1, 0), message.InvalidArgument, "above 0")
+	refused(t, l.Return(ctx, 1, 0), message.InvalidArgument, "positive duration")
 	if err := l.Return(ctx, 3, time.Hour); err != nil {
 		t.Fatal(err)
 	}

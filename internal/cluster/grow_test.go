@@ -170,7 +170,7 @@ func TestNodesComeAndGo(t *testing.T) {
 
 	// Everybody is there again who was there.
 	_, err = Start(ctx, Config{Nodes: 2, Data: data})
-	refused(t, err, message.InvalidArgument, "3 nodes", "made with 2, 2 added, 1 removed", "-n 3")
+	refused(t, err, message.InvalidArgument, "3 nodes", "created with 2, 2 added, 1 removed", "-n 3")
 	l = growing(t, Config{Nodes: 3, Data: data}, &r)
 	var ids []message.NodeID
 	for _, s := range l.States() {
@@ -212,7 +212,7 @@ func TestLeavingGoesOn(t *testing.T) {
 		}
 	}
 	_, err := l.RemoveNode(ctx, 0, nil)
-	refused(t, err, message.InvalidArgument, "node 0 is the last one")
+	refused(t, err, message.InvalidArgument, "node 0: it is the last")
 }
 
 func TestRoom(t *testing.T) {

@@ -39,8 +39,8 @@ func TestParseHostfile(t *testing.T) {
 
 func TestParseHostfileRefuses(t *testing.T) {
 	for in, words := range map[string][]string{
-		"":                               {"hosts names no host"},
-		"# nothing\n":                    {"hosts names no host"},
+		"":                               {"hosts lists no hosts"},
+		"# nothing\n":                    {"hosts lists no hosts"},
 		"a slots=0":                      {"hosts:1:", `"0"`},
 		"a\nb slots=-1":                  {"hosts:2:", `"-1"`},
 		"a slots=x":                      {"hosts:1:", `"x"`},

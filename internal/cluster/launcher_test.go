@@ -126,7 +126,7 @@ func TestPause(t *testing.T) {
 	if !stopped() {
 		t.Error("paused, and a thread still runs")
 	}
-	refused(t, l.Pause(ctx, 1), message.InvalidArgument, "paused already")
+	refused(t, l.Pause(ctx, 1), message.InvalidArgument, "already paused")
 	refused(t, l.Revive(ctx, 1, false, nil), message.InvalidArgument, "resume 1")
 	if err := l.Resume(ctx, 1); err != nil || state(l, 1).State != Alive {
 		t.Fatal(err, state(l, 1))
@@ -165,7 +165,7 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 	for range 4 {
 		if err := <-results; err != nil {
 			failed++
-			refused(t, err, message.InvalidArgument, "the last one", "exit")
+			refused(t, err, message.InvalidArgument, "the last running node", "exit")
 		}
 	}
 	if failed != 1 || len(pidsOf(l)) != 1 {
@@ -257,7 +257,7 @@ func TestUnexpectedEnd(t *testing.T) {
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "gone", "revive 1 --wipe")
+	refused(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "are missing", "revive 1 --wipe")
 	if err := l.Revive(ctx, 1, true, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -320,7 +320,7 @@ func TestCloseEndsWhatWaits(t *testing.T) {
 	if slices.ContainsFunc(pids, running) || len(left(t, tmp)) > 0 {
 		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, left(t, tmp))
 	}
-	refused(t, l.Revive(ctx, 1, false, nil), message.Canceled, "stopped")
+	refused(t, l.Revive(ctx, 1, false, nil), message.Canceled, "shutting down")
 }
 
 // freePorts finds neighbouring free ports, below those that the kernel gives to others meanwhile.
@@ -358,7 +358,7 @@ func TestPorts(t *testing.T) {
 	refused(t, err, message.InvalidArgument, "node 0", strconv.Itoa(port), "in use")
 	_ = taken.Close()
 	_, err = Start(within(t), Config{Nodes: 3, Port: port, HTTP: fmt.Sprintf("127.0.0.1:%d", port+2)})
-	refused(t, err, message.InvalidArgument, "nodes 0 and 2", "further apart")
+	refused(t, err, message.InvalidArgument, "nodes 0 and 2", "do not overlap")
 	_, err = Start(within(t), Config{Nodes: 3, Port: 65534})
 	refused(t, err, message.InvalidArgument, "65536")
 	for _, address := range []string{"x", "127.0.0.1", "127.0.0.1:x", "127.0.0.1:70000"} {
@@ -410,7 +410,7 @@ func TestStartFails(t *testing.T) {
 	_, err = Start(within(t), Config{Nodes: 3, Binary: "/nonexistent/dmalloc"})
 	refused(t, err, message.Unavailable, "localhost", "/nonexistent/dmalloc")
 	_, err = Start(within(t), Config{Nodes: 3, NodeArgs: []string{"-test.run=^$"}})
-	refused(t, err, message.Unavailable, "did not start", "ended by itself")
+	refused(t, err, message.Unavailable, "did not start", "exited with status 0")
 	ctx, cancel := context.WithCancel(within(t))
 	_, err = Start(ctx, Config{Nodes: 3, Progress: func(p Progress) {
 		if p.Stage == Listening {
@@ -527,7 +527,7 @@ func TestAnotherAgentsHosts(t *testing.T) {
 	refused(t, err, message.Unavailable, "alpha.example", "beta.example")
 	c.Agent, c.RemoteBinary = script+" -q", "/nonexistent/dmalloc"
 	_, err = Start(ctx, c)
-	refused(t, err, message.Unavailable, "alpha.example", "must be at /nonexistent/dmalloc", "--remote-binary")
+	refused(t, err, message.Unavailable, "alpha.example", "not executable at /nonexistent/dmalloc", "--remote-binary")
 }
 
 func wardenOf(l *Launcher) int {

@@ -48,9 +48,9 @@ func TestUsersGoFirst(t *testing.T) {
 
 func TestMonkeyInWords(t *testing.T) {
 	for want, is := range map[string]message.Monkey{
-		"14 faults in 7m, 15 elections, longest without a leader 0.9 s; all owners agree":      {Faults: 14, TookMS: 420_000, Elections: 15, LongestMS: 870, Verified: 3},
+		"14 faults in 7m, 15 elections, longest time without a leader 0.9 s; all owners agree": {Faults: 14, TookMS: 420_000, Elections: 15, LongestMS: 870, Verified: 3},
 		"1 fault in 1m30s, 1 election; the owners could not be compared":                       {Faults: 1, TookMS: 90_200, Elections: 1},
-		"0 faults in 4.2s, 0 elections; now: it waits for the next fault":                      {Running: true, TookMS: 4_210, Now: "it waits for the next fault"},
+		"0 faults in 4.2s, 0 elections; now: waiting to inject the next fault":                 {Running: true, TookMS: 4_210, Now: "waiting to inject the next fault"},
 		"2 faults in 10s, 0 elections; node 2 is wrong about company 1 at index 7: it differs": {Faults: 2, TookMS: 10_000, Verified: 1, Wrong: "node 2 is wrong about company 1 at index 7: it differs"},
 	} {
 		if got := summary(is); got != want {

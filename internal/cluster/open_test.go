@@ -24,8 +24,8 @@ func TestLoopback(t *testing.T) {
 		}
 	}
 	err := Loopback("10.0.0.1:7000")
-	refused(t, err, message.Forbidden, "10.0.0.1:7000 can be reached", "dmalloc certs DIR", "--certs DIR", "--insecure")
-	if err := Loopback("alpha.example:0"); strings.Contains(err.Error(), ":0") || !strings.Contains(err.Error(), "alpha.example, at any port,") {
+	refused(t, err, message.Forbidden, "refusing to listen on 10.0.0.1:7000", "dmalloc certs DIR", "--certs DIR", "--insecure")
+	if err := Loopback("alpha.example:0"); strings.Contains(err.Error(), ":0") || !strings.Contains(err.Error(), "alpha.example (any port)") {
 		t.Error(err)
 	}
 }
@@ -140,10 +140,10 @@ func TestSecureControl(t *testing.T) {
 		}
 	}
 	err = ask(c.Address(), client.Options{})
-	if err == nil || !strings.Contains(err.Error(), "takes TLS connections only") {
+	if err == nil || !strings.Contains(err.Error(), "accepts only TLS connections") {
 		t.Errorf("without certificates: %v", err)
 	}
-	if err := ask(c.Address(), own(other, certs.Client)); err == nil || !strings.Contains(err.Error(), "another authority") {
+	if err := ask(c.Address(), own(other, certs.Client)); err == nil || !strings.Contains(err.Error(), "different authority") {
 		t.Errorf("another authority's: %v", err)
 	}
 	// A node is not taken for the launcher.

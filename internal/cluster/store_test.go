@@ -31,10 +31,10 @@ func TestKeptCluster(t *testing.T) {
 		config Config
 		words  []string
 	}{
-		{Config{Nodes: 5}, []string{data, "3 nodes", "5 were asked", "-n 3"}},
+		{Config{Nodes: 5}, []string{data, "3 nodes", "5 were requested", "-n 3"}},
 		{Config{Replicas: 3}, []string{"1 replicas", "--replicas 1"}},
 		{Config{Memory: 2 << 20}, []string{"1 MiB", "2 MiB"}},
-		{Config{Companies: 3}, []string{"companies 7", "3 was asked"}},
+		{Config{Companies: 3}, []string{"companies 7", "changed to 3"}},
 		{Config{Tick: 50}, []string{"tick 30"}},
 		{Config{Election: 50}, []string{"election ticks 10"}},
 		{Config{Heartbeat: 9}, []string{"9"}},
@@ -85,7 +85,7 @@ func TestDamagedDirectory(t *testing.T) {
 	was, next := fmt.Sprintf(`"version": %d`, DataVersion), fmt.Sprintf(`"version": %d`, DataVersion+1)
 	change(t, data, was, next)
 	_, err := Start(within(t), Config{Data: data})
-	refused(t, err, message.InvalidArgument, fmt.Sprintf("version %d", DataVersion+1), fmt.Sprintf("versions %d to %d", oldestVersion, DataVersion))
+	refused(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", oldestVersion, DataVersion))
 	change(t, data, next, was)
 	withoutCopies(t, data)
 	for _, c := range []struct {
@@ -93,12 +93,12 @@ func TestDamagedDirectory(t *testing.T) {
 		code     message.Code
 		words    []string
 	}{
-		{was, `"version": 2`, message.InvalidArgument, []string{"version 2"}},
-		{`{`, `[`, message.Corrupt, []string{clusterFile, "damaged"}},
-		{`"nodes": 2`, `"nodes": 3`, message.Corrupt, []string{"damaged", "3 nodes, 2 hosts"}},
-		{`"nodes": 2`, `"nodes": -1`, message.Corrupt, []string{"damaged"}},
+		{was, `"version": 2`, message.InvalidArgument, []string{"format 2"}},
+		{`{`, `[`, message.Corrupt, []string{clusterFile, "is corrupt"}},
+		{`"nodes": 2`, `"nodes": 3`, message.Corrupt, []string{"is corrupt", "3 nodes, 2 hosts"}},
+		{`"nodes": 2`, `"nodes": -1`, message.Corrupt, []string{"is corrupt"}},
 		{`"formed"`, `"fromed"`, message.Corrupt, []string{"fromed"}},
-		{`"formed"`, `"lost": [9], "formed"`, message.Corrupt, []string{"no node 9"}},
+		{`"formed"`, `"lost": [9], "formed"`, message.Corrupt, []string{"node 9 does not exist"}},
 	} {
 		change(t, data, c.old, c.new)
 		_, err := Start(within(t), Config{Data: data})
@@ -139,7 +139,7 @@ func TestDamagedNodesStayDead(t *testing.T) {
 	if len(notices) != 2 {
 		t.Errorf("notices %q", notices)
 	}
-	refused(t, l.Revive(within(t), 2, false, nil), message.Corrupt, "gone", "--wipe")
+	refused(t, l.Revive(within(t), 2, false, nil), message.Corrupt, "are missing", "--wipe")
 	for id := range message.NodeID(2) {
 		if err := l.Revive(within(t), id+1, true, nil); err != nil {
 			t.Error(err)
@@ -170,7 +170,7 @@ func TestClusterBeforeRuns(t *testing.T) {
 	runs, none := 64, 0
 	c := Config{Runs: &runs}
 	_, err := c.settle(found)
-	refused(t, err, message.InvalidArgument, "version 3", "no runs")
+	refused(t, err, message.InvalidArgument, "format 3", "does not support --runs")
 	for _, c := range []Config{{}, {Runs: &none}} {
 		if s, err := c.settle(found); err != nil || s.Version != oldestVersion || s.Runs != 0 {
 			t.Fatalf("%+v %v", s, err)

@@ -21,7 +21,7 @@ func TestUsualPortsMove(t *testing.T) {
 		if c.Port <= UsualPort || c.Port%portStep != 0 || c.HTTP != fmt.Sprintf("127.0.0.1:%d", c.Port+UsualHTTP-UsualPort) {
 			t.Errorf("with %d taken: nodes on %d, HTTP on %s", taken, c.Port, c.HTTP)
 		}
-		if !strings.Contains(told, "is taken") || !strings.Contains(told, fmt.Sprint(c.Port)) {
+		if !strings.Contains(told, "is in use") || !strings.Contains(told, fmt.Sprint(c.Port)) {
 			t.Errorf("with %d taken the user is told %q", taken, told)
 		}
 	}

@@ -127,16 +127,16 @@ func TestSecureRefusals(t *testing.T) {
 		with  *TLS
 		words []string
 	}{
-		{"no certificate", w, message.NoNode, bare, []string{"refused this side's TLS", "certificate required"}},
-		{"another authority's certificate", w, message.NoNode, trusting, []string{"refused this side's TLS"}},
-		{"another authority at the other side", w, message.NoNode, as(t, other, certs.Client), []string{"another authority"}},
-		{"node 1 as node 2", w, 2, as(t, dir, certs.Node(1)), []string{"certificate shown is node 1's", "claims to be node 2"}},
-		{"a client as a node", w, 1, as(t, dir, certs.Client), []string{"certificate shown is a client's", "claims to be node 1"}},
-		{"the launcher as a node", w, 1, as(t, dir, certs.Launcher), []string{"certificate shown is a client's"}},
-		{"plain to TLS", w, message.NoNode, nil, []string{"node 0 takes TLS connections only", "certificates"}},
-		{"a plain node to TLS", w, 1, nil, []string{"node 0 takes TLS connections only"}},
-		{"TLS to plain", open, message.NoNode, as(t, dir, certs.Client), []string{"other side does not speak TLS"}},
-		{"a node's TLS to plain", open, 1, as(t, dir, certs.Node(1)), []string{"other side does not speak TLS"}},
+		{"no certificate", w, message.NoNode, bare, []string{"rejected the local certificate", "certificate required"}},
+		{"another authority's certificate", w, message.NoNode, trusting, []string{"rejected the local certificate"}},
+		{"another authority at the other side", w, message.NoNode, as(t, other, certs.Client), []string{"different authority"}},
+		{"node 1 as node 2", w, 2, as(t, dir, certs.Node(1)), []string{"presented node 1's certificate", "claims to be node 2"}},
+		{"a client as a node", w, 1, as(t, dir, certs.Client), []string{"presented a client's certificate", "claims to be node 1"}},
+		{"the launcher as a node", w, 1, as(t, dir, certs.Launcher), []string{"presented a client's certificate"}},
+		{"plain to TLS", w, message.NoNode, nil, []string{"node 0 accepts only TLS connections", "certificates"}},
+		{"a plain node to TLS", w, 1, nil, []string{"node 0 accepts only TLS connections"}},
+		{"TLS to plain", open, message.NoNode, as(t, dir, certs.Client), []string{"peer does not use TLS"}},
+		{"a node's TLS to plain", open, 1, as(t, dir, certs.Node(1)), []string{"peer does not use TLS"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tr := c.to.dialler(t, c.self, c.with)
@@ -180,23 +180,23 @@ func TestAlertSurvivesUnreadBytes(t *testing.T) {
 func TestSecureImpostor(t *testing.T) {
 	dir := made(t, 3)
 	w := newNetwork(t, 1, nil, func(c *Config) { c.TLS = as(t, dir, certs.Node(2)) })
-	refused(t, w.dialler(t, message.NoNode, as(t, dir, certs.Client)), 0, "node 0 answered with node 2's certificate")
+	refused(t, w.dialler(t, message.NoNode, as(t, dir, certs.Client)), 0, "node 0 presented node 2's certificate")
 
 	launcher := as(t, dir, certs.Launcher)
 	launcher.Whose = certs.WhoseAtLauncher(0)
 	l := newNetwork(t, 1, nil, func(c *Config) { c.TLS = launcher })
 	shell := as(t, dir, certs.Client)
-	refused(t, l.dialler(t, message.NoNode, shell), 0, "answered with a client's certificate")
+	refused(t, l.dialler(t, message.NoNode, shell), 0, "presented a client's certificate")
 	shell.Whose = certs.WhoseAtLauncher(0)
 	ask(t, l.dialler(t, message.NoNode, shell), 0, request(1, "x"))
-	refused(t, w.dialler(t, message.NoNode, shell), 0, "answered with a client's certificate") // a node as the launcher
+	refused(t, w.dialler(t, message.NoNode, shell), 0, "presented a client's certificate") // a node as the launcher
 }
 
 // A client's certificate cannot listen, whatever it calls itself.
 func TestClientCannotListen(t *testing.T) {
 	dir := made(t, 1)
 	w := newNetwork(t, 1, nil, func(c *Config) { c.TLS = as(t, dir, certs.Client) })
-	refused(t, w.dialler(t, message.NoNode, as(t, dir, certs.Client)), 0, "certificate of the other side was not accepted")
+	refused(t, w.dialler(t, message.NoNode, as(t, dir, certs.Client)), 0, "peer's certificate was rejected")
 }
 
 func TestExpired(t *testing.T) {
@@ -223,7 +223,7 @@ func TestExpired(t *testing.T) {
 	expired.Server.Certificates = []tls.Certificate{old}
 	w := newNetwork(t, 2, nil, func(c *Config) { c.TLS = []*TLS{good, expired}[c.Self] })
 	refused(t, w.nodes[0], 1, "has expired")
-	refused(t, w.nodes[1], 0, "refused this side's TLS", "expired certificate")
+	refused(t, w.nodes[1], 0, "rejected the local certificate", "expired certificate")
 }
 
 // Renewed files are taken at the next connection; connections that are there stay.
@@ -313,7 +313,7 @@ func TestTLSAgainstPlain(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	s := dialRaw(t, w.peers[0].Address)
 	s.say([]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"))
-	if _, err := readHello(s); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "but TLS, and this side has no certificates") {
+	if _, err := readHello(s); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "TLS handshake, but no certificates are configured") {
 		t.Fatal(err)
 	}
 	s.ends()
@@ -350,7 +350,7 @@ func TestSecureConnectionLost(t *testing.T) {
 	w.nodes[0].Start(1, request(1, "x"), nil, func(_ *message.Message, err error) { got <- err })
 	eventually(t, "the request arrives", func() bool { return g.count() == 1 })
 	_ = w.nodes[1].Close()
-	if e := linkError(t, get(t, got, "the failure")); !e.MaybeSent() || !strings.Contains(e.Error(), "the other side closed it") {
+	if e := linkError(t, get(t, got, "the failure")); !e.MaybeSent() || !strings.Contains(e.Error(), "closed by the peer") {
 		t.Fatal(e)
 	}
 }

@@ -174,7 +174,7 @@ func TestProblems(t *testing.T) {
 		}
 		return []byte("[]"), nil
 	}})
-	for _, want := range []string{"cluster/nodes.json: nobody is there", "nodes/0/stats.json: node 0 is older", "nodes/0/elections.json: the answer is not JSON", "nodes/1/goroutines.txt: cut at 1 MiB"} {
+	for _, want := range []string{"cluster/nodes.json: nobody is there", "nodes/0/stats.json: node 0 is older", "nodes/0/elections.json: the reply is not valid JSON", "nodes/1/goroutines.txt: truncated at 1 MiB"} {
 		if !strings.Contains(files["problems.txt"], want) {
 			t.Errorf("%q is missing in\n%s", want, files["problems.txt"])
 		}

@@ -150,8 +150,8 @@ func cutLast(path string, n int) error {
 }
 
 func TestDamageSaysWhatToDo(t *testing.T) {
-	err := error(&DamageError{"kept/000003.log", 4711, "the record's checksum differs from its bytes"})
-	for _, part := range []string{"kept/000003.log", "offset 4711", "checksum", "refuses to start", "files are kept", "revive ID --wipe"} {
+	err := error(&DamageError{"kept/000003.log", 4711, "record checksum mismatch"})
+	for _, part := range []string{"kept/000003.log", "offset 4711", "checksum", "will not start", "files were left unchanged", "revive ID --wipe"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q lacks %q", err, part)
 		}

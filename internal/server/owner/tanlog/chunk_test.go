@@ -153,12 +153,12 @@ func TestChunksOutOfOrder(t *testing.T) {
 		why  string
 	}{
 		{"middle gone", append(bytes.Clone(long[:blockSize]), long[3*blockSize:]...), ""}, // as a shorter record: no trace
-		{"beginning gone", long[blockSize:], "the beginning of a record is missing"},
-		{"end gone", append(bytes.Clone(long[:blockSize]), short...), "the end of the record before is missing"},
-		{"type of another format", wrongType, "no part of a record has type 5"},
-		{"part too short", append(early, short...), "part of a record ends before its block"},
-		{"longer than its block", append(short, 1, 2, 3, 4, 0xff, 0xff, 1), "a record's part is longer than its block"},
-		{"zeros, then data", append(append(bytes.Clone(short), make([]byte, blockSize)...), 1), "there are zeros instead of a record, and data behind them"},
+		{"beginning gone", long[blockSize:], "the first fragment of a record is missing"},
+		{"end gone", append(bytes.Clone(long[:blockSize]), short...), "the last fragment of the previous record is missing"},
+		{"type of another format", wrongType, "invalid record fragment type 5"},
+		{"part too short", append(early, short...), "a record fragment ends before the end of its block"},
+		{"longer than its block", append(short, 1, 2, 3, 4, 0xff, 0xff, 1), "a record fragment is longer than its block"},
+		{"zeros, then data", append(append(bytes.Clone(short), make([]byte, blockSize)...), 1), "found zeros instead of a record, followed by more data"},
 	} {
 		_, tail, err := scanBytes(c.file)
 		var f *flaw

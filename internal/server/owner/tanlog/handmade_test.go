@@ -87,14 +87,14 @@ func TestHandmadeLogs(t *testing.T) {
 		{"as it is", func(files) {}, "", 0},
 		{"finished", finished(func(files) {}), "", 0},
 		{"the last log is torn (TANLOG2)", cut("000003.log", 5), "", 1},
-		{"an indexed last log is torn (TANLOG2)", finished(cut("000003.log", 5)), "although the file was finished", 0},
-		{"an earlier log is torn (TANLOG2)", cut("000002.log", 5), "although the file was finished", 0},
-		{"an index is torn (TANLOG2)", cut("000002.index", 2), "although it was finished", 0},
-		{"CURRENT is torn (TANLOG2)", cut("CURRENT", 2), "although it was finished", 0},
-		{"CURRENT is empty", func(f files) { f["CURRENT"] = nil }, "it is empty", 0},
-		{"CURRENT has two records", set("CURRENT", []byte("MANIFEST-000001\n"), []byte("x")), "a second record", 0},
-		{"CURRENT names something else", set("CURRENT", []byte("MANIFEST-1\n")), "names no manifest", 0},
-		{"CURRENT lacks its last byte", set("CURRENT", []byte("MANIFEST-000001")), "names no manifest", 0},
+		{"an indexed last log is torn (TANLOG2)", finished(cut("000003.log", 5)), "although the file was completely written", 0},
+		{"an earlier log is torn (TANLOG2)", cut("000002.log", 5), "although the file was completely written", 0},
+		{"an index is torn (TANLOG2)", cut("000002.index", 2), "although the file was completely written", 0},
+		{"CURRENT is torn (TANLOG2)", cut("CURRENT", 2), "although the file was completely written", 0},
+		{"CURRENT is empty", func(f files) { f["CURRENT"] = nil }, "the file is empty", 0},
+		{"CURRENT has two records", set("CURRENT", []byte("MANIFEST-000001\n"), []byte("x")), "second record", 0},
+		{"CURRENT names something else", set("CURRENT", []byte("MANIFEST-1\n")), "does not name a manifest", 0},
+		{"CURRENT lacks its last byte", set("CURRENT", []byte("MANIFEST-000001")), "does not name a manifest", 0},
 		{"CURRENT is missing", func(f files) { delete(f, "CURRENT") }, "the file is missing", 0},
 		{"nothing but a manifest", func(f files) {
 			clear(f)
@@ -109,32 +109,32 @@ func TestHandmadeLogs(t *testing.T) {
 			set("MANIFEST-000001", numbers(1, 2), numbers(1, 3, 3, 2), numbers(1, 4, 3, 3), numbers(2, 2))(f)
 			f["000002.log"] = []byte("whatever")
 		}, "", 0},
-		{"the manifest drops what it never named", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(2, 7)), "never named", 0},
-		{"the manifest adds what it dropped", set("MANIFEST-000001", numbers(1, 2, 3, 2), numbers(2, 2, 3, 3), numbers(3, 2)), "dropped before", 0},
-		{"the manifest has an unknown change", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(9, 9)), "unknown kind 9", 0},
-		{"the manifest's number is cut", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3)), "ends within a number", 0},
-		{"the manifest names a log that is gone (TANLOG4)", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3, 4)), "though MANIFEST-000001 names it", 0},
+		{"the manifest drops what it never named", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(2, 7)), "never added", 0},
+		{"the manifest adds what it dropped", set("MANIFEST-000001", numbers(1, 2, 3, 2), numbers(2, 2, 3, 3), numbers(3, 2)), "already removed", 0},
+		{"the manifest has an unknown change", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(9, 9)), "change type 9", 0},
+		{"the manifest's number is cut", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3)), "in the middle of a number", 0},
+		{"the manifest names a log that is gone (TANLOG4)", set("MANIFEST-000001", numbers(1, 2, 3, 2, 3, 3), numbers(3, 4)), "though MANIFEST-000001 lists it", 0},
 		{"logs of before the manifest lie around", func(f files) {
 			f["MANIFEST-000005"] = file(numbers(1, 5, 3, 2), numbers(3, 3))
 			f["CURRENT"] = file([]byte("MANIFEST-000005\n"))
 			f["000001.log"] = []byte("whatever")
 		}, "", 0},
 		{"an earlier log has no index (TANLOG4)", func(f files) { delete(f, "000002.index") }, "though a newer log file exists", 0},
-		{"an index points between records (TANLOG4)", replace(entriesPart, 1, 1, 9, 2, 20, 0, 0), "names offset 20", 0},
-		{"an index points beyond the end (TANLOG4)", replace(statePart, 1, 19, math.MaxUint64, 2, 74, 0, 0), "names a record at offset 74", 0},
-		{"an index points into another log", replace(entriesPart, 1, 1, 9, 3, 0, 0, 0), "which cannot be", 0},
+		{"an index points between records (TANLOG4)", replace(entriesPart, 1, 1, 9, 2, 20, 0, 0), "refers to offset 20", 0},
+		{"an index points beyond the end (TANLOG4)", replace(statePart, 1, 19, math.MaxUint64, 2, 74, 0, 0), "refers to a record at offset 74", 0},
+		{"an index points into another log", replace(entriesPart, 1, 1, 9, 3, 0, 0, 0), "invalid range", 0},
 		{"an index names a log that went since", replace(statePart, 1, 19, math.MaxUint64, 1, 0, 0, 0), "", 0},
 		{"the last index names a log that is gone (TANLOG4)", finished(func(f files) {
 			parts := indexOf(3, 37)
 			parts[1+statePart] = numbers(1, 19, math.MaxUint64, 1, 0, 0, 0)
 			f["000003.index"] = file(parts...)
-		}), "which MANIFEST-000001 does not name", 0},
+		}), "which MANIFEST-000001 does not list", 0},
 		{"an index has a replica less than it says", set("000002.index", numbers(2), numbers(1, 1), numbers(0, 0), numbers(0, 0), numbers(0, 0)), "records for 2 replicas", 0},
 		{"an index has a record more than it says", set("000002.index", append(indexOf(2, 37), numbers(1, 2))...), "records for 1 replicas", 0},
 		{"an index is empty", func(f files) { f["000002.index"] = nil }, "0 records", 0},
-		{"an index's record goes on", replace(whoPart, 1, 1, 1), "cannot be read", 0},
-		{"an index's entry is cut", replace(entriesPart, 1, 1, 9), "cannot be read", 0},
-		{"two states", replace(statePart, 2), "cannot be read", 0},
+		{"an index's record goes on", replace(whoPart, 1, 1, 1), "cannot decode", 0},
+		{"an index's entry is cut", replace(entriesPart, 1, 1, 9), "cannot decode", 0},
+		{"two states", replace(statePart, 2), "cannot decode", 0},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			f := handmade()
