@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -72,12 +72,10 @@ func (f *sessionFlags) interactive() bool {
 // ended says whether a terminal's input has ended: the kernel forgets a Ctrl-D that came during the start as soon as the
 // shell reads single keys, and the shell would wait for ever.
 func ended(terminal *os.File) bool {
-	fd := int(terminal.Fd())
-	ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	if n, err := unix.Poll(ready, 0); err != nil || n == 0 || ready[0].Revents&unix.POLLIN == 0 {
+	if ready, _ := platform.Readable(0, int(terminal.Fd())); ready < 0 {
 		return false
 	}
-	waiting, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
+	waiting, err := platform.Unread(terminal.Fd())
 	return err == nil && waiting == 0 // there is something to read, and it is nothing
 }
 

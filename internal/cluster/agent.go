@@ -62,7 +62,8 @@ func hire(ctx context.Context, c *Config, host string, event func(*agent, report
 	}
 	a := &agent{host: host, last: &tail{}, queue: make(chan order, maxOrders), gone: make(chan struct{}), pending: map[uint64]chan report{}}
 	a.cmd = exec.Command(command[0], command[1:]...)
-	if name, err := executable(); err == nil && command[0] == selfPath {
+	self, _ := program("")
+	if name, err := executable(); err == nil && command[0] == self {
 		a.cmd.Args[0] = name // what ps shows
 	}
 	// A session of its own: Ctrl-C in the terminal is for the shell and must not reach the nodes.

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -44,7 +45,7 @@ func (w *warden) start(o order) (report, error) {
 		c.cmd.Args[0] = name // what ps shows
 	}
 	c.output = &splitter{line: func(line string) { w.report(report{Says: saysLine, Node: o.Node, Run: o.Run, Line: line}) }}
-	c.cmd.Dir, c.cmd.SysProcAttr, c.cmd.WaitDelay = o.Dir, nodeAttr(), pipePatience
+	c.cmd.Dir, c.cmd.SysProcAttr, c.cmd.WaitDelay = o.Dir, platform.ChildAttr(), pipePatience
 	c.cmd.Stdout, c.cmd.Stderr = c.output, c.last
 	in, err := c.cmd.StdinPipe()
 	if err != nil {
@@ -91,10 +92,8 @@ func program(path string) (string, error) {
 	if path != "" {
 		return path, nil
 	}
-	if selfPath != "" {
-		if _, err := os.Stat(selfPath); err == nil {
-			return selfPath, nil
-		}
+	if self, err := platform.Executable(); err == nil {
+		return self, nil
 	}
 	return executable()
 }

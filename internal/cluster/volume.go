@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/platform"
 )
 
 // A data directory, or a node's directory inside it, may be the root of a volume. Such a directory is never quite empty,
@@ -97,11 +99,7 @@ func VolatileWarning(dir string) string {
 		}
 	}
 	for _, path := range paths {
-		var s unix.Statfs_t
-		if unix.Statfs(path, &s) != nil {
-			continue
-		}
-		if kind := map[uint32]string{unix.TMPFS_MAGIC: "tmpfs", unix.RAMFS_MAGIC: "ramfs"}[uint32(s.Type)]; kind != "" {
+		if kind := platform.MemoryFileSystem(path); kind != "" {
 			return fmt.Sprintf("%s is on %s, which is stored in memory, so its data will be lost when the machine restarts; point --data to a directory on a disk", path, kind)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/gofrs/flock"
-	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -258,12 +258,11 @@ func (w *warden) signal(o order) (report, error) {
 // else lets go on end the wait.
 func (c *child) stopped() error {
 	for end := time.Now().Add(freezePatience); c.alive(); time.Sleep(100 * time.Microsecond) {
-		var info unix.Siginfo
-		err := unix.Waitid(unix.P_PID, c.cmd.Process.Pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)
-		if err == unix.ECHILD || err == nil && info.Signo != 0 {
+		stopped, err := platform.Stopped(c.cmd.Process.Pid)
+		if stopped {
 			return nil
 		}
-		if err != nil && err != unix.EINTR {
+		if err != nil {
 			return fmt.Errorf("wait for node %s to stop: %w", c.node, err)
 		}
 		if time.Now().After(end) {

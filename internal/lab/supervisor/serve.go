@@ -1,7 +1,6 @@
 package supervisor
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,10 +8,9 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
-	"strconv"
 	"syscall"
 
-	"golang.org/x/sys/unix"
+	"dmalloc/internal/sys/platform"
 )
 
 // statusFD is the descriptor of the status pipe. The control pipe is standard input.
@@ -55,19 +53,19 @@ func Serve(argv []string) error {
 			running = false
 		}
 	}
-	for c.killAll(); c.reap(0); c.killAll() { // each death may hand us more orphans
+	for platform.KillChildren(pid); c.reap(0); platform.KillChildren(pid) { // each death may hand us more orphans
 	}
 	return status.Encode(report{Status: c.status})
 }
 
 func launch(argv []string) (pid int, err error) {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
+	if err := platform.AdoptOrphans(); err != nil {
 		return 0, fmt.Errorf("become a subreaper: %w", err)
 	}
 	runtime.LockOSThread() // the parent-death signal is tied to the thread that forks
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = platform.ChildAttr()
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}
@@ -89,19 +87,4 @@ func (c *children) reap(options int) bool {
 		c.ended, c.status = true, status
 	}
 	return pid > 0 || errors.Is(err, syscall.EINTR)
-}
-
-// killAll sends SIGKILL to every child of this process.
-func (c *children) killAll() {
-	entries, _ := os.ReadDir("/proc") // this process was started through /proc
-	parent := fmt.Appendf(nil, "\nPPid:\t%d\n", os.Getpid())
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if text, _ := os.ReadFile("/proc/" + e.Name() + "/status"); bytes.Contains(text, parent) {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // the caller gives up on a child that cannot be killed
-		}
-	}
 }
