@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds a .deb, an .rpm and a .tar.gz of the commit that is checked out, and puts them into dist. The same commit gives
-# the same bytes. Needs what run.sh needs, and git.
+# Builds a .deb, an .rpm and a .tar.gz for Linux from the current commit, and writes them to dist. The build is
+# reproducible. It requires Go, a C compiler, git and objdump.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 umask 022
@@ -11,6 +11,7 @@ fail() {
 	echo "package.sh: $*" >&2
 	exit 1
 }
+[ "$(uname -s)" = Linux ] || fail "packages can be built only on Linux; use ./run.sh on this system"
 for tool in go git objdump; do
 	command -v "$tool" >/dev/null || fail "$tool is not installed (on Debian: apt-get install git binutils; Go is at https://go.dev)"
 done
@@ -18,14 +19,14 @@ dist=$PWD/dist
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # A clone has the commit and nothing else. Go also finds no version in a worktree of git.
-git clone -q --shared . "$work" || fail "the version comes from git: run this in a git checkout"
-[ -z "$(git status --porcelain)" ] || echo "package.sh: changes that are not committed are left out" >&2
+git clone -q --shared . "$work" || fail "cannot determine the version; run this script in a git checkout"
+[ -z "$(git status --porcelain)" ] || echo "package.sh: warning: uncommitted changes are not included" >&2
 cd "$work"
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 ARCH=$(go env GOARCH)
 export SOURCE_DATE_EPOCH ARCH
 
-echo "package.sh: building (the first build compiles SQLite and takes a minute or two)" >&2
+echo "package.sh: building; the first build is slow because it compiles SQLite" >&2
 files=dist/files # what the packages hold
 program=$files/bin/dmalloc
 internal/preload/build.sh
@@ -51,6 +52,8 @@ mkdir -p "$files"/share/{bash-completion/completions,fish/vendor_completions.d,z
 install -Dm644 -t "$files/lib/systemd/system" internal/packaging/dmalloc.service
 install -Dm644 -t "$files/etc/dmalloc" internal/packaging/node.conf
 install -Dm644 -t "$files/share/dmalloc" docs/grafana.json docs/nginx.conf
+mkdir -p "$files/share/doc/dmalloc"
+internal/packaging/notices.sh >"$files/share/doc/dmalloc/THIRD-PARTY-NOTICES"
 
 mkdir -p "$dist"
 rm -f "$dist"/dmalloc[-_]*

@@ -1,16 +1,16 @@
-# What the packages hold. package.sh builds the files below dist/files and sets the variables.
+# Package contents. package.sh builds the files under dist/files and sets the variables.
 name: dmalloc
 arch: ${ARCH}
 version: ${VERSION}
-version_schema: none # it is written as packages want it
+version_schema: none # the version is already in package format
 maintainer: The dmalloc maintainers
 section: net
 priority: optional
 description: |
-  A heap that a whole cluster shares
-  Every machine of the cluster can allocate a block, write it, read it and free it.
-  A block is kept on several machines, so it is still there when one of them dies.
-  The shell starts, shows, breaks and heals such a cluster.
+  Replicated heap shared by a cluster
+  Any machine in the cluster can allocate, write, read and free blocks of memory.
+  Each block is replicated with Raft, so it survives the failure of a machine.
+  An interactive shell starts and inspects a cluster, and injects and heals faults.
 contents:
   - {src: "dist/files/bin/dmalloc", dst: /usr/bin/dmalloc}
   - {src: "dist/files/share/man/man1/*", dst: /usr/share/man/man1/}
@@ -21,6 +21,8 @@ contents:
   - {src: "dist/files/share/zsh/site-functions/_dmalloc", dst: /usr/share/zsh/site-functions/_dmalloc, packager: rpm}
   - {src: "dist/files/share/dmalloc/grafana.json", dst: /usr/share/dmalloc/grafana.json}
   - {src: "dist/files/share/dmalloc/nginx.conf", dst: /usr/share/dmalloc/nginx.conf}
+  - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: deb}
+  - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: rpm, type: license}
   - {src: "dist/files/lib/systemd/system/dmalloc.service", dst: /usr/lib/systemd/system/dmalloc.service}
   - {src: "dist/files/etc/dmalloc/node.conf", dst: /etc/dmalloc/node.conf, type: config|noreplace}
 scripts:

@@ -34,9 +34,16 @@ if [ -n "$(find /proc -maxdepth 1 -user dmalloc)" ]; then fail "installing the p
 for file in man/man1/dmalloc.1.gz man/man7/dmalloc-commands.7.gz bash-completion/completions/dmalloc fish/vendor_completions.d/dmalloc.fish zsh/vendor-completions/_dmalloc dmalloc/grafana.json dmalloc/nginx.conf; do
 	[ -s "/usr/share/$file" ] || fail "/usr/share/$file is missing"
 done
-if command -v man >/dev/null && [ -z "$(grep -rs '^path-exclude.*/man' /etc/dpkg/dpkg.cfg.d)" ]; then
+if command -v man >/dev/null && ! grep -qrs '^path-exclude.*/man' /etc/dpkg/dpkg.cfg.d; then
 	says dmalloc.1 "$(man -w dmalloc)" "man -w dmalloc"
 fi
+# Read from the package, because minimal systems do not install /usr/share/doc.
+dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/dmalloc/THIRD-PARTY-NOTICES >"$log/notices"
+modules=$(go version -m /usr/bin/dmalloc | awk '$1 == "dep" { print $2 "@" $3 }')
+[ -n "$modules" ] || fail "the program does not list its modules"
+for module in $modules; do
+	grep -qF "$module: " "$log/notices" || fail "the package has no licence notice for $module"
+done
 if command -v systemd-analyze >/dev/null; then
 	systemd-analyze verify --man=no /usr/lib/systemd/system/dmalloc.service || fail "systemd does not accept the unit"
 fi
