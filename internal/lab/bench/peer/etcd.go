@@ -3,11 +3,13 @@ package peer
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -45,9 +47,15 @@ func dialEtcd(ctx context.Context, o *Order, i int) (Conn, error) {
 }
 
 func dialMember(ctx context.Context, address string) (*etcdConn, error) {
-	c, err := grpc.DialContext(ctx, address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithBlock(), grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
+	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
 	if err != nil {
 		return nil, err
+	}
+	// Connect now, so that no measurement includes the handshake.
+	for state := c.GetState(); state != connectivity.Ready; state = c.GetState() {
+		if c.Connect(); !c.WaitForStateChange(ctx, state) {
+			return nil, errors.Join(fmt.Errorf("connect to etcd at %s: %w", address, ctx.Err()), c.Close())
+		}
 	}
 	return &etcdConn{keys: newKeys(), conn: c}, nil
 }
@@ -95,7 +103,7 @@ func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	kv, ok := find(answer, 2)
 	value, found := find(kv.bytes, 5)
 	if !ok || !found || len(value.bytes) != len(p) {
-		return message.Errorf(message.NotAllocated, "etcd gave %d bytes for %s, not %d", len(value.bytes), a, len(p))
+		return message.Errorf(message.NotAllocated, "etcd returned %d bytes for %s; expected %d", len(value.bytes), a, len(p))
 	}
 	copy(p, value.bytes)
 	return nil
