@@ -26,7 +26,7 @@ type input struct {
 }
 
 // errNothing means that nothing came in time.
-var errNothing = errors.New("nothing came")
+var errNothing = errors.New("no input before the deadline")
 
 // newInput wraps a file. The file itself stays open.
 func newInput(ctx context.Context, f *os.File) (*input, error) {

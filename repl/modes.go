@@ -88,7 +88,7 @@ func (m *modes) typed() unix.Termios {
 
 func (m *modes) set(state unix.Termios) error {
 	if err := platform.SetTerminalMode(m.fd, &state); err != nil {
-		return fmt.Errorf("set the terminal's state: %w", err)
+		return fmt.Errorf("set terminal mode: %w", err)
 	}
 	return nil
 }

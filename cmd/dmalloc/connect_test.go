@@ -19,7 +19,7 @@ func TestConnectByHTTP(t *testing.T) {
 		nodes[1].HTTP:                           {exitOK, "0x5"},
 		"http://" + nodes[1].HTTP:               {exitOK, "0x5"},
 		"http://" + nodes[1].HTTP + "/v1/nodes": {exitOK, "0x5"},
-		"ftp://" + nodes[1].HTTP:                {exitUsage, "give HOST:PORT"},
+		"ftp://" + nodes[1].HTTP:                {exitUsage, "expected HOST:PORT"},
 	} {
 		cmd := exec.Command(binary, "shell", "--connect", address, "-c", "m 100")
 		out, _ := cmd.CombinedOutput()

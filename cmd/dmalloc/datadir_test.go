@@ -58,7 +58,7 @@ func TestDataOnNewVolumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	newVolume(t, node)
-	expect(t, user.command("", upArgs("revive 0 --wipe; r kept 5; kill 0; corrupt 0 --seed 1", "--drills", "--data", data)...), exitOK, "the files of node 0 in "+node+" are gone")
+	expect(t, user.command("", upArgs("revive 0 --wipe; r kept 5; kill 0; corrupt 0 --seed 1", "--drills", "--data", data)...), exitOK, "the files of node 0 in "+node+" are missing")
 }
 
 func TestNodeDirectoryIsAMountPoint(t *testing.T) {

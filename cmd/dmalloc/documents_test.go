@@ -26,14 +26,14 @@ func TestDocumentsHTTP(t *testing.T) {
 		status                             int
 		says                               string
 	}{
-		{"list", "PUT", "/v1/namespaces/todo", "{}", "", 403, "takes a token without scopes"},
+		{"list", "PUT", "/v1/namespaces/todo", "{}", "", 403, "requires a token without scopes"},
 		{"all", "PUT", "/v1/namespaces/todo", "{}", "", 200, `"pager":"cluster"`},
 		{"read", "PUT", list, milk, "", 403, `\"documents:todo\"`},
 		{"list", "PUT", list, milk, "If-None-Match: *|Idempotency-Key: 1", 200, `"rev":`},
 		{"list", "PUT", list, milk, "If-None-Match: *|Idempotency-Key: 1", 200, `"repeated":true`},
-		{"list", "PUT", list, milk, "If-None-Match: *|Idempotency-Key: 2", 412, "is there already"},
+		{"list", "PUT", list, milk, "If-None-Match: *|Idempotency-Key: 2", 412, "already exists"},
 		{"read", "GET", list, "", "Origin: https://app.example", 200, `"text":"milk"`},
-		{"read", "GET", list, "", "Origin: https://evil.example", 403, "pages of other sites"},
+		{"read", "GET", list, "", "Origin: https://evil.example", 403, "cross-origin request"},
 		{"list", "PUT", list, `{"entries":[{"text":"tea"}]}`, "If-Match: TAG|Idempotency-Key: 3", 200, `"rev":`},
 		{"list", "PUT", list, `{"entries":[{"text":"tea"}]}`, "the same", 200, `"repeated":true`},
 		{"list", "PUT", list, `{"entries":[{"text":"eggs"}]}`, `If-Match: "1"|Idempotency-Key: 5`, 412, "If-Match"},

@@ -30,7 +30,7 @@ func TestWhatHappened(t *testing.T) {
 	}
 	told := strings.Join(lines, "\n")
 	for _, want := range []string{"member: the cluster is up", "node: node 0 killed", " leads in term ", "node: node 0 is back and has caught up", "fault: slow 0 1 1ms", "fault: healed: slow 0 1 1ms",
-		"drill: drill: begins, with seed 3", "drill: drill: healing", "drill: drill: pass, after "} {
+		"drill: drill: started with seed 3", "drill: drill: healing", "drill: drill: pass after "} {
 		i := strings.Index(told, want)
 		if i < 0 {
 			t.Fatalf("%q is not told, or in the wrong place:\n%s", want, strings.Join(lines, "\n"))

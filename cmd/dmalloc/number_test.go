@@ -8,7 +8,7 @@ import (
 // A number on the command line is the one that the shell would read.
 func TestNumberFlags(t *testing.T) {
 	for text, want := range map[string]string{"010": "10", "08": "8", "5": "5", "0x10": "16", "1_000": "1000", "-3": "-3",
-		"x": "give a whole number", "": "give a whole number", "1.5": "give a whole number", "99999999999999999999": "too large", "9223372036854775808": "too large"} {
+		"x": "expected an integer", "": "expected an integer", "1.5": "expected an integer", "99999999999999999999": "out of range", "9223372036854775808": "out of range"} {
 		up, _, err := root().Find([]string{"up"})
 		if err != nil {
 			t.Fatal(err)

@@ -18,8 +18,8 @@ func TestHostsAtStake(t *testing.T) {
 	}{
 		"one machine":             {[]cluster.Host{here}, "lll", ""},
 		"one machine, two names":  {[]cluster.Host{here, {Name: "127.0.0.1"}}, "lll", ""},
-		"all on the first":        {[]cluster.Host{here, alpha}, "lll", "all copies are on this machine"},
-		"all on another":          {[]cluster.Host{alpha, beta}, "aaa", "all copies are on host alpha.example"},
+		"all on the first":        {[]cluster.Host{here, alpha}, "lll", "all replicas are on this machine"},
+		"all on another":          {[]cluster.Host{alpha, beta}, "aaa", "all replicas are on host alpha.example"},
 		"two hosts":               {[]cluster.Host{here, alpha}, "lla", "if this machine fails"},
 		"two hosts, each too big": {[]cluster.Host{alpha, beta}, "aabb", "if host alpha.example or host beta.example fails"},
 		"three hosts":             {[]cluster.Host{here, alpha, beta}, "lab", ""},
@@ -45,7 +45,7 @@ func TestPageAddress(t *testing.T) {
 		{"127.0.0.1:8000", "", "http://127.0.0.1:8000/"},
 		{"0.0.0.0:8000", "", "http://localhost:8000/"},
 		{"[::]:8000", "", "http://localhost:8000/"},
-		{"alpha:8000", "keys", "https://alpha:8000/ (once it has a certificate: dmalloc certs keys --browser)"},
+		{"alpha:8000", "keys", "https://alpha:8000/ (the browser needs a certificate: run `dmalloc certs keys --browser`)"},
 	} {
 		if got := pageAddress(c.http, cluster.Config{Certs: c.certs}); got != c.want {
 			t.Errorf("%s: %s, want %s", c.http, got, c.want)

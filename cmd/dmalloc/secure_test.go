@@ -85,9 +85,9 @@ func TestSecure(t *testing.T) {
 		args  []string
 		words string
 	}{
-		{nil, "takes TLS connections only"},
-		{nil, "--certs DIR gives the certificates"},
-		{[]string{"--certs", other}, "another authority has signed it"},
+		{nil, "accepts only TLS connections"},
+		{nil, "pass the certificates with --certs DIR"},
+		{[]string{"--certs", other}, "signed by a different authority"},
 	} {
 		if said, status := command(t, append([]string{"shell", "--connect", at, "-c", "t"}, c.args...)...); status != 3 || !strings.Contains(said, c.words) {
 			t.Errorf("%v: %d %s", c.args, status, said)
@@ -212,9 +212,9 @@ func TestUnclearRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	for says, flags := range map[string][]string{
-		`tokens:2: "documnets:todo" is no scope`:        {"--token-file", tokens},
-		`--allow-origin: "*" is not the address of one`: {"--allow-origin", "*"},
-		"write https://app.example":                     {"--allow-origin", "https://app.example/list"},
+		`tokens:2: invalid scope "documnets:todo"`: {"--token-file", tokens},
+		`--allow-origin: invalid origin "*"`:       {"--allow-origin", "*"},
+		"use https://app.example":                  {"--allow-origin", "https://app.example/list"},
 	} {
 		for _, verb := range [][]string{{"up", "-n", "1", "-c", "nodes"}, {"node", "--join", "127.0.0.1:1"}} {
 			if said, status := command(t, append(verb, flags...)...); status != exitUsage || !strings.Contains(said, says) {

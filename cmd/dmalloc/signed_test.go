@@ -64,7 +64,7 @@ func TestSignedRegisters(t *testing.T) {
 	_ = l.in.Close()
 	_ = l.cmd.Wait()
 
-	if out, _ := exec.Command(binary, "up", "--data", data, "--registers", "plain", "-c", "t").CombinedOutput(); !strings.Contains(string(out), "registers that are signed") {
+	if out, _ := exec.Command(binary, "up", "--data", data, "--registers", "plain", "-c", "t").CombinedOutput(); !strings.Contains(string(out), "created with --registers signed") {
 		t.Errorf("opened as plain: %s", out)
 	}
 	l = start(t, "--data", data, "--timeout", "30s")
@@ -119,9 +119,9 @@ func TestSignedCommandLines(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
 		"up -n 3 --registers signed -c t":                       "start it with -n 4",
-		"up -n 5 --registers signed --register-replicas 5 -c t": "4 to bear one liar, or 7 to bear two",
-		"up -n 4 --registers byzantine -c t":                    "choose plain or signed",
-		"sim --liars --count 50":                                "pass: 50 histories with liars",
+		"up -n 5 --registers signed --register-replicas 5 -c t": "4 to tolerate one Byzantine replica, or 7 to tolerate two",
+		"up -n 4 --registers byzantine -c t":                    "expected plain or signed",
+		"sim --liars --count 50":                                "pass: 50 Byzantine histories",
 		"sim --liars --without write-back":                      "--without write-back",
 		"sim --liars --without nothing":                         "is no rule",
 	} {

@@ -68,8 +68,8 @@ func TestTablesKeepValuesExactly(t *testing.T) {
 	for _, x := range [][4]string{
 		{"PUT", "/v1/tables/t/%ff", "1", "UTF-8"}, {"PUT", "/v1/tables/pairs/%5B%22%5Cud800%22,1%5D", "1", "surrogate pair"},
 		{"PUT", "/v1/tables/pairs/a,12345678901234567890", "1", "not a whole number"},
-		{"POST", "/write", `{"addr":1,"value":"\ud800"}`, "surrogate pair"}, {"POST", "/write", `{"addr":1,"value":"a","value":"b"}`, "twice"},
-		{"POST", "/write", `{"addr":98765432109876543210,"value":"a"}`, "whole number"},
+		{"POST", "/write", `{"addr":1,"value":"\ud800"}`, "unpaired surrogate"}, {"POST", "/write", `{"addr":1,"value":"a","value":"b"}`, "duplicate field"},
+		{"POST", "/write", `{"addr":98765432109876543210,"value":"a"}`, "must be an integer"},
 		{"PUT", "/v1/tables/u", `{"keys":"text","type":{"a??":"int"}}`, "cannot end in ?"},
 	} {
 		if text := a.refusal(x[0], x[1], x[2]); !strings.Contains(text, x[3]) {

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrUnfit says that a journal and its logs do not belong together.
-var ErrUnfit = errors.New("the journal does not fit the logs")
+var ErrUnfit = errors.New("the journal does not match the logs")
 
 // Replay puts the records of a journal back into its logs. It may be cut short and done again: it writes the bytes that
 // belong there.

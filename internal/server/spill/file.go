@@ -72,19 +72,19 @@ type block struct {
 // Open makes a file in a directory, which it makes, too.
 func Open(cfg Config) (*File, error) {
 	refuse := func(what string, err error) (*File, error) {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot hold pages of the heap: %s: %v; give --spill another directory", cfg.Dir, what, err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, what, err)
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return refuse("no directory can be made", err)
+		return refuse("create directory", err)
 	}
 	file, err := os.CreateTemp(cfg.Dir, "dmalloc-spill-*")
 	if err != nil {
-		return refuse("no file can be made", err)
+		return refuse("create scratch file", err)
 	}
 	// With copy-on-write, a reservation covers only the first write of a page, so SPILL1 would not hold.
 	f := &File{cfg: cfg, file: file, copyOnWrite: !platform.OverwriteInPlace(file.Fd())}
 	if err := os.Remove(file.Name()); err != nil {
-		return refuse("a file cannot be deleted", errors.Join(err, file.Close()))
+		return refuse("unlink scratch file", errors.Join(err, file.Close()))
 	}
 	size := longest
 	for ; ; size /= 2 {
@@ -93,14 +93,14 @@ func Open(cfg Config) (*File, error) {
 			break
 		}
 		if size <= shortest {
-			return refuse("no file can be mapped", errors.Join(err, file.Close()))
+			return refuse("map scratch file", errors.Join(err, file.Close()))
 		}
 	}
 	_ = unix.Madvise(f.memory, unix.MADV_RANDOM) // else each page that is read brings 31 others; Ahead says which are needed
 	runtime.AddCleanup(f, func(memory []byte) { _ = unix.Munmap(memory) }, f.memory)
 	f.base = uintptr(unsafe.Pointer(unsafe.SliceData(f.memory)))
 	if err := f.grow(); err != nil {
-		return refuse("no room can be reserved", err)
+		return refuse("preallocate space", err)
 	}
 	return f, nil
 }
@@ -163,7 +163,7 @@ func (a *Arena) take() (p, around []byte) {
 			return f.memory[from : from+pageSize : from+pageSize], around
 		}
 	}
-	panic("spill: a block counts free pages and has none")
+	panic("spill: a block has a nonzero free count but no free pages")
 }
 
 // Ahead has the system begin to read pages from the disk, where they are not in memory.
@@ -186,7 +186,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 	k, i := int(at/blockSize), at%blockSize/pageSize
 	b := &f.blocks[k]
 	if b.free[i/64]&(1<<(i%64)) != 0 {
-		panic("spill: SPILL2: a page came back twice")
+		panic("spill: SPILL2: a page was freed twice")
 	}
 	b.free[i/64] |= 1 << (i % 64)
 	b.left++
@@ -245,7 +245,7 @@ func (f *File) grow() error {
 	}
 	first := len(f.blocks)
 	if (first+reserved)*blockSize > len(f.memory) {
-		return fmt.Errorf("the file has %s, and there are no more addresses", message.RoughSize(uint64(first)*blockSize))
+		return fmt.Errorf("the scratch file has reached %s, the limit of its address range", message.RoughSize(uint64(first)*blockSize))
 	}
 	if err := f.reserve(first, reserved); err != nil {
 		return err
@@ -273,11 +273,11 @@ func (f *File) reserve(k, n int) error {
 	size := uint64(n) * blockSize
 	var s unix.Statfs_t
 	if err := unix.Fstatfs(int(f.file.Fd()), &s); err == nil && s.Bavail*uint64(s.Bsize) < f.cfg.Least+size {
-		return fmt.Errorf("%s are free, of which %s are for others", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.Least))
+		return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.Least))
 	}
 	err := platform.Allocate(f.file.Fd(), int64(k)*blockSize, int64(size))
 	if err == unix.EOPNOTSUPP {
-		return errors.New("its file system cannot reserve room; ext4, xfs and btrfs can")
+		return errors.New("the file system does not support preallocation (ext4, xfs and btrfs do)")
 	}
 	return err
 }

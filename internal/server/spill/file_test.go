@@ -207,10 +207,10 @@ func TestRefuses(t *testing.T) {
 		cfg  Config
 		want string
 	}{
-		{Config{Dir: file}, "no directory can be made"},
-		{Config{Dir: filepath.Join(file, "below")}, "no directory can be made"},
-		{Config{Dir: "/proc/self"}, "no file can be made"},
-		{Config{Dir: t.TempDir(), Least: math.MaxInt64}, "no room can be reserved"},
+		{Config{Dir: file}, "create directory"},
+		{Config{Dir: filepath.Join(file, "below")}, "create directory"},
+		{Config{Dir: "/proc/self"}, "create scratch file"},
+		{Config{Dir: t.TempDir(), Least: math.MaxInt64}, "preallocate space"},
 	} {
 		_, err := Open(c.cfg)
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "--spill") {

@@ -48,9 +48,9 @@ func OpenDevice() (int, error) {
 	fd, err := unix.Open(Device, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	switch {
 	case err == unix.ENOENT:
-		return -1, errors.New(Device + " is missing (Linux 6.6 or newer has all that is needed; a container needs the device)")
+		return -1, errors.New(Device + " does not exist (Linux 6.6 or newer is required; in a container, pass the device through)")
 	case err != nil:
-		return -1, fmt.Errorf("%s cannot be opened: %w (root allows it with: setfacl -m u:%d:rw %[1]s)", Device, err, os.Getuid())
+		return -1, fmt.Errorf("cannot open %s: %w (to grant access, run as root: setfacl -m u:%d:rw %[1]s)", Device, err, os.Getuid())
 	}
 	return fd, nil
 }
@@ -58,7 +58,7 @@ func OpenDevice() (int, error) {
 // New makes one. Where the system call is forbidden, it uses the descriptor that device gives, and closes that.
 func New(device func() (int, error)) (FD, error) {
 	if runtime.GOARCH != "amd64" || os.Getpagesize() != pageSize {
-		return -1, fmt.Errorf("faults are served on amd64 with pages of 4096 bytes, and this is %s with %d", runtime.GOARCH, os.Getpagesize())
+		return -1, fmt.Errorf("page fault handling requires amd64 with 4096-byte pages, but this machine is %s with %d-byte pages", runtime.GOARCH, os.Getpagesize())
 	}
 	const flags = unix.O_CLOEXEC | unix.O_NONBLOCK
 	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, flags, 0, 0)
@@ -69,12 +69,12 @@ func New(device func() (int, error)) (FD, error) {
 		}
 		defer unix.Close(dev)
 		if fd, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(dev), iocNew, flags); errno != 0 {
-			return -1, fmt.Errorf("%s makes no userfaultfd: %w (seccomp or SELinux rules may forbid it)", Device, errno)
+			return -1, fmt.Errorf("cannot create a userfaultfd through %s: %w (seccomp or SELinux rules may forbid it)", Device, errno)
 		}
 	}
 	if err := FD(fd).ioctl(iocAPI, [4]uint64{0xaa, features}); err != nil {
 		FD(fd).Close()
-		return -1, errors.New("the userfaultfd of this kernel cannot protect and poison shared memory (Linux 6.6 or newer can)")
+		return -1, errors.New("this kernel's userfaultfd cannot write-protect and poison shared memory; Linux 6.6 or newer is required")
 	}
 	return FD(fd), nil
 }
