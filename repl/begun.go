@@ -103,24 +103,24 @@ func (b *begun) Free(ctx context.Context, a message.Addr) error {
 
 // apart refuses what would stay if the transaction was aborted.
 func apart(what string) error {
-	return message.Errorf(message.Unsupported, "%s cannot be part of a transaction; `commit` or `abort` it first", what)
+	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", what)
 }
 
 func (b *begun) Name(context.Context, string, message.Addr) error {
-	return apart("the name of an allocation")
+	return apart("name an allocation")
 }
 
-func (b *begun) Unname(context.Context, string) error { return apart("the name of an allocation") }
+func (b *begun) Unname(context.Context, string) error { return apart("remove a name") }
 
 func (b *begun) WriteRegister(context.Context, uint64, []byte) (message.Tag, error) {
-	return message.Tag{}, apart("a register")
+	return message.Tag{}, apart("write a register")
 }
 
 func (b *begun) RunJob(context.Context, message.JobRequest) (message.JobResult, error) {
-	return message.JobResult{}, apart("a job")
+	return message.JobResult{}, apart("run a job")
 }
 
-var errRestoreInTransaction = apart("the restoring of a snapshot")
+var errRestoreInTransaction = apart("restore a snapshot")
 
 func (b *begun) Restore(context.Context, string) (client.Restored, error) {
 	return client.Restored{}, errRestoreInTransaction

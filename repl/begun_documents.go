@@ -8,11 +8,11 @@ import (
 )
 
 func (b *begun) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
-	return message.Table{}, apart("the making of a namespace")
+	return message.Table{}, apart("create a namespace")
 }
 
 func (b *begun) DropNamespace(context.Context, string) error {
-	return apart("the removal of a namespace")
+	return apart("remove a namespace")
 }
 
 func (b *begun) Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error) {

@@ -20,13 +20,13 @@ func (b *begun) within(ctx context.Context, change bool, f func(context.Context)
 }
 
 func (b *begun) MakeTable(context.Context, message.Table) (message.Table, error) {
-	return message.Table{}, apart("the making of a table")
+	return message.Table{}, apart("create a table")
 }
 
-func (b *begun) DropTable(context.Context, string) error { return apart("the removal of a table") }
+func (b *begun) DropTable(context.Context, string) error { return apart("drop a table") }
 
 func (b *begun) TableTidy(context.Context, string) (int, error) {
-	return 0, apart("the tidying of a table")
+	return 0, apart("garbage-collect a table")
 }
 
 func (b *begun) TableGet(ctx context.Context, table, key string) (row client.TableRow, err error) {

@@ -13,17 +13,17 @@ import (
 func transactionVerbs() []verb {
 	return []verb{
 		{name: "begin", whole: true, forms: []string{""}, run: (*Shell).begin, effects: []effect{noChange},
-			does: "begins a transaction: all until `commit`, or nothing",
-			more: "Until then, `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes, and nobody else does. `m` allocates at once, and `abort` frees that again. Nothing is locked meanwhile. " +
-				"Commands about the cluster work as always; what would stay after `abort`, as `reg w`, is refused. In one line: begin; add counter -5; add other 5; commit",
+			does: "start a transaction",
+			more: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees that memory again. No locks are held before the commit. " +
+				"Cluster commands work as usual. Changes that `abort` could not undo, such as `reg w`, are rejected. A transaction on one line: begin; add counter -5; add other 5; commit",
 			examples: []string{"begin"}},
 		{name: "commit", whole: true, forms: []string{""}, run: (*Shell).commit, effects: []effect{provable},
-			does:     "makes all changes since `begin`, at one instant",
-			more:     "If others have changed what the transaction has read, or if a command of it failed in a script, nothing is done and commit fails. If it is not known whether it happened, `commit` again: it is done once.",
+			does:     "apply all changes since `begin` atomically",
+			more:     "The commit fails and changes nothing if another client has modified data that the transaction read or, in a script, if one of the transaction's commands failed. If the outcome is unknown, run `commit` again: a transaction is never applied twice.",
 			examples: []string{"commit"}},
 		{name: "abort", aliases: []string{"rollback"}, whole: true, forms: []string{""}, run: (*Shell).abort, effects: []effect{noChange},
-			does:     "ends a transaction; nothing of it is done",
-			more:     "Leaving the shell does the same.",
+			does:     "discard the current transaction",
+			more:     "Leaving the shell also aborts the transaction.",
 			examples: []string{"abort"}},
 	}
 }
@@ -33,9 +33,9 @@ func (s *Shell) begin(c *call) (result, error) {
 	case s.watching:
 		return result{}, errWatched
 	case s.begun != nil:
-		return result{}, message.Errorf(message.InvalidArgument, "a transaction has begun already; `commit` or `abort` it first")
+		return result{}, message.Errorf(message.InvalidArgument, "a transaction is already open; `commit` or `abort` it first")
 	case s.opt.Begin == nil:
-		return result{}, message.Errorf(message.Unsupported, "this shell has no transactions")
+		return result{}, message.Errorf(message.Unsupported, "this shell does not support transactions")
 	}
 	tx, err := s.opt.Begin(c.ctx)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *Shell) ended() {
 }
 
 // errWatched refuses to begin or end a transaction in the copy of a shell that watch runs.
-var errWatched = message.Errorf(message.InvalidArgument, "watch cannot begin or end a transaction")
+var errWatched = message.Errorf(message.InvalidArgument, "`watch` cannot begin or end a transaction")
 
 // inTransaction is the transaction of a command that ends it.
 func (s *Shell) inTransaction() (*begun, error) {
@@ -62,7 +62,7 @@ func (s *Shell) inTransaction() (*begun, error) {
 		return nil, errWatched
 	}
 	if s.begun == nil {
-		return nil, message.Errorf(message.InvalidArgument, "no transaction has begun; `begin` does that")
+		return nil, message.Errorf(message.InvalidArgument, "no transaction is open; run `begin` to start one")
 	}
 	return s.begun, nil
 }
@@ -76,12 +76,12 @@ func (s *Shell) commit(c *call) (result, error) {
 		err := b.tx.Abort(c.ctx)
 		s.ended()
 		if err == nil {
-			err = message.Errorf(message.Aborted, "%s failed within the transaction, so nothing of it was done", b.failed)
+			err = message.Errorf(message.Aborted, "the transaction was aborted because %s failed; nothing was changed", b.failed)
 		}
 		return result{}, err
 	}
 	if b.failed != "" {
-		if err := s.confirm(c, fmt.Sprintf("%s failed, and is not part of the transaction; the rest would be committed.", b.failed)); err != nil {
+		if err := s.confirm(c, fmt.Sprintf("%s failed and is not part of the transaction. This commits the remaining changes.", b.failed)); err != nil {
 			return result{}, err
 		}
 		b.failed = ""
@@ -90,12 +90,12 @@ func (s *Shell) commit(c *call) (result, error) {
 	if b.tx.Over() {
 		s.ended()
 	} else if err != nil {
-		err = &message.Error{Code: message.CodeOf(err), Text: s.explain(c.ctx, err).Error() + "; `commit` again does it once"}
+		err = &message.Error{Code: message.CodeOf(err), Text: s.explain(c.ctx, err).Error() + "; it is safe to run `commit` again"}
 	}
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: "committed: nothing was to be changed\n", fields: []field{{"changes", done.Changes}, {"companies", some(done.Companies)}}}
+	r := result{text: "committed: no changes\n", fields: []field{{"changes", done.Changes}, {"companies", some(done.Companies)}}}
 	if done.Changes > 0 {
 		r.text = fmt.Sprintf("committed: %s in %s\n", count(done.Changes, "change"), companiesText(done.Companies))
 	}
@@ -108,7 +108,7 @@ func (s *Shell) abort(c *call) (result, error) {
 		return result{}, err
 	}
 	defer s.ended()
-	return result{text: "aborted: nothing was done\n"}, b.tx.Abort(c.ctx)
+	return result{text: "aborted: nothing was changed\n"}, b.tx.Abort(c.ctx)
 }
 
 // spoil notes that a command failed within a transaction: what follows may have relied on it.
@@ -120,7 +120,7 @@ func (s *Shell) spoil(cmd string, err error) {
 	b.waits() // or the next command would be reported as pending
 	b.crashed = b.crashed || message.CodeOf(err) == message.Internal
 	if b.failed == "" {
-		b.failed = cmp.Or(cmd, "a line that cannot be read")
+		b.failed = cmp.Or(cmd, "a line with a syntax error")
 	}
 }
 
@@ -143,7 +143,7 @@ func (s *Shell) abandon(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTime)
 	defer cancel()
-	text := "the transaction was not committed; nothing of it was done"
+	text := "the transaction was not committed; nothing was changed"
 	if err := s.begun.tx.Abort(ctx); err != nil {
 		text = err.Error()
 	}

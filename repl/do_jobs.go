@@ -20,23 +20,23 @@ type builtIn struct {
 func jobVerb() verb {
 	return verb{name: "job", run: (*Shell).jobs, effects: []effect{noChange, unprovable, unprovable, noChange}, long: true, // `receipt` ignores what a job writes
 		forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
-		does:  "jobs: programs that run where their data is",
+		does:  "run a program on the node that stores its data",
 		each: []string{
-			"runs a job on the node that has most of its inputs",
-			"adds a job of your own: a WebAssembly module",
-			"removes a job that was added",
-			"lists the jobs: the built-in ones and the modules",
+			"run a job on the node with most of its inputs",
+			"add a WebAssembly module as a job",
+			"remove a module",
+			"list the built-in jobs and the modules",
 		},
-		more:     "A job must end within the time of a command (`set timeout`). A module cannot be named add, rm or ls. To add one named words: job add words words.wasm",
+		more:     "A job must finish within the command timeout (`set timeout`). A module cannot be named add, rm or ls. To add a module named words, run: job add words words.wasm",
 		examples: []string{"job sum 1 2", "job count 7", "job sha256 7 8", `job grep 7 --args {"pattern":"l+"}`, "job ls"}}
 }
 
 func builtIns() []builtIn {
 	return []builtIn{
-		{"sum", `adds up numbers: text in registers, 8-byte words in the heap; {"as":"text"|"u64"|"i64"|"f64"} chooses`},
-		{"count", "counts bytes, lines and words"},
-		{"grep", `finds the lines that match {"pattern":"a regular expression","max":100}`},
-		{"sha256", "computes the checksum of each input, and of all together"},
+		{"sum", `add up numbers: text in registers, 8-byte words in the heap, or {"as":"text"|"u64"|"i64"|"f64"}`},
+		{"count", "count bytes, lines and words"},
+		{"grep", `find the lines that match {"pattern":"a regular expression","max":100}`},
+		{"sha256", "compute the SHA-256 of each input and of their concatenation"},
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Shell) parseInput(c *call, w word) (message.JobAddress, error) {
 // parseJobArgs parses the value of --args.
 func parseJobArgs(w word) (json.RawMessage, error) {
 	if size := len(w.json()); size > message.MaxJobArgs {
-		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args has %s; the limit is %s", message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
+		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args is %s, but the limit is %s", message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
 	}
 	return w.validJSON("--args")
 }
@@ -84,7 +84,7 @@ func (s *Shell) runJob(c *call) (result, error) {
 	}
 	inputs := c.args[1:]
 	if len(inputs) > message.MaxJobAddresses {
-		return result{}, message.Errorf(message.InvalidArgument, "%d inputs are too many for one job; the limit is %d", len(inputs), message.MaxJobAddresses)
+		return result{}, message.Errorf(message.InvalidArgument, "the job has %d inputs, but the limit is %d", len(inputs), message.MaxJobAddresses)
 	}
 	for _, w := range inputs {
 		a, err := s.parseInput(c, w)
@@ -122,7 +122,7 @@ func jobDone(x message.JobResult) result {
 			{"holds", x.Holds}, {"job_ms", x.Millis}},
 		columns: []string{"job", "node", "result", "local_bytes", "remote_bytes", "job_ms"},
 		rows:    [][]string{{x.Job, x.Node.String(), string(encode(value)), plain(x.LocalBytes), plain(x.RemoteBytes), plain(x.Millis)}},
-		note:    fmt.Sprintf("ran on node %s in %s ms; it read %s there and %s from other nodes", x.Node, plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
+		note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
 }
 
 // answerLine is how long an answer on one line may be.
@@ -162,9 +162,9 @@ func (s *Shell) addJob(c *call) (result, error) {
 		return result{}, err
 	}
 	if len(module) == 0 {
-		return result{}, message.Errorf(message.InvalidArgument, "%s is empty; use a file with a WebAssembly module", message.Quote(file))
+		return result{}, message.Errorf(message.InvalidArgument, "%s is empty; expected a WebAssembly module", message.Quote(file))
 	}
-	c.meter.set("%s of the module", message.RoughSize(uint64(len(module))))
+	c.meter.set("uploading the module (%s)", message.RoughSize(uint64(len(module))))
 	pieces := time.Duration(1 + len(module)/message.MaxData)
 	ctx, cancel := context.WithTimeout(c.ctx, pieces*s.timeout)
 	defer cancel()
@@ -172,7 +172,7 @@ func (s *Shell) addJob(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("job %s added, %s\n", j.Name, message.SizeText(j.Size)),
+	return result{text: fmt.Sprintf("added job %s (%s)\n", j.Name, message.SizeText(j.Size)),
 		fields:  []field{{"name", j.Name}, {"size", j.Size}, {"sha256", j.SHA256}},
 		columns: []string{"name", "size", "sha256"}, rows: [][]string{{j.Name, plain(j.Size), j.SHA256}}}, nil
 }
@@ -188,7 +188,7 @@ func (s *Shell) dropJob(c *call) (result, error) {
 	if err := s.heap.DropJob(ctx, name); err != nil {
 		return result{}, err
 	}
-	return result{text: "job " + name + " removed\n", fields: []field{{"name", name}}, columns: []string{"name"}, rows: [][]string{{name}}}, nil
+	return result{text: "removed job " + name + "\n", fields: []field{{"name", name}}, columns: []string{"name"}, rows: [][]string{{name}}}, nil
 }
 
 // listJobs is `job ls`.

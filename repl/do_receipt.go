@@ -22,12 +22,12 @@ const keysVerb = "keys"
 func receiptVerbs() []verb {
 	return []verb{
 		{name: "receipt", forms: []string{"[FILE]"}, whole: true, long: true, run: (*Shell).receipt, effects: []effect{noChange},
-			does:     "proves the last change to anybody, for ever",
-			more:     "Type `set receipts on` first: changes made from then on have receipts. If the last change has none, as a write to a register never does, `receipt` fails and says why. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it without the cluster. `keys KEYS` writes the keys for that; do it once, at the beginning, and keep them elsewhere. A write of more than 1 MiB has a receipt for each piece: the second one goes to FILE.2. The people who run the cluster cannot deny, change or reorder what has a receipt without its being seen. They can refuse service, and show two histories to people who never compare what they were shown: `dmalloc witness` compares.",
+			does:     "get a signed proof of the last change",
+			more:     "Run `set receipts on` first: only later changes have receipts. If the last change has no receipt (register writes never do), `receipt` fails and explains why. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it offline. Create the key file once, in advance, with `keys KEYS`, and store it outside the cluster. A write larger than 1 MiB has one receipt per part; the second is written to FILE.2, and so on. The cluster's operators cannot deny, alter or reorder an operation that has a receipt without detection. They can refuse service, and they can show different histories to clients that never compare them; `dmalloc witness` makes that comparison.",
 			examples: []string{"receipt", "receipt hello.tlog-proof"}},
 		{name: keysVerb, forms: []string{"[FILE]"}, whole: true, run: (*Shell).publicKeys, effects: []effect{noChange},
-			does:     "prints the keys that receipts are checked with",
-			more:     "With FILE, they are written to that file. `dmalloc verify` and `dmalloc witness` need it.",
+			does:     "print the public keys for verifying receipts",
+			more:     "With FILE, the keys are written to that file. `dmalloc verify` and `dmalloc witness` read it with --keys.",
 			examples: []string{keysVerb, "keys keys.txt"}},
 	}
 }
@@ -43,7 +43,7 @@ func (s *Shell) receipt(c *call) (result, error) {
 		return result{}, message.Errorf(message.Missing, "%s", s.unproved)
 	}
 	if len(s.proved) == 0 {
-		return result{}, message.Errorf(message.Missing, "no change of this session has a receipt; type `set receipts on`, and make the change then")
+		return result{}, message.Errorf(message.Missing, "no change in this session has a receipt; run `set receipts on` before making the change")
 	}
 	type proof struct {
 		client.Receipt
@@ -100,7 +100,7 @@ func (s *Shell) publicKeys(c *call) (result, error) {
 	if err := writeText(name, keys); err != nil {
 		return result{}, err
 	}
-	return result{text: "the keys are in " + escape(name, false) + "; keep a copy where the people who run the cluster cannot change it\n", fields: []field{{keysVerb, string(keys)}, {"name", name}}}, nil
+	return result{text: "wrote the keys to " + escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n", fields: []field{{keysVerb, string(keys)}, {"name", name}}}, nil
 }
 
 // writeText writes a file that is kept for long.

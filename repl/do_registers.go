@@ -16,27 +16,27 @@ import (
 
 func registerForms() []subcommand {
 	return []subcommand{
-		{"r REGISTER [FILE]", "prints a register's value, or reads it into a file", noChange, (*Shell).readRegister},
-		{"w REGISTER TEXT", "writes the rest of the line into a register", unprovable, (*Shell).writeRegister},
-		{"load REGISTER FILE", "writes a file into a register", unprovable, (*Shell).loadRegister},
-		{"ls [NODE]", "lists the registers that a node stores; by default this node", noChange, (*Shell).listRegisters},
-		{"at NODE REGISTER", "prints what one node stores of a register; it may be older than what `reg r` prints", noChange, (*Shell).registerAt},
-		{"who REGISTER", "shows where a register is kept: its shard, the epoch, its replicas, and the next replicas during a move; of a signed one also who has lied", noChange, (*Shell).registerPlace},
-		{"members", "lists the nodes that keep registers", noChange, (*Shell).registerMembers},
-		{"spread NODE...", "moves all registers to exactly these nodes, and returns when they are there", noChange, (*Shell).spread},
-		{"evidence NODE FILE", "saves the proof that a node has lied in signed registers; `dmalloc verify FILE` checks it", noChange, (*Shell).evidence},
-		{"forgive NODE", "has the nodes drop their evidence against one", noChange, (*Shell).forgive},
-		{"keys", "lists the keys that write signed registers", noChange, (*Shell).writers},
-		{"shut WRITER", "keeps a key from writing signed registers", noChange, (*Shell).shutOut},
-		{"admit WRITER", "lets a key write again", noChange, (*Shell).admit},
+		{"r REGISTER [FILE]", "print a register's value or save it to a file", noChange, (*Shell).readRegister},
+		{"w REGISTER TEXT", "write the rest of the line to a register", unprovable, (*Shell).writeRegister},
+		{"load REGISTER FILE", "write a file's contents to a register", unprovable, (*Shell).loadRegister},
+		{"ls [NODE]", "list the registers stored on a node (default: the current node)", noChange, (*Shell).listRegisters},
+		{"at NODE REGISTER", "print one node's copy of a register, which may be stale", noChange, (*Shell).registerAt},
+		{"who REGISTER", "show a register's shard, epoch and replicas, its next replicas during a move and, if it is signed, the replicas caught lying", noChange, (*Shell).registerPlace},
+		{"members", "list the nodes that store registers", noChange, (*Shell).registerMembers},
+		{"spread NODE...", "move all registers to exactly these nodes and wait for the move to finish", noChange, (*Shell).spread},
+		{"evidence NODE FILE", "save the proof that a node lied about a signed register; `dmalloc verify FILE` checks it", noChange, (*Shell).evidence},
+		{"forgive NODE", "delete the evidence against a node", noChange, (*Shell).forgive},
+		{"keys", "list the writer keys of signed registers", noChange, (*Shell).writers},
+		{"shut WRITER", "block a key from writing signed registers", noChange, (*Shell).shutOut},
+		{"admit WRITER", "allow a blocked key to write again", noChange, (*Shell).admit},
 	}
 }
 
 // registerVerb is long, because each call that it makes has a command's time, and spread takes the time that it needs.
 func registerVerb() verb {
 	return verb{name: "reg", run: (*Shell).labeledSubcommand, long: true,
-		does:     "registers: numbered values that need no leader",
-		more:     "A quorum of replicas answers each read and write. A value has up to 1 MiB, a signed one 1023 KiB; text is printed as text, other data as a hex dump. TEXT begins after one space and may contain spaces. Use a file for an empty or binary value. In -c, a ';' outside quotes ends TEXT. A tag is the value's version: the time stamp, the first digits of the writer's id, and the writer's operation number. JSON and CSV show it in full.",
+		does:     "read and write registers (leaderless values)",
+		more:     "A register is a numbered value that is read and written through a quorum of its replicas. It holds up to 1 MiB (1023 KiB if signed). Text is printed as text, and other data as a hex dump. TEXT starts after one space and may contain spaces; with -c, an unquoted ';' ends it. Use a file for an empty or binary value. A tag is a value's version: a timestamp, the first digits of the writer's ID, and the writer's operation number. JSON and CSV show the full tag.",
 		examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}.with(registerForms())
 }
 
@@ -53,7 +53,7 @@ type registerRow struct {
 func parseRegister(w word) (uint64, error) {
 	a, err := message.ParseAddr(w.text)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a register's number: use decimal digits, or 0x and hexadecimal digits, up to 64 bits", message.Quote(w.text))
+		return 0, message.Errorf(message.InvalidArgument, "invalid register number %s: expected an unsigned 64-bit number, in decimal or in hexadecimal with 0x", message.Quote(w.text))
 	}
 	return uint64(a), nil
 }
@@ -152,7 +152,7 @@ func (s *Shell) writeRegister(c *call) (result, error) {
 		return result{}, c.usage("TEXT is missing; to write an empty value, use `reg load` with an empty file")
 	}
 	if len(c.tail) > message.MaxData {
-		return result{}, message.Errorf(message.InvalidArgument, "a value of %s is too long for register %d: the limit is %s; nothing was written", message.SizeText(uint64(len(c.tail))), number, message.SizeText(message.MaxData))
+		return result{}, message.Errorf(message.InvalidArgument, "the value is %s, but the limit for register %d is %s; nothing was changed", message.SizeText(uint64(len(c.tail))), number, message.SizeText(message.MaxData))
 	}
 	r, err := s.putRegister(c, number, []byte(c.tail))
 	r.note = strings.TrimSpace(r.note + "\n" + noteQuotes(c.tail, len(c.tail)))
@@ -305,7 +305,7 @@ func (s *Shell) spread(c *call) (result, error) {
 				return result{}, err
 			}
 			if slices.Contains(nodes, id) {
-				return result{}, message.Errorf(message.InvalidArgument, "node %s is named twice; name each node once", id)
+				return result{}, message.Errorf(message.InvalidArgument, "node %s is listed twice; list each node once", id)
 			}
 			nodes = append(nodes, id)
 		}
@@ -316,7 +316,7 @@ func (s *Shell) spread(c *call) (result, error) {
 	if err := s.move(c, nodes); err != nil {
 		return result{}, err
 	}
-	return result{text: "registers are kept on nodes " + list(nodes) + "\n", fields: []field{{"nodes", nodes}},
+	return result{text: "registers are stored on nodes " + list(nodes) + "\n", fields: []field{{"nodes", nodes}},
 		columns: []string{"nodes"}, rows: [][]string{{list(nodes)}}}, nil
 }
 
@@ -327,13 +327,13 @@ func (s *Shell) move(c *call, nodes []message.NodeID) error {
 	defer cancel(nil)
 	late := time.AfterFunc(s.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer late.Stop()
-	c.meter.set("asking the directory")
+	c.meter.set("contacting the directory")
 	err := s.heap.SpreadRegisters(ctx, nodes, func(text string) {
 		late.Stop()
 		c.meter.step(text)
 	})
 	if err != nil && c.ctx.Err() == nil && ctx.Err() != nil {
-		return message.Errorf(message.Timeout, "the move did not begin within %v, but may still begin; `reg members` shows it", s.timeout)
+		return message.Errorf(message.Timeout, "the move did not start within %v, but may still start; run `reg members` to check", s.timeout)
 	}
 	return err
 }
@@ -348,7 +348,7 @@ func (s *Shell) known(c *call, nodes []message.NodeID) error {
 	}
 	for _, id := range nodes {
 		if d.Node(id) == nil {
-			return message.Errorf(message.NoSuchNode, "there is no node %s; nodes are 0 to %d", id, len(d.Nodes)-1)
+			return message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", id, len(d.Nodes)-1)
 		}
 	}
 	return nil

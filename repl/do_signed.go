@@ -18,7 +18,7 @@ func withLiars(r result, liars []client.Liar) result {
 	var notes []string
 	for _, l := range liars {
 		nodes = append(nodes, l.Node)
-		notes = append(notes, fmt.Sprintf("node %s has lied: %s; `reg evidence %s FILE` saves the proof", l.Node, l.What, l.Node))
+		notes = append(notes, fmt.Sprintf("node %s lied: %s; run `reg evidence %s FILE` to save the proof", l.Node, l.What, l.Node))
 	}
 	r.fields = append(r.fields, field{"signed", true}, field{"liars", some(liars)})
 	r.columns, r.rows[0], r.note = append(r.columns, "liars"), append(r.rows[0], list(nodes)), strings.Join(notes, "; ")
@@ -46,7 +46,7 @@ func (s *Shell) evidence(c *call) (result, error) {
 	}
 	at := slices.IndexFunc(all, func(l client.Liar) bool { return l.Node == node })
 	if at < 0 {
-		return result{}, message.Errorf(message.Missing, "no node has evidence against node %s; `reg who REGISTER` tests the replicas of a register, and silence cannot be proved", node)
+		return result{}, message.Errorf(message.Missing, "there is no evidence against node %s; run `reg who REGISTER` to audit a register's replicas (a node that only stays silent leaves no evidence)", node)
 	}
 	var file bytes.Buffer
 	if err = json.Indent(&file, all[at].Evidence, "", "  "); err == nil {
@@ -55,8 +55,8 @@ func (s *Shell) evidence(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("%s proves that node %s has lied: %s\n", escape(name, false), node, all[at].What),
-		note:   fmt.Sprintf("`dmalloc verify %s` checks it, without the cluster", name),
+	return result{text: fmt.Sprintf("%s proves that node %s lied: %s\n", escape(name, false), node, all[at].What),
+		note:   fmt.Sprintf("run `dmalloc verify %s` to check it offline", name),
 		fields: []field{{"node", node}, {"file", name}, {"what", all[at].What}}}, nil
 }
 
@@ -72,9 +72,9 @@ func (s *Shell) forgive(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("the evidence against node %s is dropped\n", node), fields: []field{{"node", node}, {"missing", some(missing)}}}
+	r := result{text: fmt.Sprintf("deleted the evidence against node %s\n", node), fields: []field{{"node", node}, {"missing", some(missing)}}}
 	if len(missing) > 0 {
-		r.note = fmt.Sprintf("nodes that do not answer keep theirs: %s; repeat the command when they are back", list(missing))
+		r.note = fmt.Sprintf("unreachable nodes still have their copies: %s; repeat the command when they are back", list(missing))
 	}
 	return r, nil
 }
@@ -96,7 +96,7 @@ func (s *Shell) writers(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{columns: []string{"writer", "whose", "state"}, empty: "no key is listed yet"}
+	r := result{columns: []string{"writer", "whose", "state"}, empty: "no writer keys are registered yet"}
 	var rows []writerRow
 	for _, w := range all {
 		whose, state := w.Name, "may write"
@@ -114,12 +114,12 @@ func (s *Shell) writers(c *call) (result, error) {
 
 // shutOut is `reg shut WRITER`.
 func (s *Shell) shutOut(c *call) (result, error) {
-	return s.withWriter(c, s.heap.ShutOut, "writer %s is shut out\n")
+	return s.withWriter(c, s.heap.ShutOut, "writer %s is blocked\n")
 }
 
 // admit is `reg admit WRITER`.
 func (s *Shell) admit(c *call) (result, error) {
-	return s.withWriter(c, s.heap.AdmitWriter, "writer %s may write\n")
+	return s.withWriter(c, s.heap.AdmitWriter, "writer %s may write again\n")
 }
 
 func (s *Shell) withWriter(c *call, do func(context.Context, message.PublicKey) error, format string) (result, error) {
@@ -152,11 +152,11 @@ func findWriter(all []message.Writer, word string) (key message.PublicKey, err e
 	})
 	switch {
 	case len(word) < leastWriter:
-		return key, message.Errorf(message.InvalidArgument, "%s is no writer: give at least %d of its digits, as `reg keys` lists them", message.Quote(word), leastWriter)
+		return key, message.Errorf(message.InvalidArgument, "invalid writer %s: expected at least %d digits of an ID from `reg keys`", message.Quote(word), leastWriter)
 	case len(all) == 0:
-		return key, message.Errorf(message.Missing, "no listed writer begins with %s; `reg keys` lists them", message.Quote(word))
+		return key, message.Errorf(message.Missing, "no writer ID starts with %s; run `reg keys` to list the writers", message.Quote(word))
 	case len(all) > 1:
-		return key, message.Errorf(message.InvalidArgument, "%d writers begin with %s; give more digits", len(all), message.Quote(word))
+		return key, message.Errorf(message.InvalidArgument, "%d writer IDs start with %s; give more digits", len(all), message.Quote(word))
 	}
 	return all[0].Key, nil
 }

@@ -28,32 +28,32 @@ type Snapshots interface {
 
 func snapForms() []subcommand {
 	return []subcommand{
-		{"[NOTE...]", "takes a snapshot of the whole heap, with a note", noChange, (*Shell).takeSnapshot},
-		{"ls", "lists the snapshots, the oldest first", noChange, (*Shell).listSnapshots},
-		{"as TEXT", "takes one; the note may begin with any word", noChange, (*Shell).takeSnapshot},
-		{"--without COMPANIES [NOTE...]", "takes one of the rest of the heap, where companies have no majority", noChange, (*Shell).takeSnapshot},
-		{"r SNAPSHOT ADDRESS [SIZE]", "prints what was at an address", noChange, (*Shell).readSnapshot},
-		{"r SNAPSHOT ADDRESS FILE [SIZE]", "reads it into a file", noChange, (*Shell).readSnapshot},
-		{"t SNAPSHOT [ADDRESS] [COUNT]", "lists what was allocated", noChange, (*Shell).tableSnapshot},
-		{"kv SNAPSHOT TABLE [KEY] [FILE]", "prints what a key of a table was, or writes that into a file; without a key it lists the keys", noChange, (*Shell).keysSnapshot},
-		{"doc SNAPSHOT DOCUMENT [FILE]", "prints what a document was, or writes that into a file", noChange, (*Shell).documentSnapshot},
-		{"diff SNAPSHOT [SNAPSHOT]", "lists the allocations, names, tables, keys and documents that differ between two snapshots, or between one and the heap", noChange, (*Shell).diffSnapshots},
-		{"restore SNAPSHOT [--yes]", "makes the heap what it was then; this can be undone", unprovable, (*Shell).restoreSnapshot},
-		{"every DURATION [--keep COUNT]", "has the cluster take one regularly, and keep the last 24 of them, or COUNT", noChange, (*Shell).scheduleSnapshots},
-		{"every off", "ends that", noChange, (*Shell).scheduleSnapshots},
-		{"check [SNAPSHOT]", "reads all copies of one snapshot, or of each, and mends them", noChange, (*Shell).checkSnapshots},
-		{"rm SNAPSHOT...", "removes snapshots", noChange, (*Shell).dropSnapshots},
-		{"save SNAPSHOT FILE [--since SNAPSHOT]", "writes one into a file, or only what another one lacks; - is standard output", noChange, (*Shell).saveSnapshot},
-		{"load FILE", "reads one from a file, of this cluster or another; - is standard input", noChange, (*Shell).loadSnapshot},
+		{"[NOTE...]", "take a snapshot of the heap, with an optional note", noChange, (*Shell).takeSnapshot},
+		{"ls", "list the snapshots, oldest first", noChange, (*Shell).listSnapshots},
+		{"as TEXT", "take a snapshot with any text as its note", noChange, (*Shell).takeSnapshot},
+		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies", noChange, (*Shell).takeSnapshot},
+		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", noChange, (*Shell).readSnapshot},
+		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", noChange, (*Shell).readSnapshot},
+		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", noChange, (*Shell).tableSnapshot},
+		{"kv SNAPSHOT TABLE [KEY] [FILE]", "print a key's value from a snapshot or save it to a file; without KEY, list the keys", noChange, (*Shell).keysSnapshot},
+		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", noChange, (*Shell).documentSnapshot},
+		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", noChange, (*Shell).diffSnapshots},
+		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", unprovable, (*Shell).restoreSnapshot},
+		{"every DURATION [--keep COUNT]", "take snapshots on a schedule and keep the newest COUNT (default 24)", noChange, (*Shell).scheduleSnapshots},
+		{"every off", "stop taking scheduled snapshots", noChange, (*Shell).scheduleSnapshots},
+		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", noChange, (*Shell).checkSnapshots},
+		{"rm SNAPSHOT...", "remove snapshots", noChange, (*Shell).dropSnapshots},
+		{"save SNAPSHOT FILE [--since SNAPSHOT]", "export a snapshot to a file (- for standard output); --since makes the file incremental", noChange, (*Shell).saveSnapshot},
+		{"load FILE", "import a snapshot file from any cluster (- for standard input)", noChange, (*Shell).loadSnapshot},
 	}
 }
 
 func snapVerb() verb {
 	return verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
-		does: "keeps the whole heap as it is at one instant",
-		more: "Writers wait for a few milliseconds, readers do not. A snapshot takes only the room of what has changed since the one before. The nodes keep it on their disks, in as many copies as the heap has; without --data it goes with the cluster. " +
-			"`snap r` and `snap t` answer as `r` and `t` did then, also by the names of that time. In `snap ls`, copies are those of the part that has the fewest, and alone is what `snap rm` would free on a node. " +
-			"`snap restore` ends leases, and drops what was allocated since. Registers and jobs stay as they are. What the heap was until then becomes a snapshot, too. An interactive shell asks first.",
+		does: "take, compare and restore snapshots of the heap",
+		more: "A snapshot captures the whole heap at one instant. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys and documents. In `snap ls`, copies is the replica count of the least replicated company, and alone is the space that `snap rm` would free on a node. " +
+			"`snap restore` ends all leases and discards later allocations, but does not affect registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation.",
 		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.with(snapForms())
 }
 
@@ -79,7 +79,7 @@ func shortID(id string) string { return id[:min(8, len(id))] }
 func (s *Shell) takeSnapshot(c *call) (result, error) {
 	note := strings.TrimSpace(c.tail)
 	if c.has && note == "" {
-		return result{}, c.usage("snap as needs TEXT")
+		return result{}, c.usage("`snap as` requires TEXT")
 	}
 	var without []message.CompanyID
 	if ids, ok := c.option("--without"); ok {
@@ -106,7 +106,7 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 		return result{}, err
 	}
 	waited := (x.WaitedUS + 999) / 1000
-	r := result{text: fmt.Sprintf("%s: %s, %s in %s, %s of it new; writers waited %d ms\n", shortID(x.ID), count(int(x.Allocations), "allocation"),
+	r := result{text: fmt.Sprintf("%s: %s, %s in %s, %s new; writes paused for %d ms\n", shortID(x.ID), count(int(x.Allocations), "allocation"),
 		message.RoughSize(x.Size), companies(x.Companies), message.RoughSize(x.Added), waited),
 		fields: []field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
 	if x.Note != "" {
@@ -133,7 +133,7 @@ func (s *Shell) listSnapshots(c *call) (result, error) {
 	if d, err := s.heap.Directory(ctx); err == nil { // it is as new as the list
 		planned = d.Schedule
 	}
-	r := result{fields: []field{{"snapshots", some(all)}, {"schedule", planned}}, empty: "no snapshots; `snap` takes one",
+	r := result{fields: []field{{"snapshots", some(all)}, {"schedule", planned}}, empty: "no snapshots; run `snap` to take one",
 		columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, right: []bool{false, false, true, true, true},
 		show: s.toPerson(sizes(message.RoughSize, "size", "alone"))}
 	if planned != nil {
@@ -158,10 +158,10 @@ func remark(x message.Snapshot) string {
 	case x.Undoes != "":
 		words = append(words, "before `snap restore "+shortID(x.Undoes)+"`")
 	case x.Scheduled:
-		words = append(words, "by schedule")
+		words = append(words, "scheduled")
 	}
 	if x.Incomplete {
-		words = append(words, "incomplete: companies without a majority are missing")
+		words = append(words, "incomplete: unavailable companies were left out")
 	}
 	return strings.Join(words, "; ")
 }
@@ -203,17 +203,17 @@ type checked struct {
 
 // finding is what a check says of a snapshot that can be read.
 func (k checked) finding() string {
-	words := []string{"whole"}
+	words := []string{"intact"}
 	for _, n := range k.Nodes {
 		switch {
 		case n.Anew:
-			words = append(words, fmt.Sprintf("node %s had a damaged copy and fetches it again", n.Node))
+			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
 		case n.Mended > 0:
-			words = append(words, fmt.Sprintf("node %s had %s, mended from other nodes", n.Node, count(int(n.Mended), "damaged piece")))
+			words = append(words, fmt.Sprintf("node %s had %s, repaired from other nodes", n.Node, count(int(n.Mended), "corrupt chunk")))
 		}
 	}
 	for _, n := range k.Silent {
-		words = append(words, fmt.Sprintf("node %s did not answer", n))
+		words = append(words, fmt.Sprintf("node %s did not respond", n))
 	}
 	return strings.Join(words, "; ")
 }
@@ -271,7 +271,7 @@ func (s *Shell) restoreSnapshot(c *call) (result, error) {
 	}
 	begin := s.opt.now()
 	ago := longAgo(begin.Sub(time.UnixMilli(x.TakenMS)))
-	err = s.confirm(c, fmt.Sprintf("This undoes everything that was done to the heap since %s, %s ago. The heap as it is now is kept as a snapshot.", time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
+	err = s.confirm(c, fmt.Sprintf("This rolls back every change made to the heap since %s (%s ago). The current heap is saved as a snapshot first.", time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
 	if err != nil {
 		return result{}, err
 	}
@@ -282,7 +282,7 @@ func (s *Shell) restoreSnapshot(c *call) (result, error) {
 		return result{}, err
 	}
 	undo := shortID(r.Undo.ID)
-	return result{text: fmt.Sprintf("the heap is as it was %s ago, after %.1f s; what it was until now is %s: `snap restore %s` undoes this\n", ago, s.opt.now().Sub(begin).Seconds(), undo, undo),
+	return result{text: fmt.Sprintf("restored snapshot %s in %.1f s; to undo, run `snap restore %s`\n", shortID(x.ID), s.opt.now().Sub(begin).Seconds(), undo),
 		fields: []field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
 }
 
@@ -319,7 +319,7 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 			d, err = time.Duration(days)*24*time.Hour, nil
 		}
 		if err != nil || d < time.Second {
-			return result{}, message.Errorf(message.InvalidArgument, "%s is not how often snapshots can be taken: use a number from 1s with a unit, such as 30m, 1h or 1d; or off", message.Quote(every))
+			return result{}, message.Errorf(message.InvalidArgument, "invalid interval %s: expected off or a duration of at least 1s, such as 30m, 1h or 1d", message.Quote(every))
 		}
 		x = message.Schedule{EveryMS: d.Milliseconds(), Keep: scheduledKeep}
 	}
@@ -329,7 +329,7 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 			return result{}, err
 		}
 		if x.EveryMS == 0 {
-			return result{}, c.usage("snap every off takes no --keep")
+			return result{}, c.usage("--keep cannot be used with `snap every off`")
 		}
 		x.Keep = n
 	}
@@ -338,7 +338,7 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 	if err := s.heap.Schedule(ctx, x); err != nil {
 		return result{}, err
 	}
-	r := result{text: "no snapshots are taken by schedule any longer\n", fields: []field{{"every_ms", x.EveryMS}, {"keep", x.Keep}}}
+	r := result{text: "scheduled snapshots are off\n", fields: []field{{"every_ms", x.EveryMS}, {"keep", x.Keep}}}
 	if x.EveryMS > 0 {
 		r.text = "the cluster takes a snapshot " + schedule(x) + "\n"
 	}
@@ -347,5 +347,5 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 
 // schedule says how often snapshots are taken, and what is kept.
 func schedule(x message.Schedule) string {
-	return fmt.Sprintf("every %s and keeps the last %d of them", short(time.Duration(x.EveryMS)*time.Millisecond), x.Keep)
+	return fmt.Sprintf("every %s and keeps the newest %d", short(time.Duration(x.EveryMS)*time.Millisecond), x.Keep)
 }

@@ -88,7 +88,7 @@ func (s *Shell) printDiff(c *call, before, after *client.Past) (result, error) {
 	case s.output == "table" && n == 0:
 		r.note = "nothing has changed"
 	case omitted > 0:
-		r.note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are left out; after `set output csv` all are listed", diffKeysShown, omitted)
+		r.note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; run `set output csv` to list all of them", diffKeysShown, omitted)
 	}
 	return r, err
 }

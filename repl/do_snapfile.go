@@ -51,7 +51,7 @@ func (s *Shell) saveSnapshot(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("saved %s in %s: %s\n", shortID(f.ID), escape(name, false), message.RoughSize(f.Bytes)),
+	r := result{text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), escape(name, false), message.RoughSize(f.Bytes)),
 		note: SnapshotExcludes, fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
 	if since != "" {
 		r.fields = append(r.fields, field{"since", since})
@@ -98,10 +98,10 @@ func (s *Shell) loadSnapshot(c *call) (result, error) {
 	}
 	r := result{text: fmt.Sprintf("loaded %s: %s, %s in %s, taken %s\n", shortID(f.ID), count(int(f.Allocations), "allocation"), message.RoughSize(f.Size),
 		companies(f.Companies), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
-		note:   "`snap restore " + shortID(f.ID) + "` makes it the heap",
+		note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
 		fields: []field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}}}
 	if f.Known {
-		r.text = fmt.Sprintf("%s was there already\n", shortID(f.ID))
+		r.text = fmt.Sprintf("snapshot %s already exists\n", shortID(f.ID))
 	}
 	return r, nil
 }
@@ -116,14 +116,14 @@ func (s *Shell) openSnapshot(c *call, name string, quoted bool) (io.Reader, func
 		return f, func() { _ = f.Close() }, nil
 	}
 	if s.opt.Interactive || s.opt.Script == thePipe || s.opt.Script == "" && len(s.opt.Commands) == 0 {
-		return nil, nil, message.Errorf(message.InvalidArgument, "commands come from standard input, so a snapshot cannot; name a file, or give the command with -c: … | dmalloc shell -c 'snap load -'")
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read a snapshot from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c 'snap load -'")
 	}
 	f, ok := s.opt.In.(*os.File)
 	if !ok {
 		return s.opt.In, func() {}, nil
 	}
 	if isTerminal(f) {
-		return nil, nil, message.Errorf(message.InvalidArgument, "standard input is a terminal, and a snapshot cannot be typed; name a file, or use a pipe")
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read a snapshot from a terminal; specify a file, or use a pipe")
 	}
 	in, err := newInput(c.ctx, f)
 	if err != nil {

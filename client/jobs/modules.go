@@ -54,7 +54,7 @@ func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (mes
 		return message.Job{}, err
 	}
 	if len(module) == 0 || len(module) > message.MaxJobModule {
-		return message.Job{}, message.Errorf(message.InvalidArgument, "a module of %s cannot be added; it may have 1 byte to %s", message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
+		return message.Job{}, message.Errorf(message.InvalidArgument, "the module is %s, but its size must be between 1 byte and %s", message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
 	}
 	return idempotency.Decide(ctx, jc.b, message.JOBADD,
 		func(b Backend) (message.Job, error) { return New(b).addJob(ctx, name, module) },
@@ -70,7 +70,7 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 	for i := range pieceCount(job.Size) {
 		piece := module[i*pieceSize : min((i+1)*pieceSize, len(module))]
 		if err := jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), piece); err != nil {
-			return message.Job{}, fmt.Errorf("the job %s was not added: %w", name, err)
+			return message.Job{}, fmt.Errorf("add job %s: %w", name, err)
 		}
 	}
 	jc.b.Refresh(ctx)
@@ -138,7 +138,7 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if j := jc.cachedJob(name); j != nil {
 		return *j, nil
 	}
-	return message.Job{}, message.Errorf(message.NoSuchJob, "no job is called %s; job ls lists the jobs, and job add adds one", message.Quote(name))
+	return message.Job{}, message.Errorf(message.NoSuchJob, "job %s does not exist; run `job ls` to list the jobs, or `job add` to add one", message.Quote(name))
 }
 
 func (jc JobClient) cachedJob(name string) *message.Job {
@@ -154,7 +154,7 @@ func (jc JobClient) cachedJob(name string) *message.Job {
 func moduleDigest(job message.Job) (sum [sha256.Size]byte, err error) {
 	b, err := hex.DecodeString(job.SHA256)
 	if err != nil || len(b) != len(sum) || job.Size > message.MaxJobModule {
-		return sum, message.Errorf(message.Internal, "the directory has no valid description of the job %s", message.Quote(job.Name))
+		return sum, message.Errorf(message.Internal, "the directory's entry for job %s is invalid", message.Quote(job.Name))
 	}
 	return [sha256.Size]byte(b), nil
 }
@@ -172,12 +172,12 @@ func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) 
 	for i := range pieceCount(job.Size) {
 		piece, err := jc.b.ReadModulePiece(ctx, pieceRegister(sum, job.Generation, i))
 		if err != nil {
-			return nil, fmt.Errorf("cannot load the module of the job %s: %w", job.Name, err)
+			return nil, fmt.Errorf("load the module of job %s: %w", job.Name, err)
 		}
 		module = append(module, piece...)
 	}
 	if sha256.Sum256(module) != sum {
-		return nil, message.Errorf(message.NoSuchJob, "the stored module of the job %s is damaged; add it again", job.Name)
+		return nil, message.Errorf(message.NoSuchJob, "the stored module of job %s is corrupt; add it again", job.Name)
 	}
 	return module, nil
 }

@@ -25,10 +25,10 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	}
 	var out message.JobResult
 	if len(q.Addresses) > message.MaxJobAddresses {
-		return out, message.Errorf(message.InvalidArgument, "a job has at most %d addresses, not %d", message.MaxJobAddresses, len(q.Addresses))
+		return out, message.Errorf(message.InvalidArgument, "a job accepts at most %d addresses, but got %d", message.MaxJobAddresses, len(q.Addresses))
 	}
 	if len(q.Args) > message.MaxJobArgs {
-		return out, message.Errorf(message.InvalidArgument, "a job's arguments have at most %d bytes, not %d", message.MaxJobArgs, len(q.Args))
+		return out, message.Errorf(message.InvalidArgument, "a job accepts at most %d bytes of arguments, but got %d", message.MaxJobArgs, len(q.Args))
 	}
 	d := jc.b.Directory()
 	var last error
@@ -68,21 +68,21 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 			err = json.Unmarshal(a.Data, &out)
 			return out, err
 		case ctx.Err() != nil && writes:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; some of what it writes may be there, or may still come; %s", q.Job, rpc.AllowMoreTime)
+			return out, message.Errorf(message.Timeout, "job %s timed out; some of its writes may have been applied, or may be applied later; %s", q.Job, rpc.AllowMoreTime)
 		case ctx.Err() != nil:
-			return out, message.Errorf(message.Timeout, "the job %s has not ended in time; it has written nothing; %s", q.Job, rpc.AllowMoreTime)
+			return out, message.Errorf(message.Timeout, "job %s timed out; nothing was changed; %s", q.Job, rpc.AllowMoreTime)
 		case writes && sent:
-			return out, message.Errorf(message.Unavailable, "node %s stopped answering while the job %s was writing (%v); some of what it wrote may be there", n, q.Job, err)
+			return out, message.Errorf(message.Unavailable, "node %s stopped responding while job %s was writing (%v); some of its writes may have been applied", n, q.Job, err)
 		}
 		last = err
 		if sent {
 			lost++
 		}
 		if lost == message.MaxJobLost {
-			return out, message.Errorf(message.Unavailable, "%d nodes stopped answering while they had the job %s (%v); it has written nothing", lost, q.Job, err)
+			return out, message.Errorf(message.Unavailable, "%d nodes stopped responding while running job %s (%v); nothing was changed", lost, q.Job, err)
 		}
 	}
-	return out, message.Errorf(message.Unavailable, "no node answers: %v", last)
+	return out, message.Errorf(message.Unavailable, "no node is reachable: %v", last)
 }
 
 // deadlineGrace is how long callWithGrace waits for a reply after its caller's deadline.

@@ -48,7 +48,7 @@ func clusterKeys(d *message.Directory) (*chain.Keys, error) {
 		}
 	}
 	if len(k.Public) == 0 {
-		return nil, message.Errorf(message.Unsupported, "the nodes of this cluster have no keys for receipts yet; `upgrade` in the shell lets them have some, from their next start on")
+		return nil, message.Errorf(message.Unsupported, "the nodes of this cluster have no receipt signing keys yet; run `upgrade`, and each node creates its key at its next start")
 	}
 	for i := range d.Companies {
 		if n := len(voters(&d.Companies[i]))/2 + 1; n != k.Majority {
@@ -87,10 +87,10 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 		d := pc.caller.Directory()
 		c := d.Company(id)
 		if c == nil {
-			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", id)
+			return nil, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; run `companies` to list the companies", id)
 		}
 		if id == 0 {
-			return nil, nil, message.Errorf(message.Missing, "the directory has no receipts; companies 1 to %d have those of the heap", len(d.Companies)-1)
+			return nil, nil, message.Errorf(message.Missing, "the directory does not issue receipts; only companies 1 to %d do", len(d.Companies)-1)
 		}
 		keys, err := clusterKeys(d)
 		if err != nil {
@@ -202,7 +202,7 @@ func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.No
 	case len(all) >= need:
 		return all, nil
 	case missing >= need:
-		return nil, message.Errorf(message.Missing, "company %s has no receipts; ask for some with a change: `set receipts on` in the shell", m.Company)
+		return nil, message.Errorf(message.Missing, "company %s has no receipts yet; run `set receipts on`, then make a change", m.Company)
 	}
-	return nil, message.Errorf(message.Unavailable, "%d of %d owners of company %s have signed, and a majority has to; `companies` shows which nodes are missing (%v)", len(all), len(owners), m.Company, err)
+	return nil, message.Errorf(message.Unavailable, "only %d of the %d owners of company %s signed, but a majority is required; run `companies` to see which nodes are unreachable (%v)", len(all), len(owners), m.Company, err)
 }

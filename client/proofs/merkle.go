@@ -39,7 +39,7 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 		pc.caller.Refresh(ctx)
 		c := pc.caller.Directory().Company(m.Company)
 		if c == nil {
-			return nil, nil, message.Errorf(message.InvalidArgument, "there is no company %s; `companies` lists them", m.Company)
+			return nil, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; run `companies` to list the companies", m.Company)
 		}
 		missing := 0
 		for _, n := range voters(c) {
@@ -64,7 +64,7 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 // decodeProof splits a reply to PROVE into the proof's hashes and the leaf that follows them.
 func decodeProof(a *message.Message) (path []tlog.Hash, text []byte, err error) {
 	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
-		return nil, nil, message.Errorf(message.Corrupt, "a proof of company %s has %d bytes of hashes, and %d in all", a.Company, a.Size, len(a.Data))
+		return nil, nil, message.Errorf(message.Corrupt, "malformed proof from company %s: it declares %d bytes of hashes, and its total size is %d", a.Company, a.Size, len(a.Data))
 	}
 	for h := range slices.Chunk(a.Data[:a.Size], tlog.HashSize) {
 		path = append(path, tlog.Hash(h))

@@ -58,7 +58,7 @@ func (l *LeafID) UnmarshalText(b []byte) (err error) {
 // ParseLeafID parses the result of [LeafID.String].
 func ParseLeafID(s string) (l LeafID, err error) {
 	if _, err := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number); err != nil || l.String() != s || l.Number >= 1<<62 {
-		return LeafID{}, message.Errorf(message.InvalidArgument, "%s names no receipt; it is written like 1-0-17: company, its generation, and a number", message.Quote(s))
+		return LeafID{}, message.Errorf(message.InvalidArgument, "invalid receipt ID %s: expected COMPANY-GENERATION-NUMBER, such as 1-0-17", message.Quote(s))
 	}
 	return l, nil
 }
@@ -109,7 +109,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	d := pc.caller.Directory()
 	c := d.Company(of.Company)
 	if c == nil || of.Company == 0 {
-		return Receipt{}, message.Errorf(message.Missing, "there is no receipt %s: the heap has companies 1 to %d", of, len(d.Companies)-1)
+		return Receipt{}, message.Errorf(message.Missing, "receipt %s does not exist: the heap has companies 1 to %d", of, len(d.Companies)-1)
 	}
 	keys, err := clusterKeys(d)
 	if err != nil {

@@ -135,7 +135,7 @@ func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (miss
 		return nil, errUnsigned
 	}
 	if d.Node(node) == nil {
-		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
 	var mu sync.Mutex // guards missing
 	_ = wait.Each(d.Present(), func(n message.Node) error {

@@ -275,7 +275,7 @@ func (r *coordinator) backOff(q register.Request) {
 // busyBackoff is half of the first backoff after a Busy reply.
 const busyBackoff = time.Millisecond
 
-var errRetry = errors.New("ask again")
+var errRetry = errors.New("retry the request")
 
 // send sends all puts, and as many queries as the quorums need. It defers the other queries.
 func (r *coordinator) send(all []register.Request, now time.Time) {
@@ -320,7 +320,7 @@ func (r *coordinator) suspectSilent() {
 	for _, m := range r.op.Waiting() {
 		if !deferred[m.Node] {
 			r.rc.shared.suspect(m.Node)
-			r.traceNote("node %s is slow: the others are asked too", m.Node)
+			r.traceNote("node %s is slow; sending the request to the other replicas too", m.Node)
 		}
 	}
 }
@@ -330,9 +330,9 @@ func (r *coordinator) suspectSilent() {
 func (r *coordinator) contextError(ctx context.Context) error {
 	known := "nothing was read"
 	if _, kind := r.op.Phase(); r.op.Chosen() {
-		known = "whether it was written cannot be known yet: it may still appear"
+		known = "the outcome is unknown: the write may still take effect"
 	} else if kind == register.GetTag {
-		known = "nothing was written"
+		known = "nothing was changed"
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return message.Errorf(message.Canceled, "canceled; %s", known)
@@ -357,8 +357,8 @@ func (r *coordinator) contextError(ctx context.Context) error {
 			}
 		}
 	}
-	return message.Errorf(message.Unavailable, "%s has no quorum: of its replicas %s, %s do not answer; %s; %s",
-		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.rc.backend.Remedy(ctx, all, "revive a dead node or resume a frozen one"))
+	return message.Errorf(message.Unavailable, "%s has no quorum: its replicas are on nodes %s (unreachable: %s); %s; %s",
+		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.rc.backend.Remedy(ctx, all, "revive or resume an unreachable node"))
 }
 
 // registerName names a register in an error. The registers that store job modules mean nothing to users.

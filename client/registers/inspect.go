@@ -45,7 +45,7 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 			Entry
 		}
 		if err := json.Unmarshal(a.Data, &rows); err != nil {
-			return nil, fmt.Errorf("node %s lists registers: %w", node, err)
+			return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 		}
 		for _, r := range rows {
 			if r.Space == message.UserSpace {
@@ -67,14 +67,14 @@ func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *me
 	}
 	d := rc.backend.Directory()
 	if d.Node(node) == nil {
-		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
 	a, err := rc.backend.Call(ctx, node, m, 5*time.Second)
 	switch {
 	case ctx.Err() != nil || errors.Is(err, rpc.ErrSilent):
-		return nil, message.Errorf(message.Timeout, "node %s does not answer; it may be paused: resume it, or ask another", node)
+		return nil, message.Errorf(message.Timeout, "node %s is not responding and may be paused; resume it, or use another node", node)
 	case err != nil:
-		return nil, message.Errorf(message.Unavailable, "node %s cannot be reached: %v; revive it, or ask another", node, err)
+		return nil, message.Errorf(message.Unavailable, "node %s is unreachable: %v; revive it, or use another node", node, err)
 	}
 	return a, a.Err()
 }

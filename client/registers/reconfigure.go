@@ -41,7 +41,7 @@ func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.No
 // reconfigurationPoll is how often a client checks whether the registers have moved.
 const reconfigurationPoll = 50 * time.Millisecond
 
-var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving, and go on without this command; reg members shows when they are done")
+var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving; the move continues in the background, and `reg members` shows when it is complete")
 
 // awaitReconfiguration waits until no membership change is in progress.
 func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
@@ -86,7 +86,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 		if len(r.Next) == 0 && isWanted(r.Members) {
 			return nil // a stale directory would still list the old members
 		}
-		if text := fmt.Sprintf("registers move from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
+		if text := fmt.Sprintf("moving registers from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
 			progress(text)
 			reported = text
 		}
@@ -133,7 +133,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 			silent = append(silent, m)
 		}
 	}
-	return message.Errorf(message.Unavailable, "the registers cannot move to nodes %s: some would be on nodes %s, of which %s do not answer or have lost their disk; nothing was changed; revive those, or name others",
+	return message.Errorf(message.Unavailable, "cannot move the registers to nodes %s: the replicas on nodes %s would have no quorum (unreachable or wiped: %s); nothing was changed; revive those nodes, or choose others",
 		rpc.NodeList(nodes), memberList(short), memberList(silent))
 }
 

@@ -103,7 +103,7 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 		rc.shared.oneRoundReads.Add(1)
 	}
 	if got.Tag.IsZero() {
-		return Register{}, message.Errorf(message.NotWritten, "%s was never written", id)
+		return Register{}, message.Errorf(message.NotWritten, "%s has never been written", id)
 	}
 	return got, nil
 }
@@ -133,7 +133,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 		case err != nil && message.CodeOf(err) != message.NotWritten:
 			return message.Tag{}, err
 		case old.Tag.TS == math.MaxUint64:
-			return message.Tag{}, message.Errorf(message.Unsupported, "%s has the greatest possible timestamp and cannot be written again; use another register", id)
+			return message.Tag{}, message.Errorf(message.Unsupported, "%s has reached the maximum timestamp and cannot be written again; use another register", id)
 		}
 		return message.Tag{TS: old.Tag.TS + 1, Writer: rc.shared.writer, Op: rc.shared.opCounter.Add(1)}, nil
 	})
@@ -151,7 +151,7 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 		return rc.writeSigned(ctx, id, value)
 	}
 	if len(value) > message.MaxData {
-		return message.Tag{}, message.Errorf(message.InvalidArgument, "%s cannot hold %s; at most %s fit", id, message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))
+		return message.Tag{}, message.Errorf(message.InvalidArgument, "the value for %s is %s, but the limit is %s", id, message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))
 	}
 	run := rc.newCoordinator(id)
 	defer run.close()

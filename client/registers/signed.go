@@ -99,11 +99,11 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 	case err == nil && failed == nil:
 		return r.Tag, nil
 	case op != nil && op.Chosen():
-		return message.Tag{}, withOutcome(failed, "whether it was written cannot be known yet: it may still appear")
+		return message.Tag{}, withOutcome(failed, "the outcome is unknown: the write may still take effect")
 	case op != nil:
 		err = failed
 	}
-	return message.Tag{}, withOutcome(err, "nothing was written")
+	return message.Tag{}, withOutcome(err, "nothing was changed")
 }
 
 // runSignedWrite runs a write while the register's writeLock is held. If the write is abandoned after it chose its tag, it
@@ -151,7 +151,7 @@ func (rc RegisterClient) withWriteLock(ctx context.Context, id message.RegisterI
 	case lock.held <- struct{}{}:
 		defer func() { <-lock.held }()
 	case <-ctx.Done():
-		return rpc.Expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was written")
+		return rpc.Expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was changed")
 	}
 	s.mu.Lock()
 	unfinished := s.unfinished[id]
@@ -189,7 +189,7 @@ func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID,
 	}
 	t := rc.trust()
 	if t.Registers.Epoch != epoch {
-		return message.Tag{}, message.Errorf(message.Stale, "%s was not copied: the registers are at epoch %d, not at %d", id, t.Registers.Epoch, epoch)
+		return message.Tag{}, message.Errorf(message.Stale, "%s was not copied: the register epoch is %d, not %d", id, t.Registers.Epoch, epoch)
 	}
 	r, err := rc.runAndAccuse(ctx, signed.NewCopy(t, id, newNonce()), false)
 	return r.Tag, err

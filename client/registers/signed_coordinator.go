@@ -191,7 +191,7 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 		overdue = overdue || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node)
 		silent = append(silent, m.Node)
 		if a := r.refusals[m.Node]; a != nil && why == "" {
-			why = " (node " + m.Node.String() + " says " + message.Quote(a.Text) + ")"
+			why = " (node " + m.Node.String() + " reports " + message.Quote(a.Text) + ")"
 		}
 	}
 	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
@@ -199,7 +199,7 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 	}
 	slices.Sort(all)
 	slices.Sort(silent)
-	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas %s, and %s do not answer or lie%s; revive a dead node, resume a frozen one, or heal a liar",
+	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas on nodes %s (unreachable or lying: %s)%s; revive or resume an unreachable node, or heal a lying one",
 		registerName(q.Register), signed.Quorum(r.rc.trust().Registers.Replicas), rpc.NodeList(slices.Compact(all)), rpc.NodeList(slices.Compact(silent)), why)
 }
 

@@ -40,7 +40,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	case s.listing <- struct{}{}:
 		defer func() { <-s.listing }()
 	case <-ctx.Done():
-		return canceledOrUnavailable(ctx, "the directory has not listed this client's key yet; `status` says what it lacks")
+		return canceledOrUnavailable(ctx, "this client's key is not registered in the directory yet; run `status` to check the directory")
 	}
 	if rc.trust().MayWrite(rc.Writer()) == nil {
 		return nil
@@ -51,7 +51,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	}
 	s.listed.Store(true)
 	if err := rc.changeWriter(ctx, message.KeyList, w); err != nil {
-		return fmt.Errorf("have the directory list this client's key: %w", err)
+		return fmt.Errorf("register this client's key in the directory: %w", err)
 	}
 	return rc.trust().MayWrite(w.Key)
 }
@@ -92,7 +92,7 @@ func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) 
 	return slices.Clone(d.Writers), ctx.Err()
 }
 
-var errUnsigned = message.Errorf(message.Unsupported, "the registers of this cluster are not signed; start one with `dmalloc up -n 4 --registers signed`")
+var errUnsigned = message.Errorf(message.Unsupported, "this cluster does not use signed registers; start one that does with `dmalloc up -n 4 --registers signed`")
 
 // ShutOut revokes a key's permission to write signed registers. When it returns, enough replicas know of it that the key
 // cannot get another certificate. A write that was permitted earlier can still appear, at most one per register.
@@ -106,7 +106,7 @@ func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) err
 			return nil
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			return canceledOrUnavailable(ctx, "writer %.8s is shut out, but too few replicas have heard of it; it may write until they do, and `status` says which are missing", key.Writer())
+			return canceledOrUnavailable(ctx, "writer %.8s is blocked, but too few replicas have received the change, and it can still write until they do; run `status` to see which nodes are unreachable", key.Writer())
 		}
 		rc.backend.Refresh(ctx)
 	}

@@ -87,11 +87,11 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	c.Loss = loss
 	switch k := len(loss.Allocations); {
 	case len(loss.Companies) > 0:
-		return c, message.Errorf(message.Corrupt, "no node that answers has the allocations of companies %v whole", loss.Companies)
+		return c, message.Errorf(message.Corrupt, "no reachable node has an intact allocation table for companies %v", loss.Companies)
 	case k == 1:
-		return c, message.Errorf(message.Corrupt, "no node that answers has all bytes of the allocation at %s", loss.Allocations[0].Address)
+		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of the allocation at %s", loss.Allocations[0].Address)
 	case k > 1:
-		return c, message.Errorf(message.Corrupt, "no node that answers has all bytes of %d allocations, the first at %s", k, loss.Allocations[0].Address)
+		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of %d allocations, the first at %s", k, loss.Allocations[0].Address)
 	}
 	return c, err
 }

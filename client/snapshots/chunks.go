@@ -68,7 +68,7 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 
 // fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
-	last := message.Errorf(message.Missing, "piece %s of a snapshot is on no node that answers", names[0])
+	last := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node", names[0])
 	queue, silent, busy := slices.Clone(r.nodes), map[message.NodeID]int{}, map[message.NodeID]int{}
 	for i := 0; i < len(queue); i++ {
 		n := queue[i]

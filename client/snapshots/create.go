@@ -51,7 +51,7 @@ func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, e
 // not restored.
 func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (CreateResult, error) {
 	if len(note) > message.MaxNote {
-		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note has %d bytes, and at most %d are possible", len(note), message.MaxNote)
+		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note is %d bytes long, but the limit is %d", len(note), message.MaxNote)
 	}
 	row := message.Snapshot{Note: note, Incomplete: len(without) > 0}
 	return idempotency.Decide(ctx, sc.backend, message.KEEP,
@@ -68,7 +68,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	}
 	s, err := sc.cut(ctx, message.SnapCut, without...)
 	if len(s.unreachable) > 0 {
-		err = fmt.Errorf("%w; to take it without them: `snap --without %s`", err, strings.Join(s.unreachable, ","))
+		err = fmt.Errorf("%w; to leave out the unavailable companies, run `snap --without %s`", err, strings.Join(s.unreachable, ","))
 	}
 	if err == nil {
 		row, err = sc.persist(ctx, s, row)
@@ -77,7 +77,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		err = rpc.Change(ctx, sc.backend, message.KEEP, row)
 	}
 	if err != nil {
-		return CreateResult{}, fmt.Errorf("take a snapshot: %w", err)
+		return CreateResult{}, fmt.Errorf("take snapshot: %w", err)
 	}
 	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds()}, nil
 }
@@ -115,18 +115,19 @@ func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...mes
 func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []message.CompanyID) (s consistentCut, err error) {
 	hold, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
+	defer func() { err = explainHoldTimeout(ctx, err) }()
 	if s.dir, err = sc.backend.Decided(hold); err != nil {
 		return s, err
 	}
 	for _, id := range without {
 		if id == 0 || s.dir.Company(id) == nil {
-			return s, message.Errorf(message.InvalidArgument, "company %s cannot be left out: the heap has companies 1 to %d", id, len(s.dir.Companies)-1)
+			return s, message.Errorf(message.InvalidArgument, "cannot leave out company %s: the heap has companies 1 to %d", id, len(s.dir.Companies)-1)
 		}
 	}
 	s.companies = slices.DeleteFunc(slices.Clone(s.dir.Companies[1:]), func(c message.Company) bool { return slices.Contains(without, c.ID) })
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
-		return s, fmt.Errorf("draw the number of a snapshot: %w", err)
+		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
 	s.token = binary.LittleEndian.Uint64(random[:]) | 1
@@ -152,6 +153,17 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 	return s, err
 }
 
+// explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdTimeout,
+// which the caller cannot extend, so the usual advice to allow more time would mislead.
+func explainHoldTimeout(caller context.Context, err error) error {
+	if caller.Err() != nil || message.CodeOf(err) != message.Timeout {
+		return err
+	}
+	cause, _, _ := strings.Cut(err.Error(), "; ") // the rest is the outcome of the hold request, and that advice
+	return message.Errorf(message.Timeout, "could not pause writes in all companies within the fixed limit of %v: %s; "+
+		"nothing was changed; run `status` to check the cluster, then try again", holdTimeout, cause)
+}
+
 // readMetadata reads the directory again while the companies are held, so that names and tables belong to the same instant
 // as the data.
 func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) error {
@@ -160,7 +172,7 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 		return err
 	}
 	if !slices.EqualFunc(d.Companies, s.dir.Companies, func(a, b message.Company) bool { return a.Generation == b.Generation }) {
-		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot began; try again")
+		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot was starting; try again")
 	}
 	s.dir = d
 	s.names, err = sc.backend.HeldNames(ctx, s.dir, s.companies)
@@ -300,12 +312,12 @@ func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c mess
 		}
 	}
 	if len(byImage) > 1 {
-		return majority, message.Errorf(message.Broken, "the owners of company %s drew different images of the same entry; `verify %s` names the one that is wrong", c.ID, c.ID)
+		return majority, message.Errorf(message.Broken, "the owners of company %s produced different snapshots at the same log entry; run `verify %s` to find the replica that has diverged", c.ID, c.ID)
 	}
 	if failed == nil {
-		failed = message.Errorf(message.Unavailable, "fewer than half of its owners answer")
+		failed = message.Errorf(message.Unavailable, "a majority of its owners did not respond")
 	}
-	return majority, fmt.Errorf("company %s is on the disks of too few of its owners %s: %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
+	return majority, fmt.Errorf("company %s was not stored by a majority of its owners (nodes %s): %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
 }
 
 // persist waits for the images of a cut and stores their manifest on the nodes. It returns the completed entry for the
@@ -339,7 +351,7 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 // storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it.
 func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
 	if underReplicated := sc.broadcastManifest(ctx, s, p.Body); len(underReplicated) > 0 {
-		return message.Errorf(message.Unavailable, "companies %s are kept by too few of their owners; it was given up", strings.Join(underReplicated, ", "))
+		return message.Errorf(message.Unavailable, "too few owners stored the snapshot of companies %s, so it was discarded", strings.Join(underReplicated, ", "))
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, sinc
 			return f, err
 		}
 		if f.Since = base.String(); base == name {
-			return f, message.Errorf(message.InvalidArgument, "a file with what snapshot %.8s has and %.8s lacks would be empty; name an earlier one", f.ID, f.Since)
+			return f, message.Errorf(message.InvalidArgument, "an incremental file of snapshot %.8s since %.8s would be empty; choose an earlier snapshot as the base", f.ID, f.Since)
 		}
 	}
 	out := image.NewFileWriter(&progressCounter{Writer: w, report: progress}, base, known)
@@ -146,7 +146,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		return f, err
 	}
 	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a retry may find its own snapshot on the full list
-		return f, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
+		return f, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots; remove one with `snap rm ID`", len(d.Snapshots))
 	}
 	u, err := sc.newUploader(ctx)
 	if err != nil {
@@ -157,7 +157,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		if base == nil || slices.ContainsFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == base.String() }) {
 			return nil
 		}
-		return message.Errorf(message.Missing, "the file has only what changed since snapshot %.8s, which this cluster does not have; load that one first", base)
+		return message.Errorf(message.Missing, "the file is incremental and requires snapshot %.8s, which this cluster does not have; load that snapshot first", base)
 	}, u.put)
 	if err == nil {
 		err = u.flush()
@@ -209,7 +209,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 		f.Allocations, f.Size = f.Allocations+im.Allocations, f.Size+im.Size
 	}
 	if err := rpc.Change(ctx, sc.backend, message.KEEP, f.Snapshot); err != nil {
-		return f, fmt.Errorf("put the snapshot on the list: %w", err)
+		return f, fmt.Errorf("register the snapshot in the directory: %w", err)
 	}
 	return f, sc.awaitReplication(ctx, f.ID, file.Record.Companies, progress)
 }
@@ -236,10 +236,10 @@ type uploader struct {
 func (sc SnapshotClient) newUploader(ctx context.Context) (*uploader, error) {
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
-		return nil, fmt.Errorf("draw the number of a snapshot: %w", err)
+		return nil, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
-	last := error(message.Errorf(message.Unavailable, "no node answers"))
+	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, n := range sc.backend.Directory().From(sc.backend.Home()) {
 		u.node = n.ID
 		_, err := u.request(ctx, uploadChunks, nil, 0, rpc.StatusTimeout)
@@ -328,7 +328,7 @@ func (u *uploader) wait() error {
 	err := <-u.inFlight
 	u.inFlight = nil
 	if errors.Is(err, rpc.ErrSilent) {
-		err = message.Errorf(message.Unavailable, "node %s takes no more pieces; nothing was kept, load the file again", u.node)
+		err = message.Errorf(message.Unavailable, "node %s stopped responding during the upload; nothing was changed; load the file again", u.node)
 	}
 	return err
 }
@@ -398,7 +398,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, id string, compan
 		pending := ""
 		for _, c := range companies {
 			if all := ring.Keepers(d, c); 2*have[c] <= len(all) {
-				pending = fmt.Sprintf("company %s is on %d of nodes %s", c, have[c], rpc.NodeList(all))
+				pending = fmt.Sprintf("company %s is stored on %d of nodes %s", c, have[c], rpc.NodeList(all))
 				break
 			}
 		}
@@ -411,7 +411,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, id string, compan
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return message.Errorf(message.CodeOf(ctx.Err()), "snapshot %.8s is on the list, but not yet on the disks of most owners: %s; the nodes go on copying it", id, pending)
+			return message.Errorf(message.CodeOf(ctx.Err()), "snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
 		}
 	}
 }

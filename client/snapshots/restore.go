@@ -78,13 +78,13 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 	}
 	at := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == id })
 	if at < 0 {
-		return r, message.Errorf(message.Missing, "there is no such snapshot; `snap ls` lists them")
+		return r, message.Errorf(message.Missing, "the snapshot does not exist; run `snap ls` to list the snapshots")
 	}
 	if d.Snapshots[at].Incomplete {
-		return r, message.Errorf(message.InvalidArgument, "companies were left out when it was taken, and would be lost; read it with `snap r`, or restore another one")
+		return r, message.Errorf(message.InvalidArgument, "the snapshot is incomplete, and restoring it would lose the companies that were left out; read it with `snap r`, or restore another snapshot")
 	}
 	if len(d.Snapshots) >= message.MaxSnapshots {
-		return r, message.Errorf(message.OutOfMemory, "the cluster has %d snapshots, as many as it can, and needs one to undo this; remove one with snap rm ID", len(d.Snapshots))
+		return r, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots, and a restore needs one more for undo; remove one with `snap rm ID`", len(d.Snapshots))
 	}
 	heap, err := sc.Past(ctx, id)
 	if err != nil {
@@ -107,7 +107,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 	}
 	if s.dir.Epoch != d.Epoch {
 		sc.releaseHold(ctx, s)
-		return r, message.Errorf(message.Stale, "the directory has changed since this restore was planned")
+		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
 	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id})
 	if err != nil {
@@ -160,7 +160,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 		d, unknown = sc.backend.Decided(ctx)
 	}
 	if unknown != nil {
-		return fmt.Errorf("%w; whether it is done is not known: nothing can be written until the directory answers, and `snap ls` shows %.8s if it is", err, plan.Undo.ID)
+		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; if `snap ls` then lists %.8s, the restore succeeded", err, plan.Undo.ID)
 	}
 	if slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == plan.Undo.ID }) {
 		return nil // it committed, but the reply was lost
@@ -192,7 +192,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		}
 		wait.Sleep(ctx, servingPoll)
 		if ctx.Err() != nil {
-			return message.Errorf(message.Timeout, "the heap is restored, but companies %s do not serve yet; `companies` shows when they do", strings.Join(pending, ", "))
+			return message.Errorf(message.Timeout, "the snapshot was restored, but companies %s are not serving requests yet; run `companies` to check on them", strings.Join(pending, ", "))
 		}
 	}
 }
@@ -298,7 +298,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message
 			}
 		}
 		if len(x.Founders) == 0 {
-			return nil, true, message.Errorf(message.Missing, "company %s of it is on no node that answers; revive one that has it", id)
+			return nil, true, message.Errorf(message.Missing, "no reachable node stores the snapshot of company %s; revive a node that does", id)
 		}
 		underReplicated = underReplicated || len(x.Founders) < ring.Wanted(d, id) && fetching > 0
 		all = append(all, x)
@@ -327,7 +327,7 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 			return err
 		}
 		if capacity := next.Company(x.Company).Capacity; need > capacity {
-			return message.Errorf(message.OutOfMemory, "company %s of it takes %s, and nodes %s have %s for it; nothing was done, start the nodes with more --memory or add nodes with `node add`",
+			return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; restart the nodes with a larger --memory, or add nodes with `node add`",
 				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(capacity))
 		}
 	}

@@ -1,9 +1,13 @@
 package snapshots
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
@@ -50,5 +54,24 @@ func TestChooseFounders(t *testing.T) {
 		if (err != nil) != (c.founders == 0) || underReplicated != c.underReplicated || err == nil && len(got[0].Founders) != c.founders {
 			t.Errorf("%s: %+v, thin %v, %v", c.name, got, underReplicated, err)
 		}
+	}
+}
+
+// The hold has its own time limit, so its timeout must not advise the caller to allow more time.
+func TestHoldTimeoutDoesNotAdviseMoreTime(t *testing.T) {
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	timeout := rpc.Expired(expired, "waiting for company 1", "the outcome is unknown")
+
+	err := explainHoldTimeout(t.Context(), timeout)
+	if text := err.Error(); message.CodeOf(err) != message.Timeout || strings.Contains(text, rpc.AllowMoreTime) ||
+		!strings.Contains(text, "fixed limit of 5s: timed out while waiting for company 1; nothing was changed") {
+		t.Errorf("the hold timed out: %v", err)
+	}
+	if err := explainHoldTimeout(expired, timeout); !errors.Is(err, timeout) || !strings.Contains(err.Error(), rpc.AllowMoreTime) {
+		t.Errorf("the caller timed out: %v", err)
+	}
+	if err := explainHoldTimeout(t.Context(), nil); err != nil {
+		t.Errorf("no error: %v", err)
 	}
 }

@@ -51,7 +51,7 @@ func (m *manifest) encode() []byte {
 
 func parseManifest(b []byte) (m manifest, err error) {
 	if len(b) < uploadIDSize+8 || (len(b)-uploadIDSize-8)%sha256.Size != 0 {
-		return m, message.Errorf(message.Corrupt, "the list of a value's pieces is damaged")
+		return m, message.Errorf(message.Corrupt, "the value's chunk list is corrupt")
 	}
 	b = b[copy(m.uploadID[:], b):]
 	m.size, b = binary.BigEndian.Uint64(b), b[8:]
@@ -71,7 +71,7 @@ const maxChunks = (message.MaxValue - uploadIDSize - 8) / sha256.Size
 // MaxContentSize is the size limit of a value of type bytes in a table with keys by content.
 const MaxContentSize = maxChunks * message.MaxValue
 
-var errContentSize = message.Errorf(message.InvalidArgument, "the value has more than %s, which is the limit; nothing was stored; split it", message.SizeText(MaxContentSize))
+var errContentSize = message.Errorf(message.InvalidArgument, "the value is larger than the limit of %s; nothing was changed; split it into smaller values", message.SizeText(MaxContentSize))
 
 // checkFileSize refuses a file that is too large before any of it is uploaded. Other readers do not know their size.
 func checkFileSize(from io.Reader) error {
@@ -106,13 +106,13 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 		t, kind := s.NewestType()
 		switch {
 		case len(first) > message.MaxValue && !t.IsBytes():
-			return message.Errorf(message.InvalidArgument, "the value's JSON text has more than %d bytes, which is the limit; send it without indentation and \\u escapes, or split it", message.MaxValue)
+			return message.Errorf(message.InvalidArgument, "the value's JSON text is larger than the limit of %d bytes; send it without indentation and \\u escapes, or split it", message.MaxValue)
 		case len(first) > message.MaxValue && !s.KeyCodec.Content:
-			return message.Errorf(message.InvalidArgument, "the value has more than %d bytes, the most that is possible; only a table with keys by content and values of type bytes takes larger ones", message.MaxValue)
+			return message.Errorf(message.InvalidArgument, "the value is larger than the limit of %d bytes; only a table with content keys and values of type bytes accepts larger values", message.MaxValue)
 		case !t.IsBytes():
 			plain, err := text.Decode(first)
 			if err != nil {
-				return message.Errorf(message.InvalidArgument, "the value is no text: %v", err)
+				return message.Errorf(message.InvalidArgument, "the value is not valid text: %v", err)
 			}
 			v, err := t.FromJSON(plain)
 			if err != nil {
@@ -122,7 +122,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 			return err
 		case len(first) > message.MaxValue:
 			if begun {
-				return message.Errorf(message.Conflict, "the table %s has changed while the value was read; send it again", name)
+				return message.Errorf(message.Conflict, "the definition of table %s changed during the upload; send the value again", name)
 			}
 			begun = true
 			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
@@ -137,7 +137,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 // putChunked uploads a value in chunks, and then stores its manifest.
 func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
 	if st.InTx(ctx) {
-		return row, message.Errorf(message.InvalidArgument, "a value of more than %d bytes cannot be stored in a transaction; store it before, and its key in the transaction", message.MaxValue)
+		return row, message.Errorf(message.InvalidArgument, "cannot store a value larger than %d bytes inside a transaction; store it first, then use its key in the transaction", message.MaxValue)
 	}
 	var m manifest
 	binary.BigEndian.PutUint64(m.uploadID[:], uint64(time.Now().UnixMilli()))
@@ -178,8 +178,8 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
 		_, chunkErr = idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind, kv.AnyVersion)
 		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a chunk, whose key the user has never seen
-			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies were full after %s of it; "+
-				"free space, or store a smaller value; `companies` shows their usage", message.RoughSize(m.size-uint64(n)))
+			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies ran out of space after %s; "+
+				"free some space, or store a smaller value (`companies` shows their usage)", message.RoughSize(m.size-uint64(n)))
 		}
 		if chunkErr != nil && (!idempotency.CanPin(st) || !idempotency.IsFinal(chunkErr)) {
 			return row, chunkErr
@@ -224,7 +224,7 @@ func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byt
 }
 
 func digestMismatchError(is, key string) error {
-	return message.Errorf(message.InvalidArgument, "the value has the key %s, not %s; in a table with keys by content leave the key out", is, message.Quote(key))
+	return message.Errorf(message.InvalidArgument, "the value's SHA-256 is %s, which does not match the key %s; omit the key in a table with content keys", is, message.Quote(key))
 }
 
 func deleteChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
@@ -286,9 +286,9 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 		case err != nil:
 			return err
 		case k.Version == 0:
-			return message.Errorf(message.Missing, "the value was removed while it was read")
+			return message.Errorf(message.Missing, "the value was removed while it was being read")
 		case sha256.Sum256(k.Data) != sum:
-			return message.Errorf(message.Corrupt, "piece %d of the value is damaged", i+1)
+			return message.Errorf(message.Corrupt, "chunk %d of the value is corrupt", i+1)
 		}
 		if _, err := w.Write(k.Data); err != nil {
 			return err

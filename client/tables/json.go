@@ -34,7 +34,7 @@ func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row Tabl
 			return err
 		}
 		if row = found; row.manifest != nil {
-			return message.Errorf(message.InvalidArgument, "the value has %s, too much to show; read it into a file", message.SizeText(row.Size))
+			return message.Errorf(message.InvalidArgument, "the value is %s, which is too large to display; read it into a file", message.SizeText(row.Size))
 		}
 		t, err := s.TypeOf(k.Kind)
 		if err != nil {
@@ -97,7 +97,7 @@ func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []b
 }
 
 func valueTooLargeError(size int) error {
-	return message.Errorf(message.InvalidArgument, "the value has %d bytes, and at most %d are possible", size, message.MaxValue)
+	return message.Errorf(message.InvalidArgument, "the value is %d bytes, but the limit is %d", size, message.MaxValue)
 }
 
 // putValue stores a value that is already encoded.
@@ -106,7 +106,7 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 		return row, valueTooLargeError(len(v))
 	}
 	if key == "" && !s.KeyCodec.Content {
-		return row, message.Errorf(message.InvalidArgument, "a key is missing: those of the table %s are %s", s.Name, s.Key)
+		return row, message.Errorf(message.InvalidArgument, "missing key: table %s has keys of type %s", s.Name, s.Key)
 	}
 	if s.KeyCodec.Content {
 		sum := table.Digest(sha256.Sum256(v)).String()
@@ -177,7 +177,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 				return err
 			}
 			if row.manifest != nil && tc.store.InTx(ctx) {
-				return message.Errorf(message.InvalidArgument, "a value of %s cannot be removed in a transaction; remove it after that", message.SizeText(row.Size))
+				return message.Errorf(message.InvalidArgument, "cannot remove a value of %s inside a transaction; remove it after the commit", message.SizeText(row.Size))
 			}
 			if _, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version); err == nil && row.manifest != nil {
 				return deleteChunks(ctx, tc.store, s, row.manifest)
@@ -197,7 +197,7 @@ const MaxTableList = kv.MaxPage
 // instant.
 func (tc *TableClient) TableList(ctx context.Context, name, from string, limit int) (rows []TableRow, next string, err error) {
 	if limit < 1 || limit > MaxTableList {
-		return nil, "", message.Errorf(message.InvalidArgument, "a list has 1 to %d keys, not %d", MaxTableList, limit)
+		return nil, "", message.Errorf(message.InvalidArgument, "the limit of a listing must be between 1 and %d keys, not %d", MaxTableList, limit)
 	}
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		b, err := s.KeyCodec.From(from)

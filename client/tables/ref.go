@@ -86,9 +86,9 @@ func (c *Content[V]) Ref(key string) (Ref[V], error) {
 func (r Ref[V]) Get(ctx context.Context) (*V, error) {
 	if r.content == nil {
 		if r.IsZero() {
-			return nil, message.Errorf(message.InvalidArgument, "the reference leads nowhere; look at IsZero first")
+			return nil, message.Errorf(message.InvalidArgument, "the reference is empty; check IsZero before calling Get")
 		}
-		return nil, message.Errorf(message.InvalidArgument, "the reference to %s belongs to no table; make a Content for its type before you read what it is in", r.key)
+		return nil, message.Errorf(message.InvalidArgument, "reference %s is not bound to a table; call ContentOf for its type before reading the value that contains it", r.key)
 	}
 	shard := &r.content.shards[r.key[0]%cacheShards]
 	for {
@@ -110,7 +110,7 @@ func (r Ref[V]) Get(ctx context.Context) (*V, error) {
 // Raw returns the object's stored encoding: the bytes themselves for the type bytes, and CBOR otherwise.
 func (r Ref[V]) Raw(ctx context.Context) ([]byte, error) {
 	if r.content == nil {
-		return nil, message.Errorf(message.InvalidArgument, "the reference leads nowhere")
+		return nil, message.Errorf(message.InvalidArgument, "the reference is empty or not bound to a table")
 	}
 	b, _, err := r.content.read(ctx, r.key)
 	return b, err
@@ -134,7 +134,7 @@ func (c *Content[V]) read(ctx context.Context, key table.Digest) (b []byte, t *t
 			b = whole.Bytes()
 		}
 		if sha256.Sum256(b) != key {
-			return message.Errorf(message.Corrupt, "what is stored as %s/%s is something else", c.name, key)
+			return message.Errorf(message.Corrupt, "the value stored at %s/%s does not match its SHA-256", c.name, key)
 		}
 		return nil
 	})

@@ -28,7 +28,7 @@ func (r Ref[V]) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 func (r *Ref[V]) UnmarshalText(b []byte) error {
 	var key [sha256.Size]byte
 	if n, err := hex.Decode(key[:], b[:min(len(b), 2*len(key))]); err != nil || len(b) != 0 && (n != len(key) || len(b) != 2*n) {
-		return message.Errorf(message.InvalidArgument, "%s is no key by content; it has %d hexadecimal digits", message.Quote(string(b)), 2*len(key))
+		return message.Errorf(message.InvalidArgument, "invalid content key %s: expected %d hexadecimal digits", message.Quote(string(b)), 2*len(key))
 	}
 	r.key = key
 	return nil
@@ -54,7 +54,7 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 		return nil
 	}
 	if !bytes.HasPrefix(b, cborKeyPrefix) || len(b) != len(cborKeyPrefix)+sha256.Size {
-		return message.Errorf(message.InvalidArgument, "a stored reference has another form")
+		return message.Errorf(message.InvalidArgument, "the stored reference is malformed")
 	}
 	copy(r.key[:], b[len(cborKeyPrefix):])
 	return nil

@@ -124,7 +124,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 					}
 					key, fits := keyOf[K](columns)
 					if !fits {
-						iterErr = message.Errorf(message.InvalidArgument, "the key %s does not fit into %T; use int64 for its numbers", s.DescribeKey(r.Key), key)
+						iterErr = message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(r.Key), key)
 						return nil
 					}
 					if listed = true; !yield(key, nil) {
@@ -193,7 +193,7 @@ func columnsOf(key any) ([]any, error) {
 }
 
 func keyTypeError(t reflect.Type) error {
-	return message.Errorf(message.InvalidArgument, "%s cannot be a key; use a string, a whole number of up to 64 bits with a sign, []byte, or a struct of those with exported fields", t)
+	return message.Errorf(message.InvalidArgument, "invalid key type %s: expected a string, an integer that fits in int64, []byte, or a struct whose exported fields have these types", t)
 }
 
 func columnOf(v reflect.Value) (any, bool) {

@@ -70,16 +70,16 @@ func isKeyOf(e *signed.Evidence, file string) error {
 		key, err := chain.PublicOf(line)
 		return err == nil && key == e.Answer.By && strings.HasPrefix(line, name)
 	}) {
-		return message.Errorf(message.Broken, "somebody has lied, but %s does not have their key as that of node %s of cluster %s; use the keys from before the node was wiped, if it was",
+		return message.Errorf(message.Broken, "the evidence proves a lie, but %s does not list the signer's key for node %s of cluster %s; if the node was wiped, use a key file from before the wipe",
 			file, e.Member.Node, message.Quote(e.Cluster))
 	}
 	return nil
 }
 
 func (c convicted) text() string {
-	s := fmt.Sprintf("%s proves that node %s of cluster %s has lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.What)
+	s := fmt.Sprintf("%s proves that node %s of cluster %s lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.What)
 	if !c.Known {
-		s += fmt.Sprintf("only the file itself says that the key %.16s… is that node's; --keys FILE checks it\n", c.Key)
+		s += fmt.Sprintf("key %.16s… has not been verified as that node's key; pass --keys FILE to check it\n", c.Key)
 	}
 	return s
 }

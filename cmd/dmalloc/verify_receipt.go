@@ -56,7 +56,7 @@ const mostReceipt = 1 << 20
 func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Receipt, err error) {
 	p.File = name
 	if keyFile == "" {
-		return p, nil, usage("%s is a receipt, and needs --keys FILE with the keys of the cluster; the shell's command keys writes them", name)
+		return p, nil, usage("%s is a receipt, so --keys FILE is required; run `keys FILE` in the shell to write the cluster's key file", name)
 	}
 	keys, err := readKeys(keyFile)
 	if err != nil {
@@ -90,7 +90,7 @@ func readKeys(file string) (*chain.Keys, error) {
 	}
 	keys, err := chain.ParseKeys(b)
 	if err != nil {
-		return nil, usage("%s is no file of keys: %v", file, err)
+		return nil, usage("%s is not a valid key file: %v", file, err)
 	}
 	return keys, nil
 }
@@ -109,7 +109,7 @@ func (p *proved) fill(r *chain.Receipt) {
 // A file of more than a MiB is written in several operations.
 func wrote(r *chain.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
-		return "", 0, message.Errorf(message.InvalidArgument, "--data is for a receipt of a write, and this is one of: %s", r)
+		return "", 0, message.Errorf(message.InvalidArgument, "--data requires a receipt for a write, but this receipt is for: %s", r)
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -130,7 +130,7 @@ func wrote(r *chain.Receipt, file string) (part string, unproved int64, err erro
 			return file, 0, err
 		}
 		if err != nil || n == 0 {
-			return "", 0, message.Errorf(message.Broken, "the receipt is right, and its data is not that of %s: %s were written, with the SHA-256 %x", file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
+			return "", 0, message.Errorf(message.Broken, "the receipt is valid, but its data does not match %s: the write was %s with SHA-256 %x", file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
 		}
 	}
 }
@@ -138,11 +138,11 @@ func wrote(r *chain.Receipt, file string) (part string, unproved int64, err erro
 // text is for people: what is proved, and by whom.
 func (p proved) text(r *chain.Receipt) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s is true: %s\n", p.File, p.What)
+	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.What)
 	if r.Leaf != nil && r.Leaf.Op == message.WRITE {
-		fmt.Fprintf(&b, "its data has the SHA-256 %s", p.SHA256)
+		fmt.Fprintf(&b, "the data has SHA-256 %s", p.SHA256)
 		if p.Data != "" {
-			fmt.Fprintf(&b, ", which is that of %s", p.Data)
+			fmt.Fprintf(&b, ", which matches %s", p.Data)
 		}
 		fmt.Fprintln(&b)
 		if p.Unproved > 0 {
@@ -152,7 +152,7 @@ func (p proved) text(r *chain.Receipt) string {
 	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
 		p.Cluster, count(p.Listed, "node", "nodes"), p.Needed)
 	for _, s := range p.Seen {
-		fmt.Fprintf(&b, "seen by the witness %s on %s\n", s.Witness, s.At.Format("2006-01-02 15:04:05 MST"))
+		fmt.Fprintf(&b, "cosigned by witness %s on %s\n", s.Witness, s.At.Format("2006-01-02 15:04:05 MST"))
 	}
 	return b.String()
 }

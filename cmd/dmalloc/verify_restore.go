@@ -21,11 +21,11 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	}
 	if f.data != "" {
 		if _, old, err := cluster.Kept(f.data); err == nil && old {
-			return nil, usage("--restore: %s has a heap already, and that would be replaced; start it without --restore, run `snap load %s`, and then `snap restore SNAPSHOT` with the id that it prints", f.data, f.restore)
+			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, run `snap load %s`, then run `snap restore SNAPSHOT` with the ID that it prints", f.data, f.restore)
 		}
 	}
 	if f.restore == "-" && (s.script == "-" || s.script == "" && len(s.commands) == 0) {
-		return nil, usage("--restore -: commands come from standard input, so a snapshot cannot; give the commands with -c or -f")
+		return nil, usage("--restore -: cannot read a snapshot from standard input, which is in use for commands; pass the commands with -c or -f")
 	}
 	file, err := openSnapshotFile(f.restore)
 	if err != nil || f.restore == "-" {
@@ -52,7 +52,7 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	defer show.done()
 	x, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
 	if err == nil {
-		show.say("restoring: the companies begin anew")
+		show.say("restoring: restarting the companies")
 		err = c.restoreInitial(ctx, x.ID)
 	}
 	if err != nil {
@@ -63,7 +63,7 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	}
 	show.done()
 	if !quiet {
-		tell("the heap is that of snapshot %.8s, taken %s: %s, %s, restored in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
+		tell("restored snapshot %.8s (taken %s, %s, %s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
 			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), time.Since(begin).Seconds())
 	}
 	tell("%s", repl.SnapshotExcludes) // also with --quiet: this is not progress

@@ -23,28 +23,28 @@ func witnessCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
 		Use:   "witness --connect HOST:PORT --state FILE",
-		Short: "watch that a cluster shows one history of receipts to everybody",
-		Long: `witness asks a cluster for the trees of its receipts, again and again. It signs each one that continues what it has seen, and
-cries out, with both signed trees, if one does not: then somebody has changed or cut off the cluster's history. Run it on a machine
-that the people who run the cluster cannot change.
+		Short: "check that a cluster shows everyone the same history of receipts",
+		Long: `witness polls a cluster for the signed checkpoints of its receipt logs, and cosigns each checkpoint that extends the last one
+it saw. If a checkpoint does not, the cluster's history has been altered or truncated, and witness prints both checkpoints
+as evidence. Run it on a machine that the cluster's operators do not control.
 
---state names the file in which it remembers what it has seen. The file has the witness's private key, too: let nobody else read it.
-The first time, --keys gives the keys of the cluster; without it they are taken from the cluster as it is now.
+--state names the file that stores the checkpoints seen so far. It also contains the witness's private key, so keep it secret.
+On the first run, pass the cluster's keys with --keys. Otherwise the witness trusts the keys that the cluster reports.
 
---compare checks that a receipt of yours, or a tree that somebody else was shown, belongs to the same history.
+--compare checks that a receipt, or a checkpoint that someone else received, belongs to the same history.
 
-The exit status is 1 if there are two histories, or with --once if a company could not be checked.`,
+The exit status is 1 if the history has forked or, with --once, if a company could not be checked.`,
 		Example: "  dmalloc witness --connect 10.0.0.2:7000 --state seen.txt --keys keys.txt\n" +
 			"  dmalloc witness --connect 10.0.0.2:7000 --state seen.txt --once --compare hello.tlog-proof",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case w.output != "table" && w.output != "json":
-				return usage("-o %s: use table or json", w.output)
+				return usage("invalid output format %s: expected table or json", w.output)
 			case w.file == "":
-				return usage("witness needs --state FILE: there it remembers what it has seen")
+				return usage("witness requires --state FILE, where it stores the checkpoints that it has seen")
 			case every < time.Second:
-				return usage("--every %v is too often; use 1s or more", every)
+				return usage("--every %v is too short; use 1s or more", every)
 			}
 			if address == "" {
 				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.UsualPort))
@@ -78,14 +78,14 @@ The exit status is 1 if there are two histories, or with --once if a company cou
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
-	pathVar(fl, &w.file, "state", "", "the file in which the witness remembers what it has seen")
-	pathVar(fl, &keys, "keys", "", "the file with the cluster's keys; needed once, and again when nodes have new ones")
-	fl.StringVar(&name, "name", "", "the witness's name in what it signs, when it begins (default: witness/ and this machine's name)")
-	fl.StringArrayVar(&compare, "compare", nil, "a receipt, or a signed tree, that should belong to the same history; may be given several times")
-	fl.DurationVar(&every, "every", time.Minute, "how long to wait before asking again")
-	fl.BoolVar(&once, "once", false, "ask once, and end")
-	fl.DurationVar(&w.patience, "timeout", 5*time.Second, "how long connecting, and the answers about a company, may take")
-	fl.StringVarP(&w.output, "output", "o", "table", "how results are printed: table or json")
+	pathVar(fl, &w.file, "state", "", "file that stores the witness's key and the checkpoints it has seen")
+	pathVar(fl, &keys, "keys", "", "the cluster's key file; needed on the first run and whenever node keys change")
+	fl.StringVar(&name, "name", "", "name in the witness's signatures, set on the first run (default: witness/HOSTNAME)")
+	fl.StringArrayVar(&compare, "compare", nil, "receipt or signed checkpoint to check against the witnessed history; repeatable")
+	fl.DurationVar(&every, "every", time.Minute, "polling interval")
+	fl.BoolVar(&once, "once", false, "poll once and exit")
+	fl.DurationVar(&w.patience, "timeout", 5*time.Second, "time limit for connecting and for checking each company")
+	fl.StringVarP(&w.output, "output", "o", "table", "output format: table or json")
 	pathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
 }
@@ -109,9 +109,9 @@ func (s witnessed) text() string {
 	tree := count(int(s.Size), "receipt", "receipts")
 	switch {
 	case s.File != "":
-		return fmt.Sprintf("%s belongs to the history of company %s that was seen: %s", s.File, s.Company, tree)
+		return fmt.Sprintf("%s is consistent with the witnessed history of company %s: %s", s.File, s.Company, tree)
 	case s.Before == 0:
 		return fmt.Sprintf("company %s: %s, seen for the first time; signed", s.Company, tree)
 	}
-	return fmt.Sprintf("company %s: %s, after the %d that were seen before; signed", s.Company, tree, s.Before)
+	return fmt.Sprintf("company %s: %s, consistent with the %d seen before; signed", s.Company, tree, s.Before)
 }

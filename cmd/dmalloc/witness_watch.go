@@ -65,7 +65,7 @@ func (w *watch) open(keys string) (unlock func(), err error) {
 	if ok, err := lock.TryLock(); err != nil {
 		return nil, exit{exitUsage, err}
 	} else if !ok {
-		return nil, usage("another witness is at work with %s; give this one a file of its own", w.file)
+		return nil, usage("%s is in use by another witness; each witness needs its own state file", w.file)
 	}
 	unlock = func() { _ = lock.Close() }
 	b, err := os.ReadFile(w.file)
@@ -77,10 +77,10 @@ func (w *watch) open(keys string) (unlock func(), err error) {
 		return unlock, nil
 	case err != nil:
 		unlock()
-		return nil, exit{exitFailed, fmt.Errorf("%s: %w; a witness that begins with another file does not notice what was changed until then", w.file, err)}
+		return nil, exit{exitFailed, fmt.Errorf("%s: %w; a witness started with a new state file cannot detect earlier tampering", w.file, err)}
 	case w.keys != nil && w.keys.Cluster != w.witness.Keys.Cluster:
 		unlock()
-		return nil, usage("%s has keys of cluster %s, and %s is about cluster %s; each cluster needs a file of its own", keys, w.keys.Cluster, w.file, w.witness.Keys.Cluster)
+		return nil, usage("%s contains the keys of cluster %s, but %s belongs to cluster %s; each cluster needs its own state file", keys, w.keys.Cluster, w.file, w.witness.Keys.Cluster)
 	case w.keys != nil:
 		w.witness.Keys = w.keys
 	}
@@ -102,7 +102,7 @@ func (w *watch) begin(ctx context.Context, name string) error {
 		if err != nil {
 			return exit{exitFailed, err}
 		}
-		tell("dmalloc: warning: the keys of cluster %s are those that it shows now; --keys FILE would check them", w.keys.Cluster)
+		tell("dmalloc: warning: trusting the keys that cluster %s reports; pass --keys FILE to use known keys instead", w.keys.Cluster)
 	}
 	if name == "" {
 		host, _ := os.Hostname()
@@ -114,13 +114,13 @@ func (w *watch) begin(ctx context.Context, name string) error {
 	if w.witness, err = chain.NewWitness(name, seed, w.keys); err != nil {
 		return exit{exitUsage, err}
 	}
-	tell("dmalloc: a new witness; this is its key, for files of keys: %s", w.witness.Public())
+	tell("dmalloc: created a new witness; its public key, for use in key files: %s", w.witness.Public())
 	return w.save()
 }
 
 func (w *watch) save() error {
 	if err := cluster.ReplaceFile(w.file, w.witness.Text()); err != nil {
-		return exit{exitUsage, fmt.Errorf("the witness cannot remember what it sees: %w", err)}
+		return exit{exitUsage, fmt.Errorf("save the witness state: %w", err)}
 	}
 	return nil
 }
@@ -217,13 +217,13 @@ func (w *watch) complain(s witnessed, err error) bool {
 	tell("dmalloc: %s: %v", about, err)
 	if f != nil {
 		evidence := w.file + ".company-" + s.Company.String() + ".fork"
-		text := fmt.Sprintf("The witness had signed:\n\n%s\nand was shown:\n\n%s", f.Seen, f.Shown)
+		text := fmt.Sprintf("Checkpoint that the witness signed:\n\n%s\nConflicting checkpoint:\n\n%s", f.Seen, f.Shown)
 		if _, exists := os.Stat(evidence); errors.Is(exists, fs.ErrNotExist) {
 			if bad := cluster.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); bad != nil {
 				tell("dmalloc: %v", bad)
 			}
 		}
-		fmt.Fprintf(os.Stderr, "\n%s\nBoth are in %s: keep it.\n", text, evidence)
+		fmt.Fprintf(os.Stderr, "\n%s\nBoth checkpoints are saved in %s. Keep that file as evidence.\n", text, evidence)
 	}
 	return false
 }

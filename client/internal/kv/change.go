@@ -26,8 +26,8 @@ func (k Value) Meets(when uint64) bool {
 
 var (
 	// ErrConcurrentChange means that a compare-and-swap lost a race. The caller may read again and retry.
-	ErrConcurrentChange = message.Errorf(message.Conflict, "the key was changed after it was read; nothing was done")
-	errAbsent           = message.Errorf(message.Conflict, "the key does not exist, and the change requires that it does; nothing was done")
+	ErrConcurrentChange = message.Errorf(message.Conflict, "another client modified the key after it was read; nothing was changed")
+	errAbsent           = message.Errorf(message.Conflict, "the key does not exist, but the request requires it to; nothing was changed")
 )
 
 // changeExisting changes a key if it exists. From format 6 on the company checks that, so concurrent writers do not conflict.
@@ -116,7 +116,7 @@ func (s *Schema) explainOutOfMemory(err error, a *message.Message, c message.Com
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	return message.Errorf(message.OutOfMemory, "nothing was done: %s belongs to company %s, which has room for %s; free space in company %s; `companies` shows its usage",
+	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage)",
 		s.DescribeKey(key), c, message.SizeText(a.Value), c)
 }
 
@@ -126,9 +126,9 @@ func VersionConflict(actual, when uint64) error {
 	case when == ExistingVersion:
 		return errAbsent
 	case actual == NoVersion:
-		return message.Errorf(message.Conflict, "the key is not there, and version %d was expected; nothing was done", when)
+		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(when))
 	case when == NoVersion:
-		return message.Errorf(message.Conflict, "the key is there already, at version %d; nothing was done", actual)
+		return message.Errorf(message.Conflict, "the key already exists, at version %s; nothing was changed", message.IndexText(actual))
 	}
-	return message.Errorf(message.Conflict, "the key is at version %d, not %d; nothing was done", actual, when)
+	return message.Errorf(message.Conflict, "the key is at version %s, not %s; nothing was changed", message.IndexText(actual), message.IndexText(when))
 }

@@ -18,7 +18,7 @@ import (
 // MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable.
 func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table, error) {
 	if st.InTx(ctx) {
-		return t, message.Errorf(message.InvalidArgument, "a table cannot be made in a transaction; make it before")
+		return t, message.Errorf(message.InvalidArgument, "cannot create a table inside a transaction; create it first")
 	}
 	for _, text := range t.Types {
 		if err := table.CheckType(text); err != nil {
@@ -54,7 +54,7 @@ const dropBatch = 512
 // the table refuses changes, and Drop can be called again.
 func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
 	if st.InTx(ctx) {
-		return message.Errorf(message.InvalidArgument, "a table cannot be removed in a transaction")
+		return message.Errorf(message.InvalidArgument, "cannot drop a table inside a transaction")
 	}
 	d, err := st.Decided(ctx)
 	if err != nil {

@@ -135,7 +135,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	return k.Version, nil, VersionConflict(k.Version, when)
 }
 
-var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was done; to try again, use a new key")
+var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was changed; to try again, use a new idempotency key")
 
 // RemoveIdempotent removes a key for a keyed request, if it has the version when. It returns what it last read of the key, and
 // absent if the key did not exist.
@@ -173,5 +173,5 @@ func (st *Store) MayRepeat(ctx context.Context) bool { return st.Repeatable() &&
 
 // StillBlocked is the error of a keyed request that timed out while it waited for other transactions. err is the last refusal.
 func StillBlocked(err error) error {
-	return message.Errorf(message.Timeout, "the request timed out while it waited for other transactions, and its outcome is still open (last refusal: %v)", err)
+	return message.Errorf(message.Timeout, "timed out while waiting for other transactions; the outcome is unknown (last error: %v)", err)
 }

@@ -149,7 +149,7 @@ func (st *Store) awaitPrepared(ctx context.Context, c message.CompanyID, next fu
 			return err
 		}
 		if !wait.Sleep(ctx, rand.N(lockBackoff)) {
-			return rpc.Expired(ctx, "the listing waited for transactions in company "+c.String()+" to finish", "nothing was changed")
+			return rpc.Expired(ctx, "waiting for transactions in company "+c.String()+" to finish", "nothing was changed")
 		}
 	}
 }

@@ -16,7 +16,7 @@ const PagerReadOnly = "readonly"
 
 // readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
-	return message.Errorf(message.Forbidden, "the namespace %s is read-only, and nothing was changed; ns add %s cluster makes it one that can be changed", s.Name, s.Name)
+	return message.Errorf(message.Forbidden, "namespace %s is read-only; nothing was changed; run `ns add %s cluster` to make it writable", s.Name, s.Name)
 }
 
 // CheckWritable fails if the schema is that of a read-only namespace.

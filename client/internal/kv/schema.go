@@ -41,12 +41,12 @@ const (
 // droppedError reports that the table has been dropped. It may have been created again with another ID.
 func (s *Schema) droppedError() error {
 	if s.markerVersion != 0 {
-		return message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(s.Name))
+		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", message.Quote(s.Name))
 	}
 	if s.Pager != nil {
-		return message.Errorf(message.Missing, "the namespace %s is being removed; ns rm %s ends that, and then another can have its name", s.Name, s.Name)
+		return message.Errorf(message.Missing, "namespace %s is being removed; run `ns rm %s` to finish removing it and free its name", s.Name, s.Name)
 	}
-	return message.Errorf(message.Missing, "the table is being removed; kv drop %s ends that, and then another can have its name", s.Name)
+	return message.Errorf(message.Missing, "the table is being dropped; run `kv drop %s` to finish dropping it and free its name", s.Name)
 }
 
 // NewestType returns the type of newly written values, and its number.
@@ -58,7 +58,7 @@ func (s *Schema) NewestType() (*table.Type, uint64) {
 func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 	b := append(append([]byte(s.Prefix), space), key...)
 	if len(b) > message.MaxKey {
-		return nil, message.Errorf(message.InvalidArgument, "the key has %d bytes, and at most %d are possible", len(key), message.MaxKey-len(s.Prefix)-1)
+		return nil, message.Errorf(message.InvalidArgument, "the key is %d bytes long, but the limit is %d", len(key), message.MaxKey-len(s.Prefix)-1)
 	}
 	return b, nil
 }
@@ -96,7 +96,7 @@ func (s *Schema) DescribeKey(stored []byte) string {
 // RefuseNamespace fails for a namespace, whose documents must not be changed through the methods for tables.
 func (s *Schema) RefuseNamespace() error {
 	if s.Pager != nil {
-		return message.Errorf(message.InvalidArgument, "%s is a namespace, and kv only reads its documents; doc changes them", s.Name)
+		return message.Errorf(message.InvalidArgument, "%s is a namespace, which `kv` can only read; use `doc` to change its documents", s.Name)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (s *Schema) RefuseNamespace() error {
 // TypeOf returns the value type with a number. Missing means that the schema is stale: a newer directory has the type.
 func (s *Schema) TypeOf(kind uint64) (*table.Type, error) {
 	if kind == 0 || kind > uint64(len(s.types)) {
-		return nil, message.Errorf(message.Missing, "the table %s has no type %d", s.Name, kind)
+		return nil, message.Errorf(message.Missing, "table %s has no type version %d", s.Name, kind)
 	}
 	return s.types[kind-1], nil
 }

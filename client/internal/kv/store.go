@@ -77,7 +77,7 @@ func (st *Store) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller 
 func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) {
 	t := d.Table(name)
 	if t == nil {
-		return nil, message.Errorf(message.Missing, "there is no table %s; kv tables lists them", message.Quote(name))
+		return nil, message.Errorf(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(name))
 	}
 	if old, ok := st.schemas.Load(name); ok {
 		if s := old.(*Schema); s.ID == t.ID && s.Companies == t.Companies && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
@@ -87,7 +87,7 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 	s := &Schema{Table: *t}
 	id, err := hex.DecodeString(t.ID)
 	if err != nil {
-		return nil, message.Errorf(message.Corrupt, "the table %s has the id %s, which is none", name, message.Quote(t.ID))
+		return nil, message.Errorf(message.Corrupt, "table %s has the invalid ID %s", name, message.Quote(t.ID))
 	}
 	s.Prefix = string(id)
 	if s.KeyCodec, err = table.ParseKey(t.Key); err != nil {
@@ -158,7 +158,7 @@ func (st *Store) withSchema(ctx context.Context, name string, find func(*message
 func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 	s, err := st.findSchema(d, name)
 	if err == nil && s.Pager != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%s is a namespace of documents; ns rm %s removes it", name, name)
+		return nil, message.Errorf(message.InvalidArgument, "%s is a document namespace, not a table; run `ns rm %s` to remove it", name, name)
 	}
 	return s, err
 }
@@ -167,7 +167,7 @@ func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
 	if message.CodeOf(err) == message.Missing {
-		return message.Errorf(message.Missing, "the snapshot has no table %s", message.Quote(name))
+		return message.Errorf(message.Missing, "table %s does not exist in the snapshot", message.Quote(name))
 	}
 	if err != nil {
 		return err
@@ -179,9 +179,9 @@ func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory,
 func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, error) {
 	switch t := d.Table(name); {
 	case t == nil:
-		return nil, message.Errorf(message.Missing, "there is no namespace %s; ns ls lists them, and ns add makes one", message.Quote(name))
+		return nil, message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", message.Quote(name))
 	case t.Pager == nil:
-		return nil, message.Errorf(message.InvalidArgument, "%s is a table with other values than documents; use kv for it", name)
+		return nil, message.Errorf(message.InvalidArgument, "%s is a table, not a document namespace; use `kv` to access it", name)
 	}
 	return st.findSchema(d, name)
 }

@@ -201,13 +201,13 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 			if k, failed := st.ReadKey(ctx, c, x.Key); failed == nil && k.Kind == markerReadOnly {
 				return s.readOnlyError()
 			}
-			return message.Errorf(message.Conflict, "the table %s is being removed; nothing was done", t.Name)
+			return message.Errorf(message.Conflict, "table %s is being dropped; nothing was changed", t.Name)
 		}
 		key, failed := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
 		if x.Kind == message.CheckKeys || failed != nil {
-			return message.Errorf(message.Conflict, "the table %s has changed since the transaction read it; nothing was done", t.Name)
+			return message.Errorf(message.Conflict, "table %s was modified after the transaction read it; nothing was changed", t.Name)
 		}
-		return message.Errorf(message.Conflict, "%s/%s has changed since the transaction read it; nothing was done", t.Name, key)
+		return message.Errorf(message.Conflict, "%s/%s was modified after the transaction read it; nothing was changed", t.Name, key)
 	}
 	return err
 }

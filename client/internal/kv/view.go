@@ -68,7 +68,7 @@ func (v heapView) scan(ctx context.Context, _ *Schema, c message.CompanyID, from
 }
 
 // ErrSnapshot is the error of a change whose context carries a snapshot.
-var ErrSnapshot = message.Errorf(message.InvalidArgument, "a snapshot does not change; restore it first")
+var ErrSnapshot = message.Errorf(message.InvalidArgument, "snapshots are read-only; restore the snapshot to change its data")
 
 // SnapshotOf returns the snapshot that ctx carries, or nil.
 func SnapshotOf(ctx context.Context) *past.Heap {

@@ -77,12 +77,12 @@ func (e *Edge) AppendBinary(b []byte) []byte {
 func ParseEdge(b []byte) (Edge, error) {
 	var e Edge
 	if len(b) < 8 {
-		return e, message.Errorf(message.Corrupt, "the edge of a tree has %d bytes, and its size alone has 8", len(b))
+		return e, message.Errorf(message.Corrupt, "the Merkle tree edge is %d bytes long, but its size field alone needs 8", len(b))
 	}
 	size := binary.BigEndian.Uint64(b)
 	b = b[8:]
 	if size >= 1<<maxHeight || len(b) != bits.OnesCount64(size)*tlog.HashSize {
-		return e, message.Errorf(message.Corrupt, "the edge of a tree with %d leaves has %d bytes of hashes", size, len(b))
+		return e, message.Errorf(message.Corrupt, "the edge of a Merkle tree with %d leaves cannot have %d bytes of hashes", size, len(b))
 	}
 	e.size = int64(size)
 	for i := maxHeight - 1; i >= 0; i-- {

@@ -44,10 +44,10 @@ func NewKey(name string, seed []byte) (*Key, error) { return newKey(name, signs,
 
 func newKey(name string, k kind, seed []byte) (*Key, error) {
 	if len(seed) != SeedSize {
-		return nil, message.Errorf(message.InvalidArgument, "the seed of a key has %d bytes, not %d", len(seed), SeedSize)
+		return nil, message.Errorf(message.InvalidArgument, "the key seed is %d bytes long, expected %d", len(seed), SeedSize)
 	}
 	if !isName(name) {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be the name of a key: use letters, digits and signs, without blanks and +", message.Quote(name))
+		return nil, message.Errorf(message.InvalidArgument, "invalid key name %s: use letters, digits and punctuation, without spaces or +", message.Quote(name))
 	}
 	return &Key{name, k, ed25519.NewKeyFromSeed(seed)}, nil
 }

@@ -54,7 +54,7 @@ func (k *Keys) appendText(b []byte) []byte {
 // ParseKeys reads such a file as people save it. # begins a comment.
 func ParseKeys(file []byte) (*Keys, error) {
 	if len(file) > maxKeys {
-		return nil, message.Errorf(message.InvalidArgument, "a file of keys has at most %s; this one has %s", message.SizeText(maxKeys), message.SizeText(uint64(len(file))))
+		return nil, message.Errorf(message.InvalidArgument, "a key file can be at most %s, but this one is %s", message.SizeText(maxKeys), message.SizeText(uint64(len(file))))
 	}
 	file, err := text.Decode(file)
 	if err != nil {
@@ -71,11 +71,11 @@ func ParseKeys(file []byte) (*Keys, error) {
 	}
 	switch {
 	case k.Cluster == "":
-		return nil, message.Errorf(message.InvalidArgument, "it names no cluster; `keys FILE` in the shell writes a file of keys")
+		return nil, message.Errorf(message.InvalidArgument, "the cluster line is missing; run `keys FILE` in the shell to write a key file")
 	case k.Majority == 0:
-		return nil, message.Errorf(message.InvalidArgument, "it does not say how many owners make a majority; write majority 2, for companies with three owners")
+		return nil, message.Errorf(message.InvalidArgument, "the majority line is missing; add \"majority 2\" if companies have three owners")
 	case len(k.Public) == 0:
-		return nil, message.Errorf(message.InvalidArgument, "it has no keys")
+		return nil, message.Errorf(message.InvalidArgument, "it contains no keys")
 	}
 	return k, nil
 }
@@ -86,14 +86,14 @@ func (k *Keys) read(words []string) error {
 		return nil
 	case words[0] == "cluster" && len(words) == 2:
 		if k.Cluster != "" && k.Cluster != words[1] || !isCluster(words[1]) {
-			return message.Errorf(message.InvalidArgument, "%s is not the cluster: it is named once, with 16 hexadecimal digits", message.Quote(words[1]))
+			return message.Errorf(message.InvalidArgument, "invalid cluster ID %s: expected 16 hexadecimal digits, and only one cluster per file", message.Quote(words[1]))
 		}
 		k.Cluster = words[1]
 		return nil
 	case words[0] == "majority":
 		return k.readMajority(words[1:])
 	case len(words) > 1:
-		return message.Errorf(message.InvalidArgument, "%s is neither a key nor cluster ID nor majority NUMBER [of company NUMBER]", message.Quote(strings.Join(words, " ")))
+		return message.Errorf(message.InvalidArgument, "cannot parse %s: expected a key, \"cluster ID\" or \"majority NUMBER [of company NUMBER]\"", message.Quote(strings.Join(words, " ")))
 	}
 	if _, err := parsePublic(words[0]); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (k *Keys) readMajority(words []string) error {
 			}
 		}
 	}
-	return message.Errorf(message.InvalidArgument, "%s is not how many owners make a majority; write majority 2, or majority 3 of company 0", message.Quote(strings.Join(words, " ")))
+	return message.Errorf(message.InvalidArgument, "cannot parse %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
 }
 
 // Needs is how many nodes have to sign a checkpoint of a company.
@@ -175,7 +175,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 		return nil, err
 	}
 	if s.Origin.Cluster != k.Cluster {
-		return nil, wrong("it is of cluster %s, and the keys are those of cluster %s", s.Origin.Cluster, k.Cluster)
+		return nil, wrong("it belongs to cluster %s, but the key file is for cluster %s", s.Origin.Cluster, k.Cluster)
 	}
 	for _, sig := range n.Sigs {
 		s.verified = append(s.verified, line(sig))
@@ -188,7 +188,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	slices.Sort(s.Nodes)
 	s.Needed = k.Needs(s.Origin.Company)
 	if len(s.Nodes) < s.Needed {
-		return nil, wrong("%s, and %d have to: %s", signers(s.Nodes), s.Needed, "the file was changed, or its signers' keys are not in the file of keys")
+		return nil, wrong("%s, but %d signatures are required; either the file was modified, or the signers' keys are missing from the key file", signers(s.Nodes), s.Needed)
 	}
 	return s, nil
 }
@@ -196,7 +196,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 func signers(nodes []message.NodeID) string {
 	switch len(nodes) {
 	case 0:
-		return "none of the nodes in the file of keys has signed it"
+		return "no node in the key file has signed it"
 	case 1:
 		return "only node " + nodes[0].String() + " has signed it"
 	}

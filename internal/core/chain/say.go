@@ -16,14 +16,14 @@ func (l *Leaf) String() string {
 	case message.MALLOC:
 		return fmt.Sprintf("allocation of %s at %s", size, l.Address)
 	case message.FREE:
-		return fmt.Sprintf("end of the allocation of %s at %s", size, l.Address)
+		return fmt.Sprintf("deallocation of %s at %s", size, l.Address)
 	case message.ADD:
-		return fmt.Sprintf("addition of %d at %s, where %d was", int64(l.Value), l.Address, l.Result)
+		return fmt.Sprintf("addition of %d at %s (previous value %d)", int64(l.Value), l.Address, l.Result)
 	case message.CAS:
 		if l.Result != l.Size {
-			return fmt.Sprintf("no exchange at %s: %d was there, not %d", l.Address, l.Result, l.Size)
+			return fmt.Sprintf("failed compare-and-swap at %s (found %d, expected %d)", l.Address, l.Result, l.Size)
 		}
-		return fmt.Sprintf("exchange of %d for %d at %s", l.Size, l.Value, l.Address)
+		return fmt.Sprintf("compare-and-swap from %d to %d at %s", l.Size, l.Value, l.Address)
 	case message.CHANGE:
 		return "transaction"
 	}
@@ -34,7 +34,7 @@ func (l *Leaf) String() string {
 func (r *Receipt) String() string {
 	by := ", signed by " + nodesText(r.Nodes)
 	if r.After != nil {
-		return fmt.Sprintf("%s began anew after %d receipts%s", r.Origin.Company.Name(), r.After.Before.Size, by)
+		return fmt.Sprintf("%s started a new generation after %d receipts%s", r.Origin.Company.Name(), r.After.Before.Size, by)
 	}
 	return fmt.Sprintf("%s, entry %d of %s%s", r.Leaf, r.Leaf.Entry, r.Origin.Company.Name(), by)
 }

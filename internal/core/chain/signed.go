@@ -30,7 +30,7 @@ func Gather(signed ...[]byte) ([]byte, error) {
 			return nil, err
 		}
 		if all.Text != "" && all.Text != n.Text {
-			return nil, wrong("two checkpoints differ that should be the same: %s and %s", message.Quote(all.Text), message.Quote(n.Text))
+			return nil, wrong("cannot merge the signatures of different checkpoints: %s and %s", message.Quote(all.Text), message.Quote(n.Text))
 		}
 		all.Text = n.Text
 		all.UnverifiedSigs = append(all.UnverifiedSigs, n.UnverifiedSigs...)
@@ -44,7 +44,7 @@ func Gather(signed ...[]byte) ([]byte, error) {
 // signature of a known key is wrong. The caller checks that enough known keys have signed.
 func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	if len(signed) > maxSigned {
-		return nil, wrong("the checkpoint and its signatures have %s; at most %s are read", message.SizeText(uint64(len(signed))), message.SizeText(maxSigned))
+		return nil, wrong("the signed checkpoint is %s, but the limit is %s", message.SizeText(uint64(len(signed))), message.SizeText(maxSigned))
 	}
 	n, err := openNote(signed, known)
 	if err != nil {
@@ -64,7 +64,7 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	}
 	for _, s := range n.Sigs {
 		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil {
-			return nil, wrong("the signature of %s is not written as it was made", message.Quote(s.Name))
+			return nil, wrong("the signature of %s is not canonical base64", message.Quote(s.Name))
 		}
 	}
 	return n, nil
@@ -79,9 +79,9 @@ func openNote(signed []byte, known note.Verifiers) (*note.Note, error) {
 	case errors.As(err, &nobody):
 		return nobody.Note, nil
 	case errors.As(err, &invalid):
-		return nil, wrong("the signature of %s does not fit to the checkpoint: one of them was changed", invalid.Name)
+		return nil, wrong("the signature of %s does not match the checkpoint: one of them was modified", invalid.Name)
 	case err != nil:
-		return nil, wrong("the checkpoint cannot be read (%v): it has three lines, an empty one, and up to 100 signature lines, each of which begins with — and a name", err)
+		return nil, wrong("cannot parse the checkpoint (%v): expected 3 lines, an empty line, and up to 100 signature lines that start with — and a name", err)
 	}
 	return n, nil
 }

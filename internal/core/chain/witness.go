@@ -83,7 +83,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 		return nil, err
 	}
 	if s.Origin.Company != c || s.Size == 0 {
-		return nil, wrong("asked for the tree of company %s, the cluster shows %d leaves of %s", c, s.Size, s.Origin)
+		return nil, wrong("requested the tree of company %s, but the cluster returned %d leaves of %s", c, s.Size, s.Origin)
 	}
 	i, seen := w.find(c)
 	if seen && !plantedBlind {
@@ -117,7 +117,7 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	}
 	i, seen := w.find(s.Origin.Company)
 	if !seen {
-		return nil, message.Errorf(message.Missing, "the witness has seen nothing of %s yet", s.Origin.Company.Name())
+		return nil, message.Errorf(message.Missing, "the witness has not seen a checkpoint of %s yet", s.Origin.Company.Name())
 	}
 	early, late := w.seen[i], sighting{s.Checkpoint, signed}
 	if cmp.Or(cmp.Compare(early.Origin.Generation, late.Origin.Generation), cmp.Compare(early.Size, late.Size)) > 0 {
@@ -143,29 +143,29 @@ func follows(last *sighting, now Checkpoint, from Source) error {
 		}
 		after, err := ParseAfter(text)
 		if err != nil || after.Origin != now.Origin || tlog.CheckRecord(path, now.Size, now.Root, 0, HashOf(text)) != nil {
-			return fork("%s has begun anew as %s, and does not say after what: %d receipts of %s were seen", company, now.Origin, last.Size, last.Origin)
+			return fork("%s started the new generation %s without a valid link to the previous one; the witness has seen %d receipts of %s", company, now.Origin, last.Size, last.Origin)
 		}
 		now, began = after.Before, true
 	}
 	switch {
 	case now.Origin != last.Origin:
-		return fork("%s has gone back to %s, and %s was seen", company, now.Origin, last.Origin)
+		return fork("%s reverted to %s, but the witness has already seen %s", company, now.Origin, last.Origin)
 	case now.Size < last.Size && began:
-		return fork("%s has begun anew after %d receipts of %s, and %d were seen: the later ones are cut off", company, now.Size, now.Origin, last.Size)
+		return fork("%s started a new generation after %d receipts of %s, but the witness has seen %d: the later receipts were dropped", company, now.Size, now.Origin, last.Size)
 	case now.Size < last.Size:
-		return message.Errorf(message.Unavailable, "%s shows %d receipts of %s, and %d were seen: it is behind, or the later ones are cut off; ask again",
+		return message.Errorf(message.Unavailable, "%s reports %d receipts of %s, but the witness has seen %d: either it is lagging or the later receipts were dropped; try again",
 			company, now.Size, now.Origin, last.Size)
 	case now.Size == last.Size && now.Root == last.Root:
 		return nil
 	case now.Size == last.Size:
-		return fork("there are two histories of %s: two different trees of %d receipts are signed", now.Origin, now.Size)
+		return fork("the history of %s has forked: two different trees of %d receipts were signed", now.Origin, now.Size)
 	}
 	path, err := from.Continues(now.Origin, now.Size, last.Size)
 	if err != nil {
 		return err
 	}
 	if tlog.CheckTree(path, now.Size, now.Root, last.Size, last.Root) != nil {
-		return fork("there are two histories of %s: its %d receipts do not begin with the %d that were seen", now.Origin, now.Size, last.Size)
+		return fork("the history of %s has forked: its %d receipts do not start with the %d that the witness has seen", now.Origin, now.Size, last.Size)
 	}
 	return nil
 }
@@ -192,12 +192,12 @@ func ParseWitness(text []byte) (*Witness, error) {
 	parts := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n\n")
 	head := strings.SplitN(parts[0], "\n", 3)
 	if head[0] != witnessTitle || len(head) != 3 || len(parts)%2 != 1 {
-		return nil, wrong("it is not what a witness keeps, or it is cut off: it begins with %s, not with %q", message.Quote(head[0]), witnessTitle)
+		return nil, wrong("not a witness state file, or truncated: it starts with %s, expected %q", message.Quote(head[0]), witnessTitle)
 	}
 	name, secret, _ := strings.Cut(head[1], " ")
 	seed, err := base64.StdEncoding.DecodeString(secret)
 	if err != nil {
-		return nil, wrong("the witness's key cannot be read")
+		return nil, wrong("the witness's private key is malformed")
 	}
 	keys, err := ParseKeys([]byte(head[2]))
 	if err != nil {
@@ -222,12 +222,12 @@ func ParseWitness(text []byte) (*Witness, error) {
 			return nil, err
 		}
 		if at, known := w.find(c.Origin.Company); len(n.Sigs) != 1 || known || at != len(w.seen) {
-			return nil, wrong("the checkpoint of %s is not one that this witness has kept", c.Origin)
+			return nil, wrong("the checkpoint of %s was not saved by this witness", c.Origin)
 		}
 		w.seen = append(w.seen, sighting{c, signed})
 	}
 	if !bytes.Equal(w.Text(), text) {
-		return nil, wrong("it is not written as a witness writes it")
+		return nil, wrong("the witness state file is not in canonical form")
 	}
 	return w, nil
 }

@@ -93,7 +93,7 @@ func (f *FileWriter) Put(n Name, p Piece) error {
 		return err
 	}
 	if len(p.Body) > MaxBody {
-		return message.Errorf(message.InvalidArgument, "a piece has %d bytes, and at most %d are possible", len(p.Body), MaxBody)
+		return message.Errorf(message.InvalidArgument, "a chunk is %d bytes, but the limit is %d", len(p.Body), MaxBody)
 	}
 	f.there[n] = struct{}{}
 	var head [1 + binary.MaxVarintLen64]byte
@@ -130,7 +130,7 @@ func AllNames(src Source, root Name) (Names, error) {
 
 func (all Names) add(src Source, n Name, p Piece, depth int) error {
 	if depth > deepest {
-		return corrupt("more than %d pieces stand above each other", deepest)
+		return corrupt("chunks are nested more than %d levels deep", deepest)
 	}
 	all[n] = struct{}{}
 	names, err := p.Names()

@@ -30,7 +30,7 @@ const (
 // alien says what begins like this, which is no snapshot's file.
 func alien(b []byte) error {
 	if len(b) == 0 {
-		return corrupt("the file is empty; the program that should have written it failed, or has not begun")
+		return corrupt("the file is empty; the program that was to write it failed or has not started yet")
 	}
 	for _, p := range packed {
 		if bytes.HasPrefix(b, []byte(p.begin)) {
@@ -38,7 +38,7 @@ func alien(b []byte) error {
 		}
 	}
 	if len(b) < len(fileBegin)+1 && bytes.HasPrefix([]byte(fileBegin), b) {
-		return corrupt("the snapshot's file is cut off: it has only %s; copy or save it again", message.SizeText(uint64(len(b))))
+		return corrupt("the snapshot file is truncated: it is only %s long; copy or save it again", message.SizeText(uint64(len(b))))
 	}
 	if plain, err := text.Decode(b); err == nil || len(plain) > 0 {
 		if lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n")); bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileBegin))) {
@@ -46,13 +46,13 @@ func alien(b []byte) error {
 		}
 	}
 	if b[0] == '{' && bytes.Contains(b, []byte(`"error"`)) {
-		return message.Errorf(message.InvalidArgument, "the file is no snapshot but the answer of a request that failed: %s", message.Quote(strings.TrimSpace(string(b[:min(len(b), toldBytes)]))))
+		return message.Errorf(message.InvalidArgument, "not a snapshot file: it contains an HTTP error response: %s", message.Quote(strings.TrimSpace(string(b[:min(len(b), toldBytes)]))))
 	}
-	return message.Errorf(message.InvalidArgument, "the file is no snapshot: it begins with %s; `snap save` writes such files", message.Quote(string(b[:min(len(b), shownBytes)])))
+	return message.Errorf(message.InvalidArgument, "not a snapshot file: it starts with %s; use `snap save` to create one", message.Quote(string(b[:min(len(b), shownBytes)])))
 }
 
 func asText() error {
-	return corrupt("the snapshot's file was saved by a text editor, or copied as text, which has changed its bytes; take the original, and copy it as binary")
+	return corrupt("the snapshot file was altered by a text editor or a text-mode transfer; copy the original again in binary mode")
 }
 
 // damaged says why the sum of a frame, or its length, is wrong.
@@ -63,5 +63,5 @@ func (f *FileReader) damaged(frame []byte) error {
 			return asText()
 		}
 	}
-	return corrupt("the snapshot's file is damaged: its checksum is wrong near byte %d; all before that is as it was written; take another copy", f.read)
+	return corrupt("the snapshot file is corrupt: checksum mismatch near byte %d (the data before it is intact); use another copy", f.read)
 }

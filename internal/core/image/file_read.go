@@ -40,7 +40,7 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 		return nil, alien(f.buf[:n+rest])
 	}
 	if v := head[n-1]; v != fileVersion {
-		return nil, message.Errorf(message.Unsupported, "this snapshot's file has version %d, and this program reads version %d; use a newer program", v, fileVersion)
+		return nil, message.Errorf(message.Unsupported, "the snapshot file has format version %d, but this dmalloc reads version %d; use a newer version of dmalloc", v, fileVersion)
 	}
 	f.sum = crc32.Update(0, castagnoli, head)
 	since := f.byte()
@@ -49,7 +49,7 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 		f.bytes(f.base[:])
 	}
 	if f.err == nil && since > 1 {
-		f.err = corrupt("the file does not say whether it is whole")
+		f.err = corrupt("the snapshot file's header marks it as neither full nor incremental")
 	}
 	return f, f.err
 }
@@ -59,7 +59,7 @@ func unreadable(err error) error {
 	if errors.As(err, &m) {
 		return err
 	}
-	return message.Errorf(message.InvalidArgument, "the snapshot's file cannot be read: %v", err)
+	return message.Errorf(message.InvalidArgument, "cannot read the snapshot file: %v", err)
 }
 
 // Base is the piece whose pieces the file lacks, nil if it lacks none.
@@ -108,7 +108,7 @@ func (f *FileReader) fill(p []byte) bool {
 	case err == nil:
 		return true
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		f.err = corrupt("the snapshot's file is cut off: it ends after %s, in the middle; copy or save it again", message.SizeText(f.read))
+		f.err = corrupt("the snapshot file is truncated: it ends unexpectedly after %s; copy or save it again", message.SizeText(f.read))
 	default:
 		f.err = unreadable(err)
 	}
@@ -120,7 +120,7 @@ func (f *FileReader) bytes(p []byte) {
 	for len(p) > 0 && f.err == nil {
 		if len(f.frame) == 0 {
 			if f.next(); f.ended && f.err == nil {
-				f.err = corrupt("the snapshot's file ends in the middle of a piece")
+				f.err = corrupt("the snapshot file ends in the middle of a chunk")
 			}
 			continue
 		}
@@ -173,7 +173,7 @@ func (f *FileReader) size() int {
 		}
 	}
 	if f.err == nil && size > MaxBody {
-		f.err = corrupt("a piece in the snapshot's file says that it has %d bytes, and at most %d are possible", size, MaxBody)
+		f.err = corrupt("a chunk in the snapshot file declares %d bytes, but the limit is %d", size, MaxBody)
 	}
 	return int(min(size, MaxBody))
 }
@@ -186,12 +186,12 @@ func (f *FileReader) note(p Piece) error {
 	}
 	n := p.Name()
 	if _, is := f.there[n]; is {
-		return corrupt("piece %s is in the snapshot's file twice", n)
+		return corrupt("chunk %s appears twice in the snapshot file", n)
 	}
 	if f.base == nil {
 		for _, below := range names {
 			if _, is := f.there[below]; !is {
-				return corrupt("piece %s in the snapshot's file needs piece %s, which is not before it", n, below)
+				return corrupt("chunk %s in the snapshot file refers to chunk %s, which does not precede it", n, below)
 			}
 		}
 	}
@@ -202,11 +202,11 @@ func (f *FileReader) note(p Piece) error {
 // end sees to it that nothing follows.
 func (f *FileReader) end() error {
 	if len(f.there) == 0 {
-		return corrupt("the snapshot's file has no snapshot in it")
+		return corrupt("the snapshot file contains no snapshot")
 	}
 	n, err := io.ReadFull(f.r, f.buf[:1])
 	if n > 0 {
-		return corrupt("something follows the end of the snapshot's file, at byte %d: have two files been joined?", f.read)
+		return corrupt("unexpected data after the end of the snapshot file, at byte %d; two files may have been concatenated", f.read)
 	}
 	if !errors.Is(err, io.EOF) {
 		return unreadable(err)

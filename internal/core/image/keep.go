@@ -34,7 +34,7 @@ func one(src Source, n Name) (Piece, error) {
 		return Piece{}, err
 	}
 	if len(got) != 1 {
-		return Piece{}, message.Errorf(message.Internal, "one piece was asked for, and %d came", len(got))
+		return Piece{}, message.Errorf(message.Internal, "requested 1 chunk, but received %d", len(got))
 	}
 	return got[0], nil
 }
@@ -115,7 +115,7 @@ func (k *keeper) ask(p Piece, from int) (*asked, error) {
 // keep puts a piece behind all that it names, of which the first were asked for.
 func (k *keeper) keep(name Name, p Piece, below *asked, depth int) error {
 	if depth > deepest {
-		return corrupt("more than %d pieces stand above each other", deepest)
+		return corrupt("chunks are nested more than %d levels deep", deepest)
 	}
 	names, err := p.Names()
 	if err != nil {

@@ -60,7 +60,7 @@ func (m *Memory) Part(i uint64, name Name) (bool, error) {
 func (m *Memory) place(height int, i uint64, name Name) error {
 	first := i * reach(height)
 	if first < m.next || first >= reach(MaxHeight) {
-		return message.Errorf(message.Internal, "page %d comes behind page %d, or outside of all windows", first, m.next)
+		return message.Errorf(message.Internal, "page %d is out of order (expected page %d or later), or outside every address window", first, m.next)
 	}
 	if m.any {
 		if err := m.close(first); err != nil {
@@ -165,11 +165,11 @@ type Page struct {
 // below is the tree in a piece, which must be of a height, or of any where that is -1.
 func below(p Piece, height int) (*tree, error) {
 	if p.Kind != Tree {
-		return nil, corrupt("a piece is of kind %d, and a tree was looked for", p.Kind)
+		return nil, corrupt("expected a tree chunk, but found kind %d", p.Kind)
 	}
 	t, err := parseTree(p.Body)
 	if err == nil && height >= 0 && t.height != height {
-		return nil, corrupt("a tree has height %d, and stands where one of height %d belongs", t.height, height)
+		return nil, corrupt("a tree chunk has height %d, expected %d", t.height, height)
 	}
 	return t, err
 }
@@ -195,7 +195,7 @@ func pages(src Source, p Piece, height int, first uint64, yield func(Page, error
 				return false
 			}
 		} else if !isPage(got[k]) {
-			return yield(Page{}, corrupt("page %d is none", at))
+			return yield(Page{}, corrupt("the chunk for page %d is not a valid page", at))
 		} else if !yield(Page{at, names[k], got[k].Body}, nil) {
 			return false
 		}
@@ -226,7 +226,7 @@ func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 		}
 		if height == 0 {
 			if !isPage(p) {
-				return nil, corrupt("page %d is none", i)
+				return nil, corrupt("the chunk for page %d is not a valid page", i)
 			}
 			return p.Body, nil
 		}

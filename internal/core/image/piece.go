@@ -20,10 +20,10 @@ func (n Name) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, n[:])
 // UnmarshalText reads them.
 func (n *Name) UnmarshalText(text []byte) error {
 	if len(text) != 2*len(n) {
-		return message.Errorf(message.InvalidArgument, "%s is not the name of a piece: it has 64 hexadecimal digits", message.Quote(string(text)))
+		return message.Errorf(message.InvalidArgument, "invalid chunk hash %s: expected 64 hexadecimal digits", message.Quote(string(text)))
 	}
 	if _, err := hex.Decode(n[:], text); err != nil {
-		return message.Errorf(message.InvalidArgument, "%s is not the name of a piece: %v", message.Quote(string(text)), err)
+		return message.Errorf(message.InvalidArgument, "invalid chunk hash %s: %v", message.Quote(string(text)), err)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (p Piece) Names() ([]Name, error) {
 		l, err := ParseList(p)
 		return l.Names, err
 	}
-	return nil, corrupt("a piece is of kind %d; this program knows 1 to 3", p.Kind)
+	return nil, corrupt("unknown chunk kind %d: expected 1 to 3", p.Kind)
 }
 
 func corrupt(format string, args ...any) error {
@@ -111,12 +111,12 @@ func (t *tree) piece() Piece {
 
 func parseTree(body []byte) (*tree, error) {
 	if len(body) < 5 {
-		return nil, corrupt("a tree has %d bytes, and its head has 5", len(body))
+		return nil, corrupt("a tree chunk is %d bytes long, shorter than its 5-byte header", len(body))
 	}
 	t := &tree{height: int(body[0]), used: binary.LittleEndian.Uint32(body[1:])}
 	rest := body[5:]
 	if t.height >= MaxHeight || t.used == 0 || len(rest) != bits.OnesCount32(t.used)*len(Name{}) {
-		return nil, corrupt("a tree of height %d with %d places has %d bytes", t.height, bits.OnesCount32(t.used), len(body))
+		return nil, corrupt("invalid tree chunk: height %d, %d children, %d bytes", t.height, bits.OnesCount32(t.used), len(body))
 	}
 	for i := range width {
 		if t.has(i) {
@@ -159,11 +159,11 @@ func (l ListPiece) Piece() Piece {
 // ParseList reads what ListPiece.Piece made.
 func ParseList(p Piece) (l ListPiece, err error) {
 	if p.Kind != List {
-		return l, corrupt("a piece is of kind %d, and a list was looked for", p.Kind)
+		return l, corrupt("expected a list chunk, but found kind %d", p.Kind)
 	}
 	n, head := binary.Uvarint(p.Body)
 	if head <= 0 || head > 1 && n < 1<<(7*(head-1)) || n > uint64(len(p.Body)-head)/uint64(len(Name{})) {
-		return l, corrupt("a list of %d bytes does not have the %d names that it says", len(p.Body), n)
+		return l, corrupt("a list chunk of %d bytes does not contain the %d hashes that it declares", len(p.Body), n)
 	}
 	rest := p.Body[head:]
 	l.Names = make([]Name, n)

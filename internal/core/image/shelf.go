@@ -23,11 +23,11 @@ func (s *Shelf) Put(n Name, p Piece) error {
 		return err
 	}
 	if n != p.Name() {
-		return message.Errorf(message.Internal, "IMAGE1: %s is called %s", p.Name(), n)
+		return message.Errorf(message.Internal, "IMAGE1: chunk %s was stored under the hash %s", p.Name(), n)
 	}
 	for _, b := range below {
 		if _, ok := s.pieces[b]; !ok {
-			return message.Errorf(message.Internal, "IMAGE4: %s names %s, which is not there", n, b)
+			return message.Errorf(message.Internal, "IMAGE4: chunk %s refers to the missing chunk %s", n, b)
 		}
 	}
 	if _, ok := s.pieces[n]; !ok {
@@ -46,7 +46,7 @@ func (s *Shelf) Get(names []Name) ([]Piece, error) {
 	for i, n := range names {
 		p, ok := s.pieces[n]
 		if !ok {
-			return nil, message.Errorf(message.Corrupt, "piece %s is missing", n)
+			return nil, message.Errorf(message.Corrupt, "chunk %s is missing", n)
 		}
 		all[i] = p
 	}

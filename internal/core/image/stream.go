@@ -112,14 +112,14 @@ func read(src Source, p Piece, f func([]byte) error, depth int) error {
 		return f(p.Body)
 	}
 	if depth > deepest {
-		return corrupt("more than %d lists stand above each other", deepest)
+		return corrupt("list chunks are nested more than %d levels deep", deepest)
 	}
 	l, err := ParseList(p)
 	if err != nil {
 		return err
 	}
 	if len(l.Text) > 0 {
-		return corrupt("a stream has a record in it: %s", message.Quote(string(l.Text)))
+		return corrupt("unexpected record in a chunk stream: %s", message.Quote(string(l.Text)))
 	}
 	for begin := 0; begin < len(l.Names); begin += width {
 		got, err := src.Get(l.Names[begin:min(begin+width, len(l.Names))])

@@ -17,7 +17,7 @@ func ParsePieces(b []byte) (all []Piece, err error) {
 	for len(b) > 0 {
 		n, k := binary.Uvarint(b[1:])
 		if k <= 0 || n > MaxBody || n > uint64(len(b)-1-k) {
-			return nil, corrupt("%d bytes of pieces end in the middle of one", len(b))
+			return nil, corrupt("truncated chunk in the last %d bytes of the message", len(b))
 		}
 		all = append(all, Piece{Kind(b[0]), b[1+k : 1+k+int(n)]})
 		b = b[1+k+int(n):]
@@ -28,7 +28,7 @@ func ParsePieces(b []byte) (all []Piece, err error) {
 // ParseNames reads names that stand one behind the other.
 func ParseNames(b []byte) ([]Name, error) {
 	if len(b)%len(Name{}) != 0 {
-		return nil, corrupt("%d bytes are no names of pieces, which have %d bytes each", len(b), len(Name{}))
+		return nil, corrupt("invalid list of chunk hashes: %d bytes is not a multiple of %d", len(b), len(Name{}))
 	}
 	all := make([]Name, len(b)/len(Name{}))
 	for i := range all {

@@ -52,7 +52,7 @@ func (c Change) MarshalJSON() ([]byte, error) {
 }
 
 // errStopped ends a comparison whose caller has left its loop.
-var errStopped = errors.New("the caller has stopped")
+var errStopped = errors.New("iteration stopped by the caller")
 
 // Diff lists what has changed from this snapshot to another (PAST2): allocations by address, then names, then tables and
 // namespaces by name, each followed by its keys or documents in order. It reads only memory that differs or has moved.

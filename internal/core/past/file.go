@@ -56,7 +56,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 		}
 	}
 	if last.Kind == 0 {
-		return f, message.Errorf(message.Corrupt, "the file has pieces of a heap, and no snapshot behind them")
+		return f, message.Errorf(message.Corrupt, "the file contains chunks, but does not end with a snapshot manifest")
 	}
 	f.ID, f.Pieces, f.Bytes = in.Root(), in.Pieces(), in.Bytes()
 	if f.Record, f.Images, err = Parse(last); err != nil {
@@ -65,7 +65,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 	for i, n := range f.Images {
 		im, is := f.Parts[n]
 		if !is && f.Base == nil || is && im.Company != f.Record.Companies[i] {
-			return f, message.Errorf(message.Corrupt, "company %s of the snapshot is not in the file", f.Record.Companies[i])
+			return f, message.Errorf(message.Corrupt, "company %s of the snapshot is missing from the file", f.Record.Companies[i])
 		}
 	}
 	return f, nil

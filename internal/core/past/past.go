@@ -33,10 +33,10 @@ func Parse(p image.Piece) (r message.SnapshotRecord, names []image.Name, err err
 		return r, nil, err
 	}
 	if err := json.Unmarshal(l.Text, &r); err != nil || len(r.Companies) != len(l.Names) {
-		return r, nil, message.Errorf(message.Corrupt, "the record of a snapshot is damaged: %s", message.Quote(string(l.Text)))
+		return r, nil, message.Errorf(message.Corrupt, "the snapshot manifest is corrupt: %s", message.Quote(string(l.Text)))
 	}
 	if r.Version != message.SnapshotVersion {
-		return r, nil, message.Errorf(message.Unsupported, "the snapshot has version %d, and this program reads version %d; use a newer program", r.Version, message.SnapshotVersion)
+		return r, nil, message.Errorf(message.Unsupported, "the snapshot has format version %d, but this dmalloc reads version %d; use a newer version of dmalloc", r.Version, message.SnapshotVersion)
 	}
 	return r, l.Names, nil
 }
@@ -77,7 +77,7 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 	}
 	i := slices.Index(h.Record.Companies, id)
 	if i < 0 {
-		return nil, message.Errorf(message.NotAllocated, "the snapshot has no company %s", id)
+		return nil, message.Errorf(message.NotAllocated, "the snapshot does not contain company %s", id)
 	}
 	got, err := h.src.Get(h.images[i : i+1])
 	if err != nil {
@@ -102,7 +102,7 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	id, ok := a.Company()
 	if !ok {
-		return message.Allocation{}, message.Errorf(message.NotAllocated, "%s is not in the heap", a)
+		return message.Allocation{}, message.Errorf(message.NotAllocated, "%s is not a heap address", a)
 	}
 	p, err := h.part(id)
 	if err != nil {
@@ -121,7 +121,7 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 		return err
 	}
 	if left := x.Size - uint64(a-x.Address); uint64(len(b)) > left {
-		return message.Errorf(message.OutOfBounds, "%s at %s were asked for; the allocation has %s at %s, %s from there on",
+		return message.Errorf(message.OutOfBounds, "cannot read %s at %s: the allocation of %s at %s has only %s from that address on",
 			message.SizeText(uint64(len(b))), a, message.SizeText(x.Size), x.Address, message.SizeText(left))
 	}
 	for _, k := range x.Blocks {
@@ -228,7 +228,7 @@ func (h *Heap) Verify() (bytes uint64, err error) {
 			pages, bytes = pages+1, bytes+uint64(len(x.Bytes))
 		}
 		if pages != p.Pages {
-			return bytes, message.Errorf(message.Corrupt, "company %s has %d pages in this snapshot, and says that it has %d", id, pages, p.Pages)
+			return bytes, message.Errorf(message.Corrupt, "company %s has %d pages in this snapshot, but its header declares %d", id, pages, p.Pages)
 		}
 	}
 	return bytes, nil

@@ -133,7 +133,7 @@ func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
 		return nil
 	}
 	if o.purpose == copying {
-		return o.fail(message.Stale, "%s was not copied: the change of epoch %d is over, epoch %d has begun", o.call.Register, o.call.Epoch, epoch)
+		return o.fail(message.Stale, "%s was not copied: the membership change of epoch %d has ended, and the epoch is now %d", o.call.Register, o.call.Epoch, epoch)
 	}
 	o.call.Epoch, o.call.Groups, o.suspected = epoch, groups.own(), nil
 	switch {
@@ -190,7 +190,7 @@ func (o *Operation) Waiting() []message.Member {
 
 func (o *Operation) first() []Request {
 	if o.call.Groups.empty() || o.purpose == copying && len(o.call.Groups) != 2 {
-		return o.fail(message.Unavailable, "%s has no replicas in epoch %d: wait for nodes to join", o.call.Register, o.call.Epoch)
+		return o.fail(message.Unavailable, "%s has no replicas in epoch %d; wait for nodes to join", o.call.Register, o.call.Epoch)
 	}
 	if o.chosen {
 		return o.begin(Put)
@@ -229,7 +229,7 @@ func (o *Operation) next() []Request {
 func (o *Operation) choose() []Request {
 	newest := o.newest()
 	if newest.Tag.TS == math.MaxUint64 {
-		return o.fail(message.Unsupported, "%s has the greatest possible timestamp, %d: it cannot be written again; use another register", o.call.Register, newest.Tag.TS)
+		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register", o.call.Register, newest.Tag.TS)
 	}
 	o.tag = o.wrongTag(message.Tag{TS: newest.Tag.TS + 1, Writer: o.writer, Op: o.op})
 	o.chosen = true

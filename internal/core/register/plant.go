@@ -15,7 +15,7 @@ func Plant(names ...string) error {
 	for _, n := range names {
 		i := slices.Index(variantNames[:], n)
 		if i < 0 {
-			return message.Errorf(message.InvalidArgument, "%s is no planted bug of registers; they are %v", message.Quote(n), variantNames)
+			return message.Errorf(message.InvalidArgument, "unknown planted register bug %s: expected one of %v", message.Quote(n), variantNames)
 		}
 		planted |= 1 << i
 	}

@@ -73,7 +73,7 @@ type Reply struct {
 
 func (r Reply) String() string {
 	if r.Behind {
-		return fmt.Sprintf("%s refuses, being in epoch %d", r.From, r.Epoch)
+		return fmt.Sprintf("%s rejects the request: it is in epoch %d", r.From, r.Epoch)
 	}
-	return fmt.Sprintf("%s answers %s in epoch %d", r.From, r.Tag, r.Epoch)
+	return fmt.Sprintf("%s replies %s in epoch %d", r.From, r.Tag, r.Epoch)
 }

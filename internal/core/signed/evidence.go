@@ -33,9 +33,9 @@ func after(s *Statement, salt Nonce) Nonce {
 func (t *Trust) falsehood(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
-		return "its certificate is for another tag"
+		return "the certificate is for a different tag"
 	case c.Digest != value && t.Without != CheckValues:
-		return "its bytes are not those that its writer has signed"
+		return "the bytes differ from those that the writer signed"
 	}
 	return t.forged(s.Register, c)
 }
@@ -48,7 +48,7 @@ func (e *Evidence) Proves(verify Verifier) (string, error) {
 // Convicts is Proves for evidence against a member of this cluster.
 func (t *Trust) Convicts(e *Evidence) (string, error) {
 	if m, known := t.members[e.Answer.By]; !known || m != e.Member || e.Cluster != t.Cluster {
-		return "", void("its key is not that of member %s of this cluster", e.Member)
+		return "", void("the key does not belong to member %s of this cluster", e.Member)
 	}
 	return e.proves(t)
 }
@@ -56,35 +56,35 @@ func (t *Trust) Convicts(e *Evidence) (string, error) {
 func (e *Evidence) proves(t *Trust) (string, error) {
 	a, b := &e.Answer, &e.Earlier
 	if a.Claim != Shown || !t.signed(*a) {
-		return "", void("the answer does not have the signature of the accused")
+		return "", void("the reply is not signed by the accused node")
 	}
 	if *b == (Statement{}) {
 		why := t.falsehood(a, &e.Certificate, e.Value)
 		switch {
 		case a.Tag.IsZero() || e.Certificate.seal(e.Value) != a.Seal:
-			return "", void("the record is not the one that the accused has signed")
+			return "", void("the record is not the one that the accused node signed")
 		case why == "":
-			return "", void("nothing is wrong with the record")
+			return "", void("the record is valid")
 		}
-		return fmt.Sprintf("it showed a false value of %s: %s", a.Register, why), nil
+		return fmt.Sprintf("it returned a forged value of %s: %s", a.Register, why), nil
 	}
 	switch {
 	case b.Claim != Stored || b.By != a.By || !t.signed(*b):
-		return "", void("the earlier answer does not have the signature of the accused")
+		return "", void("the earlier reply is not signed by the accused node")
 	case b.Register != a.Register || b.Epoch != a.Epoch || a.Tag.Compare(b.Tag) >= 0:
-		return "", void("the two answers do not contradict each other")
+		return "", void("the two replies do not contradict each other")
 	case after(b, e.Salt) != a.Nonce && t.Without != ChainNonces:
-		return "", void("nothing shows in which order the two answers were given")
+		return "", void("the order of the two replies cannot be established")
 	}
 	shown := "tag " + a.Tag.String()
 	if a.Tag.IsZero() {
 		shown = "no value"
 	}
-	return fmt.Sprintf("it signed that it has tag %s of %s, and then showed %s", b.Tag, a.Register, shown), nil
+	return fmt.Sprintf("it acknowledged tag %s of %s, and later returned %s", b.Tag, a.Register, shown), nil
 }
 
 func void(format string, args ...any) error {
-	return message.Errorf(message.Corrupt, "the evidence proves nothing: "+format, args...)
+	return message.Errorf(message.Corrupt, "invalid evidence: "+format, args...)
 }
 
 // evidenceKind is in every file of evidence, with the version of its format.
@@ -120,10 +120,10 @@ func (e Evidence) MarshalJSON() ([]byte, error) {
 func (e *Evidence) UnmarshalJSON(b []byte) error {
 	var j evidenceJSON
 	if err := text.UnmarshalJSON(b, &j); err != nil {
-		return message.Errorf(message.Corrupt, "the evidence is damaged: %v", err)
+		return message.Errorf(message.Corrupt, "the evidence file is corrupt: %v", err)
 	}
 	if j.Kind != evidenceKind {
-		return message.Errorf(message.Unsupported, "the file is %s, and this program reads %q; use the version of dmalloc that wrote it", message.Quote(j.Kind), evidenceKind)
+		return message.Errorf(message.Unsupported, "the file has the format %s, but this dmalloc reads %q; use the version of dmalloc that wrote it", message.Quote(j.Kind), evidenceKind)
 	}
 	answer, rest := reader{rest: j.Answer}, reader{rest: append(j.Earlier, j.Record...)}
 	*e = Evidence{Cluster: j.Cluster, Member: j.Member, Answer: answer.statement()}
@@ -133,7 +133,7 @@ func (e *Evidence) UnmarshalJSON(b []byte) error {
 		e.Certificate, e.Value = rest.certificate(), rest.digest()
 	}
 	if answer.short || rest.short || len(answer.rest)+len(rest.rest) > 0 {
-		return message.Errorf(message.Corrupt, "the evidence is damaged: its answers have the wrong size")
+		return message.Errorf(message.Corrupt, "the evidence file is corrupt: its replies have the wrong size")
 	}
 	return nil
 }

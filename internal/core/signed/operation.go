@@ -95,7 +95,7 @@ func (o *Operation) Follow(t *Trust) (anew bool) {
 		return false
 	}
 	if o.aim == copying || o.aim == auditing {
-		o.done, o.err = true, message.Errorf(message.Stale, "epoch %d of the registers is over; epoch %d has begun", before, t.Registers.Epoch)
+		o.done, o.err = true, message.Errorf(message.Stale, "register epoch %d has ended; the epoch is now %d", before, t.Registers.Epoch)
 	} else {
 		o.begin()
 	}
@@ -282,7 +282,7 @@ func (o *Operation) settled(r Record, proof []Reply) {
 	}
 	if !o.Chosen() {
 		if r.Tag.TS == math.MaxUint64 {
-			o.done, o.err = true, message.Errorf(message.Unsupported, "%s has the greatest possible timestamp: it cannot be written again; use another register", o.id)
+			o.done, o.err = true, message.Errorf(message.Unsupported, "%s has reached the maximum timestamp and cannot be written again; use another register", o.id)
 			return
 		}
 		o.own.Tag = message.Tag{TS: r.Tag.TS + 1, Writer: o.key.Public().Writer()}

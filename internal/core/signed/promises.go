@@ -44,12 +44,12 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 		return had, nil
 	case above == 0 || own != nil && own.Tag == asked.Tag:
 		if r.Without != OneValue {
-			return had, message.Errorf(message.Forbidden, "a write of %s is refused: its tag, %s, has another value", q.Register, q.Write.Tag)
+			return had, message.Errorf(message.Forbidden, "write to %s rejected: tag %s is already used for a different value", q.Register, q.Write.Tag)
 		}
 	case own != nil && own.Tag.Compare(next.Floor) > 0 && r.Without != OneAtATime:
-		return had, message.Errorf(message.Forbidden, "a write of %s is refused: its writer has to finish the one with timestamp %d first", q.Register, own.Tag.TS)
+		return had, message.Errorf(message.Forbidden, "write to %s rejected: the writer must first finish its write with timestamp %d", q.Register, own.Tag.TS)
 	case len(next.Open) >= mostOpen:
-		return had, message.Errorf(message.Busy, "%d writers have begun a write of %s and not finished it; nothing was done, try again", mostOpen, q.Register)
+		return had, message.Errorf(message.Busy, "%d writers have unfinished writes to %s; nothing was changed; try again", mostOpen, q.Register)
 	}
 	next.Open = append(next.Open, asked)
 	return next, nil
@@ -77,7 +77,7 @@ func ParsePromises(b []byte) (p Promises, err error) {
 		p.Open = append(p.Open, Promise{r.tag(), r.digest()})
 	}
 	if r.short {
-		return Promises{}, message.Errorf(message.Corrupt, "the kept promises of a register have %d bytes, which is no possible size", len(b))
+		return Promises{}, message.Errorf(message.Corrupt, "the stored promises of a register have the invalid size of %d bytes", len(b))
 	}
 	return p, nil
 }

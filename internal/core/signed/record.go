@@ -71,7 +71,7 @@ func ParseRecord(b []byte) (Record, error) {
 	r := reader{rest: b}
 	x := Record{Certificate: r.certificate(), Value: r.rest}
 	if r.short {
-		return Record{}, message.Errorf(message.InvalidArgument, "%d bytes are no value of a signed register: they do not begin with a certificate", len(b))
+		return Record{}, message.Errorf(message.InvalidArgument, "invalid signed register value of %d bytes: it does not start with a certificate", len(b))
 	}
 	return x, nil
 }

@@ -18,7 +18,7 @@ type Replica struct {
 func (r Replica) Judge(q *Request) error {
 	groups := r.Groups(q.Register)
 	if (q.Epoch != r.Registers.Epoch || !slices.Contains(groups.Members(), r.Self)) && r.Without != Fence {
-		return message.Errorf(message.Stale, "member %s keeps registers by epoch %d, and is no replica of %s in epoch %d", r.Self, r.Registers.Epoch, q.Register, q.Epoch)
+		return message.Errorf(message.Stale, "member %s is in register epoch %d, and is not a replica of %s in epoch %d", r.Self, r.Registers.Epoch, q.Register, q.Epoch)
 	}
 	switch {
 	case q.Op == message.REGSTORE && r.Without != CheckStores:
@@ -29,14 +29,14 @@ func (r Replica) Judge(q *Request) error {
 	w := &q.Write
 	if w.Claim != Written || w.Register != q.Register || w.Tag.Op != r.Stamp() || w.Epoch != w.Tag.Op || w.Nonce != (Nonce{}) ||
 		w.Tag.Writer != w.By.Writer() || !r.written(*w) {
-		return message.Errorf(message.Forbidden, "a write of %s is refused: its writer has not signed it for epoch %d", q.Register, q.Epoch)
+		return message.Errorf(message.Forbidden, "write to %s rejected: the writer has not signed it for epoch %d", q.Register, q.Epoch)
 	}
 	if err := r.MayWrite(w.By); err != nil {
 		return err
 	}
 	base := q.base()
 	if w.Tag.TS == 0 || w.Tag.TS-1 > base.TS && r.Without != BoundTimestamps {
-		return message.Errorf(message.Forbidden, "a write of %s is refused: its timestamp is %d, and that of its base %d", q.Register, w.Tag.TS, base.TS)
+		return message.Errorf(message.Forbidden, "write to %s rejected: timestamp %d does not follow the base timestamp %d", q.Register, w.Tag.TS, base.TS)
 	}
 	if base.IsZero() || r.Without == CheckBases {
 		return nil
@@ -48,7 +48,7 @@ func (r Replica) Judge(q *Request) error {
 		}
 	}
 	if r.short(groups, keys) > 0 {
-		return message.Errorf(message.Missing, "a write of %s is refused: no quorum has signed that it has the base, %s", q.Register, base)
+		return message.Errorf(message.Missing, "write to %s rejected: no quorum has acknowledged its base tag %s", q.Register, base)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func ParseRule(name string) (Rule, error) {
 	if i := slices.Index(ruleNames[:], name); i > 0 {
 		return Rule(i), nil
 	}
-	return 0, message.Errorf(message.InvalidArgument, "%s is no rule of signed registers; they are %v", message.Quote(name), Rules())
+	return 0, message.Errorf(message.InvalidArgument, "unknown signed register rule %s: expected one of %v", message.Quote(name), Rules())
 }
 
 // Stamp is the Op of a tag that is permitted now: SIGNED8.

@@ -70,9 +70,9 @@ func (t *Trust) Knows(m message.Member) bool {
 func (t *Trust) MayWrite(key message.PublicKey) error {
 	switch shut, listed := t.writers[key]; {
 	case !listed:
-		return message.Errorf(message.Missing, "the directory does not list the key of writer %.8s; a client has it listed before it writes", key.Writer())
+		return message.Errorf(message.Missing, "the key of writer %.8s is not registered in the directory; a client must register its key before it writes", key.Writer())
 	case shut && t.Without != ShutOut:
-		return message.Errorf(message.Forbidden, "writer %.8s is shut out; `reg admit %.8s` lets it write again", key.Writer(), key.Writer())
+		return message.Errorf(message.Forbidden, "writer %.8s is blocked; run `reg admit %.8s` to let it write again", key.Writer(), key.Writer())
 	}
 	return nil
 }
@@ -132,9 +132,9 @@ func (t *Trust) forged(id message.RegisterID, c *Certificate) string {
 	case t.Without == CheckCertificates:
 		return ""
 	case c.Tag.TS == 0 || c.Tag.Writer != c.Writer.By.Writer() || !t.written(c.statement(id, Written, c.Writer)):
-		return "its writer has not signed it"
+		return "the writer did not sign it"
 	case len(c.Permits) < Quorum(FewestReplicas):
-		return "no quorum has permitted it"
+		return "it lacks a quorum of permits"
 	}
 	for _, p := range c.Permits {
 		if !t.signed(c.statement(id, Permitted, p)) {
@@ -167,20 +167,20 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 func (t *Trust) Check(id message.RegisterID, r *Record) error {
 	why := t.forged(id, &r.Certificate)
 	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {
-		why = "its bytes are not those that were signed"
+		why = "its bytes differ from those that were signed"
 	}
 	switch {
 	case why != "":
-		return message.Errorf(message.Forbidden, "a value of %s under tag %s is refused: %s", id, r.Tag, why)
+		return message.Errorf(message.Forbidden, "value of %s with tag %s rejected: %s", id, r.Tag, why)
 	case len(r.Value) > message.MaxSigned:
 		return TooLong(id, len(r.Value))
 	case !t.certified(id, &r.Certificate):
-		return message.Errorf(message.Missing, "a value of %s under tag %s is refused: its permits are not those of a quorum of its replicas", id, r.Tag)
+		return message.Errorf(message.Missing, "value of %s with tag %s rejected: its permits do not come from a quorum of its replicas", id, r.Tag)
 	}
 	return nil
 }
 
 // TooLong is the refusal of a value that leaves no room for its signatures.
 func TooLong(id message.RegisterID, size int) error {
-	return message.Errorf(message.InvalidArgument, "%s cannot hold %d bytes; at most %s fit into a signed register", id, size, message.SizeText(message.MaxSigned))
+	return message.Errorf(message.InvalidArgument, "the value for %s is %d bytes, but the limit for a signed register is %s", id, size, message.SizeText(message.MaxSigned))
 }

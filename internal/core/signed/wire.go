@@ -51,7 +51,7 @@ func ParseRequest(m *message.Message) (Request, error) {
 		q.Record = Record{Certificate: r.certificate(), Value: r.take(len(r.rest))}
 	}
 	if r.short || len(r.rest) > 0 {
-		return Request{}, message.Errorf(message.InvalidArgument, "the %d bytes of %s are not as section 22 of the protocol has them", len(m.Data), m.Op)
+		return Request{}, message.Errorf(message.InvalidArgument, "malformed body of %d bytes in %s (see section 22 of the protocol)", len(m.Data), m.Op)
 	}
 	return q, nil
 }
@@ -86,7 +86,7 @@ func ParseReply(b []byte) (Reply, error) {
 		}
 	}
 	if r.short || len(r.rest) > 0 {
-		return Reply{}, message.Errorf(message.InvalidArgument, "the %d bytes of an answer are not as section 22 of the protocol has them", len(b))
+		return Reply{}, message.Errorf(message.InvalidArgument, "malformed reply of %d bytes (see section 22 of the protocol)", len(b))
 	}
 	return a, nil
 }

@@ -27,7 +27,7 @@ func asResult(b []byte) (json.RawMessage, error) {
 }
 
 func tooMuch() error {
-	return message.Errorf(message.JobFailed, "its result is larger than %s, the limit; have the job write large results to registers or to the heap",
+	return message.Errorf(message.JobFailed, "the result is larger than the limit of %s; make the job write large results to registers or to the heap",
 		message.SizeText(message.MaxJobResult))
 }
 

@@ -59,10 +59,10 @@ func (s *scan) function(out []byte, body []byte) []byte {
 		p.byte()
 	}
 	if locals > maxLocals {
-		p.fail("a function has %d locals; at most %d are allowed", locals, maxLocals)
+		p.fail("a function has %d locals, but the limit is %d", locals, maxLocals)
 	}
 	if s.locals += locals; s.locals > maxAllLocals {
-		p.fail("its functions have more than %d locals", maxAllLocals)
+		p.fail("the functions have more than %d locals in total", maxAllLocals)
 	}
 	head := p.at
 	cuts, calls, blocks := instructions(p, s.fuel)
@@ -121,7 +121,7 @@ func instructions(p *parser, fuel uint32) (cuts []place, calls bool, blocks uint
 			calls = true
 		case 0x24: // global.set
 			if q := (parser{b: p.b, at: p.at}); q.u32() >= fuel {
-				p.fail("it sets a global that it does not have")
+				p.fail("global.set refers to an undefined global")
 			}
 		case 0xfc:
 			if bulk(p.b[p.at:]) {
@@ -134,7 +134,7 @@ func instructions(p *parser, fuel uint32) (cuts []place, calls bool, blocks uint
 		}
 	}
 	if p.left() > 0 {
-		p.fail("%d bytes follow the end of its code", p.left())
+		p.fail("%d unexpected bytes after the end of the code", p.left())
 	}
 	return cuts, calls, blocks
 }
@@ -196,7 +196,7 @@ func immediates(p *parser, op byte) {
 	case op == 0xfd:
 		vectorImmediates(p)
 	default:
-		p.fail("instruction %#02x is not known here", op)
+		p.fail("unsupported instruction %#02x", op)
 	}
 }
 
@@ -209,7 +209,7 @@ func bulkImmediates(p *parser) {
 	case 9, 11, 13, 15, 16, 17: // data.drop, memory.fill, elem.drop, table.grow, table.size, table.fill
 		p.u32()
 	default:
-		p.fail("instruction 0xfc %d is not known here", sub)
+		p.fail("unsupported instruction 0xfc %d", sub)
 	}
 }
 
@@ -227,6 +227,6 @@ func vectorImmediates(p *parser) {
 		p.u32()
 		p.byte()
 	case sub > 255:
-		p.fail("instruction 0xfd %d is not known here", sub)
+		p.fail("unsupported instruction 0xfd %d", sub)
 	}
 }

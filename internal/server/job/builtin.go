@@ -17,10 +17,10 @@ type builtin struct {
 
 func builtins() []builtin {
 	return []builtin{
-		{"count", "bytes, lines and words, of each address and of all", count},
-		{"grep", `lines that match {"pattern":"RE2"}, at most {"max":100}, with their addresses`, grep},
-		{"sha256", "SHA-256 of each address, and of all one after the other", sum256},
-		{"sum", `sum of the numbers, which are {"as":"text"} (registers' default), or words of 8 bytes "u64" (heap blocks' default), "i64" or "f64"`, sum},
+		{"count", "count bytes, lines and words, per address and in total", count},
+		{"grep", `find lines that match {"pattern":"RE2"}, at most {"max":100}, with their addresses`, grep},
+		{"sha256", "compute the SHA-256 of each address and of their concatenation", sum256},
+		{"sum", `add up numbers stored {"as":"text"} (the default for registers) or as 8-byte words: "u64" (the default for the heap), "i64" or "f64"`, sum},
 	}
 }
 
@@ -57,11 +57,11 @@ func runBuiltin(ctx context.Context, t *task) ([]byte, error) {
 		}
 		out, err := json.Marshal(answer)
 		if err != nil {
-			return nil, &message.Error{Code: message.Internal, Text: "encode the answer of " + b.name, Err: err}
+			return nil, &message.Error{Code: message.Internal, Text: "encode the result of " + b.name, Err: err}
 		}
 		return out, nil
 	}
-	return nil, message.Errorf(message.NoSuchJob, "there is no built-in job of this name; use one of %s", fmt.Sprint(Builtins()))
+	return nil, message.Errorf(message.NoSuchJob, "unknown built-in job; use one of %s", fmt.Sprint(Builtins()))
 }
 
 // arguments reads a built-in's arguments into v. What it does not know is refused, for it would be
@@ -73,7 +73,7 @@ func (t *task) arguments(v any) error {
 	d := json.NewDecoder(bytes.NewReader(t.request.Args))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		return message.Errorf(message.InvalidArgument, "its arguments are not valid: %v; use %s", err, Help(t.request.Job))
+		return message.Errorf(message.InvalidArgument, "invalid arguments: %v; usage: %s", err, Help(t.request.Job))
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (c *cache) get(ctx context.Context, hash string, module []byte) (m *compile
 		if err := context.Cause(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			return nil, nil, err
 		}
-		return nil, nil, message.Errorf(message.Timeout, "its module is still being compiled, which each node does once; try again soon")
+		return nil, nil, message.Errorf(message.Timeout, "the module is still being compiled, which happens once on each node; try again shortly")
 	}
 	if e.err != nil {
 		release()
@@ -85,7 +85,7 @@ func (c *cache) entry(hash string, module []byte) (*entry, error) {
 			return nil, message.Errorf(message.Busy, "%d modules are already being compiled; try again, or use another node", c.compiling)
 		}
 		if sum := sha256.Sum256(module); hex.EncodeToString(sum[:]) != hash {
-			return nil, message.Errorf(message.Corrupt, "the module's bytes do not match its hash %s; put it again", message.Quote(hash))
+			return nil, message.Errorf(message.Corrupt, "the module does not match its hash %s; add it again", message.Quote(hash))
 		}
 		e = &entry{ready: make(chan struct{})}
 		c.entries[hash] = e

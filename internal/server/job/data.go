@@ -67,7 +67,7 @@ func (t *task) readAt(ctx context.Context, i int, p []byte, offset uint64) (int,
 func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) error {
 	a := t.request.Addresses[i]
 	if !a.Heap && offset != 0 {
-		return message.Errorf(message.OutOfBounds, "a register is only written as a whole, from offset 0, not from offset %d; write all of register %s", offset, a)
+		return message.Errorf(message.OutOfBounds, "cannot write at offset %d: register %s can only be written as a whole, from offset 0", offset, a)
 	}
 	return t.outcome(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
 }

@@ -37,7 +37,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 	c := &compiled{memory: ready.memory, cost: len(ready.code) * costFactor}
 	defer func() {
 		if r := recover(); r != nil { // an engine's defect must not end the node
-			err = refuse("the engine gave up on it: %v", r)
+			err = refuse("the WebAssembly runtime panicked: %v", r)
 		}
 		if err != nil && c.runtime != nil {
 			c.close()
@@ -70,7 +70,7 @@ func (c *compiled) close() { _ = c.runtime.Close(context.Background()) }
 // checkImports compares what the module wants with what there is.
 func (c *compiled) checkImports() error {
 	if len(c.module.ImportedFunctions()) > 0 && !c.memory {
-		return refuse("it imports functions but has no memory, which they need")
+		return refuse("it imports functions but defines no memory, which they require")
 	}
 	for _, f := range c.module.ImportedFunctions() {
 		module, name, _ := f.Import()
@@ -80,10 +80,10 @@ func (c *compiled) checkImports() error {
 		}
 		there, ok := have[name]
 		if !ok {
-			return refuse("it imports %s.%s, which does not exist; there are the functions of %s and of %s", message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
+			return refuse("it imports the unknown function %s.%s; only functions of %s and %s are available", message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
 		}
 		if want, is := signature(f), signature(there); want != is {
-			return refuse("it imports %s.%s as %s, which is %s", module, name, want, is)
+			return refuse("it imports %s.%s with the signature %s, but the actual signature is %s", module, name, want, is)
 		}
 	}
 	return nil
@@ -111,11 +111,11 @@ func (c *compiled) findEntry() error {
 	case exports["_start"] != nil:
 		c.entry = []string{"_start"}
 	default:
-		return refuse("it exports neither a function run nor _start")
+		return refuse("it must export a function named run or _start")
 	}
 	for _, name := range c.entry {
 		if f := exports[name]; len(f.ParamTypes())+len(f.ResultTypes()) > 0 {
-			return refuse("its function %s is %s; it must take and return nothing", name, signature(f))
+			return refuse("function %s has the signature %s, but must have no parameters and no results", name, signature(f))
 		}
 	}
 	return nil
@@ -129,7 +129,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	out, complaints := &stdout{stopped: t.stopped}, &tail{}
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("the engine gave up on it: %v", r)
+			err = fmt.Errorf("the WebAssembly runtime panicked: %v", r)
 		}
 		if err != nil {
 			err = failure(ctx, err, state, mem, complaints)
@@ -178,19 +178,19 @@ func failure(ctx context.Context, err error, state *call, mem *memory, complaint
 	case cause != nil:
 		return cause
 	case errors.As(err, &exit):
-		text = fmt.Sprintf("it ended with exit code %d", exit.ExitCode())
+		text = fmt.Sprintf("exited with status %d", exit.ExitCode())
 	default:
 		text = trap(err)
 	}
 	if mem.denied {
-		text += fmt.Sprintf("\nit had asked for more memory than the %s that a job may have", message.SizeText(mem.limit))
+		text += fmt.Sprintf("\nthe job tried to exceed its memory limit of %s", message.SizeText(mem.limit))
 	}
 	if state.last != nil {
-		text += "\nthe last call that was refused: " + cut(state.last.Error(), 512)
+		text += "\nlast failed host call: " + cut(state.last.Error(), 512)
 	}
 	text = cut(text, message.MaxText/2)
 	if said := complaints.String(message.MaxText - len(text) - 256); said != "" {
-		text += "\nit said: " + said
+		text += "\nstandard error: " + said
 	}
 	return message.Errorf(message.JobFailed, "%s", text)
 }
@@ -201,5 +201,5 @@ func trap(err error) string {
 	s = strings.TrimPrefix(s, "wasm error: ")
 	s = strings.ReplaceAll(s, " (recovered by wazero)", "")
 	s = strings.ReplaceAll(s, "wasm stack trace:", "in:")
-	return "it trapped: " + cut(s, 1024)
+	return "WebAssembly trap: " + cut(s, 1024)
 }

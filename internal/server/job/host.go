@@ -81,7 +81,7 @@ func (c *call) refused(err error) uint64 {
 func (c *call) position(stack []uint64) (int, error) {
 	i := api.DecodeU32(stack[0])
 	if uint64(i) >= uint64(len(c.request.Addresses)) {
-		return 0, message.Errorf(message.OutOfBounds, "it asked for address number %d, but was given %d addresses, counted from 0", int32(i), len(c.request.Addresses))
+		return 0, message.Errorf(message.OutOfBounds, "address index %d is out of range: the job has %d addresses, numbered from 0", int32(i), len(c.request.Addresses))
 	}
 	return int(i), nil
 }
@@ -103,7 +103,7 @@ func view(mem api.Memory, what string, ptr, n uint64) []byte {
 	}
 	b, ok := mem.Read(p, n32)
 	if !ok {
-		panic(fmt.Errorf("%s was given %d bytes at %d, which is outside of the module's %d bytes of memory", what, n32, p, mem.Size()))
+		panic(fmt.Errorf("the buffer passed to %s (%d bytes at %d) is outside the module's %d bytes of memory", what, n32, p, mem.Size()))
 	}
 	return b
 }
@@ -200,4 +200,4 @@ func (c *call) setResult(_ context.Context, mem api.Memory, stack []uint64) {
 	c.answered = true
 }
 
-var errTooMuch = errors.New("too much")
+var errTooMuch = errors.New("result too large")

@@ -28,7 +28,7 @@ func (m *memory) Allocate(_, most uint64) experimental.LinearMemory {
 	if n := min(m.limit, most); n > 0 && m.mapped == nil {
 		b, err := syscall.Mmap(-1, 0, int(n), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 		if err != nil {
-			panic(fmt.Errorf("the node cannot give it %d bytes of memory: %w", n, err))
+			panic(fmt.Errorf("allocate %d bytes of memory for the job: %w", n, err))
 		}
 		m.mapped = b
 	}

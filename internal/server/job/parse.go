@@ -21,7 +21,7 @@ func (p *parser) left() int { return len(p.b) - p.at }
 
 func (p *parser) byte() byte {
 	if p.at >= len(p.b) {
-		p.fail("it ends too early")
+		p.fail("unexpected end of input")
 		return 0
 	}
 	p.at++
@@ -31,7 +31,7 @@ func (p *parser) byte() byte {
 // take is the next n bytes, shared with the module.
 func (p *parser) take(n uint32) []byte {
 	if uint64(n) > uint64(p.left()) {
-		p.fail("%d bytes are announced where %d are left", n, p.left())
+		p.fail("%d bytes are declared, but only %d remain", n, p.left())
 		return nil
 	}
 	p.at += int(n)
@@ -73,10 +73,10 @@ func (p *parser) count(what string, size, most int) int {
 	case p.err != nil:
 		return 0
 	case uint64(n)*uint64(size) > uint64(p.left()):
-		p.fail("%d %s are announced where %d bytes are left", n, what, p.left())
+		p.fail("%d %s are declared, but only %d bytes remain", n, what, p.left())
 		return 0
 	case uint64(n) > uint64(most):
-		p.fail("it has %d %s; at most %d are allowed", n, what, most)
+		p.fail("it has %d %s, but the limit is %d", n, what, most)
 		return 0
 	}
 	return int(n)
@@ -84,7 +84,7 @@ func (p *parser) count(what string, size, most int) int {
 
 // name reads a string of at most most bytes.
 func (p *parser) name(most int) string {
-	return string(p.take(uint32(p.count("bytes of a name", 1, most))))
+	return string(p.take(uint32(p.count("name bytes", 1, most))))
 }
 
 // appendU32 writes what u32 reads.

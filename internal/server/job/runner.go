@@ -143,7 +143,7 @@ func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error)
 		run = func(ctx context.Context) ([]byte, error) { return m.run(ctx, t, r.config.Memory) }
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, r.config.Time,
-		message.Errorf(message.JobFailed, "it ran longer than %v, the limit for a job; give it fewer addresses or less to do", r.config.Time))
+		message.Errorf(message.JobFailed, "exceeded the time limit of %v; give the job fewer addresses or less work", r.config.Time))
 	defer cancel()
 	out, err := run(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
@@ -171,7 +171,7 @@ func (r *Runner) enter(ctx context.Context) error {
 	}
 	if r.waiting >= r.config.Queue {
 		defer r.mu.Unlock()
-		return message.Errorf(message.Busy, "%d jobs are running and %d are waiting; the queue is full; try again, or use another node", r.config.Jobs, r.waiting)
+		return message.Errorf(message.Busy, "the job queue is full (%d running, %d waiting); try again, or use another node", r.config.Jobs, r.waiting)
 	}
 	r.waiting++
 	r.jobs.Add(1)
@@ -202,11 +202,11 @@ func (r *Runner) leave() {
 func checkRequest(q message.JobRequest) error {
 	switch {
 	case len(q.Addresses) > message.MaxJobAddresses:
-		return message.Errorf(message.InvalidArgument, "a job takes at most %d addresses, not %d; split it into several jobs", message.MaxJobAddresses, len(q.Addresses))
+		return message.Errorf(message.InvalidArgument, "a job accepts at most %d addresses, but got %d; split it into several jobs", message.MaxJobAddresses, len(q.Addresses))
 	case len(q.Args) > message.MaxJobArgs:
-		return message.Errorf(message.InvalidArgument, "a job takes at most %s of arguments, not %s; put the rest into a register", message.SizeText(message.MaxJobArgs), message.SizeText(uint64(len(q.Args))))
+		return message.Errorf(message.InvalidArgument, "a job accepts at most %s of arguments, but got %s; put the rest in a register", message.SizeText(message.MaxJobArgs), message.SizeText(uint64(len(q.Args))))
 	case len(q.Args) > 0 && !json.Valid(q.Args):
-		return message.Errorf(message.InvalidArgument, "the arguments of job %s are not JSON", message.Quote(q.Job))
+		return message.Errorf(message.InvalidArgument, "the arguments of job %s are not valid JSON", message.Quote(q.Job))
 	}
 	return nil
 }
@@ -222,9 +222,9 @@ func told(job string, err error) error {
 	case errors.As(err, &e):
 		code = e.Code
 	case errors.Is(err, context.DeadlineExceeded):
-		code, text = message.Timeout, "the time that its asker gave it was over"
+		code, text = message.Timeout, "the caller's timeout expired"
 	case errors.Is(err, context.Canceled):
-		code, text = message.Canceled, "its asker gave up"
+		code, text = message.Canceled, "canceled by the caller"
 	}
 	return &message.Error{Op: op, Code: code, Text: cut(text, message.MaxText-len(op)-8), Err: nil}
 }

@@ -55,7 +55,7 @@ type prepared struct {
 // each other, are the engine's to judge.
 func prepare(module []byte, memory uint64) (*prepared, error) {
 	if len(module) > message.MaxJobModule {
-		return nil, refuse("it has %d bytes; at most %d are allowed", len(module), message.MaxJobModule)
+		return nil, refuse("it is %d bytes, but the limit is %d", len(module), message.MaxJobModule)
 	}
 	magic := []byte("\x00asm\x01\x00\x00\x00")
 	if !bytes.HasPrefix(module, magic) {
@@ -73,7 +73,7 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 		if id != 0 {
 			place := sectionPlace(id)
 			if place == 0 || place <= last {
-				return nil, refuse("section %d is unknown, or not where it should be", id)
+				return nil, refuse("section %d is unknown or out of order", id)
 			}
 			s.missing(last, place)
 			last = place
@@ -83,14 +83,14 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 		}
 	}
 	if s.bodies == 0 {
-		return nil, refuse("it has no code")
+		return nil, refuse("it contains no code")
 	}
 	s.emit(0, s.names)
 	return &prepared{code: s.out, memory: s.memories > 0, costly: s.effort > maxEffort}, nil
 }
 
 func refuse(format string, args ...any) error {
-	return message.Errorf(message.InvalidArgument, "the module cannot be run: "+format, args...)
+	return message.Errorf(message.InvalidArgument, "invalid module: "+format, args...)
 }
 
 // sectionPlace is a section's place in the order that the format demands; 12, the number of data
@@ -150,7 +150,7 @@ func (s *scan) section(id byte, content []byte) error {
 		s.segments()
 	}
 	if s.p.left() > 0 {
-		s.p.fail("%d bytes follow its end", s.p.left())
+		s.p.fail("%d unexpected bytes after the end of the section", s.p.left())
 	}
 	s.emit(id, content)
 	return s.p.err
@@ -166,7 +166,7 @@ func (s *scan) typeSection() []byte {
 	from := s.p.at
 	for range s.types {
 		if kind := s.p.byte(); kind != 0x60 {
-			s.p.fail("a type begins with %#02x instead of 0x60", kind)
+			s.p.fail("a type starts with %#02x instead of 0x60", kind)
 		}
 		s.p.take(uint32(s.p.count("parameters", 1, maxParams)))
 		s.p.take(uint32(s.p.count("results", 1, maxParams)))
@@ -179,7 +179,7 @@ func (s *scan) importSection() {
 	for range s.imported {
 		module, name := s.p.name(message.MaxText), s.p.name(message.MaxText)
 		if kind := s.p.byte(); kind != 0 && s.p.err == nil {
-			s.p.fail("it imports %s.%s, which is no function; only functions can be imported", message.Quote(module), message.Quote(name))
+			s.p.fail("import %s.%s is not a function; only functions can be imported", message.Quote(module), message.Quote(name))
 		}
 		s.p.u32()
 	}
@@ -206,14 +206,14 @@ func (s *scan) tableSection() []byte {
 		if limits == 1 {
 			most = min(most, s.p.u32())
 		} else if limits != 0 {
-			s.p.fail("limits of a table begin with %#02x", limits)
+			s.p.fail("invalid table limits flag %#02x", limits)
 		}
 		total += uint64(least)
 		out = append(out, kind, 1)
 		out = appendU32(appendU32(out, least), max(least, most))
 	}
 	if total > maxElements {
-		s.p.fail("its tables have %d elements; at most %d are allowed", total, maxElements)
+		s.p.fail("the tables have %d elements, but the limit is %d", total, maxElements)
 	}
 	return out
 }
@@ -229,10 +229,10 @@ func (s *scan) memorySection() []byte {
 	if limits == 1 {
 		s.p.u32()
 	} else if limits != 0 {
-		s.p.fail("limits of a memory begin with %#02x; shared and 64-bit memories are not supported", limits)
+		s.p.fail("invalid memory limits flag %#02x; shared and 64-bit memories are not supported", limits)
 	}
 	if uint64(least)*wasmPage > s.memory {
-		s.p.fail("it begins with %d bytes of memory; a job may have %s", uint64(least)*wasmPage, message.SizeText(s.memory))
+		s.p.fail("the initial memory is %d bytes, but the limit for a job is %s", uint64(least)*wasmPage, message.SizeText(s.memory))
 	}
 	return appendU32([]byte{1, 0}, least)
 }
@@ -262,10 +262,10 @@ func (s *scan) constant() {
 	case 0x41, 0x42, 0x43, 0x44, 0x23, 0xd0, 0xd2, 0xfd:
 		immediates(&s.p, op)
 	default:
-		s.p.fail("instruction %#02x is not allowed in a constant", op)
+		s.p.fail("instruction %#02x is not allowed in a constant expression", op)
 	}
 	if end := s.p.byte(); end != 0x0b {
-		s.p.fail("a constant is not one instruction")
+		s.p.fail("a constant expression must be a single instruction")
 	}
 }
 
@@ -274,7 +274,7 @@ func (s *scan) elements() {
 	for range s.p.count("segments", 2, maxSegments) {
 		flags := s.p.u32()
 		if flags > 7 {
-			s.p.fail("segment of kind %d", flags)
+			s.p.fail("unknown segment kind %d", flags)
 		}
 		active, explicit, expressions := flags&1 == 0, flags&2 != 0, flags&4 != 0
 		if active && explicit {
@@ -288,7 +288,7 @@ func (s *scan) elements() {
 		}
 		n := s.p.count("elements", 1, maxElements)
 		if s.inits += n; s.inits > maxElements {
-			s.p.fail("its segments have more than %d elements", maxElements)
+			s.p.fail("the segments have more than %d elements", maxElements)
 		}
 		for range n {
 			if expressions {
@@ -303,12 +303,12 @@ func (s *scan) elements() {
 func (s *scan) code() []byte {
 	n := s.p.count("functions", 3, maxFunctions)
 	if n != s.functions {
-		s.p.fail("it has the code of %d functions and the types of %d", n, s.functions)
+		s.p.fail("the module has %d function bodies but %d function declarations", n, s.functions)
 		return nil
 	}
 	out := appendU32(make([]byte, 0, len(s.p.b)+len(s.p.b)/4), uint32(n+1))
 	for ; s.bodies < n && s.p.err == nil; s.bodies++ {
-		out = s.function(out, s.p.take(uint32(s.p.count("bytes of a function", 1, maxBody))))
+		out = s.function(out, s.p.take(uint32(s.p.count("bytes in a function body", 1, maxBody))))
 	}
 	return append(out, s.pauseBody()...)
 }
@@ -323,7 +323,7 @@ func (s *scan) segments() {
 			s.p.u32()
 			s.constant()
 		default:
-			s.p.fail("segment of kind %d", kind)
+			s.p.fail("unknown segment kind %d", kind)
 		}
 		s.p.take(s.p.u32())
 	}
@@ -344,7 +344,7 @@ func (s *scan) custom() {
 		for range q.count("names", 2, maxFunctions) {
 			q.u32()
 			if !utf8.ValidString(q.name(message.MaxText)) {
-				q.fail("a name is not UTF-8")
+				q.fail("a name is not valid UTF-8")
 			}
 		}
 		if q.err == nil && q.left() == 0 && len(content) <= maxNames {

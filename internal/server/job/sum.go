@@ -39,7 +39,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 	switch args.As {
 	case "", "text", "u64", "i64", "f64":
 	default:
-		return nil, message.Errorf(message.InvalidArgument, "%s is not a kind of number; set as to text, u64, i64 or f64", message.Quote(args.As))
+		return nil, message.Errorf(message.InvalidArgument, "unknown number format %s; set \"as\" to text, u64, i64 or f64", message.Quote(args.As))
 	}
 	all, buf := &total{floats: args.As == "f64"}, make([]byte, pieceSize)
 	for i, a := range t.request.Addresses {
@@ -203,7 +203,7 @@ func (c *chunks) write(p []byte) error {
 
 func (c *chunks) end() error {
 	if len(c.held) > 0 {
-		return message.Errorf(message.InvalidArgument, "its size is not a multiple of 8 bytes, the size of a number; %d bytes are left over", len(c.held))
+		return message.Errorf(message.InvalidArgument, "the size is not a multiple of 8 bytes, the size of one number (%d bytes are left over)", len(c.held))
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func grep(ctx context.Context, t *task) (any, error) {
 	answer := &found{Matches: []json.RawMessage{}, max: defaultMatches}
 	if args.Max != nil {
 		if answer.max = *args.Max; answer.max < 1 || answer.max > maxMatches {
-			return nil, message.Errorf(message.InvalidArgument, "max is %d; it can be from 1 to %d", answer.max, maxMatches)
+			return nil, message.Errorf(message.InvalidArgument, "max is %d, but must be between 1 and %d", answer.max, maxMatches)
 		}
 	}
 	buf := make([]byte, pieceSize)
@@ -134,22 +134,22 @@ func grep(ctx context.Context, t *task) (any, error) {
 
 func pattern(s string) (*regexp.Regexp, error) {
 	if s == "" {
-		return nil, message.Errorf(message.InvalidArgument, `grep needs what to look for: {"pattern":"RE2"}`)
+		return nil, message.Errorf(message.InvalidArgument, `grep requires a pattern: {"pattern":"RE2"}`)
 	}
 	if len(s) > maxPattern {
-		return nil, message.Errorf(message.InvalidArgument, "the pattern has %s; at most %s are allowed", message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
+		return nil, message.Errorf(message.InvalidArgument, "the pattern is %s, but the limit is %s", message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
 	}
 	tree, err := syntax.Parse(s, syntax.Perl)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "the pattern %s: %v", message.Quote(s), err)
+		return nil, message.Errorf(message.InvalidArgument, "invalid pattern %s: %v", message.Quote(s), err)
 	}
 	program, err := syntax.Compile(tree.Simplify())
 	if err == nil && len(program.Inst) > maxProgram {
-		return nil, message.Errorf(message.InvalidArgument, "the pattern %s is too complex: use smaller numbers of repetitions", message.Quote(s))
+		return nil, message.Errorf(message.InvalidArgument, "pattern %s is too complex; use smaller repetition counts", message.Quote(s))
 	}
 	re, err := regexp.Compile(s)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "the pattern %s: %v", message.Quote(s), err)
+		return nil, message.Errorf(message.InvalidArgument, "invalid pattern %s: %v", message.Quote(s), err)
 	}
 	return re, nil
 }

@@ -159,7 +159,7 @@ func (k *Keeper) sums(ctx context.Context, peer message.Member) (sums, error) {
 		return sums{}, err
 	}
 	if len(a.Data) != 8*ring.Shards {
-		return sums{}, message.Errorf(message.Internal, "node %s answers REGDIGEST with %d bytes", peer.Node, len(a.Data))
+		return sums{}, message.Errorf(message.Internal, "node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
 	}
 	s := sums{own: k.store.Digests(), theirs: make([]uint64, ring.Shards)}
 	for i := range s.theirs {
@@ -180,15 +180,15 @@ func (k *Keeper) rows(ctx context.Context, member message.Member, epoch uint64, 
 		return nil, err
 	}
 	if epoch != 0 && (a.Index != member.Incarnation || a.Term != epoch) {
-		return nil, message.Errorf(message.Stale, "node %s lists registers as incarnation %d in epoch %d, not as member %s in epoch %d", node, a.Index, a.Term, member, epoch)
+		return nil, message.Errorf(message.Stale, "node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d", node, a.Index, a.Term, member, epoch)
 	}
 	var rows []Row
 	if err := json.Unmarshal(a.Data, &rows); err != nil {
-		return nil, fmt.Errorf("node %s lists registers: %w", node, err)
+		return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 	}
 	for i, r := range rows {
 		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signs != nil && !of.has(ring.Shard(r.ID())) {
-			return nil, message.Errorf(message.Internal, "node %s lists %s out of order, or unasked", node, r.ID())
+			return nil, message.Errorf(message.Internal, "node %s listed %s out of order or outside the requested shards", node, r.ID())
 		}
 	}
 	return rows, nil
@@ -205,7 +205,7 @@ func (k *Keeper) fetch(ctx context.Context, peer message.Member, id message.Regi
 		return err
 	}
 	if k.signs != nil && tag.Compare(listed) < 0 {
-		return message.Errorf(message.Forbidden, "node %s lists %s under tag %s, and shows tag %s", peer.Node, id, listed, tag)
+		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
 	}
 	stored := make(chan error, 1)
 	k.store.Put(id, tag, value, func(err error) { stored <- err })
@@ -230,7 +230,7 @@ func (k *Keeper) value(ctx context.Context, peer message.Member, id message.Regi
 		return message.Tag{}, nil, err
 	}
 	if a.Tag().IsZero() || a.Size != uint64(len(a.Data)) {
-		return message.Tag{}, nil, message.Errorf(message.NotWritten, "node %s has no value of %s", peer.Node, id)
+		return message.Tag{}, nil, message.Errorf(message.NotWritten, "node %s has no value for %s", peer.Node, id)
 	}
 	return a.Tag(), a.Data, nil
 }
@@ -244,7 +244,7 @@ func (k *Keeper) ask(ctx context.Context, node message.NodeID, m *message.Messag
 		err = a.Err()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s of node %s: %w", m.Op, node, err)
+		return nil, fmt.Errorf("%s request to node %s: %w", m.Op, node, err)
 	}
 	return a, nil
 }

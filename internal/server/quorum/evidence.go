@@ -25,7 +25,7 @@ func (k *Keeper) answerLiars(m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.InvalidArgument, err.Error()))
 			return
 		}
-		k.cfg.Log.Warn("a replica of registers has lied", "member", e.Member, "what", what)
+		k.cfg.Log.Warn("a register replica was caught lying", "member", e.Member, "what", what)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +47,7 @@ func (k *Keeper) answerLiars(m *message.Message, reply func(*message.Message)) {
 		all = append(all, e)
 	case message.LiarsForgive:
 	default:
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("REGLIARS has no step %d", m.Value)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown REGLIARS step %d", m.Value)))
 		return
 	}
 	s.evidence = all

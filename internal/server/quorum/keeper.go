@@ -91,7 +91,7 @@ func Open(cfg Config) (*Keeper, error) {
 		var kept message.Registers
 		if err := json.Unmarshal(b, &kept); err != nil {
 			_ = k.Close()
-			return nil, message.Errorf(message.Corrupt, "the configuration of registers in %s is not JSON (%v); start the node with revive %s --wipe", cfg.Dir, err, cfg.Self.Node)
+			return nil, message.Errorf(message.Corrupt, "the register configuration in %s is not valid JSON (%v); restart the node with `revive %s --wipe`", cfg.Dir, err, cfg.Self.Node)
 		}
 		k.durable.Store(kept.Epoch)
 		if kept.Epoch >= config.Epoch {
@@ -117,7 +117,7 @@ func (k *Keeper) openStores() (err error) {
 	k.LearnKeys(k.signs.Directory)
 	if b := k.store.Kept(keptEvidence); b != nil {
 		if err := json.Unmarshal(b, &k.signs.evidence); err != nil {
-			return message.Errorf(message.Corrupt, "the evidence against liars in %s cannot be read (%v); start the node with revive %s --wipe", k.cfg.Dir, err, k.cfg.Self.Node)
+			return message.Errorf(message.Corrupt, "cannot read the evidence against lying nodes in %s (%v); restart the node with `revive %s --wipe`", k.cfg.Dir, err, k.cfg.Self.Node)
 		}
 	}
 	k.signs.promises, err = k.openStore(k.cfg.Dir + "-promised")
@@ -211,7 +211,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 			}
 			k.poke()
 		} else if k.ctx.Err() == nil {
-			k.cfg.Log.Warn("keep the configuration of registers", "epoch", epoch, "error", err)
+			k.cfg.Log.Warn("saving the register configuration failed", "epoch", epoch, "error", err)
 			wait.Signal(k.rewrite)
 		}
 		done(err)
@@ -221,7 +221,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 // Handle answers an op of registers.
 func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 	if !message.Space(m.Company).Valid() || m.Company > 255 {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("registers have no space %d", m.Company)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
 	}
 	if err := k.speaks(m); err != nil {
@@ -253,7 +253,7 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 		}
 		reply(a)
 	default:
-		reply(m.Answer(message.Unsupported, fmt.Sprintf("%s is not about registers", m.Op)))
+		reply(m.Answer(message.Unsupported, fmt.Sprintf("%s is not a register operation", m.Op)))
 	}
 }
 
@@ -262,11 +262,11 @@ func (k *Keeper) speaks(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
 		if k.signs != nil && (m.Op != message.REGGET || m.Term != 0) {
-			return message.Errorf(message.Unsupported, "the registers of this cluster are signed, and %s is for plain ones; use a client that signs", m.Op)
+			return message.Errorf(message.Unsupported, "this cluster uses signed registers, but %s is for plain registers; use a client that supports signing", m.Op)
 		}
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE, message.REGLIARS:
 		if k.signs == nil {
-			return message.Errorf(message.Unsupported, "the registers of this cluster are not signed; start one with --registers signed")
+			return message.Errorf(message.Unsupported, "this cluster does not use signed registers; start one that does with --registers signed")
 		}
 	}
 	return nil
@@ -301,7 +301,7 @@ func (k *Keeper) request(m *message.Message) register.Request {
 func (k *Keeper) answer(m *message.Message, r register.Reply) *message.Message {
 	if r.Behind {
 		k.counts.stale.Add(1)
-		a := m.Answer(message.Stale, fmt.Sprintf("node %s keeps registers by epoch %d as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
+		a := m.Answer(message.Stale, fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
 		a.Term = r.Epoch
 		if r.Config != nil {
 			a.Data = message.JSON(r.Config)
@@ -326,7 +326,7 @@ func (k *Keeper) get(m *message.Message, reply func(*message.Message)) {
 	verdict, epoch := k.replica.Judge(q), k.replica.Config.Epoch
 	k.mu.RUnlock()
 	if verdict == register.Show && k.durable.Load() < epoch {
-		reply(m.Answer(message.Unavailable, "a new configuration of registers is being written to the disk"))
+		reply(m.Answer(message.Unavailable, "a new register configuration is being written to disk"))
 		return
 	}
 	var have disk.Record
@@ -351,7 +351,7 @@ func (k *Keeper) get(m *message.Message, reply func(*message.Message)) {
 func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
 	id, place := m.Register(), k.placement()
 	if !place.Holds(ring.Shard(id), k.cfg.Self) {
-		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is no replica of %s; its replicas are %s", k.cfg.Self.Node, id, names(place.Groups(ring.Shard(id))))))
+		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, names(place.Groups(ring.Shard(id))))))
 		return
 	}
 	have, found, err := k.store.Get(id, message.MaxData)
@@ -364,7 +364,7 @@ func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
 	case err != nil:
 		reply(m.Fail(err))
 	case !found:
-		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is a replica of %s and has no value of it", k.cfg.Self.Node, id)))
+		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is a replica of %s but has no value for it", k.cfg.Self.Node, id)))
 	default:
 		a := m.Answer(message.Done, "")
 		a.Size, a.Data = uint64(have.Size), have.Value
@@ -376,7 +376,7 @@ func (k *Keeper) look(m *message.Message, reply func(*message.Message)) {
 func (k *Keeper) put(m *message.Message, reply func(*message.Message)) {
 	q := k.request(m)
 	if q.Tag.TS == 0 {
-		reply(m.Answer(message.InvalidArgument, "a put needs a tag whose ts is at least 1"))
+		reply(m.Answer(message.InvalidArgument, "a put requires a tag with ts of at least 1"))
 		return
 	}
 	k.rememberOld(q.Register)
@@ -403,7 +403,7 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 	var c message.Registers
 	if len(m.Data) > 0 {
 		if err := json.Unmarshal(m.Data, &c); err != nil {
-			reply(m.Answer(message.InvalidArgument, "the configuration of registers is not JSON"))
+			reply(m.Answer(message.InvalidArgument, "the register configuration is not valid JSON"))
 			return
 		}
 		if err := c.Check(); err != nil {
@@ -411,14 +411,14 @@ func (k *Keeper) configure(m *message.Message, reply func(*message.Message)) {
 			return
 		}
 		if c.Cluster != k.cfg.Cluster {
-			reply(m.Answer(message.Forbidden, fmt.Sprintf("node %s belongs to another cluster than this configuration of registers; connect to it again", k.cfg.Self.Node)))
+			reply(m.Answer(message.Forbidden, fmt.Sprintf("the register configuration is for a different cluster than node %s; reconnect to the node", k.cfg.Self.Node)))
 			return
 		}
 	}
 	answer := func(err error) {
 		config := k.Registers()
 		if err == nil && k.durable.Load() < config.Epoch { // a newer one came meanwhile
-			err = message.Errorf(message.Busy, "a newer configuration of registers is being written to the disk")
+			err = message.Errorf(message.Busy, "a newer register configuration is being written to disk")
 		}
 		if err != nil {
 			reply(m.Fail(err))
@@ -524,7 +524,7 @@ func (k *Keeper) sweeper() {
 		for _, store := range k.stores {
 			n, err := store.Forget(k.keeps)
 			if err != nil {
-				k.cfg.Log.Warn("forget registers that others keep", "error", err)
+				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
 			if store == k.store {
 				k.counts.forgotten.Add(uint64(n))

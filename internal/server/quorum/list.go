@@ -25,7 +25,7 @@ const MaxRows = 4096
 // shards that are asked for.
 func (k *Keeper) list(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a bitmap of shards has %d bytes, not %d", ring.Shards/8, len(m.Data))))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
 		return
 	}
 	want := func(shard int) bool { return true }
@@ -57,7 +57,7 @@ func names(groups [][]message.Member) string {
 	text := ""
 	for i, g := range groups {
 		if i > 0 {
-			text += " and, from now on, "
+			text += ", moving to "
 		}
 		for j, m := range g {
 			switch {

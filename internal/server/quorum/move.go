@@ -37,7 +37,7 @@ func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 		if err = k.copy(ctx, config, place, moving, taken); k.signs == nil || ctx.Err() != nil || !errors.As(err, &bad) {
 			return err
 		}
-		k.cfg.Log.Warn("move registers without a member", "error", err)
+		k.cfg.Log.Warn("excluding a member from the register move", "error", err)
 		taken = slices.DeleteFunc(taken, func(m message.Member) bool { return m == bad.member })
 	}
 }
@@ -50,10 +50,10 @@ func (k *Keeper) enough(place *ring.Placement, moving shards, taken []message.Me
 		}
 		old, next := place.Groups(s)[0], place.Groups(s)[1]
 		if !register.Fenced(old, taken) || k.signs != nil && count(old, taken) < k.quorum(old) {
-			return message.Errorf(message.Unavailable, "registers cannot move yet: too few of the nodes that keep shard %d answer (%s); revive one", s, names([][]message.Member{old}))
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them", s, names([][]message.Member{old}))
 		}
 		if count(next, taken) < k.quorum(next) {
-			return message.Errorf(message.Unavailable, "registers cannot move yet: too few of the nodes that are to keep shard %d answer (%s); revive one", s, names([][]message.Member{next}))
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, names([][]message.Member{next}))
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 	}
 	wg.Wait()
 	if newer > config.Epoch {
-		return nil, message.Errorf(message.Stale, "the registers are at epoch %d already, not at %d", newer, config.Epoch)
+		return nil, message.Errorf(message.Stale, "the register epoch is already %d, not %d", newer, config.Epoch)
 	}
 	return taken, nil
 }
@@ -140,7 +140,7 @@ func (k *Keeper) copy(ctx context.Context, config message.Registers, place *ring
 			} else if len(groups[1])-count(groups[1], lack) >= register.Quorum(len(groups[1])) && count(groups[1], taken) == len(groups[1]) {
 				// It is where it must be, and should be everywhere; where that fails, catching up will do it.
 				if bad := k.fill(ctx, id, config.Epoch, holder, lack); bad != nil {
-					k.cfg.Log.Debug("fill a new replica", "register", id, "error", bad)
+					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", bad)
 				}
 			} else {
 				err = k.copyOne(ctx, id, config.Epoch, groups, taken)
@@ -218,7 +218,7 @@ func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 		return err
 	}
 	if !op.Done() {
-		return message.Errorf(message.Unavailable, "%s could not be copied: too few of its replicas answer", id)
+		return message.Errorf(message.Unavailable, "cannot copy %s: too few of its replicas are reachable", id)
 	}
 	k.counts.copied.Add(1)
 	return nil

@@ -13,7 +13,9 @@ type unreliable struct {
 	err    error
 }
 
-func (u *unreliable) Error() string { return fmt.Sprintf("the list of member %s: %v", u.member, u.err) }
+func (u *unreliable) Error() string {
+	return fmt.Sprintf("register list of member %s: %v", u.member, u.err)
+}
 func (u *unreliable) Unwrap() error { return u.err }
 
 // copySigned copies one register that members have listed with these tags. Lists are not signed, so they only say which registers

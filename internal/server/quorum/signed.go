@@ -70,7 +70,7 @@ func (k *Keeper) answerSigned(m *message.Message, reply func(*message.Message)) 
 	}
 	if err != nil && m.Epoch > r.Directory {
 		k.consult(func() {})
-		err = message.Errorf(message.Busy, "node %s is fetching the directory that its client has; nothing was done, try again", k.cfg.Self.Node)
+		err = message.Errorf(message.Busy, "node %s is fetching a newer directory; nothing was changed; try again", k.cfg.Self.Node)
 	}
 	if err != nil {
 		reply(m.Fail(err))
@@ -109,9 +109,9 @@ func (k *Keeper) serves(epoch uint64) error {
 	switch own := k.Registers().Epoch; {
 	case own > epoch:
 		k.counts.stale.Add(1)
-		return message.Errorf(message.Stale, "node %s keeps registers by epoch %d", k.cfg.Self.Node, own)
+		return message.Errorf(message.Stale, "node %s is in register epoch %d", k.cfg.Self.Node, own)
 	case k.durable.Load() < epoch:
-		return message.Errorf(message.Busy, "a new configuration of registers is being written to the disk")
+		return message.Errorf(message.Busy, "a new register configuration is being written to disk")
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id messag
 		err = k.signs.trust.Load().Check(id, &a.Record)
 	}
 	if err != nil {
-		return message.Tag{}, nil, fmt.Errorf("node %s lists %s and does not show it: %w", peer.Node, id, err)
+		return message.Tag{}, nil, fmt.Errorf("node %s listed %s but did not return it: %w", peer.Node, id, err)
 	}
 	return a.Record.Tag, a.Record.Append(nil), nil
 }

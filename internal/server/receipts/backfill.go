@@ -70,12 +70,12 @@ func (l *Ledger) fetchLeaves(to message.NodeID, g store.Gap, from int64) (all []
 	for b := a.Data; len(b) > 0; {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > uint64(len(b)-n) {
-			return nil, message.Errorf(message.Corrupt, "node %s sent leaves that are cut off", to)
+			return nil, message.Errorf(message.Corrupt, "node %s sent truncated leaves", to)
 		}
 		all, b = append(all, b[n:n+int(size)]), b[n+int(size):]
 	}
 	if len(all) == 0 {
-		return nil, message.Errorf(message.Missing, "node %s has no leaf %d of company %s", to, from, g.Company)
+		return nil, message.Errorf(message.Missing, "node %s does not have leaf %d of company %s", to, from, g.Company)
 	}
 	return all, nil
 }

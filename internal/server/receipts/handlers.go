@@ -52,7 +52,7 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 		now = c
 	}
 	if now.Size == 0 {
-		return m.Answer(message.Missing, "nothing in company "+m.Company.String()+" has a receipt yet; ask for one with a change: `set receipts on` in the shell")
+		return m.Answer(message.Missing, "company "+m.Company.String()+" has no receipts yet; run `set receipts on`, then make a change")
 	}
 	signed, err := chain.Sign(now, l.key)
 	if err != nil {
@@ -67,7 +67,7 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
 	same := now.Origin.Generation == m.Token
 	if m.Token > now.Origin.Generation || same && m.Size > uint64(now.Size) || l.empty() {
-		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, and the root of %d in generation %d was asked for", m.Company, now.Size, now.Origin.Generation, m.Size, m.Token)
+		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, m.Size, m.Token)
 	}
 	s, err := l.openStore()
 	if err != nil {
@@ -82,7 +82,7 @@ func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain
 			return now, err
 		}
 		if c.Size > last {
-			return now, message.Errorf(message.Missing, "node %s has %d receipts of generation %d of company %s, not %d", l.host.ID(), last, m.Token, m.Company, c.Size)
+			return now, message.Errorf(message.Missing, "node %s has only %d receipts of generation %d of company %s, not %d", l.host.ID(), last, m.Token, m.Company, c.Size)
 		}
 	}
 	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(of))
@@ -94,7 +94,7 @@ func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
 		if m.Length > 0 {
 			if m.Length > m.Size || m.Size > 1<<62 {
-				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot continue one with %d", m.Size, m.Length)
+				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot extend one with %d", m.Size, m.Length)
 			}
 			path, err := tlog.ProveTree(int64(m.Size), int64(m.Length), s.Hashes(of))
 			a.Data = appendHashes(nil, path)
@@ -102,7 +102,7 @@ func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 			return err
 		}
 		if m.Value >= m.Size || m.Size > 1<<62 {
-			return message.Errorf(message.InvalidArgument, "leaf %d is not among the first %d", m.Value, m.Size)
+			return message.Errorf(message.InvalidArgument, "leaf %d is out of range for a tree with %d leaves", m.Value, m.Size)
 		}
 		path, err := tlog.ProveRecord(int64(m.Size), int64(m.Value), s.Hashes(of))
 		if err != nil {

@@ -76,17 +76,17 @@ func loadOrCreateKey(dir, name string) (*chain.Key, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		seed := make([]byte, chain.SeedSize)
 		if _, err := rand.Read(seed); err != nil {
-			return nil, fmt.Errorf("draw a key to sign receipts: %w", err)
+			return nil, fmt.Errorf("generate the receipt signing key: %w", err)
 		}
 		b = []byte(hex.EncodeToString(seed) + "\n")
 		err = powerfs.ReplaceFile(path, b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("keep the key that signs receipts: %w", err)
+		return nil, fmt.Errorf("save the receipt signing key: %w", err)
 	}
 	seed, err := hex.DecodeString(strings.TrimSpace(string(b)))
 	if err != nil || len(seed) != chain.SeedSize {
-		return nil, message.Errorf(message.Corrupt, "%s is damaged; remove it, and the node makes a new key: then write a new file of keys with `keys FILE`", path)
+		return nil, message.Errorf(message.Corrupt, "%s is corrupt; remove it so that the node generates a new key, then write a new key file with `keys FILE`", path)
 	}
 	return chain.NewKey(name, seed)
 }
@@ -137,7 +137,7 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 		err = s.Put(id, a.Leaves)
 	}
 	if err != nil {
-		l.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", id, err))
+		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", id, err))
 	}
 }
 
@@ -151,7 +151,7 @@ func (l *Ledger) Sync(message.CompanyID) error {
 		err = s.Sync()
 	}
 	if err != nil {
-		l.host.Log().Warn("the log is not shortened, for receipts could not be written", "error", err)
+		l.host.Log().Warn("log compaction skipped because receipts could not be written", "error", err)
 	}
 	return err
 }
@@ -167,7 +167,7 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 		err = s.Adopt(store.Tree{Company: r.ID, Generation: now.Origin.Generation}, edge)
 	}
 	if err != nil {
-		l.fail(fmt.Errorf("keep the receipts of company %s: %w; make room on the disk, or replace it", r.ID, err))
+		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
 		return
 	}
 	l.requestBackfill()

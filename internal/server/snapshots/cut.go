@@ -54,7 +54,7 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 		case s.queue <- c:
 		default:
 			c.End()
-			s.finishCut(c.cutID, message.Kept{}, message.Errorf(message.Busy, "node %s has %d companies to write for snapshots, as many as it can; try again", s.host.ID(), maxQueuedCuts))
+			s.finishCut(c.cutID, message.Kept{}, message.Errorf(message.Busy, "the snapshot queue of node %s is full (%d companies); try again", s.host.ID(), maxQueuedCuts))
 		}
 	}
 }
@@ -124,7 +124,7 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 	s.mu.Lock()
 	if s.results[id] == nil && len(s.results) >= maxCutResults {
 		s.mu.Unlock()
-		tell(message.Kept{}, message.Errorf(message.Busy, "node %s has %d snapshots under way, as many as it can; try again", s.host.ID(), maxCutResults))
+		tell(message.Kept{}, message.Errorf(message.Busy, "node %s has reached the limit of %d snapshots in progress; try again", s.host.ID(), maxCutResults))
 		return
 	}
 	m := s.resultOf(id)
@@ -135,7 +135,7 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 	}
 	kept, err := m.kept, m.err
 	if !m.done {
-		err = message.Errorf(message.Busy, "%d requests wait already for company %s of this snapshot; try again", maxCutWaiters, id.company)
+		err = message.Errorf(message.Busy, "%d requests are already waiting for company %s of this snapshot; try again", maxCutWaiters, id.company)
 	}
 	s.mu.Unlock()
 	tell(kept, err)
@@ -154,7 +154,7 @@ func (s *Service) expireCuts() (left bool) {
 	left = len(s.results) > 0
 	s.mu.Unlock()
 	for _, f := range tell {
-		f(message.Kept{}, message.Errorf(message.Unavailable, "node %s has not heard of this snapshot for %v; take it again", s.host.ID(), cutTTL))
+		f(message.Kept{}, message.Errorf(message.Unavailable, "node %s did not receive this snapshot within %v; take it again", s.host.ID(), cutTTL))
 	}
 	return left
 }

@@ -50,7 +50,7 @@ func (s *Service) reconcile() time.Duration {
 		return reconcileDelay
 	}
 	if err != nil {
-		s.host.Log().Warn("tidy up snapshots", "error", err)
+		s.host.Log().Warn("snapshot garbage collection failed", "error", err)
 		return reconcileRetry
 	}
 	again := time.Duration(0)

@@ -149,7 +149,7 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 	names, err := image.ParseNames(m.Data)
 	if err != nil || len(names) == 0 {
-		reply(m.Answer(message.InvalidArgument, "FETCH names no pieces: their names have 32 bytes each"))
+		reply(m.Answer(message.InvalidArgument, "FETCH requires one or more chunk hashes of 32 bytes each"))
 		return
 	}
 	s.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {

@@ -28,7 +28,7 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 	var found []string
 	for _, dir := range dirs {
 		if _, err := os.ReadDir(dir); err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "the data directory %s cannot be read: %v", dir, errors.Unwrap(err))
+			return nil, message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", dir, errors.Unwrap(err))
 		}
 		found = append(found, findStores(dir)...)
 	}
@@ -42,16 +42,16 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 	if len(o.records) == 0 {
 		defer o.Close()
 		if skipped {
-			return nil, message.Errorf(message.Missing, "no snapshot in %s could be read; the warnings say why", strings.Join(dirs, ", "))
+			return nil, message.Errorf(message.Missing, "no snapshot in %s could be read; see the warnings for the reasons", strings.Join(dirs, ", "))
 		}
-		return nil, message.Errorf(message.Missing, "there are no snapshots in %s; name the directory that `dmalloc up --data` had", strings.Join(dirs, ", "))
+		return nil, message.Errorf(message.Missing, "no snapshots found in %s; specify the directory that was given to `dmalloc up --data`", strings.Join(dirs, ", "))
 	}
 	return o, nil
 }
 
 func (o *Offline) open(dir string) error {
 	if store.InUse(dir) {
-		return fmt.Errorf("%s is in use by a running node; ask the cluster instead: dmalloc shell --connect HOST:PORT -c 'snap ls'", dir)
+		return fmt.Errorf("%s is in use by a running node; query the cluster instead: `dmalloc shell --connect HOST:PORT -c 'snap ls'`", dir)
 	}
 	s, err := store.Open(store.Config{Dir: dir, ReadOnly: true})
 	if errors.Is(err, fs.ErrPermission) {
@@ -117,11 +117,11 @@ func (o *Offline) Find(begin string) (n image.Name, err error) {
 	}
 	switch len(found) {
 	case 0:
-		return n, message.Errorf(message.Missing, "no snapshot begins with %s; `dmalloc snap ls --data DIR` lists them", message.Quote(begin))
+		return n, message.Errorf(message.Missing, "no snapshot ID starts with %s; run `dmalloc snap ls --data DIR` to list the snapshots", message.Quote(begin))
 	case 1:
 		return found[0], nil
 	}
-	return n, message.Errorf(message.InvalidArgument, "%d snapshots begin with %s; give more of its digits", len(found), message.Quote(begin))
+	return n, message.Errorf(message.InvalidArgument, "%d snapshot IDs start with %s; give more digits", len(found), message.Quote(begin))
 }
 
 // Get reads each chunk from a store that has an undamaged copy.
@@ -141,7 +141,7 @@ func (o *Offline) readChunk(n image.Name) (image.Piece, error) {
 	if body, is := o.manifests[n]; is {
 		return manifestChunk(body), nil
 	}
-	worst := error(message.Errorf(message.Missing, "piece %s of the snapshot is in none of these directories; add those of the other nodes: --data DIR --data DIR", n))
+	worst := error(message.Errorf(message.Missing, "snapshot chunk %s was not found in these directories; add the data directories of the other nodes: --data DIR --data DIR", n))
 	for i, s := range o.stores {
 		got, err := s.Get([]image.Name{n})
 		if err == nil {

@@ -69,7 +69,7 @@ func (s *Service) fetchOrphans() time.Duration {
 			continue
 		}
 		if err := s.fetchOrphansOf(d, x.ID); err != nil {
-			s.host.Log().Debug("fetch companies of a snapshot that the cluster lacks", "snapshot", x.ID, "error", err)
+			s.host.Log().Debug("fetch snapshot data of companies that are not in the cluster", "snapshot", x.ID, "error", err)
 			return reconcileRetry
 		}
 	}

@@ -30,7 +30,7 @@ func (s *Service) runSchedule() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), scheduledTimeout)
 		defer cancel()
 		if err := s.host.Heap().SnapOnTime(ctx, *d.Schedule); err != nil && s.host.Context().Err() == nil {
-			s.host.Log().Warn("take a snapshot on schedule", "error", err)
+			s.host.Log().Warn("scheduled snapshot failed", "error", err)
 			select {
 			case <-time.After(scheduledRetry):
 			case <-s.host.Context().Done():

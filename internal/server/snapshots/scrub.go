@@ -64,7 +64,7 @@ func (s *Service) resetStore(ctx context.Context, why error) error {
 	}
 	for _, k := range all {
 		if k.Copies < 1 {
-			return message.Errorf(message.Corrupt, "node %s cannot mend its snapshots, and other nodes do not have all of %.8s to give it; revive the nodes that are down, or give it up with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
+			return message.Errorf(message.Corrupt, "node %s cannot repair its snapshots, because the other nodes have no complete copy of %.8s; revive the nodes that are down, or remove the snapshot with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
 		}
 	}
 	s.mu.Lock()
@@ -75,9 +75,9 @@ func (s *Service) resetStore(ctx context.Context, why error) error {
 	}
 	s.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("give up damaged snapshots: %w", err)
+		return fmt.Errorf("discard corrupt snapshots: %w", err)
 	}
-	s.host.Log().Warn("the snapshots of this node were damaged; it fetches them from others", "error", why)
+	s.host.Log().Warn("this node's snapshots were corrupt; fetching them from other nodes", "error", why)
 	s.triggerReconcile()
 	return nil
 }

@@ -180,7 +180,7 @@ func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Co
 		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("fetch what company %s begins with: %w", c.ID, err), draft.Drop())
+		return errors.Join(fmt.Errorf("fetch the initial state of company %s: %w", c.ID, err), draft.Drop())
 	}
 	s.cfg.SeedReady()
 	return nil

@@ -130,7 +130,7 @@ func (s *Service) run() {
 			kept, err := s.writeCut(c)
 			c.End()
 			if err != nil {
-				s.host.Log().Warn("write a company for a snapshot", "company", c.company, "error", err)
+				s.host.Log().Warn("writing a company's snapshot failed", "company", c.company, "error", err)
 			}
 			s.finishCut(c.cutID, kept, err)
 			s.triggerReconcile() // schedules the expiry of this cut

@@ -79,15 +79,15 @@ func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 		l.idle.Reset(uploadIdleTimeout)
 		return l, nil
 	case !begin || token == 0:
-		return nil, message.Errorf(message.Missing, "node %s does not know what came before of this snapshot: it was started anew, or nothing had come for %v; load the file again", s.host.ID(), uploadIdleTimeout)
+		return nil, message.Errorf(message.Missing, "node %s has no record of this snapshot upload: the node restarted, or the upload was idle for %v; load the file again", s.host.ID(), uploadIdleTimeout)
 	case len(s.uploads.byToken) >= maxUploads:
-		return nil, message.Errorf(message.Busy, "node %s is loading %d snapshots, as many as it can; try again later, or connect to another node", s.host.ID(), maxUploads)
+		return nil, message.Errorf(message.Busy, "node %s has reached the limit of %d concurrent snapshot uploads; try again later, or connect to another node", s.host.ID(), maxUploads)
 	}
 	l = &upload{draft: st.Draft()}
 	l.idle = time.AfterFunc(uploadIdleTimeout, func() {
 		s.host.Go(func() { // does not run once the node is closing the store
 			if err := s.closeUpload(token); err != nil {
-				s.host.Log().Warn("give up a snapshot that was being loaded", "error", err)
+				s.host.Log().Warn("discarding a snapshot upload failed", "error", err)
 			}
 		})
 	})
@@ -103,13 +103,13 @@ func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pi
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.draft == nil {
-		return 0, message.Errorf(message.Canceled, "the snapshot was given up while it was being loaded")
+		return 0, message.Errorf(message.Canceled, "the snapshot upload was canceled")
 	}
 	if before+uint64(len(pieces)) <= l.received { // a duplicate message
 		return l.draft.Added(), nil
 	}
 	if before != l.received {
-		return 0, message.Errorf(message.Stale, "%d pieces of the snapshot have come, and not %d", l.received, before)
+		return 0, message.Errorf(message.Stale, "the node has received %d chunks of the snapshot, not %d", l.received, before)
 	}
 	others := s.peerSource(ctx, s.host.Directory(), 0)
 	for _, p := range pieces {

@@ -69,17 +69,17 @@ func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
 		s.host.Submit(m, reply)
 	})
 	if !started {
-		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
+		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 	}
 }
 
 func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	var j message.Job
 	if err := json.Unmarshal(data, &j); err != nil {
-		return message.Errorf(message.InvalidArgument, "the description of a job is not JSON")
+		return message.Errorf(message.InvalidArgument, "the job description is not valid JSON")
 	}
 	if job.Builtin(j.Name) {
-		return message.Errorf(message.InvalidArgument, "%s is built in; give the module another name", j.Name)
+		return message.Errorf(message.InvalidArgument, "%s is a built-in job; choose another name for the module", j.Name)
 	}
 	module, err := s.host.Heap().JobModule(ctx, j)
 	if err != nil {
@@ -155,11 +155,11 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	}
 	var q message.JobRequest
 	if err := json.Unmarshal(m.Data, &q); err != nil {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("the description of the job cannot be read: %v", err)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("invalid job request: %v", err)))
 		return
 	}
 	if len(q.Addresses) > message.MaxJobAddresses || len(q.Args) > message.MaxJobArgs {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job has at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job accepts at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
 		return
 	}
 	limit := jobTimeout
@@ -190,7 +190,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 		run.reply(a)
 	})
 	if !started {
-		a := m.Answer(message.Unavailable, "the node is stopping; nothing was done")
+		a := m.Answer(message.Unavailable, "the node is stopping; nothing was changed")
 		a.Value = message.JobLeft
 		reply(a)
 	}
@@ -208,7 +208,7 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 	if a != nil {
 		err = nil // refusals are handled below
 	}
-	wrote := "it has written nothing"
+	wrote := "nothing was changed"
 	if err == nil && a.Flags&message.AskFirst != 0 {
 		run.mayHaveWritten = true
 		if run.m.Flags&message.AskFirst != 0 {
@@ -218,7 +218,7 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 		m = message.New(message.JOBRUN)
 		m.Token = a.Token
 		a, err = s.cfg.AskOnce(ctx, to, m)
-		wrote = "some of what the job wrote may be there"
+		wrote = "some of the job's writes may have been applied"
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return out, true, message.Errorf(message.Timeout, "node %s did not finish the job in time; %s", to, wrote)
@@ -226,7 +226,7 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 	if err != nil {
 		var link interface{ MaybeSent() bool }
 		begun = !errors.As(err, &link) || link.MaybeSent()
-		return out, begun, &message.Error{Code: message.Unavailable, Text: fmt.Sprintf("node %s went away during the job; %s", to, wrote), Err: err}
+		return out, begun, &message.Error{Code: message.Unavailable, Text: fmt.Sprintf("node %s became unreachable during the job; %s", to, wrote), Err: err}
 	}
 	if err := a.Err(); err != nil {
 		return out, a.Value == 0, err

@@ -92,7 +92,7 @@ func (h *pausedJobs) remove(token uint64, p *permit) bool {
 // resume serves a JOB or JOBRUN with a token, which permits a paused job to write.
 func (s *Dispatcher) resume(m *message.Message, reply service.Reply) {
 	if !s.paused.remove(m.Token, &permit{m, reply}) {
-		a := m.Answer(message.Unavailable, "the job does not wait here any more; it has written nothing; run it again")
+		a := m.Answer(message.Unavailable, "the job is no longer waiting on this node; nothing was changed; run it again")
 		a.Value = message.JobNotBegun
 		reply(a)
 	}

@@ -94,7 +94,7 @@ func (s *Store) aliveIn(victim *segment) bool {
 // leave keeps a segment as it is in which a record cannot be read. Its other records are served on.
 func (s *Store) leave(victim *segment, e entry, err error) error {
 	err = unreadable(victim.path, int64(e.offset), err)
-	s.o.Log.Error("a register's record cannot be read; its file is left as it is", "register", e.id, "error", err)
+	s.o.Log.Error("cannot read a register record; leaving its file unchanged", "register", e.id, "error", err)
 	s.index.mu.Lock()
 	defer s.index.mu.Unlock()
 	victim.damaged = true

@@ -18,8 +18,8 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("kept file %s was altered: at offset %d, %s. This node does not serve what it held, because that could be wrong "+
-		"or too old; the files are kept as they are. Run `revive ID --wipe` to start the node empty and let it catch up from the others",
+	return fmt.Sprintf("data file %s is corrupt: at offset %d, %s. The node does not serve its contents, which could be wrong "+
+		"or stale, and has left the files unchanged. Run `revive ID --wipe` to start the node empty and let it catch up from the other nodes",
 		e.File, e.Offset, e.Why)
 }
 
@@ -39,14 +39,14 @@ func unreadable(file string, offset int64, err error) error {
 	case errors.As(err, &d):
 		return err
 	case errors.Is(err, syscall.EIO):
-		return damagef(file, offset, "the disk cannot read it (%v)", err)
+		return damagef(file, offset, "disk read error (%v)", err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return damagef(file, offset, "the file ends too early")
+		return damagef(file, offset, "the file is truncated")
 	case errors.Is(err, fs.ErrNotExist):
 		return damagef(file, offset, "the file is missing")
 	}
 	return &message.Error{Op: "disk", Code: message.Unavailable,
-		Text: fmt.Sprintf("cannot read kept file %s; make it readable and start again", file), Err: err}
+		Text: fmt.Sprintf("cannot read data file %s; make it readable and restart the node", file), Err: err}
 }
 
 // noRoom says whether an error of a write means that the disk, or what we may use of it, is full, and nothing
@@ -61,16 +61,16 @@ func noRoom(err error) bool {
 // fullError refuses what found no room. Nothing of it is kept.
 func fullError(dir string, err error) error {
 	return &message.Error{Op: "disk.Put", Code: message.OutOfMemory,
-		Text: fmt.Sprintf("the disk below %s is full: nothing new was stored; everything stored before is kept and served. Make room there, then try again", dir), Err: err}
+		Text: fmt.Sprintf("the disk that holds %s is full; nothing was changed, and existing registers can still be read; free some disk space and try again", dir), Err: err}
 }
 
 // brokenError refuses everything after a failed write or sync.
 func brokenError(dir, doing string, err error) error {
 	return &message.Error{Op: "disk", Code: message.Unavailable,
-		Text: fmt.Sprintf("the disk below %s failed to %s: what it has is unknown, so this node neither stores nor serves registers until it starts again. "+
-			"If it fails again, replace the disk and run `revive ID --wipe`", dir, doing), Err: err}
+		Text: fmt.Sprintf("the disk that holds %s failed to %s; its contents are now uncertain, so this node will not read or write registers until it restarts. "+
+			"If the failure recurs, replace the disk and run `revive ID --wipe`", dir, doing), Err: err}
 }
 
 func closedError(dir string) error {
-	return &message.Error{Op: "disk", Code: message.Unavailable, Text: fmt.Sprintf("the registers below %s are closed: the node is stopping; use another replica", dir)}
+	return &message.Error{Op: "disk", Code: message.Unavailable, Text: fmt.Sprintf("the register store in %s is closed because the node is stopping; use another replica", dir)}
 }

@@ -17,10 +17,10 @@ const (
 )
 
 var (
-	errNoGroup    = errors.New("no group begins here")
-	errGroupSum   = errors.New("the group's checksum differs from its header")
-	errGroupShort = errors.New("the group lacks its end")
-	errGroupBody  = errors.New("the group's records differ from its header")
+	errNoGroup    = errors.New("no record group starts here")
+	errGroupSum   = errors.New("record group checksum mismatch")
+	errGroupShort = errors.New("the record group is truncated")
+	errGroupBody  = errors.New("the group's records do not match its header")
 )
 
 type group struct {

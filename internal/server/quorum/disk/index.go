@@ -50,7 +50,7 @@ func newIndex(o Options) *index {
 func (x *index) shardOf(r message.RegisterID) (int, error) {
 	s := x.shard(r)
 	if s < 0 || s >= x.shards {
-		return 0, message.Errorf(message.InvalidArgument, "%s cannot be in shard %d: there are %d shards, from 0 on", r, s, x.shards)
+		return 0, message.Errorf(message.InvalidArgument, "%s cannot be in shard %d: there are %d shards, numbered from 0", r, s, x.shards)
 	}
 	return s, nil
 }

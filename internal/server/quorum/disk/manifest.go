@@ -68,13 +68,13 @@ func parseManifest(b []byte) (manifest, string) {
 	end := bytes.IndexByte(b, '\n') + 1
 	body := b[end:]
 	if string(b[:end]) != manifestLine(body) {
-		return m, "the manifest's checksum differs from its bytes"
+		return m, "manifest checksum mismatch"
 	}
 	if err := json.Unmarshal(body, &m); err != nil {
-		return m, fmt.Sprintf("the manifest was not written by this program (%v)", err)
+		return m, fmt.Sprintf("the manifest was not written by dmalloc (%v)", err)
 	}
 	if len(m.Segments) == 0 || m.Shards < 1 {
-		return m, "the manifest names no segments or no shards"
+		return m, "the manifest lists no segments or no shards"
 	}
 	for i, s := range m.Segments {
 		if s.Number < firstSegment || s.End < 0 || i > 0 && s.Number <= m.Segments[i-1].Number {
@@ -91,7 +91,7 @@ func saveManifest(l layer, dir string, m manifest) error {
 		return err
 	}
 	if len(b) > maxManifest {
-		return fmt.Errorf("the manifest would have %d bytes", len(b))
+		return fmt.Errorf("the manifest would be too large (%d bytes)", len(b))
 	}
 	temporary := filepath.Join(dir, newManifest)
 	f, err := l.Create(temporary)

@@ -24,14 +24,14 @@ func open(l layer, dir string, id Identity, o Options) (*Store, error) {
 		l = drilled{l, o.Disk}
 	}
 	if len(id.Cluster) > maxCluster {
-		return nil, message.Errorf(message.InvalidArgument, "the cluster's name has %d bytes; at most %d are kept", len(id.Cluster), maxCluster)
+		return nil, message.Errorf(message.InvalidArgument, "the cluster name is %d bytes long, but the limit is %d", len(id.Cluster), maxCluster)
 	}
 	if err := l.MakeDir(dir); err != nil {
-		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot make the directory %s of the registers", dir), Err: err}
+		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot create the register directory %s", dir), Err: err}
 	}
 	unlock, err := l.Lock(filepath.Join(dir, lockName))
 	if err != nil {
-		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot lock the registers below %s; end the process that has them open", dir), Err: err}
+		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot lock the register store in %s; stop the process that has it open", dir), Err: err}
 	}
 	s := &Store{
 		dir: dir, id: id, o: o, layer: l, unlock: unlock,
@@ -79,7 +79,7 @@ func (s *Store) load() error {
 		prev, s.current = c.seal, c
 	}
 	if s.current.manifest > s.manifest.Serial {
-		return damagef(filepath.Join(s.dir, manifestName), 0, "it is an older copy: number %d, and number %d was there", s.manifest.Serial, s.current.manifest)
+		return damagef(filepath.Join(s.dir, manifestName), 0, "the manifest is an outdated copy: its serial number is %d, but %d was already written", s.manifest.Serial, s.current.manifest)
 	}
 	return s.tidy(leftover)
 }
@@ -100,7 +100,7 @@ func (s *Store) create1(names []string) error {
 			return err
 		}
 		if begun || number != firstSegment {
-			return damagef(manifest, 0, "the file is missing, and %s is there", name)
+			return damagef(manifest, 0, "the file is missing, although %s exists", name)
 		}
 	}
 	c, err := s.create(firstSegment, 0)
@@ -115,7 +115,7 @@ func (s *Store) create1(names []string) error {
 	if noRoom(err) {
 		code = message.OutOfMemory
 	}
-	return &message.Error{Op: "disk.Open", Code: code, Text: fmt.Sprintf("cannot make the files of the registers below %s; make room there and start again", s.dir), Err: err}
+	return &message.Error{Op: "disk.Open", Code: code, Text: fmt.Sprintf("cannot create the register files in %s; free some disk space and restart the node", s.dir), Err: err}
 }
 
 func manifest1(id Identity, shards int, c *segment) manifest {
@@ -134,7 +134,7 @@ func (s *Store) readManifest() (manifest, error) {
 		return manifest{}, unreadable(path, 0, err)
 	}
 	if size > maxManifest {
-		return manifest{}, damagef(path, 0, "the manifest is longer than any that is written")
+		return manifest{}, damagef(path, 0, "the manifest exceeds the maximum size")
 	}
 	b := make([]byte, size)
 	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
@@ -167,7 +167,7 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 				return nil, err
 			}
 			if begun || number != newest+1 {
-				return nil, damagef(path, 0, "the manifest does not know the segment: the manifest is an older copy")
+				return nil, damagef(path, 0, "the segment is not in the manifest, so the manifest is an outdated copy")
 			}
 		}
 		paths = append(paths, path)
@@ -243,7 +243,7 @@ func (s *Store) readSegment(known sealed, exact bool) (*segment, error) {
 	case refused != nil:
 		return nil, refused
 	case torn != "":
-		s.o.Log.Info("the last write of registers was torn and is cut: it was never acknowledged", "file", c.path, "offset", c.End, "why", torn)
+		s.o.Log.Info("discarded a torn register write that was never acknowledged", "file", c.path, "offset", c.End, "why", torn)
 	}
 	return c, nil
 }
@@ -280,7 +280,7 @@ func (s *Store) tidy(leftover []string) error {
 		err = c.unmark()
 	}
 	if err != nil {
-		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot cut the torn end of %s; make the files writable and start again", c.path), Err: err}
+		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot truncate the torn write at the end of %s; make the files writable and restart the node", c.path), Err: err}
 	}
 	c.marked = false
 	m := s.manifest.clone()
@@ -290,7 +290,7 @@ func (s *Store) tidy(leftover []string) error {
 		if noRoom(err) {
 			return nil
 		}
-		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot write %s; make the disk work and start again", filepath.Join(s.dir, manifestName)), Err: err}
+		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot write %s; fix the disk and restart the node", filepath.Join(s.dir, manifestName)), Err: err}
 	}
 	return nil
 }

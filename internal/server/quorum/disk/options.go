@@ -92,7 +92,7 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.SegmentSize < 0 || o.SegmentSize > maxSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
 		return o, message.Errorf(message.InvalidArgument,
-			"segments of %d bytes, a queue of %d bytes, %d shards: sizes are positive, and a segment has at most %d bytes",
+			"invalid options (segment size %d, queue size %d, %d shards): all must be positive, and the segment size can be at most %d bytes",
 			o.SegmentSize, o.QueueBytes, o.Shards, maxSegmentSize)
 	}
 	return o, nil

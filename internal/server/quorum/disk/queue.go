@@ -52,7 +52,7 @@ func (q *queue) add(o op, urgent bool) error {
 	case q.closed != nil:
 		return q.closed
 	case !urgent && q.count > 0 && q.bytes+o.cost > q.most:
-		return message.Errorf(message.Busy, "the queue of the disk is full: %s of at most %s are waiting; nothing was done, try again", message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.most)))
+		return message.Errorf(message.Busy, "the disk queue is full (%s waiting, limit %s); nothing was changed; try again", message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.most)))
 	}
 	q.ops = append(q.ops, o)
 	q.bytes += o.cost

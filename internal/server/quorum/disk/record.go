@@ -19,10 +19,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Why bytes are no record.
 var (
-	errShort    = errors.New("the record lacks its end")
-	errLarge    = errors.New("the record is larger than any that is written")
-	errChecksum = errors.New("the record's checksum differs from its bytes")
-	errKind     = errors.New("the record is of no known kind")
+	errShort    = errors.New("the record is truncated")
+	errLarge    = errors.New("the record exceeds the maximum size")
+	errChecksum = errors.New("record checksum mismatch")
+	errKind     = errors.New("unknown record kind")
 )
 
 type record struct {

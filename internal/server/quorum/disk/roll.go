@@ -98,7 +98,7 @@ func (s *Store) keep(name string, blob []byte) error {
 	}
 	m.Kept[name] = blob
 	if len(m.Kept) > maxKept {
-		return &refusal{message.Errorf(message.InvalidArgument, "%d named blobs are kept and %s would be one more: replace one of them", maxKept, message.Quote(name))}
+		return &refusal{message.Errorf(message.InvalidArgument, "the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxKept, message.Quote(name))}
 	}
 	m.Segments[len(m.Segments)-1].seal = s.current.seal
 	if err := s.save(m); err != nil {
@@ -161,7 +161,7 @@ func (s *Store) remove(victim *segment) error {
 	s.compactions.Add(1)
 	// A file that stays is unnamed, and the next Open removes it.
 	if err := errors.Join(victim.file.Close(), s.layer.Remove(victim.path)); err != nil {
-		s.o.Log.Warn("remove an empty segment of registers", "file", victim.path, "error", err)
+		s.o.Log.Warn("removing an empty register segment failed", "file", victim.path, "error", err)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func (s *Store) sealAll() {
 		err = s.current.file.Sync()
 	}
 	if err != nil {
-		s.o.Log.Warn("seal the registers: the next start cannot tell damage to the last write from a torn one", "dir", s.dir, "error", err)
+		s.o.Log.Warn("sealing the register store failed; the next start cannot distinguish corruption of the last write from a torn write", "dir", s.dir, "error", err)
 	}
 }
 

@@ -57,9 +57,9 @@ func (s *segment) scan(w *window, known seal, exact bool, each func(found)) (tor
 	}
 	switch {
 	case !reached:
-		return "", damagef(s.path, s.End, "the file ends, though it went at least to offset %d with other groups: it is an older copy, or was cut", known.End)
+		return "", damagef(s.path, s.End, "the file ends, but its recorded contents reach offset %d: it is truncated or an outdated copy", known.End)
 	case exact && (s.seal != known || s.marked):
-		return "", damagef(s.path, known.End, "the file goes on, though it was full")
+		return "", damagef(s.path, known.End, "unexpected data after the end of a sealed segment")
 	case s.marked:
 		return s.judge(w, nil, true)
 	}
@@ -77,7 +77,7 @@ func (s *segment) next(w *window, each func(found)) (flaw, err error) {
 	case flaw != nil:
 		return flaw, nil
 	case g.seq != s.Seq+1 || g.prev != s.Sum:
-		return nil, damagef(s.path, s.End, "there is group %d, and not the one that follows group %d", g.seq, s.Seq)
+		return nil, damagef(s.path, s.End, "found group %d instead of the successor of group %d", g.seq, s.Seq)
 	}
 	s.manifest = max(s.manifest, g.manifest)
 	switch {
@@ -100,7 +100,7 @@ func (s *segment) next(w *window, each func(found)) (flaw, err error) {
 	begin := s.End + groupHeader
 	s.seal = seal{End: begin + int64(g.length), Seq: g.seq, Sum: g.sum}
 	if err := g.records(body, func(r record, at int) { each(found{r, begin + int64(at)}) }); err != nil {
-		return nil, damagef(s.path, begin, "%v, although the group's checksum is right", err)
+		return nil, damagef(s.path, begin, "%v, although the group's checksum is valid", err)
 	}
 	return nil, nil
 }
@@ -119,11 +119,11 @@ func (s *segment) judge(w *window, flaw error, mayBeTorn bool) (string, error) {
 	}
 	switch {
 	case later >= 0:
-		return "", damagef(s.path, s.End, "%v, and at offset %d a later group begins", flaw, later)
+		return "", damagef(s.path, s.End, "%v, and a later group starts at offset %d", flaw, later)
 	case !mayBeTorn:
-		return "", damagef(s.path, s.End, "%v, and it was synced", flaw)
+		return "", damagef(s.path, s.End, "%v, in data that was already synced", flaw)
 	}
-	return fmt.Sprintf("%v, and nothing follows", flaw), nil
+	return fmt.Sprintf("%v, at the end of the file", flaw), nil
 }
 
 // laterGroup looks behind the end for the header of a group that was begun after the one at the end was

@@ -79,17 +79,17 @@ func (s *segment) header(id Identity) []byte {
 func (s *segment) parseHeader(b []byte, id Identity) string {
 	le := binary.LittleEndian
 	if len(b) < segmentFixed || string(b[:8]) != segmentMagic {
-		return "no segment begins here"
+		return "the segment header is missing"
 	}
 	size := int(le.Uint16(b[12:]))
 	if size < segmentFixed || size > len(b) || crc32.Checksum(b[12:size], castagnoli) != le.Uint32(b[8:]) {
-		return "the checksum of the segment's header differs from its bytes"
+		return "segment header checksum mismatch"
 	}
 	if v := le.Uint16(b[14:]); v != segmentFormat {
-		return fmt.Sprintf("the segment has format %d; this program knows %d", v, segmentFormat)
+		return fmt.Sprintf("the segment has format %d, but this dmalloc reads format %d", v, segmentFormat)
 	}
 	if n := le.Uint32(b[16:]); n != s.number {
-		return fmt.Sprintf("it is segment %d under the name of %d", n, s.number)
+		return fmt.Sprintf("the file contains segment %d, but is named as segment %d", n, s.number)
 	}
 	s.nonce, s.prev = le.Uint64(b[36:]), le.Uint32(b[20:])
 	want := s.header(id)
@@ -115,7 +115,7 @@ func (s *segment) read(e entry) ([]byte, error) {
 		return nil, damagef(s.path, int64(e.offset), "%v", err)
 	}
 	if r.id != e.id || r.tag != e.tag || len(r.value) != int(e.size) {
-		return nil, damagef(s.path, int64(e.offset), "there is another record (%s, tag %s) than was written (%s, tag %s)", r.id, r.tag, e.id, e.tag)
+		return nil, damagef(s.path, int64(e.offset), "found the wrong record (%s, tag %s), expected (%s, tag %s)", r.id, r.tag, e.id, e.tag)
 	}
 	return r.value, nil
 }

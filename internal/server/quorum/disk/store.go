@@ -60,7 +60,7 @@ func (s *Store) Put(r message.RegisterID, t message.Tag, value []byte, done func
 func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag, value []byte, done func(error)) {
 	shard, err := s.index.shardOf(r)
 	if err == nil && len(value) > MaxValue {
-		err = message.Errorf(message.InvalidArgument, "a value of %d bytes for %s: a register holds at most %d", len(value), r, MaxValue)
+		err = message.Errorf(message.InvalidArgument, "the value is %d bytes, but the limit for %s is %d", len(value), r, MaxValue)
 	}
 	if err == nil {
 		err = s.queue.add(op{id: r, tag: t, value: value, shard: shard, since: since, done: done}, false)
@@ -136,7 +136,7 @@ func (s *Store) Digests() []uint64 {
 // was put before it is durable before it. The blob is copied; done is as in Put.
 func (s *Store) Keep(name string, blob []byte, done func(error)) {
 	if name == "" || len(name) > maxName || len(blob) > MaxValue {
-		done(message.Errorf(message.InvalidArgument, "a blob of %d bytes under a name of %d: at most %d and 1 to %d are kept", len(blob), len(name), MaxValue, maxName))
+		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxName))
 		return
 	}
 	blob = append([]byte{}, blob...)
@@ -196,7 +196,7 @@ func (s *Store) Failed() <-chan error { return s.failed }
 func (s *Store) fail(doing string, err error) error {
 	broken := brokenError(s.dir, doing, err)
 	if s.ended.CompareAndSwap(nil, &broken) {
-		s.o.Log.Error("the disk of the registers failed", "dir", s.dir, "doing", doing, "error", err)
+		s.o.Log.Error("the register disk failed", "dir", s.dir, "doing", doing, "error", err)
 		s.failed <- broken
 	}
 	s.queue.close(broken)
@@ -225,7 +225,7 @@ func (s *Store) closeFiles() error {
 	s.index.mu.RUnlock()
 	errs = append(errs, s.unlock())
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close the registers below %s: %w", s.dir, err)
+		return fmt.Errorf("close the register store in %s: %w", s.dir, err)
 	}
 	return nil
 }

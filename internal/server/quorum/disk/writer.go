@@ -81,7 +81,7 @@ func (s *Store) refuseLate(ops []op) []op {
 			rest = append(rest, o)
 			continue
 		}
-		o.done(message.Errorf(message.Unavailable, "the node stood still while the value waited for the disk; nothing was written, send it again"))
+		o.done(message.Errorf(message.Unavailable, "the node stalled while the write was queued for the disk; nothing was changed; send it again"))
 	}
 	return rest
 }
@@ -98,7 +98,7 @@ func (s *Store) outcome(doing string, err error) error {
 		return s.fail(doing, err)
 	}
 	if !s.full.Swap(true) {
-		s.o.Log.Warn("the disk of the registers is full: puts are refused", "dir", s.dir, "error", err)
+		s.o.Log.Warn("the register disk is full; rejecting writes", "dir", s.dir, "error", err)
 	}
 	return fullError(s.dir, err)
 }
@@ -190,7 +190,7 @@ func (s *Store) commit() error {
 	s.syncs.Add(1)
 	s.o.Synced(time.Since(begun), len(s.entries))
 	if s.full.Swap(false) {
-		s.o.Log.Info("the disk of the registers has room again", "dir", s.dir)
+		s.o.Log.Info("the register disk has free space again", "dir", s.dir)
 	}
 	s.publish(c, g)
 	return nil
