@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 
 	"github.com/gofrs/flock"
-	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/sys/platform"
 )
 
 // file is what the store needs of an open file.
@@ -112,12 +112,6 @@ func (f systemFile) fdatasync() error {
 		return err
 	}
 	var failed error
-	err = c.Control(func(fd uintptr) {
-		for {
-			if failed = unix.Fdatasync(int(fd)); !errors.Is(failed, unix.EINTR) {
-				return
-			}
-		}
-	})
+	err = c.Control(func(fd uintptr) { failed = platform.Datasync(fd) })
 	return errors.Join(err, failed)
 }
