@@ -146,7 +146,7 @@ func TestLargeFiles(t *testing.T) {
 	}
 	text := strings.Repeat("x", message.MaxData)
 	_, _, errs = runOn(t, f, Options{In: strings.NewReader("reg load 2 value+1\njob add b module+1\nreg w 3 " + text + "y\nreg w 4 " + text + "\n")})
-	if len(f.registers) != 2 || len(f.registers[4]) != message.MaxData || len(f.modules) != 1 || strings.Count(errs, "nothing was written") != 3 {
+	if len(f.registers) != 2 || len(f.registers[4]) != message.MaxData || len(f.modules) != 1 || strings.Count(errs, "nothing was changed") != 3 {
 		t.Errorf("%d registers, %d modules, said %s", len(f.registers), len(f.modules), errs)
 	}
 }
@@ -184,9 +184,9 @@ func TestSpreadTakesItsTime(t *testing.T) {
 			var out, errs bytes.Buffer
 			status := Run(t.Context(), Options{Heap: f, In: strings.NewReader(""), Out: &out, Err: &errs, Commands: []string{"reg spread 0 1"}})
 			switch {
-			case begins && (status != ExitOK || out.String() != "registers are kept on nodes 0,1\n" || !strings.Contains(errs.String(), "reg: moving")):
+			case begins && (status != ExitOK || out.String() != "registers are stored on nodes 0,1\n" || !strings.Contains(errs.String(), "reg: moving")):
 				t.Errorf("status %d: %s %s", status, out.String(), errs.String())
-			case !begins && (status != ExitFailed || !strings.Contains(errs.String(), "did not begin within 5s")):
+			case !begins && (status != ExitFailed || !strings.Contains(errs.String(), "did not start within 5s")):
 				t.Errorf("status %d: %s %s", status, out.String(), errs.String())
 			}
 		})

@@ -142,7 +142,7 @@ func TestDiffOfManyKeysIsShort(t *testing.T) {
 		f.snaps.keys = append(f.snaps.keys, message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: []byte{1}})
 	}
 	_, out, err := runOn(t, f, Options{Commands: []string{"snap diff last"}})
-	if strings.Count(out, "\n") != 2+diffKeysShown || !strings.Contains(out, "added, 1000 keys added") || !strings.Contains(out, `key "\x1b[2J0000"`) || !strings.Contains(err, "980 are left out") {
+	if strings.Count(out, "\n") != 2+diffKeysShown || !strings.Contains(out, "added, 1000 keys added") || !strings.Contains(out, `key "\x1b[2J0000"`) || !strings.Contains(err, "980 are omitted") {
 		t.Errorf("%s%s", out, err)
 	}
 	for _, output := range []string{"json", "csv"} {

@@ -235,7 +235,7 @@ func TestRegisterWithoutReplicas(t *testing.T) {
 		}
 		cancel()
 		ctx, cancel = context.WithTimeout(t.Context(), long)
-		if _, err := h.WriteRegister(ctx, 5, nil); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was written") {
+		if _, err := h.WriteRegister(ctx, 5, nil); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nothing was changed") {
 			t.Error(what, err)
 		}
 		cancel()
@@ -269,7 +269,7 @@ func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 	k.set(k.frozen, true, 2)
 	try(message.Timeout, "replicas of register 5; nothing was read; allow more time", func(ctx context.Context) error { _, err := h.ReadRegister(ctx, 5); return err })
 	h = open(time.Millisecond)
-	try(message.Unavailable, "the job words was not added: the storage of job modules has no quorum", func(ctx context.Context) error {
+	try(message.Unavailable, "add job words: the storage of job modules has no quorum", func(ctx context.Context) error {
 		_, err := h.AddJob(ctx, "words", []byte("module"))
 		return err
 	})
@@ -371,7 +371,7 @@ func (w *historyRecorder) work(h *client.Heap, n int) {
 		end := time.Since(w.begin).Nanoseconds()
 		cancel()
 		if err != nil {
-			if !in.write || strings.Contains(err.Error(), "nothing was written") {
+			if !in.write || strings.Contains(err.Error(), "nothing was changed") {
 				continue
 			}
 			end = int64(1) << 62 // it may happen at any time

@@ -132,7 +132,7 @@ func TestWitnessRemembers(t *testing.T) {
 	if err := os.WriteFile(file, []byte("dmalloc witness 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := new(watch{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "cut off") {
+	if _, err := new(watch{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "truncated") {
 		t.Errorf("a file that was cut off: %v", err)
 	}
 }

@@ -38,9 +38,9 @@ func TestWitnessOfACluster(t *testing.T) {
 	if err := os.CopyFS(old, os.DirFS(data)); err != nil {
 		t.Fatal(err)
 	}
-	good("set receipts on; add 0x500000001000 2", "company 1: 3 receipts, after the 2 that were seen")
-	good("set receipts on; snap; add 0x500000001000 8", "company 1: 4 receipts, after the 3 that were seen")
-	good("set receipts on; snap restore last --yes; add 0x500000001000 4", "company 1: 2 receipts, after the 4 that were seen")
+	good("set receipts on; add 0x500000001000 2", "company 1: 3 receipts, consistent with the 2 seen before")
+	good("set receipts on; snap; add 0x500000001000 8", "company 1: 4 receipts, consistent with the 3 seen before")
+	good("set receipts on; snap restore last --yes; add 0x500000001000 4", "company 1: 2 receipts, consistent with the 4 seen before")
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestWitnessOfACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	said, err := visit("set receipts on; add 0x500000001000 3; add 0x500000001000 3")
-	if err == nil || !strings.Contains(said, "company 1 has gone back to") || strings.Count(said, "/node/0 ") != 2 {
+	if err == nil || !strings.Contains(said, "company 1 reverted to") || strings.Count(said, "/node/0 ") != 2 {
 		t.Errorf("the history was cut off, and the witness said: %v\n%s", err, said)
 	}
 }

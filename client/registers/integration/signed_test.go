@@ -167,7 +167,7 @@ func TestSignedAbandonedWrite(t *testing.T) {
 	for {
 		soon, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 		_, err := heap.WriteRegister(soon, 1, value)
-		if cancel(); err != nil && strings.Contains(err.Error(), "may still appear") {
+		if cancel(); err != nil && strings.Contains(err.Error(), "may still take effect") {
 			break
 		} else if ctx.Err() != nil {
 			t.Fatal(err)

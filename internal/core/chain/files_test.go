@@ -61,24 +61,24 @@ func TestKeysFile(t *testing.T) {
 	}
 	changed := strings.Replace(owner(t, 1).Public(), "/node/1+", "/node/2+", 1)
 	for line, why := range map[string]string{
-		"majority":                      "write majority 2",
-		"majority 0":                    "write majority 2",
-		"majority 2 of companies 1":     "write majority 2",
-		"majority 2 of company 65":      "write majority 2",
-		"cluster 0000000000000000":      "named once",
-		"two words":                     "neither a key",
+		"majority":                      "such as \"majority 2\"",
+		"majority 0":                    "such as \"majority 2\"",
+		"majority 2 of companies 1":     "such as \"majority 2\"",
+		"majority 2 of company 65":      "such as \"majority 2\"",
+		"cluster 0000000000000000":      "only one cluster",
+		"two words":                     "expected a key",
 		"hello":                         "no key: it has a name",
 		"\u009b2J+00000000+AQ==":        "no key: it has a name",
 		changed:                         "one of them was changed",
 		"a+0c7c7a4b+Bg==":               "no key",
-		owner(t, 1).Public() + " again": "neither a key",
+		owner(t, 1).Public() + " again": "expected a key",
 	} {
 		if _, err := ParseKeys([]byte(good + line)); err == nil || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "line 5") {
 			t.Errorf("%q: %v", line, err)
 		}
 	}
 	for file, why := range map[string]string{
-		"":                               "names no cluster",
+		"":                               "the cluster line is missing",
 		"cluster " + cluster:             "majority",
 		good[:strings.Index(good, "dm")]: "no keys",
 		strings.Repeat("\n", maxKeys+1):  "at most",
@@ -99,15 +99,15 @@ func TestRefusals(t *testing.T) {
 		file string
 		keys *Keys
 	}{
-		"only node 1 has signed it, and 2 have to": {file, keysOf(t, 1, 2)},
-		"none of the nodes":                        {file, keysOf(t, 2, 3)},
-		"the keys are those of cluster 0000":       {file, stranger},
-		"begins with \"hello\"":                    {"hello", keysOf(t, 0, 1)},
-		"cut off":                                  {file[:200], keysOf(t, 0, 1)},
-		"not in the tree":                          {strings.Replace(file, "index 4", "index 5", 1), keysOf(t, 0, 1)},
-		"not written as receipts":                  {strings.Replace(file, "index 4", "index 04", 1), keysOf(t, 0, 1)},
-		"does not fit to the checkpoint":           {strings.Replace(file, "/1/0\n9\n", "/1/0\n8\n", 1), keysOf(t, 0, 1)},
-		"at most":                                  {strings.Repeat("x", 3*maxProof), keysOf(t, 0, 1)},
+		"only node 1 has signed it, but 2 signatures": {file, keysOf(t, 1, 2)},
+		"no node in the key file":                     {file, keysOf(t, 2, 3)},
+		"the key file is for cluster 0000":            {file, stranger},
+		"starts with \"hello\"":                       {"hello", keysOf(t, 0, 1)},
+		"truncated":                                   {file[:200], keysOf(t, 0, 1)},
+		"not in the signed tree":                      {strings.Replace(file, "index 4", "index 5", 1), keysOf(t, 0, 1)},
+		"not in canonical form":                       {strings.Replace(file, "index 4", "index 04", 1), keysOf(t, 0, 1)},
+		"does not match the checkpoint":               {strings.Replace(file, "/1/0\n9\n", "/1/0\n8\n", 1), keysOf(t, 0, 1)},
+		"at most":                                     {strings.Repeat("x", 3*maxProof), keysOf(t, 0, 1)},
 	} {
 		if _, err := check([]byte(c.file), c.keys); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v", why, err)

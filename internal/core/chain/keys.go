@@ -119,7 +119,7 @@ func (k *Keys) readMajority(words []string) error {
 			}
 		}
 	}
-	return message.Errorf(message.InvalidArgument, "cannot parse %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
+	return message.Errorf(message.InvalidArgument, "invalid majority %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
 }
 
 // Needs is how many nodes have to sign a checkpoint of a company.

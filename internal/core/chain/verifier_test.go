@@ -41,9 +41,9 @@ func TestAddedSignatures(t *testing.T) {
 		"a known name with another key ID":  {added: sigLine(node.Name(), node.KeyHash()+1, junk)},
 		"a known key ID with another name":  {added: sigLine("other.example", node.KeyHash(), junk)},
 		"sixteen large signatures":          {added: postQuantum},
-		"a wrong signature of a witness":    {sigLine(witness.Name(), witness.KeyHash(), junk), true, "does not fit"},
-		"a wrong second signature of a key": {sigLine(node.Name(), node.KeyHash(), junk), false, "does not fit"},
-		"a control character":               {sigLine("a\x1b[2J", 1, junk), false, "cannot be read"},
+		"a wrong signature of a witness":    {sigLine(witness.Name(), witness.KeyHash(), junk), true, "does not match"},
+		"a wrong second signature of a key": {sigLine(node.Name(), node.KeyHash(), junk), false, "does not match"},
+		"a control character":               {sigLine("a\x1b[2J", 1, junk), false, "cannot parse the checkpoint"},
 	} {
 		keys := keysOf(t, 0, 1, 2)
 		if c.knowsWitness {

@@ -85,11 +85,11 @@ func TestWitness(t *testing.T) {
 		t.Errorf("an earlier tree: %v", err)
 	}
 	fork("two different trees of 5", newLog(1, 4).more(1))
-	fork("do not begin with the 5", newLog(1, 4).more(3))
+	fork("do not start with the 5", newLog(1, 4).more(3))
 	if s, err := look(first.more(4)); err != nil || s.Size != 9 {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	fork("begun anew after 5", first, newLog(1, 5).anew().more(20))
+	fork("a new generation after 5", first, newLog(1, 5).anew().more(20))
 	first.more(2)
 	second := first.anew().more(1)
 	third := second.anew()
@@ -106,9 +106,9 @@ func TestWitness(t *testing.T) {
 	if _, err := w.Compare(signed(t, other.edge.Checkpoint(other.origin), 1, 2), cloud{t, []*log{first, second, third}}); !errors.As(err, &f) {
 		t.Errorf("what is no part of the history: %v", err)
 	}
-	fork("does not say after what", first, second, third, (&log{origin: Origin{cluster, 1, 3}}).more(2))
+	fork("without a valid link", first, second, third, (&log{origin: Origin{cluster, 1, 3}}).more(2))
 
-	fork("gone back to", first)
+	fork("reverted to", first)
 
 	// Whoever has the witness's key sees when it has signed.
 	keys := keysOf(t, 0, 2)

@@ -146,20 +146,20 @@ func TestFileCauses(t *testing.T) {
 		file       []byte
 	}{
 		{"empty", "the file is empty", message.Corrupt, nil},
-		{"its first bytes", "it has only 9 bytes", message.Corrupt, good[:9]},
-		{"half", "is cut off: it ends after", message.Corrupt, good[:len(good)/2]},
-		{"without its last frame", "is cut off", message.Corrupt, good[:len(good)-8]},
+		{"its first bytes", "it is only 9 bytes", message.Corrupt, good[:9]},
+		{"half", "is truncated: it ends unexpectedly after", message.Corrupt, good[:len(good)/2]},
+		{"without its last frame", "is truncated", message.Corrupt, good[:len(good)-8]},
 		{"a flipped bit", "is damaged: its checksum is wrong", message.Corrupt, flipped},
-		{"two files", "something follows the end", message.Corrupt, append(bytes.Clone(good), good...)},
+		{"two files", "unexpected data after the end", message.Corrupt, append(bytes.Clone(good), good...)},
 		{"gzip", "compressed with gzip; unpack it first", message.InvalidArgument, zipped.Bytes()},
 		{"zstd", "compressed with zstd", message.InvalidArgument, []byte("\x28\xb5\x2f\xfd\x04\x58rest of it")},
-		{"an editor", "saved by a text editor", message.Corrupt, asEdited(good)},
-		{"an editor with a mark", "saved by a text editor", message.Corrupt, append([]byte("\xef\xbb\xbf"), asEdited(good)...)},
-		{"an editor on Windows", "saved by a text editor", message.Corrupt, bytes.ReplaceAll(asEdited(good), []byte("\n"), []byte("\r\n"))},
-		{"UTF-16", "saved by a text editor", message.Corrupt, []byte("\xff\xfe" + strings.Join(strings.Split(fileBegin, ""), "\x00") + "\x00")},
-		{"a refusal", "the answer of a request that failed", message.InvalidArgument, []byte(`{"error":{"code":"missing","message":"no snapshot"}}`)},
-		{"something else", "it begins with", message.InvalidArgument, []byte("graph net { 0 -- 1 }")},
-		{"a newer version", "use a newer program", message.Unsupported, newer},
+		{"an editor", "altered by a text editor", message.Corrupt, asEdited(good)},
+		{"an editor with a mark", "altered by a text editor", message.Corrupt, append([]byte("\xef\xbb\xbf"), asEdited(good)...)},
+		{"an editor on Windows", "altered by a text editor", message.Corrupt, bytes.ReplaceAll(asEdited(good), []byte("\n"), []byte("\r\n"))},
+		{"UTF-16", "altered by a text editor", message.Corrupt, []byte("\xff\xfe" + strings.Join(strings.Split(fileBegin, ""), "\x00") + "\x00")},
+		{"a refusal", "an HTTP error response", message.InvalidArgument, []byte(`{"error":{"code":"missing","message":"no snapshot"}}`)},
+		{"something else", "it starts with", message.InvalidArgument, []byte("graph net { 0 -- 1 }")},
+		{"a newer version", "use a newer version of dmalloc", message.Unsupported, newer},
 	} {
 		_, err := load(bytes.NewReader(c.file), NewShelf())
 		if err == nil || message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {

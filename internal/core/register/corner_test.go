@@ -115,8 +115,8 @@ func TestPrints(t *testing.T) {
 		{Kind(9).String(), "kind 9"},
 		{GetTag.String(), "GET TAG"},
 		{q.ID.String(), "00070000/1.0"},
-		{tagged(q, 0, "").String(), "1 answers 0.00000000.0 in epoch 3"},
-		{Reply{From: abc[2], Epoch: 4, Behind: true}.String(), "2 refuses, being in epoch 4"},
+		{tagged(q, 0, "").String(), "1 replies 0.00000000.0 in epoch 3"},
+		{Reply{From: abc[2], Epoch: 4, Behind: true}.String(), "2 rejects the request: it is in epoch 4"},
 		{Store.String() + Show.String() + Refuse.String() + Verdict(200).String(), "storeshowrefuseverdict 200"},
 	} {
 		if c.got != c.want {

@@ -195,7 +195,7 @@ func (b *bed) evidence() []Evidence {
 func TestEvidence(t *testing.T) {
 	b := newBed(t, 4)
 	all := b.evidence()
-	for i, want := range []string{"and then showed no value", "its bytes are not those"} {
+	for i, want := range []string{"and later returned no value", "the bytes differ from those"} {
 		var e Evidence
 		file := message.JSON(all[i])
 		if err := json.Unmarshal(file, &e); err != nil || !reflect.DeepEqual(e, all[i]) || !IsEvidence(file) {

@@ -30,11 +30,11 @@ func hostile() []struct {
 		{"trap", asm{bodies: [][]byte{unreachable}}, message.JobFailed, "unreachable"},
 		{"division by zero", asm{bodies: [][]byte{cat(con32(1), con32(0), []byte{0x6d}, drop)}}, message.JobFailed, "divide by zero"},
 		{"outside of memory", asm{bodies: [][]byte{cat(con32(-1), []byte{0x28, 2, 0}, drop)}}, message.JobFailed, "out of bounds"},
-		{"endless loop", asm{bodies: [][]byte{cat(loop, again, end)}}, message.JobFailed, "longer than"},
-		{"endless calls without a loop", asm{bodies: calls(40)}, message.JobFailed, "longer than"},
-		{"endless fills without a loop", asm{pages: 1024, bodies: fills(20, 4)}, message.JobFailed, "longer than"},
-		{"start function that loops", asm{bodies: [][]byte{nil, cat(loop, again, end)}, start: own + 1}, message.JobFailed, "longer than"},
-		{"endless memory.grow", asm{bodies: [][]byte{cat(loop, grow, con32(-1), []byte{0x47, 0x0d, 0}, end, unreachable)}}, message.JobFailed, "more memory than the 64 MiB"},
+		{"endless loop", asm{bodies: [][]byte{cat(loop, again, end)}}, message.JobFailed, "time limit"},
+		{"endless calls without a loop", asm{bodies: calls(40)}, message.JobFailed, "time limit"},
+		{"endless fills without a loop", asm{pages: 1024, bodies: fills(20, 4)}, message.JobFailed, "time limit"},
+		{"start function that loops", asm{bodies: [][]byte{nil, cat(loop, again, end)}, start: own + 1}, message.JobFailed, "time limit"},
+		{"endless memory.grow", asm{bodies: [][]byte{cat(loop, grow, con32(-1), []byte{0x47, 0x0d, 0}, end, unreachable)}}, message.JobFailed, "memory limit of 64 MiB"},
 		{"endless table.grow", asm{tables: vec([]byte{0x70, 0, 0}), bodies: [][]byte{
 			cat(loop, []byte{0xd0, 0x70}, con32(100_000), []byte{0xfc, 15, 0}, con32(-1), []byte{0x47, 0x0d, 0}, end, unreachable)}}, message.JobFailed, "unreachable"},
 		{"read to outside of memory", asm{bodies: [][]byte{cat(con32(0), con64(0), con32(65530), con32(100), callf(fRead), drop)}}, message.JobFailed, "100 bytes at 65530"},
@@ -71,7 +71,7 @@ func TestHostile(t *testing.T) {
 	for _, c := range hostile() {
 		t.Run(c.name, func(t *testing.T) {
 			r := r
-			if c.says == "longer than" {
+			if c.says == "time limit" {
 				r = short
 			}
 			_, _, err := r.Run(t.Context(), request("bad", "{}", reg(1)), bring(c.module.bytes()), newStore(map[message.JobAddress]string{reg(1): "x"}))
@@ -167,28 +167,28 @@ func TestCheck(t *testing.T) {
 		{"good, names", asm{bodies: nop, custom: section(0, cat(str("name"), section(1, vec(cat(u(own), str("mine"))))))}.bytes(), ""},
 		{"empty", nil, "not a WebAssembly module"},
 		{"text", []byte("#!/bin/sh\n"), "not a WebAssembly module"},
-		{"too large", make([]byte, message.MaxJobModule+1), "at most 16777216"},
-		{"cut", asm{bodies: nop}.bytes()[:40], "bytes are announced"},
-		{"no entry", asm{entry: "main", bodies: nop}.bytes(), "neither"},
+		{"too large", make([]byte, message.MaxJobModule+1), "the limit is 16777216"},
+		{"cut", asm{bodies: nop}.bytes()[:40], "bytes are declared"},
+		{"no entry", asm{entry: "main", bodies: nop}.bytes(), "named run or _start"},
 		{"unknown module", asm{bodies: nop, imports: imp("env", "abort", 0, 0)}.bytes(), `"env"."abort"`},
 		{"unknown function", asm{bodies: nop, imports: imp("dmalloc", "format", 0, 0)}.bytes(), `"format"`},
 		{"another signature", asm{bodies: nop, imports: imp("dmalloc", "kind", 0, 0)}.bytes(), "(i32) -> (i32)"},
-		{"a memory", asm{nothing: true, bodies: nop, imports: imp("env", "memory", 2, 0, 1)}.bytes(), "no function"},
-		{"no memory", asm{nothing: true, bodies: nop}.bytes(), "has no memory"},
+		{"a memory", asm{nothing: true, bodies: nop, imports: imp("env", "memory", 2, 0, 1)}.bytes(), "not a function"},
+		{"no memory", asm{nothing: true, bodies: nop}.bytes(), "defines no memory"},
 		{"too much memory", asm{bodies: nop, pages: 1025}.bytes(), "64 MiB"},
 		{"too much memory of all", asm{bodies: nop, pages: 1 << 31}.bytes(), "64 MiB"},
 		{"too large tables", asm{bodies: nop, tables: vec([]byte{0x70, 0, 0x80, 0x80, 0x41})}.bytes(), "1048576"},
 		{"too many locals", asm{bodies: nop, locals: [][]byte{cat(u(1), u(50_000), []byte{0x7f})}}.bytes(), "locals"},
 		{"a global that it does not have", asm{bodies: [][]byte{cat(con32(1<<30), []byte{0x24, 0})}}.bytes(), "global"},
-		{"a type error", asm{bodies: [][]byte{con32(1)}}.bytes(), "cannot be run"},
-		{"a stack that is empty", asm{bodies: [][]byte{drop}}.bytes(), "cannot be run"},
+		{"a type error", asm{bodies: [][]byte{con32(1)}}.bytes(), "invalid module"},
+		{"a stack that is empty", asm{bodies: [][]byte{drop}}.bytes(), "invalid module"},
 		{"an unknown instruction", asm{bodies: [][]byte{{0xff}}}.bytes(), "0xff"},
 		{"a tail call", asm{bodies: [][]byte{{0x12, 0}}}.bytes(), "0x12"},
-		{"a section twice", cat(asm{bodies: nop}.bytes(), section(10, u(0))), "not where it should be"},
+		{"a section twice", cat(asm{bodies: nop}.bytes(), section(10, u(0))), "out of order"},
 		{"an unknown section", cat(asm{bodies: nop}.bytes(), section(77, u(0))), "section 77"},
-		{"many types", cat([]byte("\x00asm\x01\x00\x00\x00"), section(1, u(1<<31))), "announced"},
+		{"many types", cat([]byte("\x00asm\x01\x00\x00\x00"), section(1, u(1<<31))), "declared"},
 		{"too deep", asm{bodies: [][]byte{cat([]byte(strings.Repeat("\x02\x40", maxDepth+1)), []byte(strings.Repeat("\x0b", maxDepth+1)))}}.bytes(), "deep"},
-		{"a long function", asm{bodies: [][]byte{long(maxBody)}}.bytes(), "at most 1048576"},
+		{"a long function", asm{bodies: [][]byte{long(maxBody)}}.bytes(), "the limit is 1048576"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := Check(c.module)

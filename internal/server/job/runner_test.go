@@ -54,7 +54,7 @@ func TestQueue(t *testing.T) {
 			t.Errorf("%d run instead of 2", n)
 		}
 		_, _, err := r.Run(t.Context(), request("sum", "", reg(1)), nil, g)
-		failed(t, err, message.Busy, "2 jobs are running and 3 are waiting; the queue is full")
+		failed(t, err, message.Busy, "the job queue is full (2 running, 3 waiting)")
 		close(g.open)
 		for range 5 {
 			if err := <-results; err != nil {
@@ -99,7 +99,7 @@ func TestTime(t *testing.T) {
 		r := New(Config{})
 		defer r.Close()
 		_, _, err := r.Run(t.Context(), request("sum", "", reg(1)), nil, newGate())
-		failed(t, err, message.JobFailed, "longer than 5s")
+		failed(t, err, message.JobFailed, "time limit of 5s")
 	})
 }
 
@@ -173,7 +173,7 @@ func TestTimeLimitNamesUnavailableData(t *testing.T) {
 	_, _, err := r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Unavailable, "no majority")})
 	failed(t, err, message.Unavailable, "register 1: no majority")
 	_, _, err = r.Run(t.Context(), request("count", "", reg(1)), nil, stalled{err: message.Errorf(message.Timeout, "timed out")})
-	failed(t, err, message.JobFailed, "longer than 50ms")
+	failed(t, err, message.JobFailed, "time limit of 50ms")
 }
 
 // What a module left in its memory and globals, the next run of it does not see.
@@ -281,7 +281,7 @@ func TestProgram(t *testing.T) {
 		t.Errorf("without arguments: %s, %v", result, err)
 	}
 	_, _, err = r.Run(t.Context(), request("lines", `[]`, reg(1)), bring(module), s)
-	failed(t, err, message.JobFailed, "exit code 2", "it said: arguments: json")
+	failed(t, err, message.JobFailed, "exited with status 2", "standard error: arguments: json")
 }
 
 // WASI without any language's library: exit codes, standard output, and what it says of errors.
@@ -308,9 +308,9 @@ func TestWASI(t *testing.T) {
 		{"text", print(1), `"hello"`, nil},
 		{"nothing", nil, `null`, nil},
 		{"exit with 0", cat(print(1), exit(0), unreachable), `"hello"`, nil},
-		{"exit with 3", cat(print(2), exit(3)), "", []string{"exit code 3", "it said: hello"}},
+		{"exit with 3", cat(print(2), exit(3)), "", []string{"exited with status 3", "standard error: hello"}},
 		{"without end", cat(loop, print(1), again, end), "", []string{"512 KiB"}},
-		{"complaints without end", cat(loop, print(2), con32(1), []byte{0x0d, 0}, end), "", []string{"longer"}},
+		{"complaints without end", cat(loop, print(2), con32(1), []byte{0x0d, 0}, end), "", []string{"time limit"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := asm{entry: "_start", bodies: [][]byte{c.code}, imports: imports, types: types, data: data, pages: 16}.bytes()

@@ -311,7 +311,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 	// With a second node away nothing can be known of the shards that only those two keep.
 	w.stop(0)
 	joint.Epoch = 3
-	if err := w.nodes[2].Move(t.Context(), joint); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "too few of the nodes") {
+	if err := w.nodes[2].Move(t.Context(), joint); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "too few of the current replicas") {
 		t.Error(err)
 	}
 }

@@ -363,7 +363,7 @@ func TestOlderManifestIsRefused(t *testing.T) {
 	settle(t, s) // the mark that tells comes when there is nothing to do
 	for what, m := range map[string]*memory{"killed": m.killed(), "closed": func() *memory { _ = s.Close(); return m }()} {
 		m.edit(path, func([]byte) []byte { return older })
-		if _, err := open(m, "d", me, small); !refused(err) || !strings.Contains(err.Error(), "older copy") {
+		if _, err := open(m, "d", me, small); !refused(err) || !strings.Contains(err.Error(), "outdated copy") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
