@@ -277,7 +277,7 @@ func TestDocumentsWithoutRoom(t *testing.T) {
 		full = fmt.Sprint("todo/d", i)
 		_, err = heap.PutDocument(ctx, full, large("a"), client.NoVersion)
 	}
-	if message.CodeOf(err) != message.OutOfMemory || !strings.Contains(err.Error(), full+`" belongs to company`) {
+	if message.CodeOf(err) != message.OutOfMemory || !strings.Contains(err.Error(), full+`" is stored in company`) {
 		t.Fatal(err)
 	}
 	rows, _, _ := heap.Documents(ctx, "todo", "", 100)

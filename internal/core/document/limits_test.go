@@ -62,8 +62,8 @@ func TestParserStopsAtLimit(t *testing.T) {
 		{"values of an edit", `{"changes":[["+",0,{"a":[`, `[]`, `]}]]}`, parseRequest, "its entries exceed"},
 		{"changes of a list", `[`, `["-","a"]`, `]`, parseChanges, "change 40963"},
 		{"unsent changes", `{"__changes":[`, `["-","a"]`, `]}`, parseDocument, "change 40963"},
-		{"an ignored member", `{"__index":{`, `"#":0`, `},"x":1}`, parseDocument, `no member "x"`},
-		{"a value of the wrong type", `{"_id":{`, `"#":0`, `}}`, parseDocument, "_id is a text"},
+		{"an ignored member", `{"__index":{`, `"#":0`, `},"x":1}`, parseDocument, `unknown document field "x"`},
+		{"a value of the wrong type", `{"_id":{`, `"#":0`, `}}`, parseDocument, "_id must be a string"},
 	} {
 		var cost [2]uint64
 		for i, size := range []int{2 << 20, 6 << 20} {

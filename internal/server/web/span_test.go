@@ -21,7 +21,7 @@ func TestContentRange(t *testing.T) {
 		{first, "bytes 0-4/5", "hello", 200, first},
 		{"0x500000001010", "bytes 4-8/9", "hello", 200, "0x500000001014"},
 		{first, "bytes 20-99/100", "hello", 400, "specifies 80 bytes, but the body has 5"},
-		{first, "bytes 20-23/100", "hello", 400, "names 4 bytes"},
+		{first, "bytes 20-23/100", "hello", 400, "specifies 4 bytes"},
 		{first, "bytes 96-100/101", "hello", 400, "extends past the end of the allocation"},
 		{"0x500000001010", "bytes 80-84/*", "hello", 400, "extends past the end of the allocation"},
 		{first, "bytes 18446744073709551611-18446744073709551615/*", "hello", 400, "extends past the end of the allocation"},
