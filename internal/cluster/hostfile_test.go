@@ -44,7 +44,7 @@ func TestParseHostfileRefuses(t *testing.T) {
 		"a slots=0":                      {"hosts:1:", `"0"`},
 		"a\nb slots=-1":                  {"hosts:2:", `"-1"`},
 		"a slots=x":                      {"hosts:1:", `"x"`},
-		"a slots=99999999999":            {"hosts:1:", "from 1 on"},
+		"a slots=99999999999":            {"hosts:1:", "positive integer"},
 		"a slots":                        {"hosts:1:", "slots=4"},
 		"a slots=":                       {"hosts:1:", "slots=4"},
 		"a slots=1 slots=2":              {"hosts:1:", "twice"},

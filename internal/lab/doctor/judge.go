@@ -378,7 +378,11 @@ func clocks(c *Cluster) Finding {
 		apart := max(o.Ahead, -o.Ahead)
 		most = max(most, apart)
 		if apart-o.Within > clockApart {
-			off = append(off, fmt.Sprintf("node %s is %v ahead", n, o.Ahead))
+			direction := "ahead"
+			if o.Ahead < 0 {
+				direction = "behind"
+			}
+			off = append(off, fmt.Sprintf("node %s is %v %s", n, o.Ahead.Abs(), direction))
 		}
 	}
 	if len(off) > 0 {

@@ -104,7 +104,7 @@ func TestHandmadeLogs(t *testing.T) {
 			cut("MANIFEST-000001", 1)(f)
 			f["000003.log"] = nil
 		}, "", 1},
-		{"the manifest is torn, the log is not empty (TANLOG4)", cut("MANIFEST-000001", 1), "does not name 000003.log", 1},
+		{"the manifest is torn, the log is not empty (TANLOG4)", cut("MANIFEST-000001", 1), "does not list 000003.log", 1},
 		{"the manifest drops a log that lies around", func(f files) {
 			set("MANIFEST-000001", numbers(1, 2), numbers(1, 3, 3, 2), numbers(1, 4, 3, 3), numbers(2, 2))(f)
 			f["000002.log"] = []byte("whatever")
