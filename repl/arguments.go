@@ -192,11 +192,11 @@ func (c *command) checkOptions() error {
 		case !known:
 			return c.usage("%s has no option %s", c.verb.name, message.Quote(o.name))
 		case t.value == "" && o.hasValue:
-			return c.usage("%s takes no value", o.name)
+			return c.usage("%s does not take a value", o.name)
 		case t.value != "" && !o.hasValue:
-			return c.usage("%s needs a value after it: %s %s", o.name, o.name, t.value)
+			return c.usage("%s requires a value: %s %s", o.name, o.name, t.value)
 		case t.value != "" && seen[o.name]:
-			return c.usage("%s is given twice", o.name)
+			return c.usage("%s was given twice", o.name)
 		}
 		seen[o.name] = true
 	}
@@ -264,7 +264,7 @@ func (c *command) optionMismatch(matches []form) error {
 		return c.usage("`%s %s` does not take %s", c.verb.name, matches[0].text, name)
 	}
 	if t, missing := c.missingOption(matches[0]); missing {
-		return c.usage("%s needs %s", c.fullName(), t.source)
+		return c.usage("%s requires %s", c.fullName(), t.source)
 	}
 	return c.usage("%s cannot be used together", strings.Join(named(c.options, func(o option) string { return o.name }), " and "))
 }
@@ -289,9 +289,9 @@ func (c *command) argumentMismatch() error {
 	}
 	switch {
 	case taken == len(c.args) && len(missing) > 0:
-		return c.usage("%s needs %s", name, strings.Join(missing, " or "))
+		return c.usage("%s requires %s", name, strings.Join(missing, " or "))
 	case taken == len(c.args):
-		return c.usage("an argument is missing for %s", name)
+		return c.usage("missing argument for %s", name)
 	case taken == 0:
 		return c.usage("%s takes no arguments%s", name, c.optionHint(forms, c.args[0]))
 	}

@@ -65,7 +65,7 @@ func (c *console) binary() (io.Writer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.written {
-		return nil, message.Errorf(message.InvalidArgument, "standard output already holds the output of an earlier command, so the snapshot would be unreadable there and was not written; name a file, or give the commands with -c: dmalloc shell -c 'snap; snap save last -'")
+		return nil, message.Errorf(message.InvalidArgument, "cannot write the snapshot to standard output: an earlier command already wrote there, which would corrupt it; name a file, or pass the commands with -c: dmalloc shell -c 'snap; snap save last -'")
 	}
 	c.reserved = true
 	return binaryWriter{c}, nil
@@ -83,7 +83,7 @@ func (w binaryWriter) Write(p []byte) (int, error) {
 // standard error also writes to.
 func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 	if isTerminal(stdout) {
-		return message.Errorf(message.InvalidArgument, "a snapshot is not text, and a terminal cannot show it; name a file, or redirect standard output to a file or a pipe")
+		return message.Errorf(message.InvalidArgument, "cannot write a binary snapshot to a terminal; name a file, or redirect standard output to a file or a pipe")
 	}
 	out, outIsFile := stdout.(*os.File)
 	diagnostics, errIsFile := stderr.(*os.File)
@@ -93,7 +93,7 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 	a, errA := out.Stat()
 	b, errB := diagnostics.Stat()
 	if errA == nil && errB == nil && os.SameFile(a, b) && a.Mode()&os.ModeCharDevice == 0 { // /dev/null may take both
-		return message.Errorf(message.InvalidArgument, "standard output and standard error go to the same place, so messages would damage the snapshot and it was not written; remove 2>&1, or name a file")
+		return message.Errorf(message.InvalidArgument, "cannot write the snapshot: standard error is redirected to the same place, so messages would corrupt it; remove 2>&1, or name a file")
 	}
 	return nil
 }

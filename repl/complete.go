@@ -259,12 +259,8 @@ func (c *completer) values(t token, cmd *command, prefix string) []string {
 		return files(prefix)
 	case "LIE":
 		return fault.Lies()
-	case "COMMAND":
-		names := append(named(verbs(), func(v verb) string { return v.name }), errorsTopic, keysTopic)
-		for _, e := range message.Explanations() {
-			names = append(names, e.Code)
-		}
-		return names
+	case "COMMAND", "SUBCOMMAND", "TOPIC":
+		return nextHelpWords(cmd.args)
 	case "NAME":
 		var names []string
 		for _, x := range allSettings() {

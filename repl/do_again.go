@@ -13,8 +13,8 @@ const againVerb = "again"
 func againVerbs() []verb {
 	return []verb{
 		{name: againVerb, forms: []string{""}, whole: true, run: (*Shell).again, effects: []effect{provable},
-			does:     "asks again for a change with an unknown outcome",
-			more:     "This is for m, add, cas, and changes of documents. If a command fails and the error says that it cannot be known whether it happened, the same command would do it a second time. `again` repeats the request under its old number: if it was done, you get its answer; if not, it is done now.",
+			does:     "retry the last change whose outcome is unknown",
+			more:     "If m, add, cas or a document change fails with an unknown outcome, typing the command a second time could apply it twice. `again` resends the request with its original id. If the first attempt succeeded, you get its result; otherwise the change is applied now.",
 			examples: []string{"again"}},
 	}
 }
@@ -35,7 +35,7 @@ func (s *Shell) again(c *call) (result, error) {
 	case message.CAS:
 		r := result{text: "swapped\n", fields: []field{{"swapped", x.Swapped}, {"current", x.Value}}}
 		if !x.Swapped {
-			r.text = fmt.Sprintf("not swapped: it holds %d\n", x.Value)
+			r.text = fmt.Sprintf("not swapped: the current value is %d\n", x.Value)
 		}
 		return r, nil
 	}
@@ -50,5 +50,5 @@ func (s *Shell) doubted(v *verb, before uint64, err error) error {
 	if now := s.heap.InDoubt(); now == 0 || now == before && v.name != againVerb {
 		return err
 	}
-	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; `again` asks for the same request, so that it is done once"}
+	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; run `again` to retry without applying the change twice"}
 }

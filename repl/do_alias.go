@@ -12,15 +12,15 @@ import (
 func aliasVerbs() []verb {
 	return []verb{
 		{name: "alias", whole: true, forms: []string{"", "WORD = LINE"}, run: (*Shell).alias, effects: []effect{noChange},
-			does: "gives a command line a name of your own",
+			does: "define or list command aliases",
 			each: []string{
-				"lists the aliases",
-				"runs LINE, and what follows WORD, whenever you type WORD",
+				"list the aliases",
+				"define WORD as an alias for LINE",
 			},
-			more:     "A command and its short forms keep their meaning: such a word is refused. Aliases last until you leave; those in the start-up file are there each time.",
+			more:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
 			examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
 		{name: "unalias", whole: true, forms: []string{"WORD"}, run: (*Shell).unalias, effects: []effect{noChange},
-			does:     "removes an alias",
+			does:     "remove an alias",
 			examples: []string{"unalias big"}},
 	}
 }
@@ -29,14 +29,14 @@ func aliasVerbs() []verb {
 func isAlias(w string) error {
 	for i, r := range w {
 		if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || i > 0 && (r >= '0' && r <= '9' || r == '-' || r == '_')) {
-			return message.Errorf(message.InvalidArgument, "%s cannot be an alias: use letters, then also digits, - and _", message.Quote(w))
+			return message.Errorf(message.InvalidArgument, "invalid alias name %s: expected a letter followed by letters, digits, - or _", message.Quote(w))
 		}
 	}
 	all := verbs()
 	if i := slices.IndexFunc(all, func(v verb) bool {
 		return strings.HasPrefix(v.name, w) || slices.Contains(v.aliases, w)
 	}); i >= 0 {
-		return message.Errorf(message.InvalidArgument, "%s cannot be an alias, because it stands for the command %s; use another word", message.Quote(w), all[i].name)
+		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), all[i].name)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (s *Shell) alias(c *call) (result, error) {
 	case err != nil:
 		return result{}, err
 	case first.verb == nil:
-		return result{}, c.usage("alias needs a command after =")
+		return result{}, c.usage("alias requires a command after =")
 	}
 	if s.aliases == nil {
 		s.aliases = map[string]string{}
@@ -79,7 +79,7 @@ func (s *Shell) alias(c *call) (result, error) {
 func (s *Shell) unalias(c *call) (result, error) {
 	name := c.args[0].text
 	if _, ok := s.aliases[name]; !ok {
-		return result{}, message.Errorf(message.InvalidArgument, "there is no alias %s; `alias` lists them", message.Quote(name))
+		return result{}, message.Errorf(message.InvalidArgument, "alias %s does not exist; run `alias` to list the aliases", message.Quote(name))
 	}
 	delete(s.aliases, name)
 	s.offerAliases()

@@ -17,23 +17,23 @@ import (
 
 func writeVerb() verb {
 	return verb{name: "w", aliases: []string{"write"}, forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, run: (*Shell).write, effects: []effect{provable}, long: true,
-		does: "writes text or a file into the heap",
+		does: "write text or a file to the heap",
 		each: []string{
-			"writes the first SIZE bytes of DATA",
-			"writes a file, or its first SIZE bytes",
+			"write the first SIZE bytes of DATA",
+			"write a file, or its first SIZE bytes",
 		},
-		more:     "A write is refused before it starts if the allocation is too small, or if there are fewer than SIZE bytes to write. If the second word is a number, it is a size: write ./123 for a file named 123. In -c, a ';' outside quotes ends DATA. \"(write-back)\" in the answer means that only the node with the lease has the data so far; `sync` writes it back.",
-		examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with blanks" 4k`}}
+		more:     "Nothing is written if the data does not fit in the allocation, or is shorter than SIZE. A number after ADDRESS is always a size, so write ./123 for a file named 123. With -c, an unquoted ';' ends DATA. If the result says \"(write-back)\", the data is only in the lease holder's cache until `sync` flushes it.",
+		examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with spaces" 4k`}}
 }
 
 func readVerb() verb {
 	return verb{name: "r", aliases: []string{"read"}, forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, run: (*Shell).read, effects: []effect{noChange}, long: true,
-		does: "reads from the heap, to the screen or into a file",
+		does: "read from the heap to the screen or a file",
 		each: []string{
-			"prints SIZE bytes: text as text, other data in hex",
-			"reads into a file, up to SIZE or the allocation's end",
+			"print SIZE bytes, as text or as a hex dump",
+			"save SIZE bytes, or all the rest, to a file",
 		},
-		more:     "More than 4 MiB are always printed as a hex dump. An existing file is replaced only when all bytes have arrived.",
+		more:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, a read into a file continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
 		examples: []string{"r 0x500000001000 5", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
 }
 
@@ -51,7 +51,7 @@ func (s *Shell) write(c *call) (result, error) {
 		return result{}, err
 	}
 	if uint64(len(c.tail)) < size {
-		return result{}, message.Errorf(message.InvalidArgument, "SIZE says %s, but DATA has only %s; nothing was written", message.SizeText(size), message.SizeText(uint64(len(c.tail))))
+		return result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but DATA has only %s; nothing was changed", message.SizeText(size), message.SizeText(uint64(len(c.tail))))
 	}
 	ctx, cancel := c.once()
 	defer cancel()
@@ -64,7 +64,7 @@ func (s *Shell) write(c *call) (result, error) {
 	return r, nil
 }
 
-const quotesNote = "note: the quotes count as part of the data, which was written as typed; leave them out to write only the text between them"
+const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
 
 // noteQuotes returns quotesNote if data is one quoted word and its first size bytes include the opening quote.
 func noteQuotes(data string, size int) string {
@@ -103,7 +103,7 @@ func (s *Shell) writeFile(c *call, a message.Addr) (result, error) {
 	}
 	size := uint64(info.Size())
 	if size == 0 {
-		return result{}, message.Errorf(message.InvalidArgument, "%s is empty; there is nothing to write", message.Quote(name))
+		return result{}, message.Errorf(message.InvalidArgument, "nothing to write: %s is empty", message.Quote(name))
 	}
 	if len(c.args) > 2 {
 		want, err := parseSize(c.args[2].text, "a write")
@@ -111,7 +111,7 @@ func (s *Shell) writeFile(c *call, a message.Addr) (result, error) {
 			return result{}, err
 		}
 		if want > size {
-			return result{}, message.Errorf(message.InvalidArgument, "SIZE says %s, but %s has only %s; nothing was written", message.SizeText(want), message.Quote(name), message.SizeText(size))
+			return result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but %s has only %s; nothing was changed", message.SizeText(want), message.Quote(name), message.SizeText(size))
 		}
 		size = want
 	}
@@ -146,7 +146,7 @@ func (s *Shell) copyIn(c *call, f *os.File, a message.Addr, size uint64) (all cl
 	moved := c.counter(size)
 	err = spread(size, func(at uint64, p []byte) error {
 		if _, err := io.ReadFull(io.NewSectionReader(f, int64(at), int64(len(p))), p); err != nil {
-			return message.Errorf(message.InvalidArgument, "the file could only be read up to byte %d of %d; what was read is written: %v", at, size, err)
+			return message.Errorf(message.InvalidArgument, "cannot read the file beyond byte %d of %d (the bytes before that were written): %v", at, size, err)
 		}
 		ctx, cancel := c.step(size)
 		defer cancel()
@@ -214,7 +214,7 @@ func (s *Shell) read(c *call) (result, error) {
 		return s.readFile(c, a)
 	}
 	if len(c.args) > 2 {
-		return result{}, c.usage("%s is a size, so nothing can follow it; write ./%s if it is a file", message.Quote(c.args[1].text), c.args[1].text)
+		return result{}, c.usage("unexpected argument after the size %s; write ./%s if it is a file name", message.Quote(c.args[1].text), c.args[1].text)
 	}
 	size, err := parseSize(c.args[1].text, "a read")
 	if err != nil {
@@ -290,7 +290,7 @@ func (s *Shell) readFile(c *call, a message.Addr) (result, error) {
 		size = x.Size - uint64(a-x.Address)
 	}
 	if err := client.Fits(x, "read", a, size); err != nil {
-		return result{}, fmt.Errorf("%w; the file was not touched", err)
+		return result{}, fmt.Errorf("%w; the file was not changed", err)
 	}
 	err = replaceFile(name, 0o666, func(f *os.File) error {
 		return s.copyOut(c, a, f, name, size)

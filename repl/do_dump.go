@@ -13,12 +13,12 @@ import (
 
 func dumpVerb() verb {
 	return verb{name: "d", aliases: []string{"dump"}, forms: []string{"ADDRESS [FILE]", "net"}, run: (*Shell).dump, effects: []effect{noChange}, long: true,
-		does: "dumps allocations in hex and text",
+		does: "dump allocations in hex and text",
 		each: []string{
-			"dumps the allocation that holds ADDRESS",
-			"dumps all allocations",
+			"dump the allocation that contains ADDRESS",
+			"dump all allocations",
 		},
-		more:     "A * stands for repeated lines. With FILE, the dump goes into that file.",
+		more:     "Repeated lines are shown as a single *. With FILE, the dump is written to that file.",
 		examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"}}
 }
 

@@ -6,69 +6,57 @@ import (
 	"strings"
 
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/message"
 )
 
-// topic is a part of the list of commands.
-type topic struct {
-	title string
-	verbs []string
-}
+// topicsTopic is the word under which `h` lists the groups and terms.
+const topicsTopic = "topics"
 
 func helpVerb() verb {
-	return verb{name: "h", aliases: []string{"help", "?"}, forms: []string{"[COMMAND]"}, run: (*Shell).help, effects: []effect{noChange},
-		does:     "lists the commands, or explains one",
-		more:     "`h errors` lists the error codes. `h CODE` explains one: what it means, whether anything was done, and what to do. The first letters of a long command are enough, if they fit no other. A ';' ends a command, and # begins a comment, unless the command takes the rest of the line as text.",
-		examples: []string{"h", "h w", "h errors", "h unavailable"}}
+	return verb{name: "h", aliases: []string{"help", "?"}, forms: []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."}, run: (*Shell).help, effects: []effect{noChange},
+		does: "show help for commands, terms and error codes",
+		each: []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
+		more: "You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
+			"The help for an error code explains what it means, whether anything was changed, and what to do next.",
+		examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"}}
 }
 
-// topics order the commands by what people do first. The last one has those that no other has.
-func topics(all []verb) []topic {
-	list := []topic{
-		{"allocate, write, read", []string{"m", "w", "r", "t", "d", "f", "who", "snap"}},
-		{"look at the cluster", []string{"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"}},
-		{"break it", []string{"kill", "pause", "partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "drill"}},
-		{"heal and change it", []string{"revive", "resume", "heal", "verify", "recover", "node", "lead"}},
-		{"share data safely", []string{"cas", "add", "begin", "commit", "abort", "kv", "ns", "doc", "lease", "release", "leases", "sync", "reg", "job"}},
-		{"serve programs", []string{"map", "unmap", "maps", "page", "hot"}},
-	}
-	last := topic{title: "the shell"}
-	for i := range all {
-		if !slices.ContainsFunc(list, func(t topic) bool { return slices.Contains(t.verbs, all[i].name) }) {
-			last.verbs = append(last.verbs, all[i].name)
-		}
-	}
-	return append(list, last)
-}
-
-// byName finds the command that a topic names.
-func byName(all []verb, name string) *verb {
-	return &all[slices.IndexFunc(all, func(v verb) bool { return v.name == name })]
-}
-
-const (
-	newcomer  = "`h COMMAND` explains a command, with examples; `h keys` lists the keys.\nNew here? Try these: m 100, w _ 5 hello, r _ 5, t"
-	formsMost = 2 // forms of a command in the list; help for the command has the others
-)
-
-// help is `h`, `h COMMAND`, `h errors` and `h CODE`.
+// help is `h`. A full command name takes precedence over an alias, an alias over a topic, and a topic over an abbreviation.
 func (s *Shell) help(c *call) (result, error) {
-	all := verbs()
-	if len(c.args) > 0 {
-		if r, ok := helpErrors(c.args[0].text, s.con.width()); ok {
-			return r, nil
-		}
-		if r, ok := helpKeys(c.args[0].text); ok {
-			return r, nil
-		}
-		v, err := find(c.args[0].text)
-		if line := s.aliases[c.args[0].text]; err != nil && line != "" {
-			return result{text: c.args[0].text + " is an alias: " + escape(line, false) + "\n", fields: []field{{"name", c.args[0].text}, {"line", line}}}, nil
-		}
-		if err != nil {
-			return result{}, noTopic(c.args[0].text, err)
-		}
-		all = []verb{*v}
+	width := s.con.width()
+	if len(c.args) == 0 {
+		r := commandsResult(named(verbs(), func(v verb) *verb { return &v }))
+		r.text, r.styled = overview(width, func(title string) string { return s.paint("", title) }), true
+		return r, nil
 	}
+	subject := strings.Join(named(c.args, func(w word) string { return w.text }), " ")
+	if r, ok := helpErrors(subject, width); ok {
+		return r, nil
+	}
+	if r, ok := helpKeys(subject); ok {
+		return r, nil
+	}
+	if subject == topicsTopic {
+		return helpTopics(width), nil
+	}
+	if line := s.aliases[subject]; line != "" {
+		return result{text: subject + " is an alias: " + escape(line, false) + "\n", fields: []field{{"name", subject}, {"line", line}}}, nil
+	}
+	found := matching(c.args[0].text)
+	if t := findTopic(subject, allTopics()); t != nil && (len(found) != 1 || !found[0].isNamed(subject)) {
+		return t.help(width), nil
+	}
+	switch len(found) {
+	case 0:
+		return result{}, noTopic(subject)
+	case 1:
+		return found[0].help(c.args[1:], width)
+	}
+	return result{}, ambiguous(c.args[0].text, found)
+}
+
+// commandsResult describes commands for JSON and CSV.
+func commandsResult(all []*verb) result {
 	type command struct {
 		Name     string   `json:"name"`
 		Aliases  []string `json:"aliases"`
@@ -77,65 +65,59 @@ func (s *Shell) help(c *call) (result, error) {
 		Each     []string `json:"each,omitempty"` // what each usage does
 		More     string   `json:"more,omitempty"`
 		Examples []string `json:"examples"`
+		Group    string   `json:"group"`
 	}
 	var list []command
 	r := result{columns: []string{"usage", "does"}}
-	for i := range all {
-		v := &all[i]
-		list = append(list, command{v.name, some(v.aliases), v.usages(v.forms), v.does, v.each, v.more, v.examples})
-		for j, u := range v.usages(v.forms) {
-			does := v.does
-			switch {
-			case v.each != nil:
-				does = v.each[j]
-			case j > 0:
-				does = "" // the line above says it
-			}
-			r.rows = append(r.rows, []string{u, does})
+	for _, v := range all {
+		list = append(list, command{v.name, some(v.aliases), v.usages(v.forms), v.does, v.each, v.more, some(v.examples), v.group()})
+		for i, usage := range v.usages(v.forms) {
+			r.rows = append(r.rows, []string{usage, v.describe(i)})
 		}
 	}
 	r.fields = []field{{"commands", list}}
-	if len(c.args) > 0 {
-		r.text = fold(all[0].page(), s.con.width())
-		return r, nil
+	return r
+}
+
+// help is `h COMMAND` and `h COMMAND SUBCOMMAND`. Other arguments are ignored, so `h` can be put before a whole command line.
+func (v *verb) help(args []word, width int) (result, error) {
+	if names := v.subcommandNames(); len(args) > 0 {
+		slip := (&command{verb: v, args: args}).slip()
+		switch {
+		case slices.Contains(names, args[0].text):
+			v = v.only(args[0].text)
+		case slip != "" || len(v.fitting(args)) == 0:
+			if slip == "" {
+				slip = "; expected one of " + strings.Join(names, ", ")
+			}
+			return result{}, message.Errorf(message.InvalidArgument, "%s has no subcommand %s%s", v.name, message.Quote(args[0].text), slip)
+		}
 	}
-	r.note = newcomer
-	if s.output == "table" {
-		var b strings.Builder
-		err := writeTable(&b, r.columns, overview(all), nil, s.con.width(), s.paint)
-		r.text, r.styled = b.String(), true
-		return r, err
+	r := commandsResult([]*verb{v})
+	if t := findTopic(v.name, terms); t != nil {
+		r.fields = append(r.fields, field{"topic", t.summary()})
 	}
+	r.text = fold(v.page(), width)
 	return r, nil
 }
 
-// overview lists the commands by topic, with the words that each cannot do without.
-func overview(all []verb) (rows [][]string) {
-	for _, t := range topics(all) {
-		rows = append(rows, []string{"", ""}, []string{strings.ToUpper(t.title), ""})
-		for _, name := range t.verbs {
-			rows = append(rows, byName(all, name).brief()...)
-		}
-	}
-	return rows
-}
-
-// brief is the command in the overview: a row, or one for each of its first forms where they do different things.
-func (v *verb) brief() (rows [][]string) {
-	for i, form := range v.forms[:min(formsMost, len(v.forms))] {
-		usage := v.name
-		for _, word := range strings.Fields(form) {
-			if word[0] == '[' || strings.HasPrefix(word, "--") {
-				break // what is optional stands at the end
+// only returns a copy of the command that is reduced to the forms and examples of one subcommand.
+func (v *verb) only(subcommand string) *verb {
+	part := *v
+	part.forms, part.each, part.examples = nil, nil, nil
+	for i, form := range v.forms {
+		if ownWord(form) == subcommand {
+			if part.forms = append(part.forms, form); v.each != nil {
+				part.each = append(part.each, v.each[i])
 			}
-			usage += " " + word
 		}
-		if v.each == nil {
-			return [][]string{{usage, v.does}}
-		}
-		rows = append(rows, []string{usage, v.each[i]})
 	}
-	return rows
+	for _, e := range v.examples {
+		if words := strings.Fields(e); len(words) > 1 && words[1] == subcommand {
+			part.examples = append(part.examples, e)
+		}
+	}
+	return &part
 }
 
 // page is the help of one command.
@@ -148,33 +130,139 @@ func (v *verb) page() string {
 		}
 	}
 	fmt.Fprintf(&b, "\n%s\n", sentence(v.does))
+	if t := findTopic(v.name, terms); t != nil {
+		fmt.Fprintf(&b, "%s\n", t.text)
+	}
 	if v.more != "" {
 		fmt.Fprintf(&b, "%s\n", v.more)
 	}
-	if len(v.aliases) > 0 {
-		fmt.Fprintf(&b, "Other names: %s\n", strings.Join(v.aliases, ", "))
-	}
 	if lines := allowed(v.forms); len(lines) > 0 {
-		b.WriteString("\n")
-		for _, line := range lines {
-			fmt.Fprintf(&b, "  %s\n", line)
-		}
+		fmt.Fprintf(&b, "\n  %s\n", strings.Join(lines, "\n  "))
 	}
-	b.WriteString(examplesBegin)
-	for _, e := range v.examples {
-		fmt.Fprintf(&b, "  %s\n", e)
+	b.WriteString("\n")
+	if len(v.aliases) > 0 {
+		fmt.Fprintf(&b, "Aliases: %s\n", strings.Join(v.aliases, ", "))
+	}
+	fmt.Fprintf(&b, "See also: `h %s`\n", v.group())
+	if len(v.examples) > 0 {
+		fmt.Fprintf(&b, "%s  %s\n", examplesBegin, strings.Join(v.examples, "\n  "))
 	}
 	return b.String()
 }
 
-const examplesBegin = "\nexamples:\n"
+// topicSummary is a topic in JSON.
+type topicSummary struct {
+	Name string `json:"name"`
+	Kind string `json:"kind"` // group or term
+	Text string `json:"text"`
+	Page string `json:"page,omitempty"`
+}
 
-// sentence makes one of what a table says.
+func (t *topic) summary() topicSummary {
+	x := topicSummary{Name: t.name, Kind: "term", Text: t.text}
+	if findTopic(t.name, groups) != nil {
+		x.Kind = "group"
+	}
+	if t.page != "" {
+		x.Page = "docs/" + t.page
+	}
+	return x
+}
+
+// help is `h TOPIC`: the explanation, then every form of a group's commands, or a line for each command related to a term.
+func (t *topic) help(width int) result {
+	about, members := t.summary(), t.members()
+	r := commandsResult(named(members, func(m listed) *verb { return m.verb }))
+	r.fields = append(r.fields, field{"topic", about})
+	r.rows = slices.Insert(r.rows, 0, []string{t.name, t.text})
+	var rows [][]string
+	for _, m := range members {
+		if about.Kind == "group" {
+			rows = append(rows, m.allRows()...)
+		} else {
+			rows = append(rows, []string{m.name, m.does})
+		}
+	}
+	r.text = tty.Fold(t.text, width) + "\n\n" + twoColumns(rows, width)
+	if about.Page != "" {
+		r.text += "\nSee also: " + about.Page + "\n"
+	}
+	return r
+}
+
+// helpTopics is `h topics`.
+func helpTopics(width int) result {
+	all := named(allTopics(), func(t topic) topicSummary { return t.summary() })
+	list := func(topics []topic) string {
+		return strings.Join(named(topics, func(t topic) string { return t.name }), ", ")
+	}
+	return result{fields: []field{{topicsTopic, all}}, columns: []string{"name", "kind", "text"},
+		rows: named(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
+		text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
+			list(groups), list(terms), errorsTopic, keysTopic), width)}
+}
+
+// helpSubjects lists what can follow `h`, without aliases and synonyms.
+func helpSubjects() []string {
+	var all []string
+	for _, v := range verbs() {
+		all = append(all, v.name)
+		for _, sub := range v.subcommandNames() {
+			all = append(all, v.name+" "+sub)
+		}
+	}
+	return slices.Concat(all, []string{errorsTopic, keysTopic, topicsTopic},
+		named(allTopics(), func(t topic) string { return t.name }),
+		named(message.Explanations(), func(e message.Explanation) string { return e.Code }))
+}
+
+// nextHelpWords lists the words that can follow `h` and args, for completion.
+func nextHelpWords(args []word) (next []string) {
+	typed := strings.Join(named(args, func(w word) string { return w.text + " " }), "")
+	for _, subject := range helpSubjects() {
+		if rest, ok := strings.CutPrefix(subject, typed); ok {
+			first, _, more := strings.Cut(rest, " ")
+			if more && !slices.Contains(next, first) {
+				first += " " // the word is not a subject by itself
+			}
+			next = append(next, first)
+		}
+	}
+	return next
+}
+
+// noTopic is the error for a subject that `h` does not know.
+func noTopic(subject string) error {
+	names := helpSubjects()
+	for _, v := range verbs() {
+		names = append(names, v.aliases...)
+	}
+	for _, t := range allTopics() {
+		names = append(names, t.synonyms...)
+	}
+	lower := strings.ToLower(subject)
+	near := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+lower) })
+	if len(near) == 0 {
+		near = habitualCommands(lower)
+	}
+	if name := Nearest(lower, names); len(near) == 0 && name != "" {
+		near = []string{name}
+	}
+	advice := "`h` lists the commands, `h topics` the topics and `h errors` the error codes"
+	if len(near) > 0 {
+		advice = "did you mean `h " + strings.Join(near, "` or `h ") + "`?"
+	}
+	return message.Errorf(message.InvalidArgument, "no help for %s; %s", message.Quote(subject), advice)
+}
+
+const examplesBegin = "\nExamples:\n"
+
+// sentence turns a one-line description into a sentence.
 func sentence(does string) string { return capital(does) + "." }
 
 func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// fold breaks the lines of a page that are wider than the terminal. Its examples are there to be copied.
+// fold wraps a page to the terminal's width. Examples are not wrapped, so that they can be copied.
 func fold(page string, width int) string {
 	prose, examples, found := strings.Cut(page, examplesBegin)
 	if page = tty.Fold(prose, width); found {

@@ -12,20 +12,20 @@ type shortcut struct {
 }
 
 var shortcuts = []shortcut{
-	{"Tab", "completes commands, addresses, nodes, companies, registers and files; lists them if there are several"},
-	{"Up, Down", "the line before, the next one"},
-	{"PageUp, PageDown", "the same, but only lines that begin with what stands before the cursor"},
-	{"Ctrl-R", "searches the history; Ctrl-R again finds an older line, Enter runs it, Ctrl-G gives up"},
-	{"Home, End, Ctrl-A, Ctrl-E", "beginning and end of the line"},
-	{"Ctrl-Left, Ctrl-Right, Alt-B, Alt-F", "a word to the left or right"},
-	{"Delete, Backspace", "the character behind or before the cursor, with its accents"},
-	{"Ctrl-W, Alt-D", "deletes the word before or behind the cursor"},
-	{"Ctrl-U, Ctrl-K", "deletes all before or behind the cursor"},
-	{"Ctrl-Y", "brings back what was deleted last"},
-	{"Ctrl-T", "swaps two characters"},
-	{"Ctrl-L", "clears the screen"},
-	{"Ctrl-C", "drops the line, or cancels the command that runs and what stands behind it"},
-	{"Ctrl-D", "leaves, on an empty line"},
+	{"Tab", "complete the current word, or list the candidates"},
+	{"Up, Down", "show the previous or next history line"},
+	{"PageUp, PageDown", "step through history lines that start with the text before the cursor"},
+	{"Ctrl-R", "search the history (Ctrl-R finds an older match, Enter runs it, Ctrl-G cancels)"},
+	{"Home, End, Ctrl-A, Ctrl-E", "move to the start or end of the line"},
+	{"Ctrl-Left, Ctrl-Right, Alt-B, Alt-F", "move one word left or right"},
+	{"Delete, Backspace", "delete the next or previous character, with its accents"},
+	{"Ctrl-W, Alt-D", "delete the previous or next word"},
+	{"Ctrl-U, Ctrl-K", "delete to the start or end of the line"},
+	{"Ctrl-Y", "paste the last deleted text"},
+	{"Ctrl-T", "transpose two characters"},
+	{"Ctrl-L", "clear the screen"},
+	{"Ctrl-C", "discard the line, or cancel the running command and the rest of its line"},
+	{"Ctrl-D", "exit the shell (on an empty line)"},
 }
 
 // helpKeys is `h keys`.
@@ -34,10 +34,10 @@ func helpKeys(word string) (result, bool) {
 		return result{}, false
 	}
 	r := result{fields: []field{{keysTopic, shortcuts}}, columns: []string{"keys", "does"},
-		note: fmt.Sprintf("Pasted text arrives as it was, up to %d MiB. Several pasted lines are shown first; Enter runs them.", maxLine>>20)}
+		note: fmt.Sprintf("You can paste up to %d MiB. A paste of several lines is displayed first, and runs when you press Enter.", maxLine>>20)}
 	for _, x := range shortcuts {
 		r.rows = append(r.rows, []string{x.Keys, x.Does})
 	}
-	r.note += " The command `keys` is about receipts: see `h receipt`."
+	r.note += " For the `keys` command, see `h receipts`."
 	return r, true
 }

@@ -29,27 +29,27 @@ type Keys interface {
 
 func kvForms() []subcommand {
 	return []subcommand{
-		{"tables", "lists the tables", noChange, (*Shell).listTables},
-		{"put TABLE KEY [--if VERSION] JSON", "sets a key to a value", provable, (*Shell).putKey},
-		{"get TABLE KEY", "prints a value", noChange, (*Shell).getKey},
-		{"put TABLE KEY [--if VERSION] FILE", "sets it to what a file has: bytes, or JSON", provable, (*Shell).putKey},
-		{"put TABLE JSON", "keeps a value, or a file, by its content", provable, (*Shell).putKey},
-		{"table LABEL KEYS TYPE", "makes a table, or gives its values a newer type", unprovable, (*Shell).makeTable},
-		{"get TABLE KEY FILE", "writes it into a file", noChange, (*Shell).getKey},
-		{"ls TABLE [FROM] [COUNT]", "lists keys in their order, 100 or COUNT of them", noChange, (*Shell).listKeys},
-		{"rm TABLE KEY [--if VERSION]", "removes a key", provable, (*Shell).removeKey},
-		{"inspect TABLE KEY", "says where a key is, and what it has", noChange, (*Shell).inspectKey},
-		{"drop TABLE [--yes]", "removes a table with all its keys", unprovable, (*Shell).dropTable},
-		{"gc TABLE", "removes what files have left that were not stored to their end", unprovable, (*Shell).tidyTable},
+		{"tables", "list the tables", noChange, (*Shell).listTables},
+		{"put TABLE KEY [--if VERSION] JSON", "set a key to a JSON value", provable, (*Shell).putKey},
+		{"get TABLE KEY", "print the value of a key", noChange, (*Shell).getKey},
+		{"put TABLE KEY [--if VERSION] FILE", "set a key to a file's contents", provable, (*Shell).putKey},
+		{"put TABLE JSON", "store a value or file under its hash", provable, (*Shell).putKey},
+		{"table LABEL KEYS TYPE", "create a table, or update its value type", unprovable, (*Shell).makeTable},
+		{"get TABLE KEY FILE", "save the value of a key to a file", noChange, (*Shell).getKey},
+		{"ls TABLE [FROM] [COUNT]", "list keys in order, 100 by default", noChange, (*Shell).listKeys},
+		{"rm TABLE KEY [--if VERSION]", "delete a key", provable, (*Shell).removeKey},
+		{"inspect TABLE KEY", "show a key's type, version, size and owners", noChange, (*Shell).inspectKey},
+		{"drop TABLE [--yes]", "delete a table and all its keys", unprovable, (*Shell).dropTable},
+		{"gc TABLE", "delete the leftovers of failed uploads", unprovable, (*Shell).tidyTable},
 	}
 }
 
 func kvVerb() verb {
 	return verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
-		does: "tables of keys with values",
-		more: "The nodes keep tables as they keep the heap, in as many copies, and snapshots have them. Each value has the type that its table names. A put prints the key's new version; with --if it is done only if nobody has changed the key since. " +
-			"A value has up to 1000000 bytes. A table with keys by content and values of type bytes takes files of any size. " +
-			"A value in double quotes is a JSON string, unless it names an existing file and either has spaces or the table holds no strings. '\"text\"' is always a string, and 'name' in single quotes is a file if one has that name.",
+		does: "store and read values in key-value tables",
+		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. " +
+			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of any size.\n" +
+			"A value in double quotes is a JSON string, unless it names an existing file and either contains spaces or the table's type cannot be a string. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
 			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
@@ -62,7 +62,7 @@ func (s *Shell) makeTable(c *call) (result, error) {
 		typed = string(encode(typed))
 	}
 	if err := text.CheckJSON([]byte(typed)); err != nil {
-		return result{}, fmt.Errorf("the type: %w", err)
+		return result{}, fmt.Errorf("invalid type: %w", err)
 	}
 	t, err := s.heap.MakeTable(ctx, message.Table{Name: c.args[1].text, Key: c.args[2].text, Types: []json.RawMessage{json.RawMessage(typed)}})
 	if err != nil {
@@ -92,9 +92,9 @@ func (s *Shell) keyWord(ctx context.Context, c *call) (string, error) {
 	case err != nil:
 		return "", err
 	case len(rows) == 0 || !strings.HasPrefix(rows[0].Key, strings.ToLower(key)):
-		return "", message.Errorf(message.Missing, "no key of %s begins with %s; kv ls %s lists its keys", name, message.Quote(key), name)
+		return "", message.Errorf(message.Missing, "no key in table %s starts with %s; run `kv ls %s` to list the keys", name, message.Quote(key), name)
 	case len(rows) == 2 && strings.HasPrefix(rows[1].Key, strings.ToLower(key)):
-		return "", message.Errorf(message.InvalidArgument, "several keys of %s begin with %s; give more digits", name, message.Quote(key))
+		return "", message.Errorf(message.InvalidArgument, "several keys in table %s start with %s; type more digits", name, message.Quote(key))
 	}
 	return rows[0].Key, nil
 }
@@ -105,9 +105,9 @@ func (c *call) version() (uint64, error) {
 	if !ok {
 		return client.AnyVersion, nil
 	}
-	when, err := message.ParseNumber(w.text)
+	when, err := message.ParseIndex(strings.TrimPrefix(w.text, "@"))
 	if err != nil {
-		return 0, c.usage("%s is not a version", message.Quote(w.text))
+		return 0, c.usage("invalid version %s: expected a version as `kv put` prints it, such as 812 or 1:17", message.Quote(w.text))
 	}
 	return when, nil
 }
@@ -182,7 +182,7 @@ func (c *call) fromAndCount() (from string, most int, err error) {
 	most = listedKeys
 	if len(c.args) > 2 {
 		if c.args[2].isPattern() {
-			return "", 0, c.noPatterns(c.args[2], "it lists in order, starting at FROM, so leave out the *")
+			return "", 0, c.noPatterns(c.args[2], "it lists keys in order starting at FROM, so omit the *")
 		}
 		from = c.args[2].text
 	}
@@ -210,7 +210,7 @@ func (s *Shell) listKeys(c *call) (result, error) {
 		r.rows = append(r.rows, []string{x.Key, plain(x.Version), plain(x.Size)})
 	}
 	if next != "" {
-		r.note = fmt.Sprintf("there are more: kv ls %s %s", name, quoted(next))
+		r.note = fmt.Sprintf("more keys follow; continue with `kv ls %s %s`", name, quoted(next))
 	}
 	return r, nil
 }
@@ -266,13 +266,13 @@ func (s *Shell) inspectKey(c *call) (result, error) {
 		owners = x.OwnerNodes()
 	}
 	if t == nil || row.Type == 0 || int(row.Type) > len(t.Types) {
-		return result{}, message.Errorf(message.Missing, "the table %s has changed just now; try again", name)
+		return result{}, message.Errorf(message.Missing, "table %s was changed concurrently; try again", name)
 	}
 	ids := make([]string, len(owners))
 	for i, n := range owners {
 		ids[i] = n.String()
 	}
-	return result{text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %d, %s, company %s, owners %s\n", name, t.ID, t.Key, row.Type, t.Types[row.Type-1], row.Version, message.SizeText(row.Size), at, strings.Join(ids, ",")),
+	return result{text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %s, %s, company %s, owners %s\n", name, t.ID, t.Key, row.Type, t.Types[row.Type-1], message.IndexText(row.Version), message.SizeText(row.Size), at, strings.Join(ids, ",")),
 		fields: append(rowFields(name, row), field{"company", at}, field{"owners", owners})}, nil
 }
 
@@ -283,7 +283,7 @@ func (s *Shell) listTables(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"tables", some(all)}}, columns: []string{"table", "keys", "type"}, empty: "no tables; `kv table LABEL KEYS TYPE` makes one"}
+	r := result{fields: []field{{"tables", some(all)}}, columns: []string{"table", "keys", "type"}, empty: "no tables; create one with `kv table LABEL KEYS TYPE`"}
 	for _, t := range all {
 		r.rows = append(r.rows, []string{t.Name, t.Key, string(t.Types[len(t.Types)-1])})
 	}
@@ -292,13 +292,13 @@ func (s *Shell) listTables(c *call) (result, error) {
 
 func (s *Shell) dropTable(c *call) (result, error) {
 	name := c.args[1].text
-	if err := s.confirm(c, "This removes the table "+name+" and all its keys."); err != nil {
+	if err := s.confirm(c, "This deletes table "+name+" and all its keys."); err != nil {
 		return result{}, err
 	}
 	if err := s.heap.DropTable(c.ctx, name); err != nil {
 		return result{}, err
 	}
-	return result{text: "removed the table " + name + "\n", fields: []field{{"table", name}}}, nil
+	return result{text: "removed table " + name + "\n", fields: []field{{"table", name}}}, nil
 }
 
 func (s *Shell) tidyTable(c *call) (result, error) {
@@ -306,5 +306,5 @@ func (s *Shell) tidyTable(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("removed %s\n", count(n, "piece")), fields: []field{{"table", c.args[1].text}, {"pieces", n}}}, nil
+	return result{text: fmt.Sprintf("removed %s\n", count(n, "chunk")), fields: []field{{"table", c.args[1].text}, {"pieces", n}}}, nil
 }

@@ -29,11 +29,11 @@ func (s *Shell) putKey(c *call) (result, error) {
 				return result{}, err
 			}
 		}
-		return result{}, c.usage("table %s computes each key from its value, so `kv put` takes only the value", name)
+		return result{}, c.usage("table %s derives each key from its value, so `kv put` takes only the value", name)
 	case hasKey:
 		key = c.args[2].text
 	case t.Key != "content":
-		return result{}, c.usage("the value is missing")
+		return result{}, c.usage("kv put requires a value")
 	}
 	file, note, err := valueSource(value, holdsStrings(t))
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Shell) putKey(c *call) (result, error) {
 	}
 	line := name + "/" + row.Key
 	if row.Version != 0 {
-		line += fmt.Sprintf(" @%d", row.Version)
+		line += " @" + message.IndexText(row.Version)
 	}
 	return result{text: escape(line, false) + "\n", note: note, fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
 		rows: [][]string{{name, row.Key, plain(row.Version), plain(row.Size)}}}, nil
@@ -82,9 +82,9 @@ func valueSource(w word, stringsFit bool) (file, note string, err error) {
 		case exists && needsQuotes:
 			return name, fmt.Sprintf("note: stored the contents of the file %s; to store its name as a string, write '%s'", w.raw, w.raw), nil
 		case exists:
-			note = fmt.Sprintf("note: stored the string %s; to store the contents of that file, leave out the quotes", w.raw)
+			note = fmt.Sprintf("note: stored the string %s; to store the contents of that file, omit the quotes", w.raw)
 		case isPath:
-			note = fmt.Sprintf("note: stored the string %s, because no file has that name", w.raw)
+			note = fmt.Sprintf("note: stored the string %s, because no such file exists", w.raw)
 		}
 		return "", note, nil
 	case exists && (!isJSON || w.quoted && !strings.ContainsAny(name[:1], `{["`)):
@@ -96,7 +96,7 @@ func valueSource(w word, stringsFit bool) (file, note string, err error) {
 	case isString:
 		return "", "", nil
 	}
-	return "", "", message.Errorf(message.InvalidArgument, "%s is neither valid JSON nor the name of a file; a JSON string needs double quotes, such as \"hello\"", message.Quote(name))
+	return "", "", message.Errorf(message.InvalidArgument, "%s is neither valid JSON nor an existing file; a JSON string needs double quotes, as in \"hello\"", message.Quote(name))
 }
 
 // putFile stores the contents of a file.

@@ -17,21 +17,21 @@ import (
 func leaseVerbs() []verb {
 	return []verb{
 		{name: "lease", forms: []string{"ADDRESS r|w [LENGTH]"}, run: (*Shell).lease, effects: []effect{noChange},
-			does: "lets this node cache a block, to read or to write",
-			more: "With r, other nodes may read the block, too; with w, this node has it alone. While the lease lasts, this shell reads the block from the node's own memory. A request that conflicts with the lease waits until the lease is given back or expires. " +
-				"The lease covers whole pages, with everything else that lies in them. It is not renewed by itself; a new lease replaces the old one. LENGTH is 10s by default.",
+			does: "let this node cache a block for reads or writes",
+			more: "While the lease lasts, this shell reads the block from the node's local memory. A conflicting request waits until the lease is released or expires. " +
+				"A lease covers whole pages, including any other allocations on them. It is not renewed automatically; taking a new lease replaces the old one. The default LENGTH is 10s.",
 			examples: []string{"lease 0x500000001000 w", "lease _ r 30s", "lease _ w 500ms"}},
 		{name: "release", forms: []string{"ADDRESS"}, run: (*Shell).release, effects: []effect{noChange},
-			does:     "gives back this node's lease on the page at ADDRESS",
-			more:     "If the node has cached writes there, it first writes them back.",
+			does:     "release this node's lease on the page at ADDRESS",
+			more:     "Any cached writes under the lease are flushed first.",
 			examples: []string{"release 0x500000001000", "release _"}},
 		{name: "leases", forms: []string{""}, run: (*Shell).leases, effects: []effect{noChange},
-			does:     "lists the leases: pages, mode, holder, time left",
-			more:     "It asks the leader of every company. ms_left is the most that can be left. If an allocation spans several companies, each part has a lease of its own, shown at the address that the part has in its company.",
+			does:     "list the leases, their holders and time left",
+			more:     "The list comes from the leader of each company. ms_left is an upper bound on the remaining time. An allocation that spans several companies has one lease for each block, listed at the block's address within its company.",
 			examples: []string{"leases"}},
 		{name: "sync", forms: []string{"[ADDRESS]"}, run: (*Shell).syncBack, effects: []effect{noChange},
-			does:     "writes back what this node has cached under its leases",
-			more:     "With ADDRESS, it writes back only the block that holds the address. Only a cluster with --write-back caches writes, and `w` says so when it does. Cached writes are lost if the node dies.",
+			does:     "flush the writes that this node has cached",
+			more:     "With ADDRESS, only the block that contains it is flushed. Writes are cached only under a lease, in a cluster started with --write-back; `w` then prints \"(write-back)\". Cached writes are lost if the node fails.",
 			examples: []string{"sync", "sync 0x500000001000"}},
 	}
 }
@@ -52,7 +52,7 @@ func (s *Shell) lease(c *call) (result, error) {
 	}
 	mode := c.args[1].text
 	if mode != "r" && mode != "w" {
-		return result{}, c.usage("a lease is for r or w, not %s", message.Quote(mode))
+		return result{}, c.usage("invalid lease mode %s: expected r or w", message.Quote(mode))
 	}
 	var length time.Duration
 	if len(c.args) > 2 {
@@ -67,7 +67,7 @@ func (s *Shell) lease(c *call) (result, error) {
 	r := leaseResult(l)
 	r.columns, r.right, r.rows, r.show = leaseColumns, leaseRight, [][]string{leaseRow(l)}, s.sizeColumn()
 	if l.WriteBack {
-		r.note = "node " + l.Holder.String() + " caches writes under this lease; `sync` writes them back, and they are lost if the node dies first"
+		r.note = "node " + l.Holder.String() + " caches writes under this lease; they are lost if the node fails before `sync` flushes them"
 	}
 	return r, nil
 }
@@ -88,9 +88,9 @@ func parseLength(w string) (time.Duration, error) {
 	d, err := time.ParseDuration(w)
 	switch {
 	case err != nil || d < time.Millisecond:
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a length for a lease: use a number with a unit, such as 500ms or 10s, from 1ms to %v", message.Quote(w), most)
+		return 0, message.Errorf(message.InvalidArgument, "invalid lease length %s: expected a duration from 1ms to %v, such as 500ms or 10s", message.Quote(w), most)
 	case d > most:
-		return 0, message.Errorf(message.InvalidArgument, "a lease of %s is too long: the longest is %v; take it again before it ends", message.Quote(w), most)
+		return 0, message.Errorf(message.InvalidArgument, "lease length %s exceeds the limit of %v; take a shorter lease and renew it before it expires", message.Quote(w), most)
 	}
 	return d, nil
 }
@@ -119,7 +119,7 @@ func (s *Shell) leases(c *call) (result, error) {
 	}
 	if err != nil { // those of the companies that answered are shown
 		err = s.explain(c.ctx, err)
-		r.bad = message.Errorf(message.CodeOf(err), "some leases are missing from this list: %v", err)
+		r.bad = message.Errorf(message.CodeOf(err), "the list of leases is incomplete: %v", err)
 	}
 	return r, nil
 }
@@ -132,7 +132,7 @@ func (s *Shell) syncBack(c *call) (result, error) {
 			return result{}, err
 		}
 		if a == 0 {
-			return result{}, message.Errorf(message.InvalidArgument, "0x0 is in no allocation; `sync` alone writes everything back")
+			return result{}, message.Errorf(message.InvalidArgument, "0x0 is not allocated; run `sync` without an address to flush everything")
 		}
 	}
 	n, err := s.heap.Sync(c.ctx, a)
@@ -224,7 +224,7 @@ func noLeases(why error) string {
 	case why == nil || message.CodeOf(why) == message.Unsupported:
 		return ""
 	case errors.Is(why, context.DeadlineExceeded):
-		return "; some leases are not shown: a company did not answer in time"
+		return "; some leases are not shown: a company did not respond in time"
 	}
 	return "; some leases are not shown: " + why.Error()
 }

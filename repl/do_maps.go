@@ -26,29 +26,29 @@ type Mapper interface {
 func mapVerbs() []verb {
 	return []verb{
 		{name: "map", forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, run: (*Shell).mapMemory, effects: []effect{unprovable}, whole: true,
-			does: "makes memory that programs on all nodes share",
+			does: "share memory between programs on any nodes",
 			each: []string{
-				"makes a shared memory, and prints its address",
-				"maps an allocation that exists; it has at least 4KiB",
-				"lets lost pages go on with the older bytes that are left",
+				"create a shared memory and print its address",
+				"share an existing allocation of at least 4 KiB",
+				"accept older contents for pages that were lost",
 			},
-			more:     "Programs open it by its name: with dm_open in C, mem.Open in Go, or shm_open under `dmalloc run --shm`. It stays an allocation like any other: `r`, `w`, `add` and `cas` see what programs write, and programs see what these write. docs/programs.md explains it.",
+			more:     "Programs open a shared memory by name: with dm_open in C, mem.Open in Go, or shm_open under `dmalloc run --shm`. It remains an ordinary allocation, so `r`, `w`, `add` and `cas` see the programs' writes, and programs see theirs. See docs/programs.md.",
 			examples: []string{"map counters 64KiB", "map 0x500000001000", "map accept 0x500000001000"}},
 		{name: "unmap", forms: []string{"ADDRESS"}, run: (*Shell).unmap, effects: []effect{unprovable}, whole: true,
-			does:     "writes a shared memory back and ends its mapping",
-			more:     "The allocation stays. It is refused while programs have the memory mapped. Ten seconds after the last one has left, this happens by itself.",
+			does:     "flush a shared memory and stop sharing it",
+			more:     "The allocation is not freed. The command fails while any program has the memory mapped. A shared memory is unmapped automatically ten seconds after its last program detaches.",
 			examples: []string{"unmap 0x500000001000"}},
 		{name: "maps", forms: []string{""}, run: (*Shell).maps, effects: []effect{noChange}, whole: true,
-			does:     "lists shared memories and the heaps of programs",
-			more:     "home is the node that grants a shared memory's pages, or that a program runs on. here is what lies there, and elsewhere what other nodes have. lost counts pages whose newest bytes may be on a machine that is dead or cut off. Programs of a dead node run on, but are not listed.",
+			does:     "list shared memories and program heaps",
+			more:     "The home column is the node that coordinates a shared memory's pages, or that runs the program. The here and elsewhere columns show how much is stored on that node and on other nodes. The lost column covers pages whose latest contents may be on a machine that is down or unreachable. Programs on a dead node keep running, but are not listed.",
 			examples: []string{"maps"}},
 		{name: "page", forms: []string{"ADDRESS"}, run: (*Shell).sharedPage, effects: []effect{noChange}, whole: true,
-			does:     "shows which nodes have a page of a shared memory",
-			more:     "version grows whenever the page changes hands. faults counts how often programs had to wait for it.",
+			does:     "show which nodes hold a shared memory page",
+			more:     "The version increases each time the page moves between nodes. The faults column counts how often a program had to wait for the page.",
 			examples: []string{"page 0x500000001000"}},
 		{name: "hot", forms: []string{""}, run: (*Shell).hot, effects: []effect{noChange}, whole: true,
-			does:     "finds the shared pages that nodes fight over",
-			more:     "It lists the ten pages that change hands most often. Each writer has its offset in the page, and its program, process and thread.",
+			does:     "list the most contended shared memory pages",
+			more:     "It lists the ten pages that move between nodes most often. For each writer, it shows the offset in the page, the program, the process and the thread.",
 			examples: []string{"hot"}},
 	}
 }
@@ -62,7 +62,7 @@ func (s *Shell) mapMemory(c *call) (result, error) {
 			m, err = s.heap.MapAt(c.ctx, m.Address)
 		}
 	case strings.EqualFold(first.text, "accept") && !first.quoted:
-		return s.withMemory(c, c.args[1], s.heap.AcceptLoss, "%s goes on with what is left of its pages\n")
+		return s.withMemory(c, c.args[1], s.heap.AcceptLoss, "%s continues with the surviving contents of its pages\n")
 	default:
 		if m.Size, err = message.ParseSize(c.args[1].text); err == nil {
 			m, err = s.heap.Map(c.ctx, first.text, m.Size)
@@ -76,7 +76,7 @@ func (s *Shell) mapMemory(c *call) (result, error) {
 }
 
 func (s *Shell) unmap(c *call) (result, error) {
-	return s.withMemory(c, c.args[0], s.heap.Unmap, "%s is unmapped; the log has all of it\n")
+	return s.withMemory(c, c.args[0], s.heap.Unmap, "unmapped %s; all its contents are in the replicated log\n")
 }
 
 func (s *Shell) withMemory(c *call, w word, do func(context.Context, message.Addr) error, format string) (result, error) {
@@ -97,17 +97,17 @@ func (s *Shell) maps(c *call) (result, error) {
 	}
 	r := result{fields: []field{{"memories", some(all)}}, columns: []string{"memory", "address", "kind", "home", "size", "here", "elsewhere", "lost", "programs"},
 		right: []bool{false, false, false, true, true, true, true, true, false}, show: sizes(message.RoughSize, "size", "here", "elsewhere", "lost"),
-		empty: "nothing is mapped; `map NAME SIZE` makes a shared memory, and `dmalloc run` starts a program"}
+		empty: "nothing is mapped; create a shared memory with `map NAME SIZE`, or start a program with `dmalloc run`"}
 	var notes []string
 	for _, m := range all {
 		r.rows = append(r.rows, []string{m.Name, m.Address.String(), m.Kind, m.Home.String(), plain(m.Size), plain(m.Here), plain(m.Elsewhere), plain(m.Lost), programsOf(m)})
 		switch name := cmp.Or(m.Name, m.Address.String()); {
 		case m.Lost > 0 && m.Kind == message.SharedMemory:
-			notes = append(notes, fmt.Sprintf("`map accept %s` goes on without the lost bytes", name))
+			notes = append(notes, fmt.Sprintf("run `map accept %s` to continue without the lost data", name))
 		case m.Unlinked != "":
-			notes = append(notes, fmt.Sprintf("%s has removed the name of %s, which is freed after its last program", m.Unlinked, name))
+			notes = append(notes, fmt.Sprintf("%s unlinked %s, which will be freed when its last program detaches", m.Unlinked, name))
 		case m.Copies == 1:
-			notes = append(notes, fmt.Sprintf("pages of %s lie on one other node only", programsOf(m)))
+			notes = append(notes, fmt.Sprintf("pages of %s are stored on only one other node", programsOf(m)))
 		}
 	}
 	r.note = strings.Join(notes, "; ")
@@ -153,7 +153,7 @@ func (s *Shell) hot(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{fields: []field{{"pages", some(all)}}, columns: []string{"page", "changes_hands", "writers", "advice"},
-		right: []bool{false, true, false, false}, empty: "no page changes hands"}
+		right: []bool{false, true, false, false}, empty: "no contended pages"}
 	for _, p := range all {
 		var writers []string
 		words := map[int]bool{}
@@ -162,11 +162,11 @@ func (s *Shell) hot(c *call) (result, error) {
 				writers, words[u.Offset/8] = append(writers, fmt.Sprintf("node %s +%d (%s)", u.Node, u.Offset, u.Writer)), true
 			}
 		}
-		advice := "one writer, and others who look: let those sleep in dm_wait"
+		advice := "one writer and polling readers: make the readers wait in dm_wait"
 		if len(words) > 1 {
-			advice = "false sharing: keep them 4096 bytes apart"
+			advice = "false sharing: place the variables 4096 bytes apart"
 		} else if len(writers) > 1 {
-			advice = "one word for all: give each node a page of its own"
+			advice = "all nodes write one word: give each node its own page"
 		}
 		r.rows = append(r.rows, []string{p.Address.String(), plain(p.Rate) + "/s", strings.Join(writers, ", "), advice})
 	}

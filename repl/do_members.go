@@ -11,12 +11,12 @@ import (
 func memberVerbs() []verb {
 	return []verb{
 		{name: "node", forms: []string{"add [HOST]", "remove ID"}, run: (*Shell).member, effects: []effect{noChange}, long: true,
-			does: "adds a node, or removes one",
+			does: "add or remove a node",
 			each: []string{
-				"starts a new node; returns when it has joined",
-				"moves a node's data to the others, then ends the node",
+				"start a new node and wait until it has joined",
+				"move a node's data to other nodes, then stop it",
 			},
-			more:     "A new node runs on HOST, or on the next free slot of the hostfile. Companies then move to it by themselves, two at a time; `companies` shows how far they are. A removed node's files are deleted, and its number is not used again. Ctrl-C only ends the waiting: the node still leaves, and `node remove ID` waits for it again. Without a launcher, `dmalloc node --join HOST:PORT` adds a node.",
+			more:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. Removing a node deletes its files, and its number is never reused. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. In a cluster without a launcher, add a node with `dmalloc node --join HOST:PORT`.",
 			examples: []string{"node add", "node remove 3"}},
 		recoverVerb(),
 		upgradeVerb(),
@@ -27,10 +27,10 @@ func memberVerbs() []verb {
 func (s *Shell) member(c *call) (result, error) {
 	do := map[string]func(*Shell, *call) (result, error){"add": (*Shell).addNode, "remove": (*Shell).removeNode}[c.args[0].text]
 	if do == nil {
-		return result{}, c.usage("node takes add or remove, not %s", message.Quote(c.args[0].text))
+		return result{}, c.usage("unknown subcommand %s: expected add or remove", message.Quote(c.args[0].text))
 	}
 	if s.opt.Control == nil {
-		return result{}, message.Errorf(message.Unsupported, "this shell cannot %s a node, because it has no launcher; use the shell of `dmalloc up`, or run `dmalloc node --join HOST:PORT` on the machine of the new node", c.args[0].text)
+		return result{}, message.Errorf(message.Unsupported, "cannot %s a node: this shell has no launcher; use the shell of `dmalloc up`, or run `dmalloc node --join HOST:PORT` on the new node's machine", c.args[0].text)
 	}
 	r, err := do(s, c)
 	r.fields = append([]field{{"action", c.args[0].text}}, r.fields...)
@@ -49,7 +49,7 @@ func (s *Shell) addNode(c *call) (result, error) {
 		return result{}, err
 	}
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)
-	return result{text: fmt.Sprintf("node %s has joined at %s after %v; companies are moving to it\n", n.ID, escape(n.Address, false), took),
+	return result{text: fmt.Sprintf("node %s joined at %s in %v; companies are moving to it\n", n.ID, escape(n.Address, false), took),
 		fields: []field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
 }
 
@@ -59,7 +59,7 @@ func (s *Shell) removeNode(c *call) (result, error) {
 		return result{}, err
 	}
 	begin := s.opt.now()
-	c.meter.set("telling node %s to leave", id)
+	c.meter.set("removing node %s", id)
 	last := ""
 	r, err := s.opt.Control.RemoveNode(c.ctx, id, func(text string) {
 		if text != last {
@@ -74,7 +74,7 @@ func (s *Shell) removeNode(c *call) (result, error) {
 		return result{}, err
 	}
 	took := s.opt.now().Sub(begin).Round(time.Millisecond)
-	return result{text: fmt.Sprintf("node %s has left after %v; it owned %s\n", id, took, shares(r.Of)),
+	return result{text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, shares(r.Of)),
 		fields: []field{{"node", id}, {"moved", r.Of}}, note: r.Note}, nil
 }
 
@@ -82,7 +82,7 @@ func (s *Shell) removeNode(c *call) (result, error) {
 func shares(n int) string {
 	switch n {
 	case 0:
-		return "no company"
+		return "no companies"
 	case 1:
 		return "1 company"
 	}

@@ -10,20 +10,20 @@ import (
 
 func nameVerb() verb {
 	return verb{name: "name", forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, run: (*Shell).name, effects: []effect{unprovable, noChange, unprovable}, whole: true,
-		does: "gives an allocation a name that the cluster keeps",
+		does: "manage the cluster-wide names of allocations",
 		each: []string{
-			"names the allocation that starts at ADDRESS",
-			"lists the names",
-			"takes a name away; the allocation stays",
+			"name the allocation that starts at ADDRESS",
+			"list the names",
+			"remove a name without freeing its allocation",
 		},
-		more:     "A name can stand wherever an ADDRESS can, in every shell and program; as in `r config 5` or `w config+16 5 hello`. It ends when its allocation is freed. `m 100 as config` allocates and names at once.",
+		more:     "Every shell and program accepts a name in place of an ADDRESS, as in `r config 5` or `w config+16 5 hello`. Freeing an allocation removes its name. `m 100 as config` allocates and names in one step.",
 		examples: []string{"name _ config", "name 0x500000001000 start", "name ls", "name rm config"}}
 }
 
 func upgradeVerb() verb {
 	return verb{name: "upgrade", forms: []string{"[--yes]"}, run: (*Shell).upgrade, effects: []effect{noChange}, whole: true,
-		does:     "lets an older cluster keep what newer versions added",
-		more:     "A kept cluster opens with the format that it was made with, and lacks what came later, such as names. This raises the format. Older programs cannot open the cluster afterwards, so copy the data directory first if you may want to go back.",
+		does:     "upgrade the cluster to the latest data format",
+		more:     "A persistent cluster keeps the data format that it was created with, and lacks the features of later formats, such as names, until you upgrade it. Older dmalloc versions cannot open an upgraded cluster, so copy the data directory first if you might need to go back.",
 		examples: []string{"upgrade"}}
 }
 
@@ -33,7 +33,7 @@ func (s *Shell) named(c *call, name string, notAddress error) (message.Addr, err
 	defer cancel()
 	a, err := s.heap.Named(ctx, name)
 	if message.CodeOf(err) == message.NotAllocated {
-		return 0, message.Errorf(message.CodeOf(notAddress), "%v. No allocation has this name either; name ls lists the names", notAddress)
+		return 0, message.Errorf(message.CodeOf(notAddress), "%v; it is not the name of an allocation either (`name ls` lists the names)", notAddress)
 	}
 	return a, err
 }
@@ -77,7 +77,7 @@ func (s *Shell) name(c *call) (result, error) {
 		if err != nil {
 			return result{}, err
 		}
-		r := result{fields: []field{{"names", some(names)}}, columns: []string{"name", "address"}, empty: "no names; `name ADDRESS LABEL` gives one"}
+		r := result{fields: []field{{"names", some(names)}}, columns: []string{"name", "address"}, empty: "no names; create one with `name ADDRESS LABEL`"}
 		for _, n := range names {
 			r.rows = append(r.rows, []string{n.Name, n.Address.String()})
 		}
@@ -86,7 +86,7 @@ func (s *Shell) name(c *call) (result, error) {
 		if err := s.heap.Unname(c.ctx, c.args[1].text); err != nil {
 			return result{}, err
 		}
-		return result{text: c.args[1].text + " is no name any longer\n", fields: []field{{"name", c.args[1].text}}}, nil
+		return result{text: "removed the name " + c.args[1].text + "\n", fields: []field{{"name", c.args[1].text}}}, nil
 	}
 	a, err := s.parseAddress(c, c.args[0])
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *Shell) name(c *call) (result, error) {
 	if err := s.heap.Name(c.ctx, label, a); err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("%s is called %s\n", a, label), fields: []field{{"name", label}, {"address", a}}}, nil
+	return result{text: fmt.Sprintf("%s is now named %s\n", a, label), fields: []field{{"name", label}, {"address", a}}}, nil
 }
 
 // upgrader is a launcher that can see to an upgrade.
@@ -106,7 +106,7 @@ type upgrader interface {
 
 func (s *Shell) upgrade(c *call) (result, error) {
 	if d, err := s.heap.Directory(c.ctx); err != nil || d.Format() < directory.Latest {
-		if err := s.confirm(c, "Older programs cannot open the cluster afterwards."); err != nil {
+		if err := s.confirm(c, "Older dmalloc versions will not be able to open the cluster after the upgrade."); err != nil {
 			return result{}, err
 		}
 	}
@@ -120,5 +120,5 @@ func (s *Shell) upgrade(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("the cluster keeps format %d now\n", format), fields: []field{{"format", format}}}, nil
+	return result{text: fmt.Sprintf("the cluster now uses data format %d\n", format), fields: []field{{"format", format}}}, nil
 }

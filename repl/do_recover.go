@@ -3,14 +3,16 @@ package repl
 import (
 	"fmt"
 	"slices"
+
+	"dmalloc/message"
 )
 
 func recoverVerb() verb {
 	return verb{name: "recover", forms: []string{"COMPANY [--yes]"}, run: (*Shell).recover, effects: []effect{noChange}, long: true,
-		does: "restores a company whose majority is lost for good",
-		more: "It first says what survives and what may be lost, and then asks; a script needs --yes. It is refused while a majority of the owners answers. " +
-			"If missing owners may still come back with their files, `revive` them instead: then nothing is lost. The company is usable at once, with one owner; others join by themselves. " +
-			"Company 0, the directory, cannot be recovered in this way.",
+		does: "recover a company that lost its majority permanently",
+		more: "The command reports what survives and what may be lost, then asks for confirmation; scripts must pass --yes. It fails if a majority of the owners is reachable. " +
+			"If the missing owners can still return with their files, `revive` them instead, which loses nothing. A recovered company is available immediately with one owner, and more owners join automatically. " +
+			"Company 0, the directory, cannot be recovered this way.",
 		examples: []string{"recover 1", "recover 1 --yes"}}
 }
 
@@ -21,7 +23,7 @@ func (s *Shell) recover(c *call) (result, error) {
 		return result{}, err
 	}
 	yes := s.yes || c.flag("--yes")
-	c.meter.set("looking for what survives of company %s", company)
+	c.meter.set("looking for surviving replicas of company %s", company)
 	if !yes && s.ask != nil {
 		ctx, cancel := c.once()
 		survey, err := s.heap.Survey(ctx, company)
@@ -40,6 +42,6 @@ func (s *Shell) recover(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("company %s runs again on node %s, in generation %d, with its data up to index %d; other nodes are joining it\n", company, r.Node, r.Generation, r.Index),
+	return result{text: fmt.Sprintf("recovered company %s on node %s as generation %d, with data up to index %s; other nodes are joining it\n", company, r.Node, r.Generation, message.IndexText(r.Index)),
 		fields: []field{{"company", company}, {"generation", r.Generation}, {"node", r.Node}, {"index", r.Index}, {"survivors", some(slices.Clone(r.Survivors))}, {"missing", some(slices.Clone(r.Missing))}}}, nil
 }

@@ -23,25 +23,25 @@ var afterErrors = []string{"go-on", "stop"}
 func shellVerbs() []verb {
 	return []verb{
 		{name: "set", forms: []string{"[NAME] [VALUE]"}, run: (*Shell).settings, effects: []effect{noChange},
-			does:     "shows or changes a setting of this shell",
-			more:     "output: how results are printed. timeout: how long a command may take. color: auto uses colors on a terminal, on always, off never. errors: go-on runs the next command after an error, stop does not. yes: on answers yes to all questions. timing: on says after each command how long it took. pager: on shows what is longer than the screen in the program of $PAGER, which is less by default. An interactive shell begins with the settings of its start-up file, ~/.config/dmalloc/rc.",
+			does:     "show or change the shell's settings",
+			more:     "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " + "yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
 			examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
 		{name: "history", forms: []string{"[COUNT]"}, run: (*Shell).history, effects: []effect{noChange},
-			does:     "lists the last lines that you typed",
-			more:     "An interactive shell keeps them between runs in DMALLOC_HISTORY or $XDG_STATE_HOME/dmalloc/history.",
+			does:     "list the most recent command lines",
+			more:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
 			examples: []string{"history", "history 10"}},
 		watchVerb(),
 		{name: "clear", whole: true, forms: []string{""}, run: (*Shell).clear, effects: []effect{noChange},
-			does:     "clears the screen of a terminal",
+			does:     "clear the screen",
 			examples: []string{"clear"}},
 		{name: "sleep", forms: []string{"SECONDS"}, run: (*Shell).sleep, effects: []effect{noChange}, long: true,
-			does:     "waits; for scripts",
+			does:     "wait for a number of seconds",
 			examples: []string{"sleep 0.1"}},
 		{name: "echo", forms: []string{"TEXT"}, run: (*Shell).echo, effects: []effect{noChange},
-			does:     "prints TEXT; for scripts",
+			does:     "print TEXT",
 			examples: []string{"echo the heap before the kill"}},
 		{name: "exit", aliases: []string{"quit", `\q`}, forms: []string{""}, run: (*Shell).exit, effects: []effect{noChange},
-			does:     "leaves the shell; so does Ctrl-D",
+			does:     "exit the shell (or press Ctrl-D)",
 			examples: []string{"exit"}},
 	}
 }
@@ -104,7 +104,7 @@ func (s *Shell) settings(c *call) (result, error) {
 		}
 		return result{text: x.name + " " + x.get(s) + "\n", fields: []field{{"name", x.name}, {"value", x.get(s)}}}, nil
 	}
-	return result{}, message.Errorf(message.InvalidArgument, "there is no setting %s; use %s; `w` and `reg w` store values", message.Quote(c.args[0].text), strings.Join(names, ", "))
+	return result{}, message.Errorf(message.InvalidArgument, "unknown setting %s: expected one of %s; to store data, use `w` or `reg w`", message.Quote(c.args[0].text), strings.Join(names, ", "))
 }
 
 func (x setting) judge(value string) error {
@@ -112,7 +112,7 @@ func (x setting) judge(value string) error {
 		return oneOf(x.name, value, x.values)
 	}
 	if d, err := time.ParseDuration(value); err != nil || d < time.Millisecond || d > maxTimeout {
-		return message.Errorf(message.InvalidArgument, "%s cannot be %s; use a duration such as 500ms, 5s or 1m, from 1ms to %v", x.name, message.Quote(value), maxTimeout)
+		return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected a duration from 1ms to %v, such as 500ms, 5s or 1m", x.name, message.Quote(value), maxTimeout)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (s *Shell) history(c *call) (result, error) {
 		}
 		lines = lines[max(0, len(lines)-n):]
 	}
-	r := result{fields: []field{{"lines", some(lines)}}, columns: []string{"line"}, empty: "no lines so far"}
+	r := result{fields: []field{{"lines", some(lines)}}, columns: []string{"line"}, empty: "the history is empty"}
 	for _, l := range lines {
 		r.rows = append(r.rows, []string{l})
 		r.text += escape(l, false) + "\n"
@@ -140,7 +140,7 @@ const longestSleep = 3600
 func (s *Shell) sleep(c *call) (result, error) {
 	seconds, err := strconv.ParseFloat(c.args[0].text, 64)
 	if err != nil || !(seconds >= 0 && seconds <= longestSleep) {
-		return result{}, message.Errorf(message.InvalidArgument, "cannot sleep for %s; use a number of seconds from 0 to %d", message.Quote(c.args[0].text), longestSleep)
+		return result{}, message.Errorf(message.InvalidArgument, "invalid sleep time %s: expected a number of seconds from 0 to %d", message.Quote(c.args[0].text), longestSleep)
 	}
 	if !wait.Sleep(c.ctx, time.Duration(seconds*float64(time.Second))) {
 		return result{}, c.ctx.Err()

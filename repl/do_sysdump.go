@@ -10,8 +10,8 @@ import (
 
 func sysdumpVerb() verb {
 	return verb{name: "sysdump", forms: []string{"FILE"}, run: (*Shell).sysdump, effects: []effect{noChange}, long: true,
-		does:     "collects diagnostics of all nodes into one archive",
-		more:     "The archive (.tar.gz) holds each node's status, logs, tables, metrics and goroutines, but no heap data and no secrets. It needs no majority. All nodes are asked at once, and each has 5 s to answer. problems.txt in the archive lists what could not be collected.",
+		does:     "collect diagnostics from all nodes in an archive",
+		more:     "The archive (.tar.gz) contains each node's status, logs, tables, metrics and goroutine stacks, but no heap data or secrets. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each. The file problems.txt in the archive lists anything that could not be collected.",
 		examples: []string{"sysdump cluster.tar.gz"}}
 }
 
@@ -35,9 +35,9 @@ func dumped(name string, sum sysdump.Summary) result {
 		text: fmt.Sprintf("%s from %s in %s\n", count(sum.Files, "file"), count(sum.Nodes, "node"), escape(name, false))}
 	switch {
 	case sum.Nodes == 0:
-		r.note = "no node answered; the archive only holds what this shell knew"
+		r.note = "no node responded; the archive contains only this shell's information"
 	case len(sum.Problems) > 0:
-		r.note = fmt.Sprintf("%s could not be collected; problems.txt in it says why: %s", count(len(sum.Problems), "thing"), message.Quote(sum.Problems[0]))
+		r.note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s", count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
 	}
 	return r
 }

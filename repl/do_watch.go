@@ -27,8 +27,8 @@ type rounds struct {
 
 func watchVerb() verb {
 	return verb{name: "watch", whole: true, forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, run: (*Shell).watch, effects: []effect{noChange}, long: true,
-		does:     "repeats a command and shows what changed",
-		more:     "It runs every 2 seconds, or every DURATION, until Ctrl-C. In a script it needs --times. Only a terminal shows the answers in one place with the changes marked; elsewhere they follow one another, with -o json one object for each.",
+		does:     "repeat a command and highlight what changed",
+		more:     "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
 		examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}
 }
 
@@ -38,7 +38,7 @@ func parseRounds(c *call) (w rounds, err error) {
 	if len(c.args) > 0 {
 		pace, ok := parsePace(c.args[0].text)
 		if !ok || pace < fastestPace || pace > maxTimeout {
-			return w, message.Errorf(message.InvalidArgument, "watch cannot repeat every %s; use %v to %v", message.Quote(c.args[0].text), fastestPace, maxTimeout)
+			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.args[0].text), fastestPace, maxTimeout)
 		}
 		w.pace = pace
 	}
@@ -48,7 +48,7 @@ func parseRounds(c *call) (w rounds, err error) {
 		}
 	}
 	if w.line == "" {
-		return w, c.usage("watch needs a command")
+		return w, c.usage("watch requires a command")
 	}
 	return w, nil
 }
@@ -79,9 +79,9 @@ func (s *Shell) watch(c *call) (result, error) {
 	case err != nil:
 		return result{}, err
 	case s.watching:
-		return result{}, message.Errorf(message.InvalidArgument, "watch cannot watch itself")
+		return result{}, message.Errorf(message.InvalidArgument, "watch cannot be nested")
 	case w.times == 0 && s.interrupts == nil:
-		return result{}, c.usage("in a script watch needs --times, because nobody can end it with Ctrl-C")
+		return result{}, c.usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
 	inner := *s
 	inner.past, inner.interrupts, inner.watching, inner.failed = &past{}, nil, true, false

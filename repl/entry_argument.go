@@ -16,24 +16,24 @@ func findEntry(name string, d *client.Document, w word) (at int, note string, er
 	isPlace := numeric && place < len(d.Entries)
 	switch at = d.Index(w.text); {
 	case w.text == "":
-		return 0, "", message.Errorf(message.InvalidArgument, "the entry's id is empty; `doc r %s` shows the ids", name)
+		return 0, "", message.Errorf(message.InvalidArgument, "the entry id is empty; run `doc r %s` to see the ids", name)
 	case at >= 0 && (w.quoted || !isPlace || place == at):
 		return at, "", nil
 	case at >= 0 && marked:
-		return 0, "", message.Errorf(message.InvalidArgument, `%s is the id of one entry of %s and the place of another; write "%[1]s" in quotes for the first, or %[3]s for the second`, w.text, name, quoted(d.Entries[place].ID))
+		return 0, "", message.Errorf(message.InvalidArgument, `%s is ambiguous in %s: it is the id of one entry and the position of another; write "%[1]s" in quotes for the first, or %[3]s for the second`, w.text, name, quoted(d.Entries[place].ID))
 	case at >= 0:
-		return at, fmt.Sprintf("note: %s was taken as an id, that of the entry at @%d; a place is written @%[1]s", w.text, at), nil
+		return at, fmt.Sprintf("note: %s was interpreted as the id of the entry at @%d; for a position, write @%[1]s", w.text, at), nil
 	case marked && isPlace:
 		return place, "", nil
 	case marked:
-		return 0, "", message.Errorf(message.Missing, "there is no entry %s in %s, which has %s; the first is @0", w.text, name, entries(len(d.Entries)))
+		return 0, "", message.Errorf(message.Missing, "entry %s does not exist in %s, which has %s; positions start at @0", w.text, name, entries(len(d.Entries)))
 	case numeric && (place <= len(d.Entries) || len(w.text) < leastID):
 		// `doc r` never abbreviates an id this far, or the number could be a place, counted from 0 or from 1.
-		return 0, "", message.Errorf(message.Missing, "no entry of %s has the id %s; write @%[2]s for the entry at that place (the first is @0), or type more of the id", name, w.text)
+		return 0, "", message.Errorf(message.Missing, "no entry in %s has the id %s; write @%[2]s for the entry at that position (positions start at @0), or type more of the id", name, w.text)
 	}
 	if at, err = findByPrefix(name, d, w.text); err == nil && shortIDs(d)[at] == d.Entries[at].ID {
 		// Ids that users choose, unlike random ones, are often prefixes of each other, and the shorter one may just be gone.
-		note = fmt.Sprintf("note: %s was taken as the beginning of the id %s", message.Quote(w.text), message.Quote(d.Entries[at].ID))
+		note = fmt.Sprintf("note: %s was interpreted as a prefix of the id %s", message.Quote(w.text), message.Quote(d.Entries[at].ID))
 	}
 	return at, note, err
 }
@@ -45,13 +45,13 @@ func findByPrefix(name string, d *client.Document, prefix string) (int, error) {
 		switch {
 		case !strings.HasPrefix(e.ID, prefix):
 		case found >= 0:
-			return 0, message.Errorf(message.InvalidArgument, "several entries of %s begin with %s, such as %s and %s; type more of the id, or @%d", name, message.Quote(prefix), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
+			return 0, message.Errorf(message.InvalidArgument, "several entry ids in %s start with %s, such as %s and %s; type more of the id, or @%d", name, message.Quote(prefix), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
 		default:
 			found = i
 		}
 	}
 	if found < 0 {
-		return 0, message.Errorf(message.Missing, "no entry of %s has an id that begins with %s; `doc r %s` shows them", name, message.Quote(prefix), name)
+		return 0, message.Errorf(message.Missing, "no entry id in %s starts with %s; run `doc r %s` to see the ids", name, message.Quote(prefix), name)
 	}
 	return found, nil
 }

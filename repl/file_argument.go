@@ -46,7 +46,7 @@ func (c *command) fileName(w word) (string, error) {
 		return "", c.usage("the file name is empty")
 	}
 	if c.verb.name == keysVerb && isKeyPattern(name) { // Redis users also quote patterns
-		return "", message.Errorf(message.InvalidArgument, "`keys FILE` saves the public keys for receipts and does not match patterns such as %s; `kv ls TABLE` lists the keys of a table", message.Quote(name))
+		return "", message.Errorf(message.InvalidArgument, "`keys FILE` saves the public keys for receipts and does not match patterns such as %s; to list the keys of a table, run `kv ls TABLE`", message.Quote(name))
 	}
 	if w.quoted {
 		return name, nil
@@ -87,7 +87,7 @@ func (w word) path() string {
 func (c *call) fileWord(i int) (string, error) {
 	w := c.args[i]
 	if w.isNumber() {
-		return "", c.usage("%s is a number; write ./%s if it is a file", message.Quote(w.text), w.text)
+		return "", c.usage("%s is a number; write ./%s if it is a file name", message.Quote(w.text), w.text)
 	}
 	return w.text, nil
 }
@@ -99,5 +99,5 @@ func (w word) isPattern() bool {
 
 // noPatterns is the error for a pattern in place of a name; instead says what the command takes.
 func (c *call) noPatterns(w word, instead string) error {
-	return message.Errorf(message.InvalidArgument, "%s does not match patterns such as %s; %s. Put the word in quotes if the * is part of it", c.fullName(), message.Quote(w.text), instead)
+	return message.Errorf(message.InvalidArgument, "%s does not match patterns such as %s; %s, or quote the word if the * is part of it", c.fullName(), message.Quote(w.text), instead)
 }

@@ -57,9 +57,9 @@ func (c *command) otherMeaning(name string) string {
 	_, notLeaf := client.ParseLeafID(name)
 	switch {
 	case isPlace && name[0] == '@':
-		return name + " is the place of an entry (`doc r DOCUMENT` prints all entries)"
+		return name + " is an entry position (`doc r DOCUMENT` prints all entries)"
 	case c.verb.name == "receipt" && (name == "on" || name == "off"):
-		return "the setting is changed with `set receipts " + name + "`"
+		return "the setting requires `set receipts " + name + "`"
 	case c.verb.name == "receipt" && notLeaf == nil:
 		return "it proves only the last change"
 	}
@@ -71,7 +71,7 @@ func (c *command) notAFile(w word, why string) error {
 	if w.quoted || fileExists(w.path()) {
 		return nil
 	}
-	return message.Errorf(message.InvalidArgument, "%s takes a file name here, and %s; if the file is really named %s, put it in quotes%s", c.fullName(), why, message.Quote(w.text), c.sized())
+	return message.Errorf(message.InvalidArgument, "%s expects a file name here, and %s; if the file is really named %s, put it in quotes%s", c.fullName(), why, message.Quote(w.text), c.sized())
 }
 
 func fileExists(name string) bool {

@@ -54,7 +54,7 @@ func readWhole(name, what string, most int64) ([]byte, error) {
 		return nil, fileError("read", name, err)
 	}
 	if int64(len(data)) > most {
-		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the most that %s may have; nothing was written", message.Quote(name), message.SizeText(uint64(most)), what)
+		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), message.SizeText(uint64(most)), what)
 	}
 	return data, nil
 }

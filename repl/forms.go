@@ -231,19 +231,31 @@ func (v *verb) usages(forms []string) []string {
 
 // allowed explains the tokens of forms, each once.
 func allowed(forms []string) []string {
-	var out []string
-	seen := map[string]bool{}
+	return named(valueNames(forms), func(name string) string { return name + ": " + values[name] })
+}
+
+// valueNames lists the tokens of forms that values describes, each once.
+func valueNames(forms []string) (names []string) {
 	for _, f := range forms {
 		for _, t := range tokens(f) {
 			for _, name := range []string{t.text, t.value} {
-				if about := values[name]; about != "" && !seen[name] {
-					seen[name] = true
-					out = append(out, name+": "+about)
+				if values[name] != "" && !slices.Contains(names, name) {
+					names = append(names, name)
 				}
 			}
 		}
 	}
-	return out
+	return names
+}
+
+// subcommandNames lists the literal words that the command's forms begin with, each once.
+func (v *verb) subcommandNames() (names []string) {
+	for _, form := range v.forms {
+		if own := ownWord(form); own != "" && !slices.Contains(names, own) {
+			names = append(names, own)
+		}
+	}
+	return names
 }
 
 // verbTable is verbs(), built once for find. An initializer would be a cycle, because commands call find.
@@ -252,33 +264,38 @@ var verbTable struct {
 	all  []verb
 }
 
-// find takes a name, an alias, or the beginning of exactly one name of more than one letter.
-func find(name string) (*verb, error) {
+// matching returns the command that has this name or alias, or else all commands that the name abbreviates.
+func matching(name string) (found []*verb) {
 	verbTable.once.Do(func() { verbTable.all = verbs() })
-	all := verbTable.all
-	var begin []string
-	for i := range all {
-		v := &all[i]
-		if v.name == name {
-			return v, nil
-		}
-		for _, a := range v.aliases {
-			if a == name {
-				return v, nil
-			}
+	for i := range verbTable.all {
+		v := &verbTable.all[i]
+		if v.isNamed(name) {
+			return []*verb{v}
 		}
 		if len(v.name) > 1 && !v.whole && name != "" && strings.HasPrefix(v.name, name) {
-			begin = append(begin, v.name)
+			found = append(found, v)
 		}
 	}
-	switch len(begin) {
-	case 1:
-		return find(begin[0])
+	return found
+}
+
+// find takes a name, an alias, or the beginning of exactly one name of more than one letter.
+func find(name string) (*verb, error) {
+	switch found := matching(name); len(found) {
 	case 0:
-		return nil, unknown(name, all)
+		return nil, unknown(name, verbTable.all)
+	case 1:
+		return found[0], nil
+	default:
+		return nil, ambiguous(name, found)
 	}
-	sort.Strings(begin)
-	return nil, message.Errorf(message.InvalidArgument, "%s could be %s; type more letters", message.Quote(name), strings.Join(begin, ", "))
+}
+
+// ambiguous is the error for an abbreviation of several commands.
+func ambiguous(name string, found []*verb) error {
+	names := named(found, func(v *verb) string { return v.name })
+	sort.Strings(names)
+	return message.Errorf(message.InvalidArgument, "%s is ambiguous: it could be %s; type more letters", message.Quote(name), strings.Join(names, ", "))
 }
 
 // distance counts the letters to insert, delete, replace or swap with their neighbour to make a into b.

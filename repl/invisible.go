@@ -24,6 +24,6 @@ func checkSeparator(line, rest string) error {
 		after = after[:end]
 	}
 	r, _ := utf8.DecodeRuneInString(rest)
-	return message.Errorf(message.InvalidArgument, "there is an invisible character, %U (%s), between %s and %s; delete it or type a space, or put the word in quotes if the character belongs to it",
+	return message.Errorf(message.InvalidArgument, "found an invisible character, %U (%s), between %s and %s; delete it or replace it with a space, or quote the word if the character is part of it",
 		r, zeroWidthNames[r], message.Quote(before), message.Quote(after))
 }

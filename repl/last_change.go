@@ -50,11 +50,11 @@ func (s *Shell) recordChange(c *call, leaves []client.LeafID, r result, err erro
 	case err != nil && !outcomeUnknown(c.ctx, err), err == nil && r.changedNothing():
 		return
 	case err != nil:
-		why = "may or may not have been made, and has no receipt"
+		why = "has no receipt, because its outcome is unknown"
 	case effect == provable && !s.proving:
-		why = "was made while receipts were off; type `set receipts on` before the change that you want to prove"
+		why = "was made while receipts were off; run `set receipts on` before the change that you want to prove"
 	default:
-		why = "has no receipt: receipts cover only allocations, frees, and changes of bytes, keys and documents that go through a company's log"
+		why = "has no receipt: receipts cover only allocations, frees, and writes to memory, keys and documents that go through a company's log"
 	}
 	s.proved, s.unproved = nil, "the last change, `"+name+"`, "+why
 }

@@ -2,25 +2,56 @@ package repl
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 )
 
-// Markdown is the manual's part about the commands: by topic, a section for each.
+// Markdown is the command reference: the terms, the arguments that several commands share, and a section for each
+// command, by group. The man page is converted from it, so it uses no tables or links.
 func Markdown() string {
 	var b strings.Builder
-	all := verbs()
-	for _, t := range topics(all) {
-		fmt.Fprintf(&b, "## %s\n\n", capital(t.title))
-		for _, name := range t.verbs {
-			byName(all, name).section(&b)
+	b.WriteString("## Terms\n\n")
+	for _, t := range terms {
+		fmt.Fprintf(&b, "* %s\n", t.text)
+	}
+	b.WriteString("\n## Common arguments\n\nIn a synopsis, a word in capitals stands for a value, [brackets] mark an optional part, `a|b` is a choice, and ... " +
+		"marks an argument that can be repeated. Several commands share the following arguments. The others are described with their command.\n\n")
+	shared := sharedValues()
+	for _, name := range shared {
+		describeValue(&b, name)
+	}
+	b.WriteString("\n")
+	for i := range groups {
+		fmt.Fprintf(&b, "## %s\n\n%s\n\n", capital(groups[i].name), groups[i].text)
+		for _, m := range groups[i].members() {
+			m.section(&b, shared)
 		}
 	}
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// section is the manual's part about one command: what it does, its forms, what their words may be, examples.
-func (v *verb) section(b *strings.Builder) {
-	fmt.Fprintf(b, "### %s\n\n%s\n\n```\n", v.name, strings.TrimSpace(sentence(v.does)+" "+v.more))
+// sharedValues lists, in order, the placeholders and options that more than one command has. Literal words such as
+// `all` are not shared, because they mean little without their command.
+func sharedValues() []string {
+	uses := map[string]int{}
+	for _, v := range verbs() {
+		for _, name := range valueNames(v.forms) {
+			uses[name]++
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(uses)), func(name string) bool {
+		return uses[name] < 2 || name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
+	})
+}
+
+func describeValue(b *strings.Builder, name string) {
+	fmt.Fprintf(b, "* `%s`: %s\n", name, strings.ReplaceAll(values[name], "\n  ", "\n  * "))
+}
+
+// section documents one command: what it does, its forms, the arguments that are not shared, and examples.
+func (v *verb) section(b *strings.Builder, shared []string) {
+	fmt.Fprintf(b, "### %s\n\n%s\n\n```text\n", v.name, sentence(v.does))
 	usages := v.usages(v.forms)
 	wide := 0
 	for _, u := range usages {
@@ -34,17 +65,21 @@ func (v *verb) section(b *strings.Builder) {
 		}
 	}
 	b.WriteString("```\n\n")
-	if len(v.aliases) > 0 {
-		fmt.Fprintf(b, "* Other names: %s\n", codes(v.aliases))
+	if v.more != "" {
+		fmt.Fprintf(b, "%s\n\n", strings.ReplaceAll(v.more, "\n", "\n\n"))
 	}
-	for _, line := range allowed(v.forms) {
-		token, about, _ := strings.Cut(line, ": ")
-		fmt.Fprintf(b, "* `%s`: %s\n", token, strings.ReplaceAll(about, "\n  ", "\n  * "))
+	for _, name := range valueNames(v.forms) {
+		if !slices.Contains(shared, name) {
+			describeValue(b, name)
+		}
+	}
+	if len(v.aliases) > 0 {
+		fmt.Fprintf(b, "* Aliases: %s\n", codes(v.aliases))
 	}
 	fmt.Fprintf(b, "* Examples: %s\n\n", codes(v.examples))
 }
 
-// codes are words as Markdown shows code.
+// codes formats words as Markdown code spans.
 func codes(words []string) string { return "`" + strings.Join(words, "`, `") + "`" }
 
 // Examples are the lines that the manual shows, so that a test can run each.

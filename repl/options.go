@@ -66,7 +66,7 @@ var (
 // WithDefaults fills in what is zero and judges the rest.
 func (o Options) WithDefaults() (Options, error) {
 	if o.Heap == nil {
-		return o, message.Errorf(message.InvalidArgument, "a shell needs a heap to work on")
+		return o, message.Errorf(message.InvalidArgument, "a shell requires a heap")
 	}
 	if o.In == nil {
 		o.In = os.Stdin
@@ -99,10 +99,10 @@ func (o Options) WithDefaults() (Options, error) {
 		return o, err
 	}
 	if o.Timeout < time.Millisecond || o.Timeout > maxTimeout {
-		return o, message.Errorf(message.InvalidArgument, "a timeout of %v; use 1ms to %v", o.Timeout, maxTimeout)
+		return o, message.Errorf(message.InvalidArgument, "invalid timeout %v: expected 1ms to %v", o.Timeout, maxTimeout)
 	}
 	if o.Interactive && (!isTerminal(o.In) || !isTerminal(o.Out)) {
-		return o, message.Errorf(message.InvalidArgument, "an interactive shell needs a terminal for input and output; use -c, -f or a pipe")
+		return o, message.Errorf(message.InvalidArgument, "an interactive shell requires a terminal for input and output; use -c, -f or a pipe")
 	}
 	return o, nil
 }
@@ -114,7 +114,7 @@ func oneOf(name, value string, allowed []string) error {
 			return nil
 		}
 	}
-	return message.Errorf(message.InvalidArgument, "%s cannot be %s; use %s", name, message.Quote(value), strings.Join(allowed, ", "))
+	return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected one of %s", name, message.Quote(value), strings.Join(allowed, ", "))
 }
 
 // isTerminal says whether a reader or writer is a terminal.

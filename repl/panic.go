@@ -14,7 +14,7 @@ import (
 func catchPanic(f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = message.Errorf(message.Internal, "internal error: %v (at %s); the command may have been done in part. This is a bug in dmalloc; please report it", r, panicSite())
+			err = message.Errorf(message.Internal, "internal error: %v (at %s); the command may have been partly applied. This is a bug in dmalloc; please report it", r, panicSite())
 		}
 	}()
 	return f()

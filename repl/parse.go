@@ -43,11 +43,11 @@ func checkLine(line string) error {
 	case len(line) > maxLine:
 		return tooLong()
 	case strings.IndexByte(line, 0) >= 0:
-		return message.Errorf(message.InvalidArgument, "the line holds a NUL byte at position %d and was not run; write binary data from a file", strings.IndexByte(line, 0)+1)
+		return message.Errorf(message.InvalidArgument, "the line contains a NUL byte at position %d and was not run; write binary data from a file", strings.IndexByte(line, 0)+1)
 	case !utf8.ValidString(line):
 		return message.Errorf(message.InvalidArgument, "the line is not valid UTF-8 and was not run; save the script as UTF-8, and write binary data from a file")
 	case strings.HasPrefix(strings.TrimLeft(line, blanks), "#") && strings.Contains(strings.TrimRight(line, blanks), "\r"):
-		return message.Errorf(message.InvalidArgument, "the line is a comment with carriage returns in it, so nothing was run; if they should end lines, save the file with newlines")
+		return message.Errorf(message.InvalidArgument, "the line is a comment that contains carriage returns, so nothing was run; if they are line endings, convert them to newlines")
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func tooLong() error {
 func parse(line string) (command, error) {
 	c, err := parseNext(line)
 	if rest := strings.TrimLeft(c.next, blanks+";"); err == nil && rest != "" && rest[0] != '#' {
-		return c, message.Errorf(message.InvalidArgument, "only one command can stand here, and %s follows it", message.Quote(rest))
+		return c, message.Errorf(message.InvalidArgument, "expected a single command, but %s follows it", message.Quote(rest))
 	}
 	return c, err
 }
@@ -142,12 +142,12 @@ func nextWord(s string) (word, string, error) {
 		end = open + strings.IndexAny(s[open:], closers)
 	}
 	if end < open {
-		return word{}, "", message.Errorf(message.InvalidArgument, "the quote before %s is not closed", message.Quote(s[open:]))
+		return word{}, "", message.Errorf(message.InvalidArgument, "missing closing quote for %s", message.Quote(s[open:]))
 	}
 	_, n := utf8.DecodeRuneInString(s[end:])
 	text, rest := s[open:end], s[end+n:]
 	if !endsWord(rest) {
-		return word{}, "", message.Errorf(message.InvalidArgument, "a space is missing after the quoted %s", message.Quote(text))
+		return word{}, "", message.Errorf(message.InvalidArgument, "missing space after the quoted word %s", message.Quote(text))
 	}
 	if first == '"' {
 		text = strings.NewReplacer(`\\`, `\`, `\"`, `"`).Replace(text)
@@ -235,7 +235,7 @@ func (w word) isNumber() bool {
 func parseSize(w, what string) (uint64, error) {
 	n, err := message.ParseSize(w)
 	if err == nil && n == 0 {
-		return 0, message.Errorf(message.InvalidArgument, "%s of 0 bytes is not possible; use at least 1", what)
+		return 0, message.Errorf(message.InvalidArgument, "%s of 0 bytes is not allowed; the minimum is 1 byte", what)
 	}
 	return n, err
 }
@@ -247,7 +247,7 @@ func (s *Shell) parseAddress(c *call, w word) (message.Addr, error) {
 	a := s.last
 	if base == "_" && !w.quoted {
 		if !s.hasLast {
-			return 0, message.Errorf(message.InvalidArgument, "_ is the last address that m, t or d printed, and none was printed yet")
+			return 0, message.Errorf(message.InvalidArgument, "_ is not set yet: it refers to the last address that m, t or d printed")
 		}
 	} else {
 		var err error
@@ -263,10 +263,10 @@ func (s *Shell) parseAddress(c *call, w word) (message.Addr, error) {
 	}
 	n, err := message.ParseSize(offset)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not an offset: use a number of bytes such as 16, 4k or 0x10", message.Quote(offset))
+		return 0, message.Errorf(message.InvalidArgument, "invalid offset %s: expected a number of bytes, such as 16, 4k or 0x10", message.Quote(offset))
 	}
 	if uint64(a)+n < n {
-		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the last address", message.Quote(w.text))
+		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.text))
 	}
 	return a + message.Addr(n), nil
 }
@@ -276,9 +276,9 @@ func parseID(w string) (message.NodeID, error) {
 	n, err := message.ParseNumber(w)
 	switch {
 	case errors.Is(err, strconv.ErrRange) || err == nil && n >= message.MaxNodes:
-		return 0, message.Errorf(message.NoSuchNode, "there is no node %s; `nodes` lists the nodes", message.Quote(w))
+		return 0, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", message.Quote(w))
 	case err != nil:
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a node's number; `nodes` lists the nodes", message.Quote(w))
+		return 0, message.Errorf(message.InvalidArgument, "invalid node number %s; run `nodes` to list the nodes", message.Quote(w))
 	}
 	return message.NodeID(n), nil
 }
@@ -287,7 +287,7 @@ func parseID(w string) (message.NodeID, error) {
 func parseCompany(w string) (message.CompanyID, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n > message.MaxCompany {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a company's number; `companies` lists the companies", message.Quote(w))
+		return 0, message.Errorf(message.InvalidArgument, "invalid company number %s; run `companies` to list the companies", message.Quote(w))
 	}
 	return message.CompanyID(n), nil
 }
@@ -296,7 +296,7 @@ func parseCompany(w string) (message.CompanyID, error) {
 func parseCount(w string) (int, error) {
 	n, err := message.ParseNumber(w)
 	if err != nil || n == 0 || n > math.MaxInt32 {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a count: use a whole number from 1", message.Quote(w))
+		return 0, message.Errorf(message.InvalidArgument, "invalid count %s: expected a positive integer", message.Quote(w))
 	}
 	return int(n), nil
 }
@@ -305,7 +305,7 @@ func parseCount(w string) (int, error) {
 func parseWord64(w string) (uint64, error) {
 	n, err := message.ParseWord(w)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "%s is not a 64-bit number: use decimal digits, or 0x and hexadecimal digits", message.Quote(w))
+		return 0, message.Errorf(message.InvalidArgument, "invalid number %s: expected a 64-bit integer in decimal or hexadecimal (0x…)", message.Quote(w))
 	}
 	return n, nil
 }

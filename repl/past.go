@@ -46,7 +46,7 @@ func loadPast(file string) (*past, error) {
 		return p, err
 	}
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
-		return p, &os.PathError{Op: "keep history in", Path: file, Err: os.ErrInvalid}
+		return p, &os.PathError{Op: "save history to", Path: file, Err: os.ErrInvalid}
 	}
 	f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {

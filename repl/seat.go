@@ -21,7 +21,7 @@ type seat interface {
 func newSeat(ctx context.Context, o Options, live *live, past []string) (seat, error) {
 	file, ok := o.In.(*os.File)
 	if !ok {
-		return nil, errors.New("a terminal is needed to edit lines")
+		return nil, errors.New("line editing requires a terminal")
 	}
 	in, err := newInput(ctx, file)
 	if err != nil {
@@ -71,7 +71,7 @@ func (p *bare) Ask(question string) (string, error) {
 	}
 	line, err := p.lines.next()
 	if err == nil && len(line) == systemLine {
-		fmt.Fprintf(p.err, "error: the terminal cut the line at %d bytes, and it was not run; write large data from a file\n", systemLine)
+		fmt.Fprintf(p.err, "error: the terminal truncated the line at %d bytes, so it was not run; write large data from a file\n", systemLine)
 		return "", nil
 	}
 	if errors.Is(err, errInterrupted) || errors.Is(err, io.EOF) {

@@ -8,12 +8,12 @@ import (
 	"dmalloc/message"
 )
 
-// habitual are words that people bring from other shells, each with the command that does here what it does there. None leads
-// to a command that destroys something: who types rm has to find out what it would remove.
+// habitual maps words from other shells to the commands, separated by commas, that do the same here. None leads to a
+// destructive command: a user who types rm has to find out first what it would remove.
 var habitual = map[string]string{
 	"ls": "t", "ll": "t", "dir": "t", "list": "t", "show": "t", "scan": "t", "allocations": "t", `\d`: "t", `\dt`: "t", `\l`: "t",
-	"get": "r", "cat": "r", "peek": "r", "load": "r", "mget": "r",
-	"put": "w", "store": "w", "poke": "w", "save": "w", "memset": "w", "memcpy": "w",
+	"get": "kv get,r", "mget": "kv get,r", "cat": "r", "peek": "r", "load": "r", "tables": "kv tables",
+	"put": "kv put,w", "mset": "kv put", "store": "w", "poke": "w", "save": "w", "memset": "w", "memcpy": "w",
 	"alloc": "m", "allocate": "m", "calloc": "m", "realloc": "m", "new": "m", "create": "m", "mmap": "m",
 	"select": "sql", "explain": "sql", "query": "sql", "values": "sql", "with": "sql",
 	"incr": "add", "incrby": "add", "decr": "add", "decrby": "add", "inc": "add", "cmpxchg": "cas", "xxd": "d", "hexdump": "d", "print": "echo", "say": "echo", "wait": "sleep",
@@ -24,42 +24,48 @@ var habitual = map[string]string{
 	"q": "exit", ":q": "exit", ":q!": "exit", ":wq": "exit", ":x": "exit", "bye": "exit", "logout": "exit", "close": "exit", "leave": "exit", ".exit": "exit", ".quit": "exit",
 }
 
-// unknown is the error for a word that is no command. It names one that means the same elsewhere, or else one that is
-// written nearly so, and never one that destroys something.
+// habitualCommands returns the commands that habitual has for a word.
+func habitualCommands(word string) []string {
+	return strings.FieldsFunc(habitual[word], func(r rune) bool { return r == ',' })
+}
+
+// unknown is the error for a word that is not a command. It suggests the equivalent of another shell's command, a help
+// topic, or a command with a similar spelling, but never a destructive command.
 func unknown(name string, all []verb) error {
-	e := message.Errorf(message.InvalidArgument, "%s is not a command", message.Quote(name))
-	near := habitual[strings.ToLower(name)]
-	if near == "" {
+	lower := strings.ToLower(name)
+	near := habitualCommands(lower)
+	advice := "`h` lists the commands"
+	if t := findTopic(lower, allTopics()); t != nil && len(matching(lower)) == 0 {
+		advice = "`h " + t.name + "` lists the related commands"
+	} else if len(near) == 0 {
 		var names []string
 		for i := range all {
 			if !slices.Contains(destroying, all[i].name) {
 				names = append(append(names, all[i].name), all[i].aliases...)
 			}
 		}
-		near = Nearest(strings.ToLower(name), names)
+		near = strings.Fields(Nearest(lower, names))
 	}
-	for i := range all {
-		if v := &all[i]; near != "" && v.isNamed(near) {
-			e.Text += "; did you mean " + near + "?"
-			if first, _, _ := strings.Cut(v.does, " "); !strings.HasSuffix(first, ":") { // as in "registers: …"
-				e.Text += " It " + v.does
-			}
-			return e
-		}
+	if len(near) > 0 {
+		advice = "did you mean " + strings.Join(named(near, suggestion), " or ") + "?"
 	}
-	e.Text += "; `h` lists the commands"
-	return e
+	return message.Errorf(message.InvalidArgument, "%s is not a command; %s", message.Quote(name), advice)
 }
 
-// slip adds to an error which of the command's own words the first argument may have been meant for; "" if none is near.
-func (c *command) slip() string {
-	var words []string
-	for _, form := range c.verb.forms {
-		if own := ownWord(form); own != "" {
-			words = append(words, own)
-		}
+// suggestion names a command or a subcommand, and says what it does.
+func suggestion(name string) string {
+	first, sub, isSub := strings.Cut(name, " ")
+	v := matching(first)[0]
+	does := v.does
+	if isSub {
+		does = v.only(sub).describe(0)
 	}
-	if near := Nearest(strings.ToLower(c.args[0].text), words); near != "" {
+	return "`" + name + "` (" + does + ")"
+}
+
+// slip suggests the subcommand that the first argument may be a misspelling of; "" if none is close.
+func (c *command) slip() string {
+	if near := Nearest(strings.ToLower(c.args[0].text), c.verb.subcommandNames()); near != "" {
 		return "; did you mean `" + c.verb.name + " " + near + "`?"
 	}
 	return ""
@@ -76,13 +82,13 @@ func (s *Shell) meant(c *call) error {
 	if c.verb.isNamed(c.name) || !slices.Contains(destroying, c.verb.name) {
 		return nil
 	}
-	return s.confirm(c, c.name+" is short for "+c.verb.name+", which "+c.verb.does+".")
+	return s.confirm(c, c.name+" is short for "+c.verb.name+" ("+c.verb.does+").")
 }
 
 // sized adds to an error how to write the text behind `w ADDRESS`, which may have been taken for one that needs no size; ""
 // if there is no such text.
 func (c *command) sized() string {
-	const most, hint = 100, "; if it is text, its size comes before it: "
+	const most, hint = 100, "; to write text, give its size first: "
 	if c.verb.name != "w" || len(c.args) < 2 || c.args[1].isNumber() || strings.Contains(c.args[1].text, "/") {
 		return ""
 	}

@@ -13,16 +13,21 @@ import (
 
 // A word that is no command leads to one that means the same, and never to one that destroys something.
 func TestSuggestions(t *testing.T) {
-	for word, want := range map[string]string{"ls": "did you mean t? It lists the allocations", "LS": "did you mean t?", "get": "did you mean r?", "put": "did you mean w?", "SELECT": "did you mean sql?",
-		":q": "did you mean exit?", `\dt`: "did you mean t?", "mallok": "did you mean malloc?", "tabel": "did you mean table?", "Status": "did you mean status?",
+	for word, want := range map[string]string{"ls": "did you mean `t` (list", "LS": "did you mean `t` (", "SELECT": "did you mean `sql` (",
+		"get": "did you mean `kv get` (print the value of a key) or `r` (", "put": "did you mean `kv put` (set a key to a JSON value) or `w` (",
+		":q": "did you mean `exit` (", `\dt`: "did you mean `t` (", "mallok": "did you mean `malloc` (", "tabel": "did you mean `table` (", "Status": "did you mean `status` (",
+		"transaction": "`h transactions` lists", "Lease": "did you mean `lease` (",
 		"foo": "`h` lists", "kil1": "`h` lists", "fre": "`h` lists", "rm": "`h` lists", "del": "`h` lists", "corupt": "`h` lists", "x": "`h` lists", "ab": "`h` lists", "xyzzyplugh": "`h` lists"} {
 		if _, err := find(word); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want %s", word, err, want)
 		}
 	}
-	for word, to := range habitual {
-		if v, err := find(to); err != nil || !v.isNamed(to) || slices.Contains(destroying, v.name) {
-			t.Errorf("%s leads to %s: %v", word, to, err)
+	for word := range habitual {
+		for _, to := range habitualCommands(word) {
+			name, sub, isSub := strings.Cut(to, " ")
+			if v, err := find(name); err != nil || !v.isNamed(name) || slices.Contains(destroying, v.name) || isSub && !slices.Contains(v.subcommandNames(), sub) {
+				t.Errorf("%s leads to %s: %v", word, to, err)
+			}
 		}
 		if v, err := find(word); err == nil {
 			t.Errorf("%s is the command %s, and needs no hint", word, v.name)

@@ -32,7 +32,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	reader.hints(con.colours)
 	s.past, s.ask, s.lend = kept, reader.Ask, reader.lend
 	if err != nil {
-		con.say(yellow, "history is not kept: "+err.Error())
+		con.say(yellow, "history will not be saved: "+err.Error())
 	}
 	s.startUp(ctx, true)
 	s.interrupts = catchInterrupts(reader.interrupted)
@@ -61,7 +61,7 @@ func (s *Shell) converse(ctx context.Context, reader LineReader, show func()) {
 			return // what stood in the line was not meant to run
 		case errors.Is(err, errInterrupted):
 			if strings.TrimSpace(line) == "" {
-				s.con.say(grey, "exit or Ctrl-D leaves the shell; Ctrl-C cancels a running command")
+				s.con.say(grey, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
 			}
 		case errors.Is(err, io.EOF):
 			return
@@ -103,5 +103,5 @@ func (s *Shell) confirm(c *call, what string) error {
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil
 	}
-	return message.Errorf(message.Canceled, "canceled; nothing was done")
+	return message.Errorf(message.Canceled, "canceled; nothing was changed")
 }

@@ -246,7 +246,7 @@ func blameReturns(line string, err error) error {
 	if !strings.Contains(strings.Trim(line, blanks), "\r") {
 		return err
 	}
-	return message.Errorf(message.CodeOf(err), "the line has carriage returns in it; if they should end lines, save the file with newlines. As one line it is invalid: %v", err)
+	return message.Errorf(message.CodeOf(err), "the line contains carriage returns; if they are line endings, convert them to newlines. As a single line it is invalid: %v", err)
 }
 
 // swallowed tells a person that what looks like a command was taken as text.
@@ -257,7 +257,7 @@ func (s *Shell) swallowed(c command) {
 	for _, part := range Split(c.tail)[1:] {
 		if next, err := parse(part); err == nil && next.verb != nil {
 			if err := next.check(); err == nil && next.verb.isNamed(next.name) {
-				s.con.say(grey, fmt.Sprintf("note: %s did not run: %s takes the rest of its line as text; type it on a line of its own", message.Quote(strings.TrimSpace(part)), c.verb.name))
+				s.con.say(grey, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.verb.name))
 				return
 			}
 		}
@@ -333,7 +333,7 @@ func (s *Shell) explain(ctx context.Context, err error) error {
 	case errors.As(err, &e) && e.Code != message.Done: // also what is known of a request that was canceled
 		return &message.Error{Code: e.Code, Text: err.Error()}
 	case errors.Is(err, context.DeadlineExceeded):
-		return message.Errorf(message.Timeout, "no answer within %v; it may have been done or not (`set timeout` allows more time)", s.timeout)
+		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.timeout)
 	case errors.Is(err, context.Canceled):
 		return message.Errorf(message.Canceled, "canceled")
 	}
@@ -396,10 +396,7 @@ func (s *Shell) printTable(r result) error {
 		_, err := io.WriteString(s.con, r.shownText())
 		return err
 	case len(r.rows) > 0:
-		for _, row := range r.rows {
-			showCells(row, r.columns, r.show)
-		}
-		return writeTable(s.con, r.columns, r.rows, r.right, s.con.width(), s.paint)
+		return s.writeResult(r)
 	case r.empty != "":
 		s.con.say("", r.empty)
 	}

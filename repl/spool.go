@@ -25,12 +25,12 @@ func (s *spool) Write(p []byte) (int, error) {
 	if s.file == nil && s.buf.Len()+len(p) > spoolMemory {
 		f, err := os.CreateTemp("", "dmalloc-answer-*")
 		if err != nil {
-			return 0, fmt.Errorf("keep a long answer: %w", err)
+			return 0, fmt.Errorf("buffer long output: %w", err)
 		}
 		_ = os.Remove(f.Name()) // it lives as long as it is open, and no longer
 		s.file, s.to = f, bufio.NewWriterSize(f, 1<<16)
 		if _, err := s.to.Write(s.buf.Bytes()); err != nil {
-			return 0, fmt.Errorf("keep a long answer: %w", err)
+			return 0, fmt.Errorf("buffer long output: %w", err)
 		}
 		s.buf = bytes.Buffer{}
 	}
@@ -39,7 +39,7 @@ func (s *spool) Write(p []byte) (int, error) {
 	}
 	n, err := s.to.Write(p)
 	if err != nil {
-		return n, fmt.Errorf("keep a long answer: %w", err)
+		return n, fmt.Errorf("buffer long output: %w", err)
 	}
 	return n, nil
 }
@@ -51,7 +51,7 @@ func (s *spool) writeTo(w io.Writer) error {
 		return err
 	}
 	if err := s.to.Flush(); err != nil {
-		return fmt.Errorf("keep a long answer: %w", err)
+		return fmt.Errorf("buffer long output: %w", err)
 	}
 	if _, err := s.file.Seek(0, io.SeekStart); err != nil {
 		return err

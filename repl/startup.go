@@ -45,7 +45,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 		return
 	}
 	if err != nil {
-		s.con.say(yellow, "the start-up file is not read: "+err.Error())
+		s.con.say(yellow, "cannot read the startup file: "+err.Error())
 		return
 	}
 	defer f.Close()
@@ -78,7 +78,7 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 		return err
 	}
 	if !slices.Contains(startUpVerbs, cmd.verb.name) {
-		return message.Errorf(message.InvalidArgument, "%s cannot stand in a start-up file; it holds settings and aliases", cmd.verb.name)
+		return message.Errorf(message.InvalidArgument, "%s is not allowed in a startup file, which may contain only settings and aliases", cmd.verb.name)
 	}
 	if err := cmd.check(); err != nil {
 		return err

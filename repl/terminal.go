@@ -54,7 +54,7 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 	t := &terminal{in: in, keys: &keyboard{in: in}, view: newView(o.Out), err: o.Err, found: -1,
 		over: func() bool { return ctx.Err() != nil }, signals: make(chan os.Signal, 4), quit: make(chan struct{})}
 	if t.modes, err = newModes(file, o.Out); err != nil {
-		return nil, fmt.Errorf("prepare the terminal: %w", err)
+		return nil, fmt.Errorf("set up the terminal: %w", err)
 	}
 	cfg := &readline.Config{
 		HistoryLimit:           pastLines,
@@ -84,7 +84,7 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 	}
 	cfg.SetListener(t.pressed)
 	if t.rl, err = readline.NewEx(cfg); err != nil {
-		return nil, fmt.Errorf("prepare the terminal: %w", err)
+		return nil, fmt.Errorf("set up the terminal: %w", err)
 	}
 	for _, line := range past {
 		t.Remember(line)

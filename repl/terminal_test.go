@@ -494,15 +494,13 @@ func TestPager(t *testing.T) {
 	p := sitDown(t, os.DevNull, "NO_COLOR=1", "PAGER="+pager+" sees")
 	p.sees("dmalloc n0> ")
 	p.types("h\r")
-	p.sees(`sees usage +does`)
+	p.sees(`sees New here`)
 	p.types("\x03") // is the pager's: this one dies of it
-	p.sees("`h COMMAND` explains")
 	p.sees("dmalloc n0> ")
 	p.types("h\r")
-	p.sees(`sees usage`)
+	p.sees(`sees New here`)
 	p.types("q\r")
 	p.sees("left by q")
-	p.sees("`h COMMAND` explains")
 	p.sees("dmalloc n0> ")
 	p.types("echo short\r")
 	p.sees(`\r\nshort\r\n`)
@@ -510,14 +508,14 @@ func TestPager(t *testing.T) {
 	p.types("set pager off\r")
 	p.sees("dmalloc n0> ")
 	p.types("h\r")
-	p.sees(`\r\nusage +does`)
+	p.sees(`\r\nNew here`)
 	p.sees("dmalloc n0> ")
 	for _, none := range []string{"", "no-such-program"} {
 		p = sitDown(t, os.DevNull, "NO_COLOR=1", "PAGER="+none)
 		p.sees("dmalloc n0> ")
 		p.types("h\r")
-		p.sees(`\r\nusage +does`)
-		p.sees("`h COMMAND` explains")
+		p.sees(`\r\nNew here`)
+		p.sees("exit the shell")
 	}
 }
 

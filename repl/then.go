@@ -87,7 +87,7 @@ func (t *then) Named(_ context.Context, name string) (message.Addr, error) {
 			return n.Address, nil
 		}
 	}
-	return 0, t.where(message.Errorf(message.NotAllocated, "nothing was called %s", message.Quote(name)))
+	return 0, t.where(message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name)))
 }
 
 func (t *then) TableGet(ctx context.Context, table, key string) (client.TableRow, error) {
@@ -135,7 +135,7 @@ func (s *Shell) inPast(c *call, verb string, run func(*Shell, *call) (result, er
 	if err != nil {
 		return result{}, err
 	}
-	old, inner, v := *s, *c, *byName(verbs(), verb)
+	old, inner, v := *s, *c, *matching(verb)[0]
 	old.heap = &then{Heap: s.heap, id: x.ID, past: past}
 	v.name = "snap " + verb + " " + c.args[1].text
 	inner.sh, inner.verb, inner.args = &old, &v, c.args[2:]

@@ -57,43 +57,17 @@ func TestVerbsAreComplete(t *testing.T) {
 	}
 }
 
-// The list of commands names each once and fits a terminal of 80 columns; a page that is folded loses nothing.
-func TestOverview(t *testing.T) {
-	all := verbs()
-	listed := map[string]int{}
-	for _, row := range overview(all) {
-		name, _, _ := strings.Cut(row[0], " ")
-		if row[1] != "" {
-			listed[name]++
-		}
-	}
-	for i := range all {
-		v := &all[i]
-		if want := len(v.brief()); listed[v.name] != want {
-			t.Errorf("%s has %d rows, want %d", v.name, listed[v.name], want)
-		}
-		page := v.page()
-		if got := fold(page, 60); strings.Join(strings.Fields(got), " ") != strings.Join(strings.Fields(page), " ") {
-			t.Errorf("folded, the help of %s reads\n%s", v.name, got)
-		}
-	}
-	var b strings.Builder
-	if err := writeTable(&b, []string{"usage", "does"}, overview(all), nil, 0, func(_, s string) string { return s }); err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(b.String()) {
-		if len(line) > 80 {
-			t.Errorf("%d columns: %s", len(line), line)
-		}
-	}
-}
-
 func TestMarkdown(t *testing.T) {
 	md := Markdown()
 	all := verbs()
 	for i := range all {
 		if n := strings.Count(md, "\n### "+all[i].name+"\n"); n != 1 {
 			t.Errorf("the manual has %d sections about %s", n, all[i].name)
+		}
+	}
+	for _, name := range []string{"ADDRESS", "SIZE", "FILE", "--yes", "KEYS", "--wipe"} {
+		if n := strings.Count(md, "\n* `"+name+"`: "); n != 1 {
+			t.Errorf("the manual explains %s %d times", name, n)
 		}
 	}
 	for _, e := range Examples() {

@@ -15,7 +15,7 @@ import (
 func docsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "docs man|markdown DIR, or docs commands|errors",
-		Short: "write the manual: man pages, Markdown, the shell's commands or the error codes",
+		Short: "generate man pages or Markdown reference pages",
 		Args:  cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "commands" {
@@ -27,10 +27,10 @@ func docsCommand() *cobra.Command {
 				return nil
 			}
 			if args[0] != "markdown" {
-				return usage("docs writes man, markdown, commands or errors, not %s", args[0])
+				return usage("unknown kind of documentation %q: expected man, markdown, commands or errors", args[0])
 			}
 			if len(args) != 2 {
-				return usage("docs markdown needs a directory")
+				return usage("`dmalloc docs markdown` requires an output directory")
 			}
 			if err := os.MkdirAll(args[1], 0o755); err != nil {
 				return exit{exitFailed, err}

@@ -1,0 +1,115 @@
+package repl
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	tty "dmalloc/internal/core/terminal"
+)
+
+// This file lays out the lists of commands that `h` prints.
+
+const (
+	newcomer = "New here? Try these in order: `m 100`, `w _ 5 hello`, `r _ 5`, `t`."
+	moreHelp = "Details: `h COMMAND`, `h kv put`, `h company`, `h topics`, `h errors`, `h keys`."
+
+	narrowestUsage = 21 // keeps the second column of most groups aligned
+	widestUsage    = 32 // a longer usage gets a line of its own
+)
+
+// overview is the text of `h`. heading styles the title of a group.
+func overview(width int, heading func(string) string) string {
+	var b strings.Builder
+	b.WriteString(tty.Fold(newcomer+"\n"+moreHelp+"\n", width))
+	for i := range groups {
+		var rows [][]string
+		for _, m := range groups[i].members() {
+			if i == 0 {
+				rows = append(rows, m.allRows()...)
+			} else {
+				rows = append(rows, m.mainRows()...)
+			}
+		}
+		fmt.Fprintf(&b, "\n%s\n%s", heading(strings.ToUpper(groups[i].name)), twoColumns(rows, width))
+	}
+	return b.String()
+}
+
+// describe returns what form i does. It is empty if the description of the first form covers it.
+func (v *verb) describe(i int) string {
+	switch {
+	case v.each != nil:
+		return v.each[i]
+	case i > 0:
+		return ""
+	}
+	return v.does
+}
+
+// row is the usage and the description of form i. It omits optional options, and optional arguments unless they are wanted.
+func (v *verb) row(i int, optionalArguments bool) []string {
+	usage := v.name
+	for _, t := range tokens(v.forms[i]) {
+		if !t.optional || optionalArguments && !t.isOption() {
+			usage += " " + t.source
+		}
+	}
+	return []string{usage, v.describe(i)}
+}
+
+// allRows has a row for every form.
+func (v *verb) allRows() (rows [][]string) {
+	for i := range v.forms {
+		rows = append(rows, v.row(i, true))
+	}
+	return rows
+}
+
+// mainRows has a row for the command itself and for each featured subcommand, then one that names the other subcommands.
+func (m listed) mainRows() (rows [][]string) {
+	if m.each == nil {
+		return [][]string{m.row(0, false)}
+	}
+	featured, others := m.featured, m.subcommandNames()
+	if len(featured) == 0 {
+		featured = others
+	}
+	for _, name := range append([]string{""}, featured...) {
+		if i := slices.IndexFunc(m.forms, func(form string) bool { return ownWord(form) == name }); i >= 0 {
+			rows = append(rows, m.row(i, false))
+		}
+	}
+	others = slices.DeleteFunc(slices.Clone(others), func(name string) bool { return slices.Contains(featured, name) })
+	if len(others) > 0 {
+		rows = append(rows, []string{m.name + " ...", "also: " + strings.Join(others, ", ")})
+	}
+	return rows
+}
+
+// twoColumns aligns rows of a usage and a description, and wraps the descriptions to width; 0 wraps nothing.
+func twoColumns(rows [][]string, width int) string {
+	const gap, narrowestText = 2, 20
+	left := narrowestUsage
+	for _, row := range rows {
+		if len(row[0]) <= widestUsage {
+			left = max(left, len(row[0]))
+		}
+	}
+	if width > 0 {
+		width = max(width-left-gap, narrowestText)
+	}
+	var b strings.Builder
+	for _, row := range rows {
+		usage := row[0]
+		if len(usage) > left && row[1] != "" {
+			b.WriteString(usage + "\n")
+			usage = ""
+		}
+		for line := range strings.SplitSeq(tty.Fold(row[1], width), "\n") {
+			b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s%s", left+gap, usage, line), " ") + "\n")
+			usage = ""
+		}
+	}
+	return b.String()
+}

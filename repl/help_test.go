@@ -1,0 +1,165 @@
+package repl
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func overviewLines(width int) []string {
+	return strings.Split(overview(width, func(title string) string { return title }), "\n")
+}
+
+// The first screen of an 80x24 terminal, less the pager's prompt, has the hint and every form of the basic commands.
+func TestFirstScreenOfHelp(t *testing.T) {
+	lines := overviewLines(80)
+	screen := strings.Join(lines[:23], "\n")
+	for _, want := range []string{"New here?", "`h COMMAND`", "\nw ADDRESS FILE [SIZE] ", "\nd net ", "\nkill all --power "} {
+		if !strings.Contains(screen, want) {
+			t.Errorf("the first screen lacks %q:\n%s", want, screen)
+		}
+	}
+	for _, name := range strings.Fields("h t m f w r d kill revive") {
+		for _, row := range matching(name)[0].allRows() {
+			if !slices.ContainsFunc(lines[:23], func(l string) bool { return strings.HasPrefix(l, row[0]+"  ") && strings.HasSuffix(l, row[1]) }) || row[1] == "" {
+				t.Errorf("the first screen has no single line for %q:\n%s", row, screen)
+			}
+		}
+	}
+}
+
+// The overview names every command and subcommand. It and the pages lose no words in a narrow terminal.
+func TestOverview(t *testing.T) {
+	lines := overviewLines(0)
+	words := func(s string) string { return strings.Join(strings.Fields(s), " ") }
+	for _, width := range []int{50, 80} {
+		narrow := overviewLines(width)
+		if words(strings.Join(narrow, " ")) != words(strings.Join(lines, " ")) {
+			t.Errorf("the overview has other words at %d columns", width)
+		}
+		for _, line := range narrow {
+			if len([]rune(line)) > width {
+				t.Errorf("wider than %d columns: %s", width, line)
+			}
+		}
+	}
+	for _, v := range verbs() {
+		own := slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return !strings.HasPrefix(l, v.name+" ") })
+		if len(own) == 0 {
+			t.Errorf("the overview lacks %s", v.name)
+		}
+		for _, sub := range v.subcommandNames() {
+			if v.each != nil && !slices.Contains(strings.Fields(strings.ReplaceAll(strings.Join(own, " "), ",", "")), sub) {
+				t.Errorf("the overview lacks %s %s", v.name, sub)
+			}
+		}
+		if page := v.page(); words(fold(page, 60)) != words(page) {
+			t.Errorf("folded, the help of %s reads\n%s", v.name, fold(page, 60))
+		}
+	}
+	if !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, "kv get TABLE KEY ") }) {
+		t.Error("the overview has no line for `kv get`")
+	}
+}
+
+func TestTopicsAreConsistent(t *testing.T) {
+	inGroups, seen := map[string]int{}, map[string]bool{}
+	for _, x := range allTopics() {
+		for _, m := range x.members() {
+			if x.summary().Kind == "group" {
+				inGroups[m.name]++
+			}
+			for _, sub := range m.featured {
+				if !slices.Contains(m.subcommandNames(), sub) {
+					t.Errorf("%s features `%s %s`, which does not exist", x.name, m.name, sub)
+				}
+			}
+		}
+		if _, err := os.Stat("../docs/" + x.page); err != nil {
+			t.Errorf("%s: %v", x.name, err)
+		}
+		for _, name := range x.names() {
+			if seen[name] {
+				t.Errorf("two topics are named %s", name)
+			}
+			seen[name] = true
+			if got := helpJSON(t, name); got.Topic.Name != x.name || len(got.Commands) == 0 {
+				t.Errorf("`h %s` answers %+v", name, got)
+			}
+		}
+	}
+	for _, v := range verbs() {
+		if inGroups[v.name] != 1 {
+			t.Errorf("%s is in %d groups, want 1", v.name, inGroups[v.name])
+		}
+	}
+}
+
+type helpReply struct {
+	OK       bool
+	Topic    topicSummary
+	Commands []struct {
+		Name, Group     string
+		Usage, Examples []string
+	}
+}
+
+func helpJSON(t *testing.T, subject string) (reply helpReply) {
+	t.Helper()
+	_, out, _ := runOn(t, newFake(), Options{Output: "json", In: strings.NewReader("h " + subject)})
+	if err := json.Unmarshal([]byte(out), &reply); err != nil || !reply.OK {
+		t.Errorf("h %s: %v: %s", subject, err, out)
+	}
+	return reply
+}
+
+// Everything that completion offers has help, and the help of a subcommand has only its own forms and examples.
+func TestEverySubjectHasHelp(t *testing.T) {
+	for _, subject := range helpSubjects() {
+		reply := helpJSON(t, subject)
+		if !strings.Contains(subject, " ") || findTopic(subject, groups) != nil {
+			continue
+		}
+		if len(reply.Commands) != 1 || len(reply.Commands[0].Usage) == 0 {
+			t.Fatalf("`h %s` answers %+v", subject, reply)
+		}
+		for _, line := range slices.Concat(reply.Commands[0].Usage, reply.Commands[0].Examples) {
+			if !strings.HasPrefix(line+" ", subject+" ") {
+				t.Errorf("`h %s` shows %q", subject, line)
+			}
+		}
+	}
+}
+
+func TestHelpLookup(t *testing.T) {
+	for _, tt := range []struct{ in, out, says string }{
+		{"h kv put accounts alice", "kv put TABLE JSON\n", ""},
+		{"h dis full", "disk full ID", ""},
+		{"h write _ 5", "w ADDRESS SIZE DATA\n", ""},
+		{"h job sum", "job JOB INPUT", ""},
+		{"h FAULT INJECTION", "\npartition GROUPS ", ""},
+		{"h company", "A company is a shard", ""},
+		{"h compan", "companies\n\n", ""},
+		{"h lease", "A lease is a node's", ""},
+		{"h monkey", "`h chaos testing`", ""},
+		{"h topics", "transactions", ""},
+		{"alias block = m 4k\nh block", "block is an alias", ""},
+		{"h stat", "", "could be stats, status"},
+		{"h kv putt", "", "did you mean `kv put`?"},
+		{"h snap restor", "", "did you mean `snap restore`?"},
+		{"h kv x", "", `kv has no subcommand "x"; expected one of tables, put, get`},
+		{"h put", "", "did you mean `h kv put`?"},
+		{"h restore", "", "did you mean `h snap restore`?"},
+		{"h ping", "", "did you mean `h status`?"},
+		{"h transacions", "", "did you mean `h transactions`?"},
+		{"h xyzzy plugh", "", "no help for \"xyzzy plugh\"; `h` lists"},
+		{`h ""`, "", "no help for"},
+	} {
+		_, out, said := runOn(t, newFake(), Options{In: strings.NewReader(tt.in)})
+		if !strings.Contains(out, tt.out) || !strings.Contains(said, tt.says) || (tt.says == "") != (said == "") {
+			t.Errorf("%s: printed %q and said %q; want %q and %q", tt.in, out, said, tt.out, tt.says)
+		}
+	}
+}

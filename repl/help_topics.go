@@ -1,0 +1,154 @@
+package repl
+
+import (
+	"slices"
+	"strings"
+)
+
+// topic is something other than a command that `h` explains: a group of commands, or one of the product's terms.
+type topic struct {
+	name     string   // in lower case; for a group, also its heading
+	synonyms []string // other names that `h` accepts
+	text     string
+	page     string // the file under docs/ that has the details
+
+	// commands are the members of a group, or the commands related to a term. Words after a command's name are the
+	// subcommands that the overview features; without any, it lists them all.
+	commands []string
+}
+
+// groups are the sections of the overview and of the manual. Every command is in exactly one. The first group, with all
+// its forms, must fit the first screen of a terminal.
+var groups = []topic{
+	{"basic commands", []string{"basics", "basic"},
+		"These commands allocate, write, read and free memory in the replicated heap, and kill and restart the nodes that store it.",
+		"shell.md", []string{"h", "t", "m", "f", "w", "r", "d", "kill", "revive"}},
+	{"names and addresses", []string{"names", "address", "addresses"},
+		"An address identifies a byte of the heap and is valid on every node. An allocation can also have a name, which is accepted in place of its address.",
+		"", []string{"name", "who"}},
+	{"monitoring", nil,
+		"These commands show the health, layout and activity of the cluster. Start with `status`.",
+		"watching.md", []string{"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"}},
+	{"fault injection", []string{"fault"},
+		"These commands inject process, network, disk and clock faults into the running cluster, and remove them. `kill` and `revive` stop and restart nodes.",
+		"breaking.md", []string{"pause", "resume", "partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "heal"}},
+	{"chaos testing", []string{"chaos", "testing", "drills"},
+		"A drill injects a repeatable series of faults under load and checks the results. The monkey injects random faults in the background while you use the cluster.",
+		"drills.md", []string{"drill", "monkey"}},
+	{"administration", []string{"admin", "membership"},
+		"These commands change the cluster's membership, leaders and data format, and check and repair its replicas.",
+		"running.md", []string{"node", "lead", "verify", "recover", "upgrade"}},
+	{"atomic operations", []string{"atomic", "atomics", "retries"},
+		"`cas` and `add` update a 64-bit word atomically. They are not idempotent, so if the outcome of one is unknown, retry it with `again`.",
+		"retries.md", []string{"cas", "add", "again"}},
+	{"transactions", []string{"transaction", "tx", "txn"},
+		"A transaction applies all the changes between `begin` and `commit` atomically, across any number of companies. Transactions are optimistic: `commit` fails with `conflict` if another client changed data that the transaction read.",
+		"transactions.md", []string{"begin", "commit", "abort"}},
+	{"snapshots", []string{"snapshot", "backup", "backups"},
+		"A snapshot is a consistent, point-in-time copy of the heap. You can read it, compare it with another, restore it, or save it to a file as a backup.",
+		"snapshots.md", []string{"snap ls restore save load"}},
+	{"key-value tables", []string{"tables", "key-value"},
+		"A table maps ordered keys to typed values, and is replicated like the heap. Every key has a version, which a write can use as a condition.",
+		"tables.md", []string{"kv table put get ls rm"}},
+	{"documents", []string{"document", "namespace", "namespaces"},
+		"A document is an ordered list of JSON entries that several clients can edit concurrently. Every document belongs to a namespace.",
+		"documents.md", []string{"ns add ls", "doc add r set ls"}},
+	{"registers", nil,
+		"Registers are small numbered values, stored outside the heap. A quorum of replicas serves each read and write, without a leader.",
+		"signed.md", []string{"reg r w ls"}},
+	{"jobs", nil,
+		"Jobs run on the node that stores their input, so only the result crosses the network.",
+		"jobs.md", []string{"job"}},
+	{"leases and caching", []string{"cache", "caching"},
+		"A node that holds a lease on part of the heap can serve it from its own memory until the lease expires or is released.",
+		"design/leases.md", []string{"lease", "release", "leases", "sync"}},
+	{"shared memory", []string{"programs"},
+		"Programs on different nodes can map the same allocation and use it as ordinary memory. Pages move between the nodes on demand.",
+		"programs.md", []string{"map", "unmap", "maps", "page", "hot"}},
+	{"receipts", []string{"proofs"},
+		"A receipt is a signed proof that a change is in the cluster's log. Anyone who has the cluster's public keys can verify it offline.",
+		"receipts.md", []string{"receipt", "keys"}},
+	{"shell", []string{"settings", "scripts"},
+		"These commands control the shell itself and help with scripts.",
+		"shell.md", []string{"set", "alias", "unalias", "history", "watch", "clear", "sleep", "echo", "exit"}},
+}
+
+// terms are the glossary. If a term is also a command, the command's help includes the definition.
+var terms = []topic{
+	{"node", nil,
+		"A node is one dmalloc server process. Nodes are numbered from 0, and any node can serve any request.",
+		"running.md", []string{"nodes", "kill", "revive", "node"}},
+	{"heap", nil,
+		"The heap is the cluster's replicated memory: one 64-bit address space that is the same on every node. It is divided into address ranges, one for each company.",
+		"", []string{"m", "t", "companies"}},
+	{"block", []string{"blocks", "allocation", "allocations"},
+		"A block is the part of an allocation that is stored in one company. An allocation that does not fit in one company consists of several blocks, but its addresses are still contiguous.",
+		"", []string{"t", "who"}},
+	{"company", []string{"shard", "shards"},
+		"A company is a shard of the heap: one address range, replicated by one Raft group. The nodes that store it are its owners, and one of them is its leader. A company is available while a majority of its owners are running and can reach each other.",
+		"design/architecture.md", []string{"companies", "who", "leaders", "lead"}},
+	{"owner", []string{"owners", "replica", "replicas"},
+		"An owner is a node that stores a replica of a company. Each company has three owners by default (`dmalloc up --replicas`), and a node can own several companies.",
+		"running.md", []string{"companies", "who", "verify"}},
+	{"leader", []string{"election", "elections", "raft"},
+		"A leader is the owner that orders a company's changes and replicates them to the other owners. If it fails, the remaining owners elect a new one.",
+		"", []string{"leaders", "lead"}},
+	{"quorum", []string{"majority"},
+		"A quorum is a majority of the replicas, such as 2 of 3. A company needs a quorum of its owners to elect a leader and to commit a change.",
+		"", []string{"status", "revive", "recover"}},
+	{"directory", nil,
+		"The directory is company 0. It stores the cluster's metadata, such as the list of nodes and the owners of every company.",
+		"design/architecture.md", []string{"companies", "nodes"}},
+	{"register", nil,
+		"A register is a small value that is identified by a number and stored outside the heap. A quorum of its replicas serves each read and write, so it needs no leader.",
+		"signed.md", []string{"reg"}},
+	{"lease", nil,
+		"A lease is a node's time-limited right to cache pages of the heap. Read leases are shared, and a write lease is exclusive.",
+		"design/leases.md", []string{"lease", "release", "leases"}},
+	{"job", nil,
+		"A job is a function, built in or supplied as a WebAssembly module, that runs on the node that stores most of its input.",
+		"jobs.md", []string{"job"}},
+	{"drill", nil,
+		"A drill is a chaos test: it injects a seeded series of faults while clients use the cluster, checks the results, and reports PASS or FAIL.",
+		"drills.md", []string{"drill"}},
+	{"pager", []string{"pagers"},
+		"A pager is the storage backend of a document namespace. It determines where edits are stored and when they are acknowledged. The shell setting `pager` is unrelated: it controls the paging of long output.",
+		"documents.md", []string{"ns"}},
+}
+
+func (t *topic) names() []string { return append([]string{t.name}, t.synonyms...) }
+
+// findTopic returns the topic that has this name or synonym, or nil.
+func findTopic(name string, among []topic) *topic {
+	for i := range among {
+		if slices.Contains(among[i].names(), strings.ToLower(name)) {
+			return &among[i]
+		}
+	}
+	return nil
+}
+
+func allTopics() []topic { return slices.Concat(groups, terms) }
+
+// listed is a command of a topic, with the subcommands that the overview features.
+type listed struct {
+	*verb
+	featured []string
+}
+
+func (t *topic) members() []listed {
+	return named(t.commands, func(entry string) listed {
+		words := strings.Fields(entry)
+		return listed{matching(words[0])[0], words[1:]}
+	})
+}
+
+// group returns the name of the group that the command is in.
+func (v *verb) group() string {
+	for i := range groups {
+		if slices.ContainsFunc(groups[i].members(), func(m listed) bool { return m.name == v.name }) {
+			return groups[i].name
+		}
+	}
+	return ""
+}
