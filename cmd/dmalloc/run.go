@@ -46,23 +46,24 @@ func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [--keep SIZE] [--shm] [--node ID] -- PROGRAM [ARG...]",
 		Short: "run an unmodified program on cluster memory",
-		Long: `run replaces itself by a program, whose heap is then cluster memory, and so are those of its children. Output and exit
-status are the program's own. A node of the cluster must run on this machine, as the same user.
+		Long: `Run a program with its heap, and the heaps of its children, in cluster memory. dmalloc replaces itself with the
+program, so the output and exit status are the program's own. A node must be running on this machine as the same user.
 
-  dmalloc run -- redis-server                 maps in the shell shows it; pages leave the machine when its memory is short
-  dmalloc run --keep 512MiB -- redis-server   the coldest pages beyond 512 MiB lie in the memory of other nodes
-  dmalloc run --shm -- python3 worker.py      shm_open, and so Python's SharedMemory, reaches all nodes
+  dmalloc run -- redis-server                 move pages to other nodes when this machine runs low on memory
+  dmalloc run --keep 512MiB -- redis-server   keep 512 MiB here, and move the coldest pages to other nodes
+  dmalloc run --shm -- python3 worker.py      make shm_open, and so Python's SharedMemory, cluster-wide
 
-The heap is what malloc gives. Programs that bring an allocator of their own, or load libraries with RTLD_DEEPBIND, keep that
-memory here or fail. Semaphores and pthread's mutexes work within one node only. docs/programs.md has the rest.`,
+The shell command maps lists the running programs. Only memory from malloc is covered: a program that has its own
+allocator, or loads libraries with RTLD_DEEPBIND, keeps that memory locally or fails. Semaphores and pthread mutexes
+work only within one node. See docs/programs.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch changed := cmd.Flags().Changed; {
 			case len(args) == 0:
-				return usage("run needs a program, as in: dmalloc run -- redis-server")
+				return usage("missing program to run; for example: dmalloc run -- redis-server")
 			case changed("keep") && f.keep < leastKeep:
-				return usage("--keep %s is too little for a program to work; give at least 1MiB", &f.keep)
+				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
 			case f.node < 0 || f.node >= message.MaxNodes:
-				return usage("--node %d is no node; nodes in the shell lists them", f.node)
+				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", f.node)
 			case !changed("node"):
 				f.node = -1
 			}
@@ -71,9 +72,9 @@ memory here or fail. Semaphores and pthread's mutexes work within one node only.
 	}
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
-	fl.Var(&f.keep, "keep", "keep so much of each process's heap on this machine, and the rest on other nodes")
-	fl.BoolVar(&f.shm, "shm", false, "make the names of shm_open those of the cluster")
-	fl.IntVar(&f.node, "node", 0, "which node of this machine serves the program (default: that of --connect, or the lowest)")
+	fl.Var(&f.keep, "keep", "how much of each process's heap stays on this machine; the rest moves to other nodes")
+	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
+	fl.IntVar(&f.node, "node", 0, "the local node that serves the program (default: the --connect node, or the lowest-numbered one)")
 	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	return cmd
@@ -82,15 +83,15 @@ memory here or fail. Semaphores and pthread's mutexes work within one node only.
 func (f runFlags) run(ctx context.Context, args []string) error {
 	program, err := exec.LookPath(args[0])
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		return exit{exitNotFound, fmt.Errorf("there is no program %s; give its path, or install it", message.Quote(args[0]))}
+		return exit{exitNotFound, fmt.Errorf("program %s not found; give its path, or install it", message.Quote(args[0]))}
 	}
 	if err != nil {
-		return exit{exitCannotRun, fmt.Errorf("%s cannot be run: %w", message.Quote(args[0]), errors.Unwrap(err))}
+		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), errors.Unwrap(err))}
 	}
 	options := f.options()
 	ignores := preload.Ignores(program)
 	if ignores != nil && (ignores != preload.ErrGo || options != "") {
-		return usage("%s cannot run on cluster memory: %v", message.Quote(args[0]), ignores)
+		return usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
 	}
 	socket, err := f.socket(ctx)
 	if err != nil {
@@ -116,7 +117,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 	if err = syscall.Exec(program, args, env); err == syscall.ENOEXEC { // a script without #!
 		err = syscall.Exec("/bin/sh", append([]string{"sh", program}, args[1:]...), env)
 	}
-	return exit{exitCannotRun, fmt.Errorf("%s cannot be run: %w", message.Quote(args[0]), err)}
+	return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), err)}
 }
 
 // options are those of the library.
@@ -166,14 +167,14 @@ func (f runFlags) try(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, runTime)
 	defer cancel()
 	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {
-		return fmt.Errorf("start the mapd of the node: %w", err)
+		return fmt.Errorf("start the node's mapd: %w", err)
 	}
 	if f.options() == "" {
 		return nil
 	}
 	u, err := uffd.New(ctlsock.DeviceOf(ctx, socket))
 	if err != nil {
-		return fmt.Errorf("--shm and --keep need userfaultfd: %w. Without it these work: dmalloc run alone, mem.Acquire and Release, dm_get and dm_put, r and w", err)
+		return fmt.Errorf("--shm and --keep require userfaultfd: %w; without it you can still use `dmalloc run` with neither flag, mem.Acquire and Release, dm_get and dm_put, and `r` and `w`", err)
 	}
 	u.Close()
 	return nil
@@ -183,12 +184,12 @@ func preloadCommand() *cobra.Command {
 	var header bool
 	cmd := &cobra.Command{
 		Use:   "preload [--header]",
-		Short: "print the path of the C library for programs, or its header",
-		Long: `preload prints the path of the library that run puts into programs.
+		Short: "print the path of the C library, or its header",
+		Long: `Print the path of the C library that dmalloc run preloads into programs.
 
-  LD_PRELOAD=$(dmalloc preload) redis-server   as dmalloc run; options stand in DMALLOC=keep=512MiB,shm
-  dmalloc preload --header > dmalloc.h         the calls for shared memory
-  cc -I. prog.c $(dmalloc preload)             a program that uses them`,
+  LD_PRELOAD=$(dmalloc preload) redis-server   like dmalloc run; pass options as DMALLOC=keep=512MiB,shm
+  dmalloc preload --header > dmalloc.h         write the header of the shared memory API
+  cc -I. prog.c $(dmalloc preload)             build a program that uses the API`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if header {
@@ -211,7 +212,7 @@ func mapdCommand() *cobra.Command {
 	var worker bool
 	cmd := &cobra.Command{
 		Use:    "mapd",
-		Short:  "serve the programs of one node (started when the first one comes)",
+		Short:  "serve the programs of one node (started on demand)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -225,7 +226,7 @@ func mapdCommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&worker, "worker", false, "be the worker of a keeper")
+	cmd.Flags().BoolVar(&worker, "worker", false, "run as the worker process of a mapd supervisor")
 	return cmd
 }
 

@@ -44,7 +44,7 @@ func fileName() string {
 func Library(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil && strings.ContainsAny(cache, " :") {
-		err = fmt.Errorf("LD_PRELOAD cannot name %q, which has a blank or a colon", cache)
+		err = fmt.Errorf("the path %q contains a space or a colon, which LD_PRELOAD does not allow", cache)
 	}
 	path := filepath.Join(cache, "dmalloc", fileName())
 	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
@@ -58,12 +58,12 @@ func Library(ctx context.Context) (string, error) {
 		work, err = os.MkdirTemp(filepath.Dir(path), "build")
 	}
 	if err != nil {
-		return "", fmt.Errorf("the library for programs needs a place: %w; set XDG_CACHE_HOME to another directory", err)
+		return "", fmt.Errorf("cannot cache the preload library: %w; set XDG_CACHE_HOME to another directory", err)
 	}
 	defer os.RemoveAll(work)
 	made := filepath.Join(work, "lib", fileName())
 	if err := os.CopyFS(work, files); err != nil {
-		return "", fmt.Errorf("unpack the library for programs: %w", err)
+		return "", fmt.Errorf("unpack the preload library: %w", err)
 	}
 	if _, err := os.Stat(made); err != nil {
 		if err := compile(ctx, work, slices.Concat([]string{"@c/flags", "-shared", "-o", made}, sources("*.c"), []string{"-ldl"})...); err != nil {
@@ -80,15 +80,15 @@ func compile(ctx context.Context, dir string, args ...string) error {
 	said, err := cc.CombinedOutput()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		return errors.New("the library for programs needs a C compiler once: apt-get install gcc libc6-dev")
+		return errors.New("a C compiler is required to build the preload library on first use: apt-get install gcc libc6-dev")
 	case err != nil:
-		return fmt.Errorf("cc has failed (it needs glibc 2.32 or newer, with its headers): %w\n%s", err, said)
+		return fmt.Errorf("cannot compile the preload library (it requires glibc 2.32 or newer, with headers): %w\n%s", err, said)
 	}
 	return nil
 }
 
 // ErrGo is a Go program, which has a heap of its own and reaches shared memory with package mem.
-var ErrGo = errors.New("it is a Go program, which uses neither malloc nor shm_open; package dmalloc/client/mem gives it shared memory")
+var ErrGo = errors.New("it is a Go program, which uses neither malloc nor shm_open; use package dmalloc/client/mem for shared memory")
 
 // Ignores says why a program would not take the library, nil if it would or is a script.
 func Ignores(path string) error {
@@ -107,11 +107,11 @@ func Ignores(path string) error {
 	case f.Section(".go.buildinfo") != nil:
 		return ErrGo
 	case loader == nil:
-		return errors.New("it is linked statically, and so ignores LD_PRELOAD; use a build that is linked dynamically")
+		return errors.New("it is statically linked, so it ignores LD_PRELOAD; use a dynamically linked build")
 	case f.Class != elf.ELFCLASS64 || bytes.Contains(loader, []byte("musl")):
-		return errors.New("it is built for 32 bits or for musl; use a 64-bit build for glibc")
+		return errors.New("it is a 32-bit or musl executable; use a 64-bit glibc build")
 	case err == nil && s.Mode()&(os.ModeSetuid|os.ModeSetgid) != 0:
-		return errors.New("it is setuid or setgid, and so ignores LD_PRELOAD; put it before dmalloc run, as in sudo dmalloc run")
+		return errors.New("it is setuid or setgid, so it ignores LD_PRELOAD; put it before `dmalloc run`, as in sudo dmalloc run")
 	}
 	return nil
 }

@@ -78,9 +78,9 @@ static int search(char path[PATH_MAX]) {
 	if (dir)
 		closedir(dir);
 	if (!*cluster)
-		return fail(ECONNREFUSED, "no node of this user runs on this machine; start a cluster with dmalloc up");
+		return fail(ECONNREFUSED, "no node is running on this machine as this user; start a cluster with `dmalloc up`");
 	if (several)
-		return fail(ECONNREFUSED, "several clusters run on this machine; choose one with dmalloc run --connect HOST:PORT");
+		return fail(ECONNREFUSED, "several clusters are running on this machine; choose one with `dmalloc run --connect HOST:PORT`");
 	sprintf(path + length, "/%s-%u.sock", cluster, lowest);
 	return 0;
 }
@@ -96,7 +96,7 @@ int door_find(void) {
 		path = found;
 	}
 	if (strlen(path) >= sizeof address.sun_path)
-		return fail(ENAMETOOLONG, "the path of the node's socket has over 107 bytes; set XDG_RUNTIME_DIR to a shorter one");
+		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set XDG_RUNTIME_DIR to a shorter path");
 	strcpy(address.sun_path, path);
 	struct stat s;
 	if (geteuid() == 0 && fstat(anchor = high(open(path, O_PATH | O_CLOEXEC)), &s) == 0)
@@ -124,7 +124,7 @@ int door_dial(int flags) {
 	if (fd >= 0 && connected(fd, &other))
 		return fd;
 	shut(fd);
-	return fail(ECONNREFUSED, "no mapd answers at %s: %s; start the cluster, or revive its node", address.sun_path, strerrordesc_np(error));
+	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(error));
 }
 
 union rights {
@@ -172,7 +172,7 @@ static int receive(int socket, void *into, size_t size, int *fd) {
 }
 
 static int broken(void) {
-	return fail(errno == ECONNRESET ? EPIPE : errno, "the connection to mapd broke before its answer: %s", strerrordesc_np(errno));
+	return fail(errno == ECONNRESET ? EPIPE : errno, "lost the connection to mapd before it replied: %s", strerrordesc_np(errno));
 }
 
 int door_ask(int socket, struct call *c) {
@@ -181,7 +181,7 @@ int door_ask(int socket, struct call *c) {
 	if (door_send(socket, c) || receive(socket, &c->answer, sizeof c->answer, c->take))
 		return broken();
 	if (c->answer.op == 0 && (c->answer.length != c->room || (c->take && *c->take < 0)))
-		return fail(EMFILE, "mapd's answer is not whole; the program may have too many files open");
+		return fail(EMFILE, "incomplete reply from mapd; the program may have too many open files");
 	if (c->answer.op == 0)
 		return receive(socket, c->into, c->room, NULL) ? broken() : 0;
 	size_t n = c->answer.length < sizeof why ? c->answer.length : sizeof why - 1; /* the caller closes the connection */
@@ -211,7 +211,7 @@ int door_call(struct call *c) {
 
 int new_uffd(uint64_t features) {
 #ifndef __x86_64__
-	return fail(ENOTSUP, "faults are served on x86-64 only");
+	return fail(ENOTSUP, "page fault handling is supported only on x86-64");
 #endif
 	int flags = O_CLOEXEC | O_NONBLOCK, fd = (int)syscall(SYS_userfaultfd, flags), device;
 	if (fd < 0) {
@@ -221,9 +221,9 @@ int new_uffd(uint64_t features) {
 		shut(device);
 	}
 	if (fd < 0)
-		return fail(errno == EMFILE ? EMFILE : ENOTSUP, "/dev/userfaultfd makes no userfaultfd: %s (seccomp or SELinux rules may forbid it)", strerrordesc_np(errno));
+		return fail(errno == EMFILE ? EMFILE : ENOTSUP, "cannot create a userfaultfd from /dev/userfaultfd: %s (seccomp or SELinux rules may forbid it)", strerrordesc_np(errno));
 	if (ioctl(fd, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API, .features = features}) == 0)
 		return fd;
 	shut(fd);
-	return fail(ENOTSUP, "the userfaultfd of this kernel cannot protect and poison shared memory (Linux 6.6 or newer can)");
+	return fail(ENOTSUP, "this kernel's userfaultfd cannot write-protect and poison shared memory (Linux 6.6 or newer is required)");
 }

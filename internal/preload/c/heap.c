@@ -17,11 +17,11 @@ static size_t dirty; /* free chunks that are */
 
 int heap_start(void) {
 	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
-		return fail(ENOTSUP, "this kernel's pages do not have 4096 bytes");
+		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
 	int flags = MAP_PRIVATE | MAP_ANONYMOUS; /* the table of chunks, and that for mapd, lie behind the heap */
 	size_t size = CHUNKS * CHUNK + sizeof *table + CHUNKS * sizeof *chunks;
 	if (sys_mmap(HEAP_BASE, size, PROT_NONE, flags | MAP_FIXED_NOREPLACE, -1, 0) != HEAP_BASE)
-		return fail(ENOMEM, "the addresses from %p on are taken, or ulimit -v forbids 257 GiB of them", (void *)HEAP_BASE);
+		return fail(ENOMEM, "cannot reserve 257 GiB of address space at %p: it is in use, or ulimit -v is too low", (void *)HEAP_BASE);
 	table = (struct table *)chunk_at(CHUNKS);
 	chunks = (struct chunk *)(table + 1);
 	return 0;

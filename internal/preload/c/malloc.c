@@ -47,7 +47,7 @@ static int16_t cached(unsigned class) { return (int16_t)(size_of(class) <= 256 ?
 static size_t length_of(size_t size) { return size / CHUNK + (size % CHUNK != 0); }
 
 static _Noreturn void invalid(const void *p) {
-	say(STDERR_FILENO, "the program frees or resizes %p, which it has not allocated or has freed before", p);
+	say(STDERR_FILENO, "invalid free or realloc of %p: the pointer was never allocated, or was already freed", p);
 	abort();
 }
 

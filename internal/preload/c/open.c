@@ -29,7 +29,7 @@ static pthread_mutex_t copying = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 const char *dm_error(void) { return failure(); }
 int dm_unlink(const char *name) { return view_unlink(name, 0); }
 
-static int no_view(const void *p) { return fail(EINVAL, "%p is in no shared memory of this program, or the size goes past its end", p); }
+static int no_view(const void *p) { return fail(EINVAL, "%p is not in a shared memory of this program, or the range extends past its end", p); }
 
 static int find(const void *p, size_t size, struct part *x) {
 	pthread_mutex_lock(&views_lock);

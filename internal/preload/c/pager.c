@@ -208,11 +208,11 @@ static bool shed(void) {
 static int begin_paging(void) {
 	struct uffdio_register all = {.range = {(uintptr_t)HEAP_BASE, CHUNKS * CHUNK}, .mode = UFFDIO_REGISTER_MODE_MISSING};
 	if (table_fd < 0 || aside == MAP_FAILED)
-		return fail(ENOMEM, "its table cannot be made; ulimit -f or -n may forbid it");
+		return fail(ENOMEM, "cannot create the heap's page table; check ulimit -f and ulimit -n");
 	if (uffd < 0 && (uffd = new_uffd(FEATURE_POISON)) < 0)
 		return -1;
 	if (madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DONTFORK) || ioctl(uffd, UFFDIO_REGISTER, &all))
-		return fail(errno, "userfaultfd does not take the heap: %s", strerrordesc_np(errno));
+		return fail(errno, "cannot register the heap with userfaultfd: %s", strerrordesc_np(errno));
 	madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_NOHUGEPAGE);
 	paging = true;
 	here = 0;
@@ -243,7 +243,7 @@ static void follow(void) {
 		return;
 	hopeless = true;
 	if (options.keep || table->away)
-		complain(table->away ? "this child cannot fetch the heap of its parent" : "all of the heap stays on this machine");
+		complain(table->away ? "this child process cannot fetch its parent's heap" : "the whole heap stays on this machine");
 	if (table->away)
 		abort();
 	madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DOFORK);
@@ -307,7 +307,7 @@ static bool start(void) {
 
 void pager_consider(void) {
 	if (!begun && (heap_used > PAGED_FROM || heap_used > limit()) && !atomic_exchange(&begun, true) && !start() && options.keep)
-		say(STDERR_FILENO, "all of the heap stays on this machine: the program may start no thread");
+		say(STDERR_FILENO, "the whole heap stays on this machine: the program cannot start a thread");
 }
 
 bool pager_discard(uint32_t first, uint32_t length) {
@@ -362,7 +362,7 @@ void pager_in_child(void) {
 	}
 	use_table(fd);
 	if (fd < 0 || !start()) {
-		say(STDERR_FILENO, "this child cannot fetch the heap of its parent: it needs one more thread, and three more open files");
+		say(STDERR_FILENO, "this child process cannot fetch its parent's heap: it needs one more thread and three more file descriptors");
 		abort();
 	}
 	shut(fd);

@@ -102,7 +102,7 @@ static int give_size(int fd, off_t size, bool at_least) {
 	if (stands_for(fd, &v)) {
 		if (size == s.st_size || (size > 0 && size < s.st_size && (at_least || s.st_size == PAGE)))
 			return 0;
-		return told(fail(EINVAL, "a shared memory of the cluster keeps its size, %jd bytes; unlink it and make another", (intmax_t)s.st_size));
+		return told(fail(EINVAL, "cannot resize a cluster shared memory of %jd bytes; unlink it and create a new one", (intmax_t)s.st_size));
 	}
 	pthread_mutex_lock(&views_lock);
 	struct unsized **at = &unsized, *u;
@@ -152,7 +152,7 @@ static void cover(char *at, size_t size) {
 static bool splits(char *at, size_t size) {
 	struct view *v = view_at(at, size);
 	return v && at > v->start && at + ROUND(size, PAGE) < v->start + v->length &&
-	       told(fail(EINVAL, "the middle of the shared memory at %p cannot be unmapped; unmap all of it, or an end", (void *)v->start));
+	       told(fail(EINVAL, "cannot unmap the middle of the shared memory at %p; unmap all of it, or one end", (void *)v->start));
 }
 
 PUBLIC void *mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
@@ -200,7 +200,7 @@ PUBLIC void *mremap(void *at, size_t size, size_t new_size, int flags, ...) {
 	pthread_mutex_unlock(&views_lock);
 	if (!ours)
 		return (void *)syscall(SYS_mremap, at, size, new_size, (long)flags, to);
-	told(fail(EINVAL, "the shared memory at %p cannot be moved or resized; map it again", at));
+	told(fail(EINVAL, "cannot move or resize the shared memory at %p; map it again", at));
 	return MAP_FAILED;
 }
 

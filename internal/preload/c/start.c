@@ -84,7 +84,7 @@ static void read_options(const char *text) {
 			good = strncmp(word, "keep=", 5) == 0 && (options.keep = read_size(word + 5));
 	if (good)
 		return;
-	say(STDERR_FILENO, "the variable DMALLOC has something other than keep=SIZE and shm; write it as DMALLOC=keep=512MiB,shm");
+	say(STDERR_FILENO, "invalid DMALLOC variable: expected keep=SIZE, shm or both, as in DMALLOC=keep=512MiB,shm");
 	_exit(2);
 }
 
@@ -98,7 +98,7 @@ static __attribute__((constructor)) void start(void) {
 		read_options(text);
 	pthread_once(&registered, register_ours);
 	if (door_find() || heap_start()) {
-		say(STDERR_FILENO, "this program runs on ordinary memory: %s", failure());
+		say(STDERR_FILENO, "falling back to ordinary memory: %s", failure());
 	} else {
 		pager_announce();
 		has_heap = true;

@@ -39,7 +39,7 @@ static int watch(struct view *v) {
 	madvise(v->start, v->length, MADV_DONTDUMP);
 	madvise(v->start, v->length, MADV_NOHUGEPAGE);
 	if (ioctl(v->uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v->start, v->length}, .mode = ALL_FAULTS}))
-		return fail(errno, "userfaultfd does not take the memory: %s", strerrordesc_np(errno));
+		return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
 	if (door_call(&(struct call){.ask = {WATCH, 0, {v->address, v->claim, v->offset, size, (uintptr_t)v->start}}, .give = &v->uffd}))
 		return -1;
 	return mprotect(v->start, v->length, v->prot);
@@ -55,13 +55,13 @@ static int attach(struct view *v, int fd, int place) {
 		return -1;
 	} else {
 		if (!said)
-			say(STDERR_FILENO, "shared memory cannot be used by touch here: %s; it works between dm_get and dm_put", failure());
+			say(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", failure());
 		said = true;
 		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
 	}
 	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, (off_t)v->offset);
 	if (start == MAP_FAILED)
-		fail(errno, "the memory cannot be mapped at %p: %s", (void *)v->start, strerrordesc_np(errno));
+		fail(errno, "cannot map the memory at %p: %s", (void *)v->start, strerrordesc_np(errno));
 	else if (madvise(v->start = start, v->length, MADV_DONTFORK) == 0 && (v->file || watch(v) == 0))
 		return 0;
 	int error = errno;
@@ -108,7 +108,7 @@ void views_in_child(void) {
 		forget(v);
 		int fd = view_open(v, "", 0, 0);
 		if (fd < 0 || attach(v, fd, MAP_FIXED))
-			say(STDERR_FILENO, "this child lacks the shared memory at %p: %s", (void *)v->start, failure());
+			say(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)v->start, failure());
 		shut(fd);
 	}
 }

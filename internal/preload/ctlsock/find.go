@@ -34,7 +34,7 @@ func directory() string {
 func own(dir string) error {
 	var s unix.Stat_t
 	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
-		return message.Errorf(message.Forbidden, "%s is not a directory of this user alone, so programs cannot meet their node there; remove it, or set XDG_RUNTIME_DIR", dir)
+		return message.Errorf(message.Forbidden, "cannot use %s for control sockets: it is not a directory private to this user; remove it, or set XDG_RUNTIME_DIR", dir)
 	}
 	return nil
 }
@@ -83,18 +83,18 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	ids := slices.Sorted(maps.Keys(here))
 	switch {
 	case len(ids) == 0 && cluster != "":
-		return "", message.Errorf(message.Unavailable, "cluster %s has no node of this user on this machine, and programs need one; start one with dmalloc node --join", cluster)
+		return "", message.Errorf(message.Unavailable, "no node of cluster %s is running on this machine as this user; start one with `dmalloc node --join HOST:PORT`", cluster)
 	case len(ids) == 0:
-		return "", message.Errorf(message.Unavailable, "no node of this user runs on this machine; start a cluster with dmalloc up, or a node with dmalloc node --join")
+		return "", message.Errorf(message.Unavailable, "no node is running on this machine as this user; start a cluster with `dmalloc up`, or join one with `dmalloc node --join HOST:PORT`")
 	case len(ids) > 1:
-		return "", message.Errorf(message.InvalidArgument, "%d clusters run on this machine: %s; choose one with dmalloc run --connect HOST:PORT", len(ids), strings.Join(ids, ", "))
+		return "", message.Errorf(message.InvalidArgument, "%d clusters are running on this machine (%s); choose one with `dmalloc run --connect HOST:PORT`", len(ids), strings.Join(ids, ", "))
 	}
 	nodes := slices.Sorted(slices.Values(here[ids[0]]))
 	if node == message.NoNode {
 		node = nodes[0]
 	}
 	if !slices.Contains(nodes, node) {
-		return "", message.Errorf(message.NoSuchNode, "node %s does not run on this machine; choose one of %v", node, nodes)
+		return "", message.Errorf(message.NoSuchNode, "node %s is not running on this machine; choose one of %v", node, nodes)
 	}
 	return Path(ids[0], node), nil
 }

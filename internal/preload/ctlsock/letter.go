@@ -131,7 +131,7 @@ func (c *Conn) Receive() (l Letter, err error) {
 	}
 	size := int(binary.LittleEndian.Uint32(head[4:]))
 	if size > MaxData {
-		return l, errors.New("a letter is too long")
+		return l, errors.New("control message is too long")
 	}
 	if size > cap(c.in) {
 		c.in = make([]byte, size)
@@ -152,7 +152,7 @@ func Rights(control []byte) (fds []int) {
 }
 
 // ErrBroken is a connection that has ended before its answer.
-var ErrBroken = errors.New("mapd has closed the connection")
+var ErrBroken = errors.New("mapd closed the connection")
 
 // Ask sends a request and waits for its answer.
 func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
@@ -179,7 +179,7 @@ func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
 			if ctx.Err() != nil {
 				return nil, Letter{}, ctx.Err()
 			}
-			return nil, Letter{}, message.Errorf(message.Unavailable, "no mapd answers at %s: %v; start the cluster, or revive its node", path, errors.Unwrap(err))
+			return nil, Letter{}, message.Errorf(message.Unavailable, "cannot connect to mapd at %s: %v; start the cluster, or revive the node", path, errors.Unwrap(err))
 		}
 		c := &Conn{UnixConn: nc.(*net.UnixConn)}
 		a, err := c.Ask(ctx, q)

@@ -64,7 +64,7 @@ func Listen(b Brief) (_ *Porter, err error) {
 	}
 	if err != nil {
 		_ = unix.Close(p.lock)
-		return nil, fmt.Errorf("listen at %s: %w", p.path, err)
+		return nil, fmt.Errorf("listen on %s: %w", p.path, err)
 	}
 	go p.run() // Close waits for it
 	return p, nil
@@ -93,7 +93,7 @@ func (p *Porter) run() {
 	for err == nil && raw.Read(knocked) == nil {
 		_ = Lock(p.lock, running, unix.F_WRLCK) // the other byte is ours
 		if err := p.keep(); err != nil {
-			p.refuse(message.Errorf(message.Unavailable, "mapd cannot run on this node: %v", err))
+			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
 		_ = Lock(p.lock, running, unix.F_UNLCK)
 	}

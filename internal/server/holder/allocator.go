@@ -83,7 +83,7 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	out, ok, kick := s.stock.Take(size, s.now())
 	if ok {
 		if err := s.file.recordHanded(out); err != nil { // RUN2: a block that cannot be recorded is not handed out, nor is any later one
-			s.host.Log().Error("write down which blocks are handed out", "error", err)
+			s.host.Log().Error("cannot record which preallocated blocks are in use", "error", err)
 			s.stock.End()
 			ok = false
 		}
@@ -242,7 +242,7 @@ func (s *Allocator) recordCompany(c message.CompanyID) bool {
 		err = s.file.recordCompany(c)
 	}
 	if err != nil {
-		s.host.Log().Warn("this node cannot set blocks aside; allocations go the usual way", "error", err)
+		s.host.Log().Warn("cannot preallocate blocks; falling back to regular allocation", "error", err)
 	}
 	return err == nil
 }
@@ -361,7 +361,7 @@ func (s *Allocator) recoverSessions() {
 	for _, session := range listRunFiles(s.host.Dir(), s.session) {
 		x, err := readRunFile(s.host.Dir(), session, bootID())
 		if err != nil {
-			s.host.Log().Warn("which blocks an earlier start of this node handed out is unknown; all that it may have handed out stay allocated", "session", session, "why", err.Error())
+			s.host.Log().Warn("cannot determine which preallocated blocks were used before the restart; all that may be in use stay allocated", "session", session, "why", err.Error())
 			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session
 			continue
 		}
@@ -373,7 +373,7 @@ func (s *Allocator) recoverSessions() {
 			}
 		}
 		if err := removeRunFile(s.host.Dir(), session); err != nil {
-			s.host.Log().Warn("remove the list of blocks that an earlier start handed out", "error", err)
+			s.host.Log().Warn("cannot remove the preallocation record of an earlier run", "error", err)
 		}
 	}
 }
@@ -388,7 +388,7 @@ func (s *Allocator) trySettle(x sessionRecord) bool {
 func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message)) {
 	x, ok := s.Take(m.Size)
 	if !ok {
-		reply(m.Answer(message.Busy, "node "+s.host.ID().String()+" has no block of that size set aside; nothing was done, allocate the usual way"))
+		reply(m.Answer(message.Busy, "node "+s.host.ID().String()+" has no preallocated block of that size; nothing was changed; use a regular allocation"))
 		return
 	}
 	a := m.Answer(message.Done, "")
@@ -401,7 +401,7 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 	select {
 	case s.tellSlots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, "too many requests are waiting for this node to report its blocks; try again"))
+		reply(m.Answer(message.Busy, "too many requests are waiting for this node to report its preallocated blocks; try again"))
 		return
 	}
 	started := s.host.Go(func() {
@@ -420,7 +420,7 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 	})
 	if !started {
 		<-s.tellSlots
-		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
+		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 	}
 }
 

@@ -149,7 +149,7 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 	select {
 	case h.slots <- struct{}{}:
 	default:
-		finish(m.Answer(message.Busy, "the node is busy with requests under leases; nothing was done, try again"))
+		finish(m.Answer(message.Busy, "the node has too many pending lease requests; nothing was changed; try again"))
 		return
 	}
 	started := h.host.Go(func() {
@@ -160,7 +160,7 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 	})
 	if !started {
 		<-h.slots
-		finish(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
+		finish(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 	}
 }
 
@@ -188,13 +188,13 @@ func (h *Holder) observeIndex(company message.CompanyID, index uint64) {
 func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 	switch {
 	case m.Length == 0 || m.Length > message.MaxLease:
-		reply(m.Answer(message.InvalidArgument, "a lease lasts 1 ms to 30 s; for longer, take it again before it ends"))
+		reply(m.Answer(message.InvalidArgument, "invalid lease length: expected 1 ms to 30 s; to hold a lease longer, renew it before it expires"))
 		return
 	case m.Company == 0 || m.Company > message.MaxCompany:
 		h.host.Redirect(m, reply)
 		return
 	case h.stopping.Load():
-		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
+		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 		return
 	}
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message { return h.flushAndAcquire(ctx, m) })
@@ -217,7 +217,7 @@ func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *messa
 		return ready
 	})
 	if !written {
-		return m.Answer(message.Unavailable, "the node could not write back what an older lease holds; nothing was done, try again")
+		return m.Answer(message.Unavailable, "the node could not flush the writes cached under an earlier lease; nothing was changed; try again")
 	}
 	a, err := h.requestLease(ctx, m)
 	if err != nil {
@@ -259,7 +259,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	}
 	if !ok {
 		h.sendRelease(ctx, l)
-		return m.Answer(message.Retry, "the lease came too late and was given back; ask again"), nil
+		return m.Answer(message.Retry, "the lease was granted too late and has been released; try again"), nil
 	}
 	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - boottime.Exact()).Milliseconds()))
 	out := m.Answer(message.Done, "")

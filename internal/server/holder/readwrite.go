@@ -93,7 +93,7 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 // readThrough reads from the leader, under the lease's token, what the cache cannot serve.
 func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
 	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
-		return m.Answer(message.Unavailable, "this node cannot read the page now; ask the leader")
+		return m.Answer(message.Unavailable, "this node cannot read the page right now; send the request to the leader")
 	}
 	q := message.New(message.READ)
 	q.Address, q.Size, q.Txn, q.Flags, q.Token = m.Address, m.Size, m.Txn, m.Flags&message.PartOf, token
@@ -109,7 +109,7 @@ func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint
 func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) {
 	r := h.host.Replica(m.Company)
 	if _, held := h.cache.At(m.Address, h.clock.Now()); held && (r == nil || !r.Leads()) {
-		reply(m.Answer(message.Unavailable, "this node cannot read the page now; nothing was done, ask the leader"))
+		reply(m.Answer(message.Unavailable, "this node cannot read the page right now; nothing was changed; send the request to the leader"))
 		return
 	}
 	h.host.Submit(m, reply)
@@ -127,7 +127,7 @@ func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 		if m.Value != h.session {
 			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
 			// and its deduplication table is gone.
-			reply(m.Answer(message.Fenced, "the node has started again since it may have taken this write; nothing was done now"))
+			reply(m.Answer(message.Fenced, "the node has restarted since it may have accepted this write; this retry changed nothing"))
 			return
 		}
 		switch h.dedup.begin(m, boottime.Exact()) {
@@ -135,7 +135,7 @@ func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 			reply(absorbedResponse(m))
 			return
 		case dedupFull:
-			reply(m.Answer(message.Busy, "the node has kept too many writes to itself of late; nothing was done, ask the leader"))
+			reply(m.Answer(message.Busy, "the node's deduplication table for cached writes is full; nothing was changed; send the request to the leader"))
 			return
 		case writeNew:
 			fresh = true
@@ -193,7 +193,7 @@ func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Messag
 		return absorbedResponse(m)
 	case cache.Late:
 		if _, lost := h.flush(ctx, h.cache.Flush(m.Address, uint64(len(m.Data)))); len(lost) > 0 {
-			return m.Answer(message.Fenced, "the lease ended before the write was done; nothing was done")
+			return m.Answer(message.Fenced, "the lease ended before the write completed; nothing was changed")
 		}
 		h.dedup.markAbsorbed(m)
 		return absorbedResponse(m)
@@ -232,7 +232,7 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 		return !wait
 	})
 	if w == nil {
-		return m.Answer(message.Unavailable, "the lease allows no writes at the moment; nothing was done, ask the leader"), 0
+		return m.Answer(message.Unavailable, "the lease does not allow writes right now; nothing was changed; send the request to the leader"), 0
 	}
 	end := func(o cache.Outcome, bytes []byte) {
 		h.recordLost(h.cache.End(w, o, bytes))
@@ -240,7 +240,7 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	}
 	if ok, _ := h.flush(ctx, pieces); !ok {
 		end(cache.Refused, nil)
-		return m.Answer(message.Unavailable, "the node could not write back earlier writes; nothing was done, ask the leader"), 0
+		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
 	}
 	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
 	q := *m
@@ -330,7 +330,7 @@ func (h *Holder) recordLost(lost []cache.Range) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, x := range lost {
-		h.host.Log().Warn("bytes are lost: their lease ended before they were written back", "address", x.Address, "size", x.Size)
+		h.host.Log().Warn("cached writes were lost: their lease ended before they were flushed", "address", x.Address, "size", x.Size)
 		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLostRanges {
 			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
 		}
@@ -357,7 +357,7 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 		case len(lost) > 0:
 			a.Status, a.Text, a.Blocks = message.Fenced, lostText, lost
 		case !ok:
-			a.Status, a.Text = message.Timeout, "some bytes are not written back yet; ask again"
+			a.Status, a.Text = message.Timeout, "some cached writes have not been flushed yet; try again"
 		}
 		return a
 	})
@@ -372,7 +372,7 @@ func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 }
 
 // lostText is the text of a response that reports lost writes.
-const lostText = "a lease ended before its writes were written back"
+const lostText = "a lease ended before its cached writes were flushed"
 
 // takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0.
 func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {

@@ -65,11 +65,11 @@ func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
 	f, err := os.OpenFile(runFilePath(dir, session), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("write down which blocks are handed out: %w", err)
+		return nil, fmt.Errorf("create the preallocation record: %w", err)
 	}
 	if _, err := f.WriteAt(b, 0); err != nil {
 		_ = f.Close()
-		return nil, fmt.Errorf("write down which blocks are handed out: %w", err)
+		return nil, fmt.Errorf("create the preallocation record: %w", err)
 	}
 	return &runFile{f, session}, nil
 }
@@ -106,7 +106,7 @@ type sessionRecord struct {
 	rows      []run.Row
 }
 
-var errCorruptRunFile = errors.New("the file is damaged")
+var errCorruptRunFile = errors.New("the file is corrupt")
 
 // decodeRunFile decodes a run file. After an error, no part of the result can be trusted.
 func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
@@ -114,7 +114,7 @@ func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 		return x, errCorruptRunFile
 	}
 	if kept := strings.TrimRight(string(b[bootIDOffset:headerCRCOffset]), "\x00"); boot == "" || kept != boot {
-		return x, errors.New("the machine has restarted since")
+		return x, errors.New("the machine has rebooted since the file was written")
 	}
 	x.session = binary.LittleEndian.Uint64(b[8:])
 	asked := map[message.CompanyID]bool{}

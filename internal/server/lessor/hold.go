@@ -101,7 +101,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 		ctx, cancel := context.WithTimeout(s.host.Context(), abortTimeout)
 		defer cancel()
 		if err := s.host.Heap().Void(ctx, r.ID, r.Generation, token); err != nil {
-			s.host.Log().Warn("end a hold that nobody has ended", "company", r.ID, "error", err)
+			s.host.Log().Warn("cannot abort an abandoned restore", "company", r.ID, "error", err)
 		}
 	})
 }

@@ -233,7 +233,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 		return false
 	}
 	w := &waiter{replica: r, request: m, reply: reply, deadline: s.now() + leaseWaitTimeout, arrived: s.cfg.Stall.Now()}
-	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was done, try again")
+	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was changed; try again")
 	var ok bool
 	if w.ticket, _, ok = t.queue.Enter(first, pages, exclusive); ok {
 		t.waiting = append(t.waiting, w)

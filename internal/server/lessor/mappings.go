@@ -108,7 +108,7 @@ func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
 func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Message)) {
 	p := &longPoll{request: m, reply: reply}
 	if err := json.Unmarshal(m.Data, &p.renewal); err != nil {
-		reply(m.Answer(message.InvalidArgument, "RENEW does not say who renews"))
+		reply(m.Answer(message.InvalidArgument, "invalid RENEW request: cannot decode the member"))
 		return
 	}
 	r := s.host.Route(m, reply)
@@ -129,7 +129,7 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 			}
 		})
 		if full {
-			reply(m.Answer(message.Busy, fmt.Sprintf("%d members wait for news of company %s already; try again", maxLongPolls, r.ID)))
+			reply(m.Answer(message.Busy, fmt.Sprintf("%d members are already waiting for updates from company %s; try again", maxLongPolls, r.ID)))
 		}
 	})
 }
@@ -255,13 +255,13 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 	l, who := t.mappings[p.request.Address], p.renewal.Member
 	switch {
 	case !leads || p.term != t.term:
-		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node does not lead company %s", p.request.Company))
+		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node is not the leader of company %s", p.request.Company))
 	case l == nil || l.Token != p.request.Token:
-		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s has ended", p.request.Address))
+		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s no longer exists", p.request.Address))
 	}
 	x := l.members[who.Node]
 	if x == nil || !x.expiryProposed.IsZero() || l.Member(who.Node).Session != who.Session {
-		return p.request.Answer(message.Fenced, fmt.Sprintf("the time of node %s in the mapping at %s is over; join again", who.Node, l.Address))
+		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again", who.Node, l.Address))
 	}
 	if p.deadline.IsZero() {
 		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs

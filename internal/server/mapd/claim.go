@@ -56,7 +56,7 @@ func (c *claim) wake() {
 func (m *memory) claim(pid int, handle bool) (a ctlsock.Letter, err error) {
 	if len(m.claims) >= maxClaims {
 		if m.sweep(); len(m.claims) >= maxClaims {
-			return a, message.Errorf(message.OutOfMemory, "the memory at %s is open %d times on this node, as often as it can be; close some", m.Address, maxClaims)
+			return a, message.Errorf(message.OutOfMemory, "the memory at %s is already open %d times on this node, which is the limit; close some of the handles", m.Address, maxClaims)
 		}
 	}
 	flags := unix.O_RDWR

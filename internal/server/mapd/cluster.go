@@ -67,7 +67,7 @@ func (w *worker) fault(to message.NodeID) fault.Link {
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
 		if nodes := c.nodes(); (len(nodes) == 0 || !c.meet(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
-			return nil, message.Errorf(message.Unavailable, "the mapd of node %s reaches no node of its cluster; status in the shell says why", c.w.self.Node)
+			return nil, message.Errorf(message.Unavailable, "the mapd of node %s cannot reach any node of its cluster; run `status` in the shell to see why", c.w.self.Node)
 		}
 	}
 	return c.heap.Load(), nil

@@ -44,7 +44,7 @@ func (f file) reopen(flags int) (file, error) {
 }
 
 func (f file) stat() (s unix.Stat_t) {
-	must("look at a file", unix.Fstat(int(f), &s))
+	must("stat a file", unix.Fstat(int(f), &s))
 	return s
 }
 
@@ -73,7 +73,7 @@ func whole(what string, do func(int, []byte, int64) (int, error), f file, b []by
 }
 
 func (f file) punch(at, size int) {
-	must("take pages away", unix.Fallocate(int(f), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(at), int64(size)))
+	must("discard pages", unix.Fallocate(int(f), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(at), int64(size)))
 }
 
 // as views mapped bytes as values without pointers.

@@ -100,7 +100,7 @@ func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 	case q.Op == ctlsock.Fetch && g.heap != nil && q.Args[0] < maxChunks:
 		a.Data, err = g.w.heaps.fetch(g.heap, q.Args[0])
 	default:
-		err = message.Errorf(message.Unsupported, "mapd does not answer request %d here; use the library of the same dmalloc as the node", q.Op)
+		err = message.Errorf(message.Unsupported, "mapd does not support request %d here; use the library from the same dmalloc version as the node", q.Op)
 	}
 	return a, err
 }
@@ -114,7 +114,7 @@ func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
 		return nil, gone(message.Addr(q.Args[0]))
 	}
 	if r.size == 0 || r.offset >= m.Size || r.size > m.Size-r.offset {
-		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d were asked for, and the memory at %s has %d", r.size, r.offset, m.Address, m.Size)
+		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d are out of bounds: the memory at %s has %d bytes", r.size, r.offset, m.Address, m.Size)
 	}
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
@@ -146,7 +146,7 @@ func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
 
 func (r request) watch(c *claim, q *ctlsock.Letter) error {
 	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
-		return message.Errorf(message.InvalidArgument, "mapd has got no userfaultfd of the program; it may have too many files open")
+		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}
 	r.m.do(func() {
 		if c.faults == nil && r.m.claims[c.ID] == c { // or the request came twice
@@ -169,7 +169,7 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 		case <-r.m.ctx.Done():
 			return gone(r.m.Address)
 		case <-timeout:
-			return message.Errorf(message.Timeout, "nobody has woken those who wait at %s", r.m.Address+message.Addr(r.offset))
+			return message.Errorf(message.Timeout, "timed out waiting for a wake-up at %s", r.m.Address+message.Addr(r.offset))
 		case <-look:
 			if r.left() {
 				return context.Canceled
@@ -197,10 +197,10 @@ func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(
 func (r request) hold(h *hold) (data []byte, err error) {
 	m := r.m
 	if r.size > ctlsock.MaxData {
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be held at once; take at most %s", message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
+		return nil, message.Errorf(message.InvalidArgument, "cannot hold %s in one call: the limit is %s", message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
 	}
 	put := func(data []byte) error {
-		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was cut off; nothing was copied back, get them again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
+		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
 		m.do(func() {
 			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
 				m.pages.write(data, int(r.offset))
@@ -230,7 +230,7 @@ func (r request) hold(h *hold) (data []byte, err error) {
 // sleep looks at the word and lies down in one step, so a Wake that follows a write is not missed.
 func (r request) sleep(value uint32, ms int64) error {
 	if r.size != 4 || r.offset%4 != 0 {
-		return message.Errorf(message.InvalidArgument, "programs wait at words of 4 bytes whose address is a multiple of 4")
+		return message.Errorf(message.InvalidArgument, "invalid wait address: expected a 4-byte word at a multiple of 4")
 	}
 	var timeout <-chan time.Time
 	if ms >= 0 {
@@ -264,7 +264,7 @@ func (r request) until(most time.Duration, so func() bool) error {
 			return nil
 		}
 	}
-	return message.Errorf(message.Fenced, "node %s does not reach the company of the memory at %s, so others may go on without what was written here", r.w.self.Node, r.m.Address)
+	return message.Errorf(message.Fenced, "node %s cannot reach the company of the memory at %s, so other nodes may continue without this node's writes", r.w.self.Node, r.m.Address)
 }
 
 // accept returns when the programs of this node can touch the pages again.

@@ -74,7 +74,7 @@ func newHeaps(w *worker) *heaps {
 func (s *heaps) meet(theirs file) (*heap, error) {
 	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
 	if seals < 0 || seals&unix.F_SEAL_SHRINK == 0 || theirs.stat().Size != tableSize {
-		return nil, message.Errorf(message.Unsupported, "the table of this heap is of another version; use the library of the same dmalloc as the node")
+		return nil, message.Errorf(message.Unsupported, "the heap's page table has an incompatible version; use the library from the same dmalloc version as the node")
 	}
 	f, err := theirs.reopen(unix.O_RDWR) // without the program's lock
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *heaps) add(f file) (*heap, error) {
 	if len(s.all) >= maxHeaps {
 		if s.bury(); len(s.all) >= maxHeaps {
 			f.close()
-			return nil, message.Errorf(message.OutOfMemory, "node %s has %d programs with private heaps, as many as it can have", s.w.self.Node, maxHeaps)
+			return nil, message.Errorf(message.OutOfMemory, "node %s already serves %d programs with private heaps, which is the limit", s.w.self.Node, maxHeaps)
 		}
 	}
 	b, err := f.mapped()
@@ -107,7 +107,7 @@ func (s *heaps) add(f file) (*heap, error) {
 	if head.session.Load() != s.w.self.Session && head.away.Load() > 0 {
 		f.close()
 		_ = unix.Munmap(b)
-		return nil, message.Errorf(message.Lost, "the mapd that knew their places has died with its machine")
+		return nil, message.Errorf(message.Lost, "the mapd that tracked their locations was lost with its machine")
 	}
 	head.session.Store(s.w.self.Session)
 	s.all[id] = &heap{heapHead: head, file: f, mapped: b, slots: as[atomic.Uint32](b[pageSize:])}

@@ -104,7 +104,7 @@ func Keep() error {
 			failures = 0
 		}
 		if failures == 10 {
-			return fmt.Errorf("its workers fail: %w", err)
+			return fmt.Errorf("the mapd worker keeps failing: %w", err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func Keep() error {
 func (k *keeper) open() error {
 	host, _, err := net.SplitHostPort(k.brief.Listen)
 	if err != nil {
-		return fmt.Errorf("mapd is started by its node, which says where to listen: %w", err)
+		return fmt.Errorf("mapd must be started by its node, which supplies the listening address: %w", err)
 	}
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
@@ -235,7 +235,7 @@ func (k *keeper) abandon() {
 				}
 			}
 		}
-		abandon(file(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s has died", k.brief.Node))
+		abandon(file(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.brief.Node))
 	}
 }
 
@@ -245,7 +245,7 @@ func abandon(pages file, m memoryNote, claims []claimNote, why string) {
 	for _, c := range claims {
 		if !told[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
 			told[c.Pid] = true
-			say(c.Pid, fmt.Sprintf("the shared memory %s is gone from this program, because %s; the next access is a SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
+			say(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
 		}
 	}
 	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file

@@ -53,7 +53,7 @@ var (
 	challengeMagic = [4]byte{'M', 'A', 'P', '?'}
 )
 
-var errStranger = errors.New("another mapd has answered")
+var errStranger = errors.New("connected to an unexpected mapd")
 
 func (w *worker) hello(to message.NodeID, stash bool) hello {
 	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}

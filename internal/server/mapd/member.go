@@ -96,11 +96,11 @@ func (m *memory) answered(q, a *message.Message, err error, sent time.Duration) 
 	var news message.Renewed
 	switch code := message.CodeOf(err); {
 	case code == message.Missing:
-		m.close("the cluster has gone on without this node, or was restored")
+		m.close("the cluster continued without this node, or was restored from a snapshot")
 	case q.Value == message.MapJoin:
 		m.joined = err == nil
 	case q.Value == message.MapLeave && err == nil:
-		m.close("its node has ended")
+		m.close("its node stopped")
 	case q.Value == message.MapLeave && code == message.Fenced:
 		m.leaving = false
 	case q.Value == message.MapLeave || code == message.Fenced:
@@ -121,7 +121,7 @@ func (m *memory) answered(q, a *message.Message, err error, sent time.Duration) 
 func (m *memory) enter(v *message.Mapping) bool {
 	if since := v.Member(m.w.self.Node).Since; since != m.since {
 		if m.holder.Freeze(); m.holder.Wipe() {
-			m.close("its node was cut off, and somebody has accepted the loss of what was written here")
+			m.close("its node was partitioned, and the loss of its writes was accepted")
 			return false
 		}
 		m.since = since
@@ -162,7 +162,7 @@ func (m *memory) freeze() {
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
 	if m.w.leaving.Load() && (late || m.until == 0 && time.Since(m.used) > useTime) {
-		m.close("its node has ended, and could not save it")
+		m.close("its node stopped before it could save the memory")
 		return math.MaxInt64
 	}
 	if m.sweep(); len(m.claims) > 0 && !m.w.leaving.Load() {
@@ -204,7 +204,7 @@ func (m *memory) leave(err error) {
 		m.leaving = true
 		m.interrupt()
 	case err != nil && (m.closing || m.w.leaving.Load()):
-		go m.do(func() { m.close("its node has ended") }) // not in the middle of a message
+		go m.do(func() { m.close("its node stopped") }) // not in the middle of a message
 	case err != nil:
 		m.used = time.Now()
 	}

@@ -57,14 +57,14 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a c
 				case note.Token != 0 && note.Token != m.Token:
 					err = gone(m.Address)
 				case note.Size > m.Size:
-					err = message.Errorf(message.OutOfBounds, "the memory at %s has %s, and %s were asked for", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
+					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
 				case !m.leaving:
 					a, err = m.claim(g.pid, flags&ctlsock.Handle != 0)
 				}
 			})
 		}
 		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, 2*time.Millisecond) {
-			err = message.Errorf(message.Timeout, "the company of the memory at %s does not answer; status in the shell says why", note.Address)
+			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", note.Address)
 		}
 	}
 	if err == nil && flags&ctlsock.Nameless != 0 {
@@ -76,7 +76,7 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a c
 // join makes this node a member of a mapping, unless it is one. Nil without an error means that somebody else is at it.
 func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *memory, err error) {
 	if w.leaving.Load() {
-		return nil, message.Errorf(message.Unavailable, "node %s is ending", w.self.Node)
+		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
 	}
 	w.mu.Lock()
 	if m = w.memories[note.Address]; m != nil || w.opening[note.Address] {
@@ -96,7 +96,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *
 	if x, err := h.Lookup(ctx, note.Address); err != nil {
 		return nil, err
 	} else if x.Address != note.Address {
-		return nil, message.Errorf(message.InvalidArgument, "%s lies inside the allocation at %s; open that address", note.Address, x.Address)
+		return nil, message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; open the start address instead", note.Address, x.Address)
 	}
 	x, err := h.MapStep(ctx, &message.Mapping{Address: note.Address, Token: note.Token}, message.MapJoin, message.MapStep{Member: w.self})
 	if err != nil {
@@ -126,5 +126,5 @@ func (g *guest) unlink(ctx context.Context, h *client.Heap, name string) error {
 }
 
 func gone(a message.Addr) error {
-	return message.Errorf(message.Fenced, "this node no longer has the shared memory at %s as the program has opened it; open it again", a)
+	return message.Errorf(message.Fenced, "the program's mapping of the shared memory at %s is no longer valid on this node; open it again", a)
 }

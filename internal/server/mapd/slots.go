@@ -170,7 +170,7 @@ func (s *heaps) stash(h *heap, chunk uint64, data []byte) error {
 			return nil
 		}
 	}
-	return message.Errorf(message.OutOfMemory, "no other node takes pages now")
+	return message.Errorf(message.OutOfMemory, "no other node can accept pages right now")
 }
 
 // load reads a slot from one of its nodes. If it cannot, final says that it never will.
@@ -212,7 +212,7 @@ func (s *heaps) fetch(h *heap, chunk uint64) ([]byte, error) {
 		if ok, final := s.load(i, data); ok {
 			return data, nil
 		} else if final || time.Now().After(end) {
-			return nil, message.Errorf(message.Lost, "the machines that kept them are dead or cut off (nodes %v)", nodes)
+			return nil, message.Errorf(message.Lost, "the machines that stored them are down or unreachable (nodes %v)", nodes)
 		}
 	}
 }

@@ -152,8 +152,8 @@ type peer struct {
 }
 
 var (
-	errFull = errors.New("it has no room")
-	errCut  = errors.New("the link is cut")
+	errFull = errors.New("the node has no free space")
+	errCut  = errors.New("the link is partitioned")
 )
 
 // ask does one request, and reads the chunk of a get into answer.

@@ -153,7 +153,7 @@ func (m *memory) flushed(id uint64, lost bool) {
 	switch delete(m.flushes, id); {
 	case f == nil:
 	case lost:
-		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so not all of it was saved; `map accept %[1]s` goes on with what is left of them", m.Address))
+		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
 	default:
 		f.then(nil)
 	}

@@ -70,7 +70,7 @@ func Work() (err error) {
 	programs, programsErr := net.FileListener(os.NewFile(doorFD, "door"))
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
 	if w.shelf, err = ctlsock.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
-		return errors.New("a worker is started by its keeper")
+		return errors.New("a mapd worker must be started by its supervisor")
 	}
 	page, err := file(pulseFD).mapped()
 	if err != nil {
@@ -176,7 +176,7 @@ func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 }
 
 func noteOf[T any](l ctlsock.Letter) (note T) {
-	must("read what the keeper has", json.Unmarshal(l.Data, &note))
+	must("decode the supervisor's state", json.Unmarshal(l.Data, &note))
 	return note
 }
 
@@ -186,7 +186,7 @@ func (w *worker) inherit() {
 	var claims []*claim
 	for {
 		l, err := w.shelf.Receive()
-		must("hear the keeper", err)
+		must("receive from the supervisor", err)
 		f := file(append(l.FDs, -1)[0])
 		switch l.Op {
 		case keptSpares:
@@ -209,7 +209,7 @@ func (w *worker) inherit() {
 			w.resume(claims)
 			return
 		}
-		must("take over", err)
+		must("take over from the previous worker", err)
 	}
 }
 

@@ -66,12 +66,12 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	switch {
 	case c.Carrier == nil:
-		return c, message.Errorf(message.InvalidArgument, "the failure detector of node %d has no carrier for its packets: give it one", c.Self)
+		return c, message.Errorf(message.InvalidArgument, "the failure detector of node %d requires a packet transport (Config.Carrier)", c.Self)
 	case c.Self > maxID:
-		return c, message.Errorf(message.InvalidArgument, "node %d cannot take part in gossip: node ids go to %d", c.Self, maxID)
+		return c, message.Errorf(message.InvalidArgument, "node %d cannot take part in gossip: the highest node id is %d", c.Self, maxID)
 	case c.ProbeTimeout < 0 || c.ProbeInterval < 2*c.ProbeTimeout:
 		// An answer through others takes a second timeout, and the verdict is due at the interval's end.
-		return c, message.Errorf(message.InvalidArgument, "a probe timeout of %v does not fit twice into a probe interval of %v: make the interval longer", c.ProbeTimeout, c.ProbeInterval)
+		return c, message.Errorf(message.InvalidArgument, "the probe timeout %v is more than half of the probe interval %v; increase the interval", c.ProbeTimeout, c.ProbeInterval)
 	}
 	return c, nil
 }
@@ -117,7 +117,7 @@ func (m *Members) run() {
 	m.pause(coalesce.Until(coalesce.Beat))
 	var err error
 	if m.list, err = memberlist.Create(m.settings()); err != nil {
-		m.cfg.Log.Error("the failure detector does not start", "error", err)
+		m.cfg.Log.Error("cannot start the failure detector", "error", err)
 		return
 	}
 	m.running.Go(m.watch)

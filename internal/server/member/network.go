@@ -121,7 +121,7 @@ func (n *network) DialTimeout(to string, timeout time.Duration) (net.Conn, error
 func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (net.Conn, error) {
 	peer, ok := parseAddress(to.Addr)
 	if !ok || !n.known(peer) {
-		return nil, message.Errorf(message.NoSuchNode, "%s is the address of no node of the directory", message.Quote(to.Addr))
+		return nil, message.Errorf(message.NoSuchNode, "%s is not the address of any node in the directory", message.Quote(to.Addr))
 	}
 	// A random number, so that what is left of a stream of an earlier life of ours fits none.
 	id := rand.Uint64()
@@ -139,7 +139,7 @@ func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (ne
 		return nil, errClosed
 	}
 	if len(n.dialed) >= maxStreams {
-		return nil, message.Errorf(message.Busy, "%d exchanges are under way already; the next one is due soon", maxStreams)
+		return nil, message.Errorf(message.Busy, "%d gossip exchanges are already in progress; the next one is due soon", maxStreams)
 	}
 	n.dialed[id] = &dialed{stream: s}
 	return s, nil

@@ -62,7 +62,7 @@ type bouncer struct{ m *Members }
 
 func (b bouncer) NotifyAlive(n *memberlist.Node) error {
 	if id, ok := parseName([]byte(n.Name)); !ok || !b.m.knows(id) {
-		return message.Errorf(message.NoSuchNode, "the directory has no node %s", message.Quote(n.Name))
+		return message.Errorf(message.NoSuchNode, "node %s is not in the directory", message.Quote(n.Name))
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (s *stream) Write(p []byte) (int, error) {
 		return 0, os.ErrDeadlineExceeded
 	case s.wrote || len(p) > maxMessage:
 		s.mu.Unlock()
-		return 0, message.Errorf(message.OutOfBounds, "a stream carries one message of at most %d bytes each way, not %d more", maxMessage, len(p))
+		return 0, message.Errorf(message.OutOfBounds, "a gossip stream is limited to one message of %d bytes in each direction; cannot write %d more", maxMessage, len(p))
 	}
 	s.wrote = true
 	s.mu.Unlock()

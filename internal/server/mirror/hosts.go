@@ -18,7 +18,7 @@ import (
 func ParseHost(address string) (message.PagerHost, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(host, "/@*") {
-		return message.PagerHost{}, message.Errorf(message.InvalidArgument, "%s is no host with its port, such as hq.example:8000", message.Quote(address))
+		return message.PagerHost{}, message.Errorf(message.InvalidArgument, "invalid host %s: expected HOST:PORT, such as hq.example:8000", message.Quote(address))
 	}
 	return message.PagerHost{Address: strings.ToLower(address)}, nil
 }
@@ -42,7 +42,7 @@ func tokenOf(nodes []*url.URL, hosts []message.PagerHost) (token string, err err
 		address := addressOf(u)
 		i := slices.IndexFunc(hosts, func(h message.PagerHost) bool { return h.Address == address })
 		if i < 0 {
-			return "", message.Errorf(message.Forbidden, "nodes call only hosts that they were started with, and %s is none of them; start the cluster with --pager-hosts %s", address, address)
+			return "", message.Errorf(message.Forbidden, "%s is not an allowed pager host; start the cluster with --pager-hosts %s", address, address)
 		}
 		token = hosts[i].Token
 	}
@@ -68,7 +68,7 @@ func caller(nodes []*url.URL) *http.Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if !slices.Contains(allowed, strings.ToLower(address)) {
-				return nil, message.Errorf(message.Forbidden, "%s is none of the hosts of this namespace", address)
+				return nil, message.Errorf(message.Forbidden, "%s is not one of this namespace's hosts", address)
 			}
 			return dial(ctx, network, address)
 		},
@@ -108,7 +108,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 // inside refuses an address that only this machine or its link has: a name that leads there was changed after it was allowed.
 func inside(host string, ip netip.Addr) error {
 	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
-		return message.Errorf(message.Forbidden, "the name %s leads to %s, an address of this machine or its link; if it is meant, use the address itself", host, ip)
+		return message.Errorf(message.Forbidden, "%s resolves to %s, which is a loopback, link-local, multicast or unspecified address; if that is intended, use the IP address instead of the name", host, ip)
 	}
 	return nil
 }

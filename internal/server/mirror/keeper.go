@@ -35,7 +35,7 @@ func parseNote(id string, note []byte) (x *offline.Copy, hash string, err error)
 		return offline.New(id), "", nil
 	}
 	if len(note) < 2 || note[0] != noteVersion || len(note) < 2+int(note[1]) {
-		return nil, "", message.Errorf(message.Corrupt, "the note about document %s cannot be read; a newer program may have written it", message.Quote(id))
+		return nil, "", message.Errorf(message.Corrupt, "cannot read the mirror state of document %s; a newer dmalloc version may have written it", message.Quote(id))
 	}
 	n := 2 + int(note[1])
 	x, err = offline.ParseCopy(note[n:])

@@ -33,7 +33,7 @@ func (l *line) carry(ctx context.Context, tries int) error {
 			return nil
 		}
 	}
-	return message.Errorf(message.Unavailable, "the simulated line has lost a message")
+	return message.Errorf(message.Unavailable, "the simulated link dropped a message")
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

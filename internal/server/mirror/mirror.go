@@ -41,7 +41,7 @@ func Run(ctx context.Context, cfg Config) {
 		if ctx.Err() != nil {
 			return
 		}
-		cfg.Log.Warn("mirror a namespace", "namespace", cfg.Table.Name, "company", cfg.Company, "error", err)
+		cfg.Log.Warn("cannot mirror a namespace", "namespace", cfg.Table.Name, "company", cfg.Company, "error", err)
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
@@ -148,15 +148,15 @@ func tell(ctx context.Context, cfg *Config, e *copy.Event) {
 	log := cfg.Log.With("namespace", cfg.Table.Name, "company", cfg.Company)
 	switch e.Kind {
 	case copy.Online:
-		log.Info("the other side of a namespace can be reached")
+		log.Info("the remote namespace is reachable")
 	case copy.Offline:
-		log.Warn("the other side of a namespace cannot be reached", "error", e.Err)
+		log.Warn("the remote namespace is unreachable", "error", e.Err)
 	case copy.Refused:
-		log.Warn("the other side refuses edits", "document", e.Name, "error", e.Err)
+		log.Warn("the remote namespace rejected edits", "document", e.Name, "error", e.Err)
 	case copy.Lost:
-		log.Warn("edits of a document came upon others", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
+		log.Warn("edits of a document conflicted with remote edits", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
 		if err := keepLoss(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
-			log.Warn("what edits have cost could not be kept", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
+			log.Warn("cannot save the record of conflicting edits", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func issue(ctx context.Context, c Cluster, d *message.Directory, at message.Addr
 	m.Value, m.Address = message.TagIssue, at
 	home, ok := at.Company()
 	if !ok || d.Company(home) == nil {
-		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; list the allocations with `t`", at)), nil
+		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; run `t` to list the allocations", at)), nil
 	}
 	a, err := c.Forward(ctx, home, m)
 	if err == nil && a.Status != message.NotAllocated && a.Status != message.InvalidArgument {

@@ -72,7 +72,7 @@ func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) b
 // beforeLogging is spawn for work that precedes a request's log entry.
 func (s *Server) beforeLogging(m *message.Message, reply service.Reply, f func(ctx context.Context)) {
 	if !s.spawn(m.Company, f) {
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many requests about names; nothing was done, try again", s.host.ID())))
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many pending name requests; nothing was changed; try again", s.host.ID())))
 	}
 }
 
@@ -130,7 +130,7 @@ func (s *Server) handleName(m *message.Message, reply service.Reply) {
 			prepared, err = Prepare(ctx, s.host.Heap(), d, m)
 		}
 		if err != nil {
-			reply(m.Answer(message.Unavailable, fmt.Sprintf("the company of a named allocation does not answer (%.200v); nothing was done, try again", err)))
+			reply(m.Answer(message.Unavailable, fmt.Sprintf("the company of a named allocation is not responding (%.200v); nothing was changed; try again", err)))
 			return
 		}
 		s.host.Submit(prepared, func(a *message.Message) {
@@ -220,7 +220,7 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 }
 
 func cannotEndName(m *message.Message, e message.Name, err error) *message.Message {
-	return m.Answer(message.Unavailable, fmt.Sprintf("%s was not freed, because the directory cannot end its name %s now (%.200v); try again", e.Address, e.Name, err))
+	return m.Answer(message.Unavailable, fmt.Sprintf("%s was not freed, because the directory cannot remove its name %s right now (%.200v); try again", e.Address, e.Name, err))
 }
 
 // Sweep finishes what earlier leaders and failed steps have left in a company that this node leads: it completes pending

@@ -378,7 +378,7 @@ func (a *acks) dismiss() {
 	a.mu.Unlock()
 	for _, o := range left {
 		for _, reply := range o.replies {
-			reply(o.retry(fmt.Sprintf("company %s lost its leader while the request was under way", a.r.ID)))
+			reply(o.retry(fmt.Sprintf("company %s lost its leader while the request was in progress", a.r.ID)))
 		}
 	}
 }
@@ -426,7 +426,7 @@ type overdue struct {
 func (a *acks) putOff(all []overdue) {
 	for _, o := range all {
 		for _, reply := range o.replies {
-			m := o.retry(fmt.Sprintf("company %s has made the change, and keeps it; the owners on nodes %v have not applied it yet; send the request again to wait for them", a.r.ID, o.missing))
+			m := o.retry(fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; send the request again to wait for them", a.r.ID, o.missing))
 			m.Index, m.Data = o.index, message.JSON(o.missing)
 			reply(m)
 		}

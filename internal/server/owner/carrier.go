@@ -151,7 +151,7 @@ func (t *raftTransport) batch(all []pb.Message) pb.MessageBatch {
 	return pb.MessageBatch{Requests: all, DeploymentId: t.cfg.GetDeploymentID(), BinVer: raftio.TransportBinVersion}
 }
 
-var errMisdirected = errors.New("not addressed to this node, or not sent by the node that it names")
+var errMisdirected = errors.New("the message is not addressed to this node, or its sender is not the node that it names")
 
 // check refuses what would make Dragonboat panic or believe a stranger: a batch of another cluster, a
 // sender that is not the connection's, kinds of messages that never cross the network.
@@ -222,7 +222,7 @@ func (t *raftTransport) GetSnapshotConnection(ctx context.Context, address strin
 func (t *raftTransport) connect(ctx context.Context, address string) (*connection, error) {
 	n, i, ok := parseTarget(t.owner.Settings.Cluster, address)
 	if !ok {
-		return nil, message.Errorf(message.Internal, "%s is no Raft address", address)
+		return nil, message.Errorf(message.Internal, "invalid Raft address %s", address)
 	}
 	return &connection{ctx, t, reached{}, place{n, i}}, nil
 }

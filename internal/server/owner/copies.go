@@ -36,7 +36,7 @@ func (c *copies) join(m *message.Message, reply func(*message.Message)) func(*me
 	switch {
 	case under && len(waiting) >= mostCopies:
 		c.mu.Unlock()
-		reply(m.Answer(message.Busy, fmt.Sprintf("%d retries of this request already wait for its answer; wait for it", len(waiting))))
+		reply(m.Answer(message.Busy, fmt.Sprintf("%d retries of this request are already pending; wait for their response", len(waiting))))
 		return nil
 	case under:
 		c.of[key] = append(waiting, reply)

@@ -88,10 +88,10 @@ var remedies = []struct {
 	causes []error
 	is, do string
 }{
-	{[]error{syscall.ENOSPC, syscall.EDQUOT}, "is full", "make room there and run `revive %s`; nothing that was acknowledged is lost"},
-	{[]error{syscall.EROFS, syscall.EACCES, syscall.EPERM}, "cannot be written", "make it writable and run `revive %s`; nothing that was acknowledged is lost"},
-	{[]error{syscall.EMFILE, syscall.ENFILE}, "cannot be used, because too many files are open", "raise the limit of open files and run `revive %s`"},
-	{[]error{nil}, "failed", "check it and run `revive %s`, with --wipe if it is broken"},
+	{[]error{syscall.ENOSPC, syscall.EDQUOT}, "is full", "free some space and run `revive %s`; no acknowledged data was lost"},
+	{[]error{syscall.EROFS, syscall.EACCES, syscall.EPERM}, "is not writable", "make it writable and run `revive %s`; no acknowledged data was lost"},
+	{[]error{syscall.EMFILE, syscall.ENFILE}, "cannot be used, because too many files are open", "raise the open file limit and run `revive %s`"},
+	{[]error{nil}, "failed", "check the disk and run `revive %s`, adding --wipe if the data is damaged"},
 }
 
 func (s *sentinel) explain(op, path string, cause error) error {
@@ -102,7 +102,7 @@ func (s *sentinel) explain(op, path string, cause error) error {
 		for _, c := range r.causes {
 			if c == nil || errors.Is(cause, c) {
 				return &message.Error{Code: message.Unavailable, Err: plain(cause), Text: fmt.Sprintf(
-					"the disk of node %s, directory %s, %s: it could not %s %s; "+r.do, s.node, s.dir, r.is, op, path, s.node)}
+					"the disk of node %s (directory %s) %s: cannot %s %s; "+r.do, s.node, s.dir, r.is, op, path, s.node)}
 			}
 		}
 	}
@@ -274,15 +274,15 @@ func (s *sentinel) name() {
 func (s *sentinel) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = message.Errorf(message.Internal, "Dragonboat gave up: %v", r)
+			err = message.Errorf(message.Internal, "Dragonboat panicked: %v", r)
 		}
 		if err == nil && nh == nil { // it recovers from some of its panics and returns nothing at all
-			err = message.Errorf(message.Internal, "Dragonboat did not start and did not say why")
+			err = message.Errorf(message.Internal, "Dragonboat failed to start without reporting an error")
 		}
 		if failure := s.failure(); failure != nil {
 			nh, err = nil, failure // whatever it started has nothing to do, and ends with the process
 		} else if err != nil {
-			err = fmt.Errorf("open the log in %s: %w", filepath.Join(s.dir, raftDir), err)
+			err = fmt.Errorf("open the Raft log in %s: %w", filepath.Join(s.dir, raftDir), err)
 		}
 		s.armed.Store(err == nil)
 	}()

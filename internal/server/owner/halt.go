@@ -10,7 +10,7 @@ import (
 // knownFormat returns an error if a cluster format has rules that this program does not have.
 func knownFormat(format int) error {
 	if format > directory.Latest {
-		return fmt.Errorf("it has cluster format %d, and this program supports formats up to %d", format, directory.Latest)
+		return fmt.Errorf("it has data format %d, but this dmalloc version supports formats up to %d", format, directory.Latest)
 	}
 	return nil
 }
@@ -28,8 +28,8 @@ func entryName(index uint64) string { return fmt.Sprintf("log entry %d", index) 
 
 // cannotApply explains why this owner cannot follow its company past an entry or a snapshot.
 func (c *machine) cannotApply(what string, cause error) error {
-	return message.Errorf(message.Unsupported, "this node cannot apply %s of company %s: %v; going on without it would serve wrong data. "+
-		"Start the node with the same dmalloc version as the others; if it has that version already, run `revive ID --wipe`", what, c.id, cause)
+	return message.Errorf(message.Unsupported, "this node cannot apply %s of company %s: %v; skipping it would serve incorrect data. "+
+		"Start the node with the same dmalloc version as the others; if it already has that version, run `revive ID --wipe`", what, c.id, cause)
 }
 
 // stop ends the node (OWNER7). It does not return if the Host has a Failed callback, because Dragonboat would either

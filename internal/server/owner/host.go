@@ -145,7 +145,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
-		return nil, fmt.Errorf("draw the number of this run: %w", err)
+		return nil, fmt.Errorf("generate a run id: %w", err)
 	}
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
 		nodes: map[[2]uint64]message.NodeID{}, strangers: map[message.CompanyID]raftio.LeaderInfo{}, outgrown: make(chan message.CompanyID, message.MaxCompany+1),
@@ -157,7 +157,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.lease, h.ballots = leaseOf(election), newBallots(h.clock.Now, bindingOf(election), h.barLease)
 	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "cluster id %s is not hexadecimal", message.Quote(cfg.Settings.Cluster))
+		return nil, message.Errorf(message.InvalidArgument, "invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
 	}
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.Shards = uint64(cfg.Settings.LogShards)

@@ -237,7 +237,7 @@ func (c *machine) tryRead(m *message.Message) *message.Message {
 
 // Lookup is Dragonboat's way to read, which we do not take: reads go through Replica.Read.
 func (c *machine) Lookup(any) (any, error) {
-	return nil, message.Errorf(message.Unsupported, "companies are read through their owner")
+	return nil, message.Errorf(message.Unsupported, "Lookup is not supported: reads go through the company's owner")
 }
 
 func (c *machine) PrepareSnapshot() (any, error) {

@@ -40,7 +40,7 @@ func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error
 func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Members, uint64, error) {
 	m, err := r.membership(ctx)
 	if err != nil {
-		return ring.Members{}, 0, fmt.Errorf("ask company %s for its members: %w", r.ID, err)
+		return ring.Members{}, 0, fmt.Errorf("get the members of company %s: %w", r.ID, err)
 	}
 	r.known.Store(m)
 	return r.sortOut(m, d), m.ConfigChangeID, nil
@@ -101,7 +101,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 	m, err := r.members(ctx)
 	if err != nil {
-		return false, message.Errorf(message.Unavailable, "company %s does not say who belongs to it: %v", r.ID, err)
+		return false, message.Errorf(message.Unavailable, "cannot get the members of company %s: %v", r.ID, err)
 	}
 	_, votes := m.Nodes[replica]
 	_, joins := m.NonVotings[replica]

@@ -94,8 +94,8 @@ func (s *sentinel) hostDir(host string) (string, error) {
 	case 1:
 		return found[0], nil
 	}
-	return "", message.Errorf(message.Corrupt, "node %s has logs in more than one directory (%s), so files of different nodes or backups were mixed; "+
-		"move away those that do not belong to it, or run `revive %s --wipe`", s.node, strings.Join(found, ", "), s.node)
+	return "", message.Errorf(message.Corrupt, "node %s has Raft logs in more than one directory (%s), so files from different nodes or backups were mixed; "+
+		"move the directories that do not belong to it elsewhere, or run `revive %s --wipe`", s.node, strings.Join(found, ", "), s.node)
 }
 
 // real translates one of Dragonboat's paths.

@@ -92,7 +92,7 @@ func (r *Replica) stop() {
 	close(r.ended)
 	left := append(r.writes.close(), r.reads.close()...)
 	for _, q := range left {
-		q.reply(q.m.Answer(message.Retry, "node is stopping"))
+		q.reply(q.m.Answer(message.Retry, "the node is stopping"))
 	}
 	r.setLeader(message.NoNode, 0, false)
 	r.acks.close()
@@ -148,7 +148,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 		if q.all.Load()+int64(len(m.Data)) > maxQueuedAll {
 			full = "the queues of all companies on this node are full"
 		}
-		reply(m.Answer(message.Busy, full+"; nothing was done, try again"))
+		reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
 	}
 }
 
@@ -209,7 +209,7 @@ func (r *Replica) propose(batch []request) {
 	lend(entry) // Dragonboat has copied it
 	if err != nil {
 		for _, q := range batch {
-			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("company %s cannot take an entry now (%v); nothing was done", r.ID, err)))
+			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)))
 		}
 		return
 	}
@@ -245,7 +245,7 @@ func (r *Replica) propose(batch []request) {
 		}()
 		for i, q := range batch {
 			if results == nil {
-				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was under way", r.ID)))
+				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was in progress", r.ID)))
 				continue
 			}
 			if len(answers) == 0 {
@@ -314,7 +314,7 @@ func (r *Replica) CatchUp(ctx context.Context) error {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-r.ended:
-			return message.Errorf(message.Unavailable, "this replica of company %s has ended", r.ID)
+			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -390,7 +390,7 @@ func (r *Replica) late(batch []request) bool {
 		return false
 	}
 	for _, q := range batch {
-		q.reply(q.m.Answer(message.Unavailable, fmt.Sprintf("node %s stood still while the request waited for company %s; nothing was done, send it again", r.host.cfg.Node, r.ID)))
+		q.reply(q.m.Answer(message.Unavailable, fmt.Sprintf("node %s stalled while the request was waiting for company %s; nothing was changed; try again", r.host.cfg.Node, r.ID)))
 	}
 	return true
 }
@@ -433,7 +433,7 @@ func (r *Replica) View(f func(Machine)) {
 func (r *Replica) Transfer(to uint64) error {
 	r.stir()
 	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {
-		return message.Errorf(message.Unavailable, "company %s cannot move its leader now: %v", r.ID, err)
+		return message.Errorf(message.Unavailable, "company %s cannot transfer its leadership right now: %v", r.ID, err)
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (h *Host) RemoveSeed(id message.CompanyID, replica uint64) error {
 func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 	r := h.Replica(id)
 	if r == nil {
-		return message.Errorf(message.Internal, "company %s has no replica here to begin anew from", id)
+		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
 	}
 	return h.disk.run(func() error {
 		image, err := r.machine.retire(r.tail)
@@ -79,7 +79,7 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 func (h *Host) saveSeed(path string, image io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
-		return fmt.Errorf("write a seed: %w", err)
+		return fmt.Errorf("write the seed file: %w", err)
 	}
 	out := bufio.NewWriterSize(f, 1<<20)
 	_, err = image.WriteTo(out)
@@ -97,7 +97,7 @@ func (h *Host) saveSeed(path string, image io.WriterTo) error {
 		err = h.syncDir()
 	}
 	if err != nil {
-		return fmt.Errorf("write a seed: %w", err)
+		return fmt.Errorf("write the seed file: %w", err)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (h *Host) plantSeed(seat Seat, state Machine) error {
 		}
 		if err != nil {
 			return &message.Error{Code: message.Corrupt, Err: err, Text: fmt.Sprintf(
-				"company %s started again from %s, and that file cannot be read: %v; restore it from a copy: no other node has it", seat.Company, path, err)}
+				"company %s was restarted from %s, which cannot be read: %v; restore the file from a backup, because no other node has it", seat.Company, path, err)}
 		}
 		install()
 		if h, ok := state.(*Heap); ok {
@@ -147,12 +147,12 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	defer c.mu.Unlock()
 	s, ok := c.state.(seeder)
 	if !ok {
-		return nil, message.Errorf(message.Unsupported, "company %s cannot begin anew", c.id)
+		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
 	applied := c.applied.Load()
 	first, entries := tail(applied)
 	if first > applied+1 {
-		return nil, message.Errorf(message.Busy, "company %s holds its state up to entry %d and its log from %d on; a snapshot is being loaded; try again", c.id, applied, first)
+		return nil, message.Errorf(message.Busy, "company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again", c.id, applied, first)
 	}
 	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.over || e.Index <= applied || len(command(e)) == 0 })
 	batches := make([]*message.Batch, len(entries))
@@ -207,7 +207,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 	for {
 		log, err := r.host.nh.GetLogReader(r.shard())
 		if err != nil {
-			return fmt.Errorf("read the log of company %s: %w", r.ID, err)
+			return fmt.Errorf("read the Raft log of company %s: %w", r.ID, err)
 		}
 		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 {
 			return nil
@@ -217,7 +217,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-r.ended:
-			return message.Errorf(message.Unavailable, "this replica of company %s has ended", r.ID)
+			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -29,7 +29,7 @@ func (r *Replica) Space() (message.Layout, error) {
 	}
 	l := r.machine.layout()
 	if l == nil {
-		return message.Layout{}, message.Errorf(message.InvalidArgument, "company %s has no addresses: it is the directory", r.ID)
+		return message.Layout{}, message.Errorf(message.InvalidArgument, "company %s is the directory and has no addresses", r.ID)
 	}
 	k.last = l.Space()
 	k.last.AtMS = begin.UnixMilli()

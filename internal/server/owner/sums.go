@@ -58,7 +58,7 @@ func (r *Replica) Sums(ctx context.Context, from, level uint64, patience time.Du
 	defer k.turn.Unlock()
 	if level > 0 {
 		if k.last == nil || k.last.Index() != from {
-			return message.Sums{}, message.Errorf(message.Stale, "the checksums of company %s at index %d are no longer kept; ask for the root again", r.ID, from)
+			return message.Sums{}, message.Errorf(message.Stale, "the checksums of company %s at index %d are no longer available; request the root again", r.ID, from)
 		}
 		return k.last.Sums(r.ID, level), nil
 	}
@@ -71,7 +71,7 @@ func (r *Replica) Sums(ctx context.Context, from, level uint64, patience time.Du
 	default: // the directory: small, and without pages
 		var b bytes.Buffer
 		if _, err := s.WriteTo(&b); err != nil {
-			return message.Sums{}, message.Errorf(message.Internal, "the state of company %s cannot be written: %v", r.ID, err)
+			return message.Sums{}, message.Errorf(message.Internal, "cannot serialize the state of company %s: %v", r.ID, err)
 		}
 		sum := sha256.Sum256(b.Bytes())
 		text := hex.EncodeToString(sum[:])

@@ -47,7 +47,7 @@ func (t *Table) listDocuments(ctx context.Context, query string) error {
 		if ctx.Err() != nil {
 			return t.interrupted(ctx)
 		}
-		return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "the lists of documents could not be brought up to date", Err: err}
+		return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot refresh the document tables", Err: err}
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (t *Table) flush(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return t.interrupted(ctx)
 		}
-		return &message.Error{Op: "pagetable.Flush", Code: message.Internal, Text: "the page table could not be brought up to date", Err: err}
+		return &message.Error{Op: "pagetable.Flush", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
 	}
 	t.stored, t.listed = next, d
 	t.bytes.Store(t.db.size())

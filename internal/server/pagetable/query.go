@@ -65,13 +65,13 @@ func (t *Table) interrupted(ctx context.Context) error {
 func refused(err error, query string) error {
 	words := err.Error()
 	if e, ok := err.(sqlite3.Error); ok && (e.Code == sqlite3.ErrAuth || e.Code == sqlite3.ErrReadonly) {
-		words += ": the page table is read-only, a query may only SELECT; use m, f and w to change the heap"
+		words += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
 	}
 	if i := strings.IndexAny(query, "“”„‘’‚«»\u00a0\u2007\u202f–—−"); i >= 0 {
 		r, _ := utf8.DecodeRuneInString(query[i:])
-		words += fmt.Sprintf("; the query has %q, which looks like a sign of SQL and is none: type it anew", r)
+		words += fmt.Sprintf("; the query contains %q, which only looks like SQL punctuation; retype it", r)
 	}
-	return message.Errorf(message.InvalidArgument, "the query was refused: %s", strings.ToValidUTF8(words, "�"))
+	return message.Errorf(message.InvalidArgument, "invalid query: %s", strings.ToValidUTF8(words, "�"))
 }
 
 func (d *database) query(ctx context.Context, query string, limit int) (message.Rows, error) {

@@ -10,12 +10,12 @@ CREATE TABLE companies (
 	"limit"     TEXT COLLATE address NOT NULL,
 	capacity    INTEGER NOT NULL,
 	used        INTEGER NOT NULL,
-	leader      INTEGER,           -- NULL while nobody leads
+	leader      INTEGER,           -- NULL if there is no leader
 	term        INTEGER NOT NULL,
-	applied     INTEGER NOT NULL,  -- index of the last log entry that this node's replica holds
-	epoch       INTEGER NOT NULL,  -- of the directory
-	here        INTEGER NOT NULL,  -- 1: owned now, 0: was
-	log_dropped INTEGER NOT NULL   -- lines that no longer are in the log
+	applied     INTEGER NOT NULL,  -- index of the last log entry that this node's replica applied
+	epoch       INTEGER NOT NULL,  -- the directory's epoch
+	here        INTEGER NOT NULL,  -- 1 if this node is an owner, 0 if it was one
+	log_dropped INTEGER NOT NULL   -- rows trimmed from the log table
 );
 CREATE TABLE owners (
 	company INTEGER NOT NULL,
@@ -37,14 +37,14 @@ CREATE TABLE extents (
 	addr         INTEGER NOT NULL,
 	size         INTEGER NOT NULL,
 	state        TEXT NOT NULL,
-	home         TEXT COLLATE address, -- first address of the allocation that this is a block of
+	home         TEXT COLLATE address, -- start of the allocation that this block belongs to
 	home_company INTEGER,
 	txn          TEXT,             -- client/seq
-	acks         TEXT,             -- majority or all, where that was chosen for the allocation
+	acks         TEXT,             -- majority or all, if set for the allocation
 	address      TEXT COLLATE address AS (printf('0x%012x', addr)),
 	PRIMARY KEY (company, addr)
 ) WITHOUT ROWID;
-CREATE TABLE spans (               -- the block lists of allocations over several companies
+CREATE TABLE spans (               -- the blocks of allocations that span several companies
 	home    INTEGER NOT NULL,
 	alloc   INTEGER NOT NULL,
 	n       INTEGER NOT NULL,
@@ -55,10 +55,10 @@ CREATE TABLE spans (               -- the block lists of allocations over severa
 	PRIMARY KEY (home, alloc, n)
 ) WITHOUT ROWID;
 CREATE TABLE log (
-	seq       INTEGER PRIMARY KEY, -- in the order in which this node learnt of them
+	seq       INTEGER PRIMARY KEY, -- the order in which this node saw the operations
 	company   INTEGER NOT NULL,
 	idx       INTEGER NOT NULL,
-	n         INTEGER NOT NULL,    -- how-manieth line of that entry
+	n         INTEGER NOT NULL,    -- position within the log entry
 	actor     INTEGER,
 	operation TEXT NOT NULL,
 	addr      INTEGER NOT NULL,
@@ -74,8 +74,8 @@ CREATE TABLE leases (
 	mode       TEXT NOT NULL,     -- r shared, w exclusive
 	token      INTEGER NOT NULL,
 	holder     INTEGER NOT NULL,
-	session    INTEGER NOT NULL,  -- a process of the holder
-	length_ms  INTEGER NOT NULL,  -- what is left of it only the leader knows
+	session    INTEGER NOT NULL,  -- identifies the holder's process
+	length_ms  INTEGER NOT NULL,  -- as granted; only the leader tracks the remaining time
 	write_back INTEGER NOT NULL,
 	address    TEXT COLLATE address AS (printf('0x%012x', addr)),
 	PRIMARY KEY (company, token)
@@ -84,15 +84,15 @@ CREATE TABLE watches (             -- documents that are watched through this no
 	name     TEXT PRIMARY KEY,
 	company  INTEGER NOT NULL,
 	watchers INTEGER NOT NULL,
-	rev      INTEGER,              -- that this node knows; NULL: none, or the document is not there
-	fresh    INTEGER NOT NULL      -- 1: it is the newest
+	rev      INTEGER,              -- latest revision seen here; NULL if none, or no such document
+	fresh    INTEGER NOT NULL      -- 1 if rev is current
 ) WITHOUT ROWID;
 CREATE TABLE documents (           -- in the companies that this node owns
 	name    TEXT PRIMARY KEY,
 	company INTEGER NOT NULL,
 	rev     INTEGER NOT NULL,
 	size    INTEGER NOT NULL,
-	dirty   INTEGER NOT NULL       -- 1: it is live, this node leads, and the log lacks this rev
+	dirty   INTEGER NOT NULL       -- 1 if this leader has not yet logged this rev of a live document
 ) WITHOUT ROWID;
 CREATE VIEW blocks AS
 	SELECT CAST(printf('0x%012x', alloc) AS TEXT) COLLATE address AS allocation, n,

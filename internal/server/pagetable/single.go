@@ -10,10 +10,10 @@ import (
 // and answer only the last, even if that is a comment, and would take a zero byte for the end.
 func single(query string) (string, error) {
 	if len(query) > maxValue {
-		return "", message.Errorf(message.InvalidArgument, "the query has %d bytes, at most %d are allowed", len(query), maxValue)
+		return "", message.Errorf(message.InvalidArgument, "the query is %d bytes long, but the limit is %d", len(query), maxValue)
 	}
 	if i := strings.IndexByte(query, 0); i >= 0 {
-		return "", message.Errorf(message.InvalidArgument, "the query has a zero byte at %d; remove it", i)
+		return "", message.Errorf(message.InvalidArgument, "the query contains a NUL byte at offset %d; remove it", i)
 	}
 	begin, end, closed := -1, -1, false
 	for i := 0; i < len(query); {
@@ -25,7 +25,7 @@ func single(query string) (string, error) {
 			closed = begin >= 0
 			i++
 		case closed:
-			return "", message.Errorf(message.InvalidArgument, "one statement at a time: %s follows the first", message.Quote(query[i:]))
+			return "", message.Errorf(message.InvalidArgument, "only one statement is allowed, but %s follows the first", message.Quote(query[i:]))
 		default:
 			if begin < 0 {
 				begin = i

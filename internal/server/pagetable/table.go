@@ -83,7 +83,7 @@ type stored struct {
 func Open() (*Table, error) {
 	db, err := openDatabase()
 	if err != nil {
-		return nil, &message.Error{Op: "pagetable.Open", Code: message.Internal, Text: "SQLite does not start", Err: err}
+		return nil, &message.Error{Op: "pagetable.Open", Code: message.Internal, Text: "cannot start SQLite", Err: err}
 	}
 	t := &Table{db: db, busy: make(chan struct{}, 1), stored: map[message.CompanyID]stored{}, kick: make(chan struct{}, 1),
 		maxDirty: maxDirty, maxLog: maxLog, companies: map[message.CompanyID]*notes{}}
@@ -127,13 +127,13 @@ func (t *Table) acquire(ctx context.Context) (context.Context, func(), error) {
 }
 
 func closed() error {
-	return message.Errorf(message.Unavailable, "this node's page table is closed: the node is stopping; use another node")
+	return message.Errorf(message.Unavailable, "the page table is closed because this node is stopping; use another node")
 }
 
 // ended classes the end of a context.
 func ended(ctx context.Context) error {
 	if ctx.Err() == context.DeadlineExceeded {
-		return message.Errorf(message.Timeout, "the page table did not answer in time: ask for less, or with a longer timeout")
+		return message.Errorf(message.Timeout, "the query timed out; narrow it, or use a longer timeout")
 	}
 	return message.Errorf(message.Canceled, "the query was canceled")
 }

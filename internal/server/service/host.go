@@ -74,7 +74,7 @@ func Query(h Host, m *message.Message, reply Reply, timeout time.Duration, f fun
 			return nil, message.Errorf(message.Internal, "%v", err)
 		}
 		if len(a.Data) > message.MaxData {
-			return nil, message.Errorf(message.InvalidArgument, "the answer has %d bytes, and at most %d can be sent; ask for less with LIMIT or a smaller count", len(a.Data), message.MaxData)
+			return nil, message.Errorf(message.InvalidArgument, "the result is %d bytes long, but the limit is %d; use LIMIT or a smaller count", len(a.Data), message.MaxData)
 		}
 		return a, nil
 	})

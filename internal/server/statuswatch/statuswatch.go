@@ -133,7 +133,7 @@ func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 	select {
 	case s.slots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has %d open questions of viewers, as many as it can; ask for STATUS", s.host.ID(), maxPolls)))
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s already has %d pending status polls, which is the limit; use STATUS instead", s.host.ID(), maxPolls)))
 		return
 	}
 	begin := time.Now()
