@@ -60,7 +60,7 @@ func TestPanicInTransaction(t *testing.T) {
 	for _, line := range []string{"m 8", "begin", "w _ 1 a", "nodes", "w _+1 1 b", "commit"} {
 		s.runLine(t.Context(), line)
 	}
-	if got := f.allocs[0x500000001000]; !bytes.Equal(got, make([]byte, 8)) || s.begun != nil || !strings.Contains(printed.String(), "nothing of it was done") {
+	if got := f.allocs[0x500000001000]; !bytes.Equal(got, make([]byte, 8)) || s.begun != nil || !strings.Contains(printed.String(), "failed; nothing was changed") {
 		t.Errorf("the heap has %q after\n%s", got, printed)
 	}
 }

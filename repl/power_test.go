@@ -24,12 +24,12 @@ func TestKillByPower(t *testing.T) {
 	for line, want := range map[string]string{
 		"kill 2 --power":                 "node 2 lost power",
 		"kill 2 --power --for 5s":        "node 2 lost power, for 5s",
-		"kill all --power":               "all nodes lost power; they are back",
+		"kill all --power":               "all nodes lost power, restarted and caught up",
 		"kill all --power --for 2m":      "off for 2m0s",
-		"kill 2; kill all --power":       "node 2 was already dead; `revive 2` starts it",
+		"kill 2; kill all --power":       "node 2 was already dead; run `revive 2` to start it",
 		"kill all":                       "needs --power",
 		"kill all --power --machine":     "does not take --machine",
-		"kill all --power --for nothing": "is not a length",
+		"kill all --power --for nothing": "invalid duration",
 	} {
 		if got := transcript(t, newFake(), "table", line+"\n"); !strings.Contains(got, want) {
 			t.Errorf("%s: want %q in\n%s", line, want, got)

@@ -53,7 +53,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"kil 2 --yes", true, true, ""},
 		{"kil 2", false, true, ""},
 		{"rev 2 --wipe", true, false, "deletes everything"},
-		{"corr 2", true, false, "damages the files"},
+		{"corr 2", true, false, "will corrupt the files"},
 		{"di full 2", true, false, "di is short for disk"},
 		{"sta", true, false, ""},
 	} {
