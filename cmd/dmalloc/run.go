@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/preload"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -81,6 +82,9 @@ work only within one node. See docs/programs.md.`,
 }
 
 func (f runFlags) run(ctx context.Context, args []string) error {
+	if !platform.Native {
+		return exit{exitNone, ctlsock.ErrPlatform}
+	}
 	program, err := exec.LookPath(args[0])
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return exit{exitNotFound, fmt.Errorf("program %s not found; give its path, or install it", message.Quote(args[0]))}
@@ -195,6 +199,9 @@ func preloadCommand() *cobra.Command {
 			if header {
 				fmt.Print(preload.Header)
 				return nil
+			}
+			if !platform.Native {
+				return exit{exitFailed, ctlsock.ErrPlatform}
 			}
 			path, err := preload.Library(cmd.Context())
 			if err != nil {

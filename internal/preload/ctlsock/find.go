@@ -1,3 +1,5 @@
+//go:build unix
+
 package ctlsock
 
 import (
@@ -11,11 +13,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
 // Variable names the socket that a program is to use. `dmalloc run` sets it.
 const Variable = "DMALLOC_SOCKET"
+
+// ErrPlatform is returned on systems that have no mapd.
+var ErrPlatform error = message.Errorf(message.Unsupported, "mapped memory and `dmalloc run` require Linux; on this system, use the shell, HTTP or the Go client")
 
 // The bytes that are locked: CTLSOCK2.
 const (
@@ -44,17 +50,6 @@ func Path(cluster string, node message.NodeID) string {
 	return filepath.Join(directory(), fmt.Sprintf("%s-%s.sock", cluster, node))
 }
 
-// Lock takes a lock on one byte of a file, or with F_UNLCK gives it back. It lasts while the file stays open or mapped.
-func Lock(fd int, at uint64, kind int16) error {
-	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: int64(at), Len: 1})
-}
-
-// Locked says whether a byte is locked through another opening of the file.
-func Locked(fd int, at uint64) bool {
-	l := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(at), Len: 1}
-	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &l) != nil || l.Type != unix.F_UNLCK
-}
-
 func locked(path string, at uint64) bool {
 	fd, err := unix.Open(path+".lock", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -66,6 +61,9 @@ func locked(path string, at uint64) bool {
 
 // Find is the socket of a node on this machine. Without a cluster it means the only one here, and with NoNode its lowest node here.
 func Find(cluster string, node message.NodeID) (string, error) {
+	if !platform.Native {
+		return "", ErrPlatform
+	}
 	if path := os.Getenv(Variable); path != "" && cluster == "" && node == message.NoNode {
 		return path, nil
 	}

@@ -1,3 +1,5 @@
+//go:build unix
+
 package ctlsock
 
 import (
@@ -12,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -215,6 +218,9 @@ func DeviceOf(ctx context.Context, path string) func() (int, error) {
 
 // Report asks a mapd what it has. Without start, one that does not run has nothing.
 func Report(ctx context.Context, path string, start bool, page message.Addr) (r message.MapdReport, err error) {
+	if start && !platform.Native {
+		return r, ErrPlatform
+	}
 	if !start && !locked(path, running) {
 		return r, nil
 	}

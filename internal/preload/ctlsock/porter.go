@@ -1,3 +1,5 @@
+//go:build unix
+
 package ctlsock
 
 import (
@@ -15,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -52,6 +55,9 @@ type Porter struct {
 
 // Listen opens the door of a node.
 func Listen(b Brief) (_ *Porter, err error) {
+	if !platform.Native {
+		return nil, ErrPlatform
+	}
 	p := &Porter{path: Path(b.Cluster, b.Node), brief: b, news: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
 	if err := errors.Join(os.MkdirAll(directory(), 0o700), own(directory())); err != nil {
 		return nil, err
@@ -72,7 +78,7 @@ func Listen(b Brief) (_ *Porter, err error) {
 
 func listen(path string) (*os.File, error) {
 	_ = os.Remove(path) // of a Porter that was killed
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	fd, err := newSocket()
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +107,7 @@ func (p *Porter) run() {
 
 // refuse answers the program that waits.
 func (p *Porter) refuse(why error) {
-	fd, _, err := unix.Accept4(int(p.listener.Fd()), unix.SOCK_CLOEXEC)
+	fd, err := accept(int(p.listener.Fd()))
 	if err != nil {
 		return
 	}
@@ -127,7 +133,8 @@ func Socket(fd int) (*Conn, error) {
 
 // Self is a command that runs this very program, also after its file has been replaced.
 func Self(args ...string) *exec.Cmd {
-	cmd := exec.Command("/proc/self/exe", args...)
+	self, _ := platform.Executable() // without a path, Start fails
+	cmd := exec.Command(self, args...)
 	cmd.Args[0], cmd.Stderr = os.Args[0], os.Stderr
 	return cmd
 }

@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/run"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -236,7 +237,7 @@ func (s *Allocator) recordCompany(c message.CompanyID) bool {
 	}
 	var err error
 	if s.file == nil {
-		s.file, err = createRunFile(s.host.Dir(), s.session, bootID())
+		s.file, err = createRunFile(s.host.Dir(), s.session, platform.BootID())
 	}
 	if err == nil {
 		err = s.file.recordCompany(c)
@@ -312,7 +313,7 @@ func (s *Allocator) EndSession(ctx context.Context) {
 		return
 	}
 	left := false
-	if x, err := readRunFile(s.host.Dir(), s.session, bootID()); err == nil { // otherwise the leaders settle the session
+	if x, err := readRunFile(s.host.Dir(), s.session, platform.BootID()); err == nil { // otherwise the leaders settle the session
 		x.rows = rows
 		left = s.settleSession(ctx, x)
 	}
@@ -359,7 +360,7 @@ func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 // waits until the directory knows of this start, which proves that the data directory is not an old copy.
 func (s *Allocator) recoverSessions() {
 	for _, session := range listRunFiles(s.host.Dir(), s.session) {
-		x, err := readRunFile(s.host.Dir(), session, bootID())
+		x, err := readRunFile(s.host.Dir(), session, platform.BootID())
 		if err != nil {
 			s.host.Log().Warn("cannot determine which preallocated blocks were used before the restart; all that may be in use stay allocated", "session", session, "why", err.Error())
 			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session

@@ -43,15 +43,6 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// bootID returns the kernel's boot ID, or "" if it is not available.
-func bootID() string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(b))
-}
-
 func runFilePath(dir string, session uint64) string {
 	return filepath.Join(dir, runFilePrefix+strconv.FormatUint(session, 16))
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -90,7 +91,7 @@ func TestStoppedProcess(t *testing.T) {
 	w := newWorld(t, 3, func(c *Config) { c.Nodes = ids(0, 4) })
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), childOf+"=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = platform.ChildAttr()
 	stdin, _ := cmd.StdinPipe()
 	stdout, _ := cmd.StdoutPipe()
 	if err := cmd.Start(); err != nil {

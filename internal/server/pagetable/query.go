@@ -10,8 +10,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/mattn/go-sqlite3"
-
 	"dmalloc/message"
 )
 
@@ -64,7 +62,7 @@ func (t *Table) interrupted(ctx context.Context) error {
 // refused hands on SQLite's words, and names what it takes for letters.
 func refused(err error, query string) error {
 	words := err.Error()
-	if e, ok := err.(sqlite3.Error); ok && (e.Code == sqlite3.ErrAuth || e.Code == sqlite3.ErrReadonly) {
+	if forbidden(err) {
 		words += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
 	}
 	if i := strings.IndexAny(query, "“”„‘’‚«»\u00a0\u2007\u202f–—−"); i >= 0 {
@@ -141,43 +139,4 @@ func plain(v any) any {
 		return strings.ToValidUTF8(v, "�")
 	}
 	return v
-}
-
-// restrict makes a connection one that can only read what is in the database, in bounded pieces.
-func restrict(c *sqlite3.SQLiteConn) error {
-	for limit, most := range map[int]int{
-		sqlite3.SQLITE_LIMIT_LENGTH:              maxValue,
-		sqlite3.SQLITE_LIMIT_SQL_LENGTH:          maxValue,
-		sqlite3.SQLITE_LIMIT_COLUMN:              500,
-		sqlite3.SQLITE_LIMIT_EXPR_DEPTH:          200,
-		sqlite3.SQLITE_LIMIT_COMPOUND_SELECT:     100,
-		sqlite3.SQLITE_LIMIT_ATTACHED:            0,
-		sqlite3.SQLITE_LIMIT_LIKE_PATTERN_LENGTH: 1000,
-	} {
-		c.SetLimit(limit, most)
-	}
-	c.RegisterAuthorizer(authorize)
-	return collate(c)
-}
-
-// recursive is SQLITE_RECURSIVE, which the driver does not name.
-const recursive = 33
-
-// authorize is asked for each thing that a statement would do. What is not known to read is refused; so are
-// transactions, which would hold back every flush, and ATTACH, which opens files.
-func authorize(action int, name, arg, _ string) int {
-	switch action {
-	case sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, recursive:
-		return sqlite3.SQLITE_OK
-	case sqlite3.SQLITE_FUNCTION:
-		if arg != "load_extension" {
-			return sqlite3.SQLITE_OK
-		}
-	case sqlite3.SQLITE_PRAGMA:
-		switch name {
-		case "table_info", "table_xinfo", "table_list", "index_list", "index_info":
-			return sqlite3.SQLITE_OK
-		}
-	}
-	return sqlite3.SQLITE_DENY
 }
