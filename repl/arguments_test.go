@@ -29,15 +29,15 @@ func TestTableArguments(t *testing.T) {
 		{`kv put t k ~/plain.json`, "load|t|k|2", ""},
 		{`kv put ints k "plain.json"`, "load|ints|k|2", ""},
 		{`kv put files "my file.json"`, "load|files||1", ""},
-		{`kv put t k "plain.json"`, `put|t|k|"plain.json"`, "leave out the quotes"},
-		{`kv put t k "my flie.json"`, `put|t|k|"my flie.json"`, "no file has that name"},
+		{`kv put t k "plain.json"`, `put|t|k|"plain.json"`, "omit the quotes"},
+		{`kv put t k "my flie.json"`, `put|t|k|"my flie.json"`, "no such file exists"},
 		{`kv put t k '"my file.json"'`, `put|t|k|"my file.json"`, ""},
 		{`kv put t k "two\nlines"`, `put|t|k|"two\nlines"`, ""},
 		{`kv put t k 123`, "put|t|k|123", ""},
 		{`kv put t k ./123`, "load|t|k|3", ""},
 		{`kv put t k '{}'`, "put|t|k|{}", ""},
 		{`kv put ints k "my flie.json"`, "", `cannot read "my flie.json"`},
-		{`kv put t k hello`, "", "neither valid JSON nor the name of a file"},
+		{`kv put t k hello`, "", "neither valid JSON nor an existing file"},
 		{`kv put t k bad.json`, "", "bad.json: invalid JSON: a comma before } is not allowed (line 3, column 1)"},
 
 		// JSON as people type it.
@@ -61,15 +61,15 @@ func TestTableArguments(t *testing.T) {
 		// Options.
 		{`kv put files --if 0 plain.json`, "", "`kv put TABLE JSON` does not take --if"},
 		{`kv put files k plain.json`, "", "takes only the value"},
-		{`kv put t k`, "", "the value is missing"},
+		{`kv put t k`, "", "requires a value"},
 		{`kv rm --if 7 t k`, "rm|t|k|if 7", ""},
 		{`kv rm t k --yes`, "rm|t|k", ""},
 		{`kv rm t "--if"`, "rm|t|--if", ""},
 		{`kv rm t k 7`, "", "write --if 7"},
-		{`kv rm t k --if=`, "", "is not a version"},
-		{`kv rm t k --if 1 --if 2`, "", "--if is given twice"},
+		{`kv rm t k --if=`, "", "invalid version"},
+		{`kv rm t k --if 1 --if 2`, "", "--if was given twice"},
 		{`kv get t k --if 1`, "", "kv get does not take --if"},
-		{`kv drop t --yes=no`, "", "--yes takes no value"},
+		{`kv drop t --yes=no`, "", "--yes does not take a value"},
 		{`ns add shop sim --options {"delay":"200ms"} # a slow line`, "", ""},
 		{`ns add shop sim --options {delay: 1}`, "", "--options: invalid JSON"},
 
@@ -95,9 +95,9 @@ func TestTableArguments(t *testing.T) {
 // Habits from other shells create no file with a surprising name.
 func TestFileArguments(t *testing.T) {
 	for _, c := range []struct{ line, file, says string }{
-		{"keys *", "", "`kv ls TABLE` lists the keys"},
-		{`keys "user:*"`, "", "`kv ls TABLE` lists the keys"},
-		{"keys h[ae]llo", "", "`kv ls TABLE` lists the keys"},
+		{"keys *", "", "run `kv ls TABLE`"},
+		{`keys "user:*"`, "", "run `kv ls TABLE`"},
+		{"keys h[ae]llo", "", "run `kv ls TABLE`"},
 		{"keys --help", "", "keys has no option"},
 		{"keys -h", "", "keys has no such option"},
 		{"keys 10", "", "write ./10"},
@@ -136,15 +136,15 @@ func TestEntryArguments(t *testing.T) {
 		{"7", "", "write @7"},
 		{"9", "", "write @9"},
 		{`""`, "", "id is empty"},
-		{"@1", "", "the id of one entry of todo/a and the place of another"},
-		{"@6", "", "there is no entry @6"},
+		{"@1", "", "in todo/a: it is the id of one entry and the position of another"},
+		{"@6", "", "entry @6 does not exist"},
 		{"@2", "milkshake", ""},
 		{"2fkq", "2fkq7mwzb3xa", ""},
 		{"7345", "7345abcdefgh", ""},
 		{"95", "95", ""},
 		{`"@1"`, "@1", ""},
-		{"0", "0", "0 was taken as an id"},
-		{"milk", "milkshake", `the beginning of the id "milkshake"`},
+		{"0", "0", "0 was interpreted as the id"},
+		{"milk", "milkshake", `a prefix of the id "milkshake"`},
 	} {
 		for _, command := range []string{"doc rm todo/a %s", `doc set todo/a %s {"done":true}`, "doc mv todo/a %s 4"} {
 			document := func(entry string) (after, said string) {

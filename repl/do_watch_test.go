@@ -14,11 +14,11 @@ func TestWatchInScript(t *testing.T) {
 		{"watch 100ms --times 2 echo a  b", "table", "a  b\na  b\n", "", ExitOK},
 		{"watch --times 1 m 16", "json", `{"cmd":"m","ok":true,"address":"0x500000001000"`, "", ExitOK},
 		{"watch --times 1 f 1", "table", "", "error: ", ExitFailed},
-		{"watch nodes", "table", "", "needs --times", ExitFailed},
-		{"watch --times 1", "table", "", "watch needs a command", ExitFailed},
+		{"watch nodes", "table", "", "requires --times", ExitFailed},
+		{"watch --times 1", "table", "", "watch requires a command", ExitFailed},
 		{"watch 1ms --times 1 nodes", "table", "", "use 100ms to 24h", ExitFailed},
-		{"watch --times 0 nodes", "table", "", "not a count", ExitFailed},
-		{"watch --times 1 watch --times 1 nodes", "table", "", "cannot watch itself", ExitFailed},
+		{"watch --times 0 nodes", "table", "", "invalid count", ExitFailed},
+		{"watch --times 1 watch --times 1 nodes", "table", "", "cannot be nested", ExitFailed},
 		{"watch", "json", `{"cmd":"watch","ok":false`, "", ExitFailed},
 	} {
 		status, out, err := runOn(t, newFake(), Options{Commands: []string{x.line}, Output: x.output})

@@ -10,7 +10,7 @@ func TestFaultWithExtraArgument(t *testing.T) {
 		"drop replies 0 1 30%": `does not take "30%" after "1"`,
 		"kill 1 2":             `does not take "2" after "1"`,
 		"partition 0|1 5s":     "write --for 5s",
-		"kill 1 --for":         "--for needs a value after it: --for DURATION",
+		"kill 1 --for":         "--for requires a value: --for DURATION",
 	} {
 		if got := transcript(t, newFake(), "table", line+"\n"); !strings.Contains(got, want) {
 			t.Errorf("%s: want %q in\n%s", line, want, got)

@@ -22,7 +22,7 @@ func TestTableAndLeases(t *testing.T) {
 	}{
 		{"all are known", nil, "25 allocations, 25 bytes", "leases"},
 		{"a company is down", message.Errorf(message.Unavailable, "company 2 has no majority"), "; some leases are not shown: company 2 has no majority", ""},
-		{"in time there are none", context.DeadlineExceeded, "did not answer in time", ""},
+		{"in time there are none", context.DeadlineExceeded, "did not respond in time", ""},
 		{"nodes know none", message.Errorf(message.Unsupported, "node 0 does not answer LEASES"), "25 allocations, 25 bytes", "LEASES"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -46,7 +46,7 @@ func TestSomeLeases(t *testing.T) {
 	f.leases = []message.Lease{{Address: 0x500000001000, Size: 4096, Mode: "w", Token: 17, Holder: 1, LeftMS: 1500}}
 	f.noLeases = message.Errorf(message.Unavailable, "company 2 has no majority")
 	status, out, err := runOn(t, f, Options{Commands: []string{"leases"}})
-	if status != ExitFailed || !strings.Contains(out, "0x500000001000  4096  w        17       1     1500") || !strings.Contains(err, "some leases are missing from this list: company 2 has no majority") {
+	if status != ExitFailed || !strings.Contains(out, "0x500000001000  4096  w        17       1     1500") || !strings.Contains(err, "the list of leases is incomplete: company 2 has no majority") {
 		t.Errorf("status %d, out %q, err %q", status, out, err)
 	}
 	_, out, _ = runOn(t, f, Options{Commands: []string{"leases"}, Output: "json"})

@@ -69,8 +69,8 @@ func TestInvisibleCharacterSplitsNoWord(t *testing.T) {
 
 func TestReadsCreateNoFileByMistake(t *testing.T) {
 	for _, c := range []struct{ line, file, says string }{
-		{"doc r todo/a @0", "", "is the place of an entry"},
-		{"snap doc last todo/a @0", "", "is the place of an entry"},
+		{"doc r todo/a @0", "", "is an entry position"},
+		{"snap doc last todo/a @0", "", "is an entry position"},
 		{"doc r todo/a milk", "", "is the id of an entry"},
 		{"keys user:1", "", "`kv ls TABLE`"},
 		{`keys "user:1"`, "", "`kv ls TABLE`"},

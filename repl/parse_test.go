@@ -65,8 +65,8 @@ func TestParse(t *testing.T) {
 		{line: "kil1 1", fail: "`h` lists the commands"},
 		{line: "stauts", fail: "did you mean status?"},
 		{line: "xyzzyplugh", fail: "`h` lists the commands"},
-		{line: `w 1 "open`, fail: "not closed"},
-		{line: `w 1 "a"b`, fail: "a space is missing"},
+		{line: `w 1 "open`, fail: "missing closing quote"},
+		{line: `w 1 "a"b`, fail: "missing space"},
 	} {
 		c, err := parse(tt.line)
 		if tt.fail != "" {

@@ -27,7 +27,7 @@ func TestKillByPower(t *testing.T) {
 		"kill all --power":               "all nodes lost power, restarted and caught up",
 		"kill all --power --for 2m":      "off for 2m0s",
 		"kill 2; kill all --power":       "node 2 was already dead; run `revive 2` to start it",
-		"kill all":                       "needs --power",
+		"kill all":                       "requires --power",
 		"kill all --power --machine":     "does not take --machine",
 		"kill all --power --for nothing": "invalid duration",
 	} {

@@ -68,7 +68,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 			s.ask = func(string) (string, error) { return "no", nil }
 		}
 		s.runLine(t.Context(), tt.line)
-		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was done") || (f.states[2] == "dead") != tt.killed {
+		if said := errs.String(); !strings.Contains(said, tt.asks) || (tt.asks == "") == strings.Contains(said, "nothing was changed") || (f.states[2] == "dead") != tt.killed {
 			t.Errorf("%s, typed %v: said %q; node 2 is %s", tt.line, tt.typed, said, f.states[2])
 		}
 	}
@@ -141,16 +141,16 @@ func TestAliases(t *testing.T) {
 		{"alias x1 = echo a\nalias x1 = echo b\nalias", "x1 = echo a\nx1 = echo b\nname  line\nx1    echo b\n", ""},
 		{"alias", "", "no aliases"},
 		{"alias x1 = m 1\nh x1", "x1 = m 1\nx1 is an alias: m 1\n", ""},
-		{"alias k = t", "", "stands for the command kv"},
-		{"alias t = m 1", "", "stands for the command t"},
-		{"alias quit = t", "", "stands for the command exit"},
-		{"alias al = t", "", "stands for the command alias"},
-		{"alias 7up = t", "", "cannot be an alias"},
-		{`alias "a b" = t`, "", "cannot be an alias"},
+		{"alias k = t", "", "refers to the command kv"},
+		{"alias t = m 1", "", "refers to the command t"},
+		{"alias quit = t", "", "refers to the command exit"},
+		{"alias al = t", "", "refers to the command alias"},
+		{"alias 7up = t", "", "invalid alias name"},
+		{`alias "a b" = t`, "", "invalid alias name"},
 		{"alias xy t", "", "alias WORD = LINE"},
 		{"alias xy=t", "", "alias WORD = LINE"},
-		{"alias xy =", "", "needs a command"},
-		{"unalias xy", "", "there is no alias"},
+		{"alias xy =", "", "requires a command"},
+		{"unalias xy", "", "alias xy does not exist"},
 	} {
 		t.Run(c.in, func(t *testing.T) {
 			_, out, err := runOn(t, newFake(), Options{In: strings.NewReader(c.in)})

@@ -211,7 +211,7 @@ func TestInteractive(t *testing.T) {
 	p.sees(`canceled\S*\r\n\x1b\[\?2004h`)
 	p.sees(promptShown)
 	p.types("\x03")
-	p.sees("exit or Ctrl-D leaves")
+	p.sees("type exit or press Ctrl-D")
 	p.sees(promptShown)
 	p.types("m 1\x03")
 	p.sees(`\^C`)
@@ -240,13 +240,13 @@ func TestInteractive(t *testing.T) {
 	p.types("kill 1\r")
 	p.sees("Type yes to continue: ")
 	p.types("no\r")
-	p.sees("canceled; nothing was done")
+	p.sees("canceled; nothing was changed")
 	p.sees(promptShown)
 	p.types("recover 2\r")
 	p.sees(`every\s+acknowledged operation after index 41 may be lost`)
 	p.sees("Type yes to continue: ")
 	p.types("no\r")
-	p.sees("canceled; nothing was done")
+	p.sees("canceled; nothing was changed")
 	p.sees(promptShown)
 
 	p.types("\x04")
@@ -415,7 +415,7 @@ func TestDumb(t *testing.T) {
 	p.types("ech")
 	p.sees("ech")
 	p.types("\x03")
-	p.sees("exit or Ctrl-D leaves")
+	p.sees("type exit or press Ctrl-D")
 	p.sees("dmalloc n0> ")
 	p.types("kill 2\r")
 	p.sees("killed")
@@ -441,7 +441,7 @@ func TestNarrow(t *testing.T) {
 	}
 	p.types("r 0x500000001000\r")
 	p.sees("usage: r ADDRESS SIZE\r\n")
-	p.sees(`\n  ADDRESS: 0x and hexadecimal digits, or\r\n    decimal. _ is the last address that\r\n`)
+	p.sees(`\n  ADDRESS: a hexadecimal \(0x…\) or\r\n    decimal address, an allocation.s\r\n`)
 	p.types("slee 1.3\r") // short for sleep
 	p.sees(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C canc\r`)
 	p.sees("dmalloc n0> ")
@@ -532,7 +532,7 @@ func TestStartUpFile(t *testing.T) {
 	}
 	p := sitDown(t, os.DevNull, "NO_COLOR=1", "XDG_CONFIG_HOME="+config)
 	p.sees(`dmalloc/rc:4: color cannot be "blue"; use auto, on, off`)
-	p.sees(`dmalloc/rc:5: kill cannot stand in\s+a\s+start-up\s+file`)
+	p.sees(`dmalloc/rc:5: kill is not allowed\s+in\s+a\s+startup\s+file`)
 	p.sees("dmalloc n0> ")
 	p.types("set output\r")
 	p.sees(`output\r\ncsv|name,value\r\noutput,csv`)
@@ -553,7 +553,7 @@ func TestStartUpFile(t *testing.T) {
 		t.Errorf("the command line asked for JSON: %q", out)
 	}
 	t.Setenv("DMALLOC_RC", file+"x")
-	if status, _, errs := runOn(t, newFake(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "the start-up file is not read") {
+	if status, _, errs := runOn(t, newFake(), Options{Commands: []string{"echo on"}}); status != ExitOK || !strings.Contains(errs, "cannot read the startup file") {
 		t.Errorf("status %d, %q", status, errs)
 	}
 }

@@ -79,7 +79,7 @@ func TestTyped(t *testing.T) {
 		{"m 100; w _ “a name”; r _ 6", first + "wrote 6 bytes at 0x500000001000\nblanks\n", ""},
 		{"m 100; w _ „a name“ 3", first + "wrote 3 bytes at 0x500000001000\n", ""},
 		{"m 100; w _ ‘a name’ 3", first + "wrote 3 bytes at 0x500000001000\n", ""},
-		{"w 1 “a name; m 100", "", `the quote before "a name; m 100" is not closed`},
+		{"w 1 “a name; m 100", "", `missing closing quote for "a name; m 100"`},
 		{"revive 1 –wipe —yes", "", "node 1 is already alive"},
 		{"revive 1 –nosuch", "", `revive has no option "--nosuch"`},
 		{"m 8; add _ −5; add _ 0", first + "0\n18446744073709551611\n", ""},
@@ -144,7 +144,7 @@ func TestLinesAreSplitAsInDashC(t *testing.T) {
 
 // A person is told of a command that was taken as text; a script is not, and a text that only looks a little like one is none.
 func TestSwallowedCommands(t *testing.T) {
-	for line, want := range map[string]string{"reg w 3 20; reg r 3": `"reg r 3" did not run`, "echo a; t": `"t" did not run`, "echo a; b; status ": `"status" did not run`,
+	for line, want := range map[string]string{"reg w 3 20; reg r 3": `"reg r 3" was not run`, "echo a; t": `"t" was not run`, "echo a; b; status ": `"status" was not run`,
 		"echo a; m": "", "echo well; to be": "", "echo 'a; t'": "", "echo a": "", "m 5; t": "", "echo a; st": ""} {
 		for _, typed := range []bool{true, false} {
 			var out, errs bytes.Buffer
@@ -157,7 +157,7 @@ func TestSwallowedCommands(t *testing.T) {
 				s.ask = func(string) (string, error) { return "", nil }
 			}
 			s.runLine(t.Context(), line)
-			if said := errs.String(); (want != "" && typed) != strings.Contains(said, "did not run") || typed && !strings.Contains(said, want) {
+			if said := errs.String(); (want != "" && typed) != strings.Contains(said, "was not run") || typed && !strings.Contains(said, want) {
 				t.Errorf("%s, typed %v: said %q, want %q", line, typed, said, want)
 			}
 		}

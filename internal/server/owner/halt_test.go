@@ -29,7 +29,7 @@ func unreadableEntries(t *testing.T) map[string][]byte {
 	return map[string][]byte{
 		"the batch is not of version":                        {200, 1, 2, 3},
 		"unknown operation 255":                              unknownOp,
-		fmt.Sprintf("cluster format %d", directory.Latest+1): entry(directory.Latest + 1),
+		fmt.Sprintf("data format %d", directory.Latest+1): entry(directory.Latest + 1),
 	}
 }
 

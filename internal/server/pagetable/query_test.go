@@ -50,12 +50,12 @@ func TestQueryRefuses(t *testing.T) {
 		{"SELECT 'open", "unrecognized token"},
 		{"SELECT ?", "not enough args"},
 		{"SELECT zeroblob(2000000)", "too big"},
-		{"SELECT 1; SELECT 2", "one statement at a time"},
-		{"SELECT 1; DELETE FROM log", "one statement at a time"},
-		{"SELECT 1 /* ; */ ; -- and\n SELECT 2", "one statement at a time"},
-		{"SELECT 1\x00", "zero byte"},
+		{"SELECT 1; SELECT 2", "only one statement"},
+		{"SELECT 1; DELETE FROM log", "only one statement"},
+		{"SELECT 1 /* ; */ ; -- and\n SELECT 2", "only one statement"},
+		{"SELECT 1\x00", "NUL byte"},
 		{"", "empty"}, {" ;; -- nothing\n", "empty"}, {"/* open", "empty"},
-		{strings.Repeat("x", maxValue+1), "at most"},
+		{strings.Repeat("x", maxValue+1), "the limit is"},
 	} {
 		_, err := table.Query(context.Background(), c.query, 0)
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.says) {
