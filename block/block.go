@@ -167,7 +167,7 @@ func (s *Space) proper(x Extent) error {
 		return message.Errorf(message.InvalidArgument, "extent %s is empty or not aligned to %d bytes", x, message.Alignment)
 	}
 	if x.Addr < s.base || x.Addr >= s.limit || x.Size > uint64(s.limit-x.Addr) {
-		return message.Errorf(message.InvalidArgument, "extent %s is not inside the window %s to %s", x, s.base, s.limit)
+		return message.Errorf(message.InvalidArgument, "extent %s is outside the address range %s to %s", x, s.base, s.limit)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func (s *Space) TakeAt(x Extent) error {
 	}
 	outer, ok := s.Contains(x.Addr)
 	if !ok || outer.End() < x.End() {
-		return message.Errorf(message.InvalidArgument, "extent %s is not free; take what is free only", x)
+		return message.Errorf(message.InvalidArgument, "cannot allocate extent %s: it is not free", x)
 	}
 	s.carve(outer, x)
 	return nil
@@ -192,11 +192,11 @@ func (s *Space) Give(x Extent) error {
 	}
 	before, ok := s.Contains(x.Addr - 1)
 	if free, is := s.Contains(x.Addr); is {
-		return message.Errorf(message.AlreadyFree, "extent %s overlaps the free extent %s; give back what is taken only", x, free)
+		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, free)
 	}
 	after, next := first(s.byAddr, x)
 	if next && after.Addr < x.End() {
-		return message.Errorf(message.AlreadyFree, "extent %s overlaps the free extent %s; give back what is taken only", x, after)
+		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, after)
 	}
 	if ok {
 		s.remove(before)

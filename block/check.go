@@ -15,17 +15,17 @@ func (s *Space) Check() error {
 			return broken("BLOCK1: %v", err)
 		}
 		if some && e.Addr <= end || e.Addr < end {
-			return broken("BLOCK1: %s begins at or before the end %s of the one before it", e, end)
+			return broken("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
 		end, some = e.End(), true
 		if !s.bySize.Has(e) {
-			return broken("BLOCK2: %s is missing by size", e)
+			return broken("BLOCK2: extent %s is missing from the size index", e)
 		}
 		if p := e.pages(); p.Size > 0 {
 			withPages++
 			whole += p.Size
 			if !s.byPages.Has(p) {
-				return broken("BLOCK2: the pages %s of %s are missing", p, e)
+				return broken("BLOCK2: the pages %s of extent %s are missing from the page index", p, e)
 			}
 		}
 		for _, x := range e.edges() {
@@ -33,22 +33,22 @@ func (s *Space) Check() error {
 				continue
 			}
 			if edges++; !s.byEdges.Has(x) {
-				return broken("BLOCK2: the edge %s of %s is missing", x, e)
+				return broken("BLOCK2: the edge %s of extent %s is missing from the edge index", x, e)
 			}
 		}
 		sum += e.Size
 	}
 	if s.byEdges.Len() != edges || whole != s.whole {
-		return broken("BLOCK6: %d edges, %d listed; %d bytes in whole pages, not %d", edges, s.byEdges.Len(), whole, s.whole)
+		return broken("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.Len(), whole, s.whole)
 	}
 	if s.bySize.Len() != s.byAddr.Len() || s.byPages.Len() != withPages {
-		return broken("BLOCK2: %d extents by address, %d by size; %d with pages, %d by pages", s.byAddr.Len(), s.bySize.Len(), withPages, s.byPages.Len())
+		return broken("BLOCK2: %d extents are indexed by address and %d by size; %d contain whole pages, and %d are in the page index", s.byAddr.Len(), s.bySize.Len(), withPages, s.byPages.Len())
 	}
 	if sum != s.free {
-		return broken("BLOCK3: the extents sum to %d, not to %d", sum, s.free)
+		return broken("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)
 	}
 	if s.high < s.base || s.high > s.limit {
-		return broken("BLOCK4: %s is not in the window", s.high)
+		return broken("BLOCK4: the high-water mark %s is outside the address range", s.high)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func ParseAcks(word string) (Acks, error) {
 			return a, nil
 		}
 	}
-	return AcksAsSet, Errorf(InvalidArgument, "acks %s is unknown; it is majority or all", Quote(word))
+	return AcksAsSet, Errorf(InvalidArgument, "invalid acks setting %s: expected majority or all", Quote(word))
 }
 
 // All says whether every owner must have applied a change, in a cluster with this setting.

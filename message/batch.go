@@ -99,28 +99,28 @@ const mostKept = 1024
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	d.Done()
 	if len(b) == 0 || b[0] != Version && b[0] != versionWithFormat {
-		return nil, malformed("the batch is not of version %d or %d", Version, versionWithFormat)
+		return nil, malformed("unsupported batch version: expected %d or %d", Version, versionWithFormat)
 	}
 	r := reader{b: b[1:]}
 	var format uint64
 	if b[0] == versionWithFormat {
 		if format = r.uvarint(); format < firstRecordedFormat || format > maxFormat {
-			r.fail("a batch of version %d cannot have cluster format %d", versionWithFormat, format)
+			r.fail("invalid batch: version %d does not allow cluster format %d", versionWithFormat, format)
 		}
 	}
 	d.batch = Batch{Format: int(format), Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
 	node := r.uvarint()
 	if node > MaxNodes {
-		r.fail("node %d is over %d", node, MaxNodes)
+		r.fail("node ID %d exceeds the limit of %d", node, MaxNodes)
 	}
 	d.batch.Node = NodeID(node) - 1
 	d.batch.Elapsed = r.uvarint()
 	if d.batch.Elapsed > math.MaxUint32 {
-		r.fail("%d ms elapsed", d.batch.Elapsed)
+		r.fail("elapsed time of %d ms is out of range", d.batch.Elapsed)
 	}
 	count := r.uvarint()
 	if count > MaxMessages || count*7 > uint64(len(r.b)) {
-		r.fail("%d messages in %d bytes", count, len(r.b))
+		r.fail("invalid message count: %d messages in %d bytes", count, len(r.b))
 	}
 	if r.err != nil {
 		return nil, r.err
@@ -136,7 +136,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 		}
 	}
 	if len(r.b) > 0 {
-		return nil, malformed("%d bytes follow the batch", len(r.b))
+		return nil, malformed("%d unexpected bytes after the batch", len(r.b))
 	}
 	return &d.batch, nil
 }

@@ -17,7 +17,7 @@ const MaxMessage = MaxData + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPa
 // FormatError says why bytes are not a message or a batch.
 type FormatError struct{ Why string }
 
-func (e *FormatError) Error() string { return "message format: " + e.Why }
+func (e *FormatError) Error() string { return "malformed message: " + e.Why }
 
 func malformed(format string, args ...any) error { return &FormatError{fmt.Sprintf(format, args...)} }
 
@@ -66,16 +66,16 @@ func (m *Message) AppendAround(b []byte) (_ []byte, at int, err error) { return 
 
 func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	if !m.Op.Valid() || !m.Status.Valid() {
-		return b, 0, malformed("unknown op %d or status %d", m.Op, m.Status)
+		return b, 0, malformed("unknown operation %d or status %d", m.Op, m.Status)
 	}
 	if len(m.Data) > MaxData || len(m.Text) > MaxText || len(m.Blocks) > MaxBlocks || len(m.Path) > MaxPath {
-		return b, 0, malformed("%d bytes of data, %d of text, %d blocks or %d hops are over the limit", len(m.Data), len(m.Text), len(m.Blocks), len(m.Path))
+		return b, 0, malformed("a field exceeds its limit (%d bytes of data, %d bytes of text, %d blocks, %d hops)", len(m.Data), len(m.Text), len(m.Blocks), len(m.Path))
 	}
 	if !utf8.ValidString(m.Text) {
-		return b, 0, malformed("text is not UTF-8")
+		return b, 0, malformed("text is not valid UTF-8")
 	}
 	if !m.idsInRange() {
-		return b, 0, malformed("the message names a company over %d or a node over %d", MaxCompany, MaxNodes-1)
+		return b, 0, malformed("ID out of range: the highest company ID is %d, and the highest node ID is %d", MaxCompany, MaxNodes-1)
 	}
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
 	head := len(b) - 4
@@ -178,10 +178,10 @@ func HasData(b []byte) bool {
 
 func (m *Message) decode(b []byte) error {
 	if len(b) < 6 {
-		return malformed("%d bytes are too few for a message", len(b))
+		return malformed("too short (%d bytes)", len(b))
 	}
 	if b[0] != Version {
-		return malformed("the message has version %d, and this program speaks version %d", b[0], Version)
+		return malformed("protocol version %d is not supported; this version of dmalloc uses %d", b[0], Version)
 	}
 	*m = Message{Op: Op(b[1]), Source: NoNode, Target: NoNode, Final: NoNode}
 	if !m.Op.Valid() {
@@ -198,10 +198,10 @@ func (m *Message) decode(b []byte) error {
 		}
 		v := r.uvarint()
 		if v == 0 {
-			r.fail("%s is present and zero", name)
+			r.fail("field %s is present but zero", name)
 		}
 		if v > most {
-			r.fail("%s %d is over %d", name, v, most)
+			r.fail("field %s is %d, but the limit is %d", name, v, most)
 		}
 		return v
 	}
@@ -209,7 +209,7 @@ func (m *Message) decode(b []byte) error {
 	if have&fClient != 0 {
 		copy(m.Client[:], r.take(len(m.Client)))
 		if m.Client == (ClientID{}) {
-			r.fail("client is present and zero")
+			r.fail("field client is present but zero")
 		}
 	}
 	m.Seq = num(fSeq, math.MaxUint64, "seq")
@@ -231,13 +231,13 @@ func (m *Message) decode(b []byte) error {
 		copy(m.Txn.Client[:], r.take(len(m.Txn.Client)))
 		m.Txn.Seq = r.uvarint()
 		if m.Txn.IsZero() {
-			r.fail("txn is present and zero")
+			r.fail("field txn is present but zero")
 		}
 	}
 	if have&fBlocks != 0 {
 		n := r.length(MaxBlocks, "blocks")
 		if n*4 > len(r.b) {
-			r.fail("%d blocks in %d bytes", n, len(r.b))
+			r.fail("%d blocks cannot fit in the remaining %d bytes", n, len(r.b))
 			n = 0
 		}
 		m.Blocks = make([]Block, n)
@@ -246,7 +246,7 @@ func (m *Message) decode(b []byte) error {
 			k.Address, k.Size = Addr(r.uvarint()), r.uvarint()
 			company := r.uvarint()
 			if company > MaxCompany {
-				r.fail("company %d is over %d", company, MaxCompany)
+				r.fail("company ID %d exceeds the limit of %d", company, MaxCompany)
 			}
 			k.Company, k.Behind = CompanyID(company), Addr(r.uvarint())
 		}
@@ -255,21 +255,21 @@ func (m *Message) decode(b []byte) error {
 	if have&fText != 0 {
 		text := r.take(r.length(MaxText, "text"))
 		if !utf8.Valid(text) {
-			r.fail("text is not UTF-8")
+			r.fail("text is not valid UTF-8")
 		}
 		m.Text = string(text)
 	}
 	if have&fPath != 0 {
 		n := r.length(MaxPath, "path")
 		if n > len(r.b) {
-			r.fail("%d hops in %d bytes", n, len(r.b))
+			r.fail("%d hops cannot fit in the remaining %d bytes", n, len(r.b))
 			n = 0
 		}
 		m.Path = make([]NodeID, n)
 		for i := range m.Path {
 			hop := r.uvarint()
 			if hop >= MaxNodes {
-				r.fail("hop %d is no node", hop)
+				r.fail("hop %d is not a valid node ID", hop)
 			}
 			m.Path[i] = NodeID(hop)
 		}
@@ -277,7 +277,7 @@ func (m *Message) decode(b []byte) error {
 	m.Token = num(fToken, math.MaxUint64, "token")
 	m.Length = num(fLength, math.MaxUint64, "length")
 	if r.err == nil && len(r.b) > 0 {
-		r.fail("%d bytes follow the message", len(r.b))
+		r.fail("%d unexpected bytes after the message", len(r.b))
 	}
 	return r.err
 }
@@ -306,11 +306,11 @@ func (r *reader) uvarint() uint64 {
 	}
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 {
-		r.fail("a number is cut off or too long")
+		r.fail("truncated or overlong varint")
 		return 0
 	}
 	if n != uvarintLen(v) {
-		r.fail("a number is not in its shortest form")
+		r.fail("varint is not minimally encoded")
 		return 0
 	}
 	r.b = r.b[n:]
@@ -327,7 +327,7 @@ func (r *reader) length(most uint64, name string) int {
 		return 0
 	}
 	if n == 0 || n > most {
-		r.fail("length of %s is %d, not in 1..%d", name, n, most)
+		r.fail("length of %s is %d, but must be between 1 and %d", name, n, most)
 		return 0
 	}
 	return int(n)
@@ -339,7 +339,7 @@ func (r *reader) take(n int) []byte {
 		return nil
 	}
 	if n > len(r.b) {
-		r.fail("%d bytes expected, %d left", n, len(r.b))
+		r.fail("expected %d bytes, but only %d remain", n, len(r.b))
 		return nil
 	}
 	p := r.b[:n:n]

@@ -27,7 +27,7 @@ func AppendFeedRow(b []byte, r *FeedRow) []byte {
 
 // ParseFeedRows reads the rows of an answer to FEED. Their bytes are those of b.
 func ParseFeedRows(b []byte) (all []FeedRow, err error) {
-	cut := func() ([]FeedRow, error) { return nil, Errorf(Internal, "a list of changes is cut off") }
+	cut := func() ([]FeedRow, error) { return nil, Errorf(Internal, "the list of changes is truncated") }
 	piece := func(most uint64) ([]byte, bool) {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > min(most, uint64(len(b)-n)) {

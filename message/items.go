@@ -126,6 +126,8 @@ func (k ItemKind) has() int {
 }
 
 // ParseItems decodes the items of a transaction. Their bytes are those of b.
+//
+// Companies store the texts of its errors, so they must not change: see internal/core/refusal.
 func ParseItems(b []byte) (all []Item, err error) {
 	if len(b) > 0 {
 		all = make([]Item, 0, 2) // a change of one key has a check beside it
@@ -233,7 +235,7 @@ func ParseDoubts(b []byte) (all []Doubt, err error) {
 		all = append(all, d)
 	}
 	if len(b) > 0 {
-		return nil, Errorf(Internal, "%d bytes stand behind what was read, and name no transaction", len(b))
+		return nil, Errorf(Internal, "%d unexpected bytes after the data: expected a list of prepared transactions", len(b))
 	}
 	return all, nil
 }
@@ -258,12 +260,12 @@ func ParseRows(b []byte) (all []Row, err error) {
 		var r Row
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > uint64(len(b)-n) {
-			return nil, Errorf(Internal, "a list of keys is cut off")
+			return nil, Errorf(Internal, "the list of keys is truncated")
 		}
 		r.Key, b = b[n:n+int(size)], b[n+int(size):]
 		for _, v := range [...]*uint64{&r.Version, &r.Kind, &r.Size} {
 			if *v, n = binary.Uvarint(b); n <= 0 {
-				return nil, Errorf(Internal, "a list of keys is cut off")
+				return nil, Errorf(Internal, "the list of keys is truncated")
 			}
 			b = b[n:]
 		}

@@ -49,7 +49,7 @@ func ParseJobAddress(s string) (JobAddress, error) {
 	if !named {
 		rest = s
 	} else if word != "reg" && word != "heap" {
-		return JobAddress{}, Errorf(InvalidArgument, "%s is not the address of a job: use a number, reg:N or heap:A", Quote(s))
+		return JobAddress{}, Errorf(InvalidArgument, "invalid job address %s: expected a number, reg:N or heap:ADDRESS", Quote(s))
 	}
 	a, err := ParseAddr(rest)
 	if err != nil {
@@ -58,7 +58,7 @@ func ParseJobAddress(s string) (JobAddress, error) {
 	_, inHeap := a.Company()
 	if named {
 		if word == "heap" && !inHeap {
-			return JobAddress{}, Errorf(InvalidArgument, "%s lies outside of the heap, which begins at %s", Quote(s), Addr(HeapBase))
+			return JobAddress{}, Errorf(InvalidArgument, "address %s is outside the heap, which starts at %s", Quote(s), Addr(HeapBase))
 		}
 		inHeap = word == "heap"
 	}
@@ -108,7 +108,7 @@ func CheckJobName(name string) error {
 		ok = c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || i > 0 && (c == '-' || c == '_' || c == '.')
 	}
 	if !ok {
-		return Errorf(InvalidArgument, "%s is not a name for a job: use up to %d letters, digits, - _ and . after the first", Quote(name), MaxJobName)
+		return Errorf(InvalidArgument, "invalid job name %s: use up to %d letters, digits, -, _ and ., starting with a letter or digit", Quote(name), MaxJobName)
 	}
 	return nil
 }

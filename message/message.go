@@ -132,7 +132,7 @@ func (m *Message) String() string {
 		fmt.Fprintf(&b, " txn %s", m.Txn)
 	}
 	if m.Index != 0 {
-		fmt.Fprintf(&b, " index %d", m.Index)
+		fmt.Fprintf(&b, " index %s", IndexText(m.Index))
 	}
 	if m.Token != 0 {
 		fmt.Fprintf(&b, " token %d", m.Token)

@@ -60,11 +60,11 @@ var reserved = []string{"net", "company", "node", "accept", "_"}
 func CheckName(name string) error {
 	for _, r := range reserved {
 		if strings.EqualFold(name, r) {
-			return Errorf(InvalidArgument, "%s is a word of the shell and cannot be a name; choose another", Quote(name))
+			return Errorf(InvalidArgument, "invalid name %s: it is a reserved word in the shell; choose another name", Quote(name))
 		}
 	}
 	if !IsName(name) {
-		return Errorf(InvalidArgument, "%s cannot be a name: use up to %d letters a to z, digits, - and _, and begin with a letter", Quote(name), MaxNameLen)
+		return Errorf(InvalidArgument, "invalid name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", Quote(name), MaxNameLen)
 	}
 	return nil
 }

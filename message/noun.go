@@ -54,7 +54,7 @@ func (a Addr) Company() (CompanyID, bool) {
 func ParseAddr(s string) (Addr, error) {
 	n, err := ParseNumber(s)
 	if err != nil {
-		return 0, Errorf(InvalidArgument, "%s is not an address: use 0x and hexadecimal digits, or decimal digits", Quote(s))
+		return 0, Errorf(InvalidArgument, "invalid address %s: expected a hexadecimal number with 0x, or a decimal number", Quote(s))
 	}
 	return Addr(n), nil
 }
@@ -64,7 +64,7 @@ func ParseAddr(s string) (Addr, error) {
 // sense is the caller's to say.
 func ParseSize(s string) (uint64, error) {
 	bad := func(why string) (uint64, error) {
-		return 0, Errorf(InvalidArgument, "%s is not a size: %s", Quote(s), why)
+		return 0, Errorf(InvalidArgument, "invalid size %s: %s", Quote(s), why)
 	}
 	i := len(s)
 	if !isBased(s) { // whose digits may be letters
@@ -80,14 +80,14 @@ func ParseSize(s string) (uint64, error) {
 	n, err := ParseNumber(s[:i])
 	switch {
 	case errors.Is(err, strconv.ErrRange):
-		return bad("it does not fit in 64 bits")
+		return bad("the number does not fit in 64 bits")
 	case err != nil || !ok:
 		if plain := ungrouped(s); plain != "" {
 			return bad("write " + plain)
 		}
-		return bad("use a whole number of bytes such as 100, 4k or 1MiB")
+		return bad("expected a number of bytes, such as 100, 4k or 1MiB")
 	case bits.LeadingZeros64(n) < int(shift):
-		return bad("it does not fit in 64 bits")
+		return bad("the number does not fit in 64 bits")
 	}
 	n <<= shift
 	if fraction != "" {
@@ -97,7 +97,7 @@ func ParseSize(s string) (uint64, error) {
 		}
 		part, err := strconv.ParseUint(fraction, 10, 64)
 		if err != nil || len(fraction) > longestFraction || part<<shift%scale != 0 {
-			return bad("it is no whole number of bytes")
+			return bad("not a whole number of bytes")
 		}
 		n += part << shift / scale // which is below one unit, so that it fits
 	}
@@ -254,7 +254,7 @@ func (s *State) UnmarshalText(b []byte) error {
 			return nil
 		}
 	}
-	return Errorf(InvalidArgument, "%s is not a state", Quote(string(b)))
+	return Errorf(InvalidArgument, "invalid allocation state %s", Quote(string(b)))
 }
 
 // Allocation is what malloc returned: one contiguous range for its user, whatever lies behind it.

@@ -211,7 +211,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 
 	// Names of allocations.
 	NAME: logged("NAME", ToDirectory, FromAnyone, "name an address", noReceipt, noDoubt, checkedOnApply),
-	TAG:  logged("TAG", ToCompany, FromNodes, "tag", noReceipt, noDoubt, since(6, "names are not tied to allocations")),
+	TAG:  logged("TAG", ToCompany, FromNodes, "tag", noReceipt, noDoubt, since(6, "names that are tied to allocations")),
 	TAGS: unlogged("TAGS", ToCompany, FromAnyone, sendOnce, allowLate),
 
 	// Transactions, keys, tables and documents.
@@ -248,13 +248,13 @@ var specs = [math.MaxUint8 + 1]Spec{
 	TELL:    unlogged("TELL", ToNode, FromAnyone, sendOnce, allowLate),
 
 	// Mapped allocations. The node restricts the senders further for the steps of MAP that members take.
-	MAP:   logged("MAP", ToCompany, FromAnyone, "map", noReceipt, noDoubt, since(5, "nothing can be mapped")),
+	MAP:   logged("MAP", ToCompany, FromAnyone, "map", noReceipt, noDoubt, since(5, "mapped memory")),
 	MAPS:  unlogged("MAPS", ToCompany, FromAnyone, sendOnce, allowLate),
 	RENEW: unlogged("RENEW", ToNode, FromJoinersOrNodes, sendOnce, allowLate),
 	MAPD:  unlogged("MAPD", ToNode, FromAnyone, sendOnce, allowLate),
 
 	// Snapshots.
-	SNAP:     logged("SNAP", ToCompany, FromAnyone, "take a snapshot", noReceipt, noDoubt, since(5, "there are no snapshots")),
+	SNAP:     logged("SNAP", ToCompany, FromAnyone, "take a snapshot", noReceipt, noDoubt, since(5, "snapshots")),
 	KEEP:     logged("KEEP", ToDirectory, FromAnyone, "keep a snapshot", noReceipt, noDoubt, checkedOnApply),
 	FORGET:   logged("FORGET", ToDirectory, FromAnyone, "forget a snapshot", noReceipt, noDoubt, checkedOnApply),
 	RESTORE:  logged("RESTORE", ToDirectory, FromAnyone, "restore a snapshot", noReceipt, noDoubt, checkedOnApply),
@@ -313,7 +313,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	MASTER:   logged("MASTER", ToDirectory, FromAnyone, "choose a master", noReceipt, noDoubt, checkedOnApply),
 	RECOVER:  logged("RECOVER", ToDirectory, FromAnyone, "recover a company", noReceipt, noDoubt, anyFormat),
 	UPGRADE:  logged("UPGRADE", ToDirectory, FromAnyone, "upgrade", noReceipt, noDoubt, anyFormat),
-	RECORD:   logged("RECORD", ToDirectory, FromAnyone, "RECORD", noReceipt, noDoubt, since(6, "the directory stores no answers")),
+	RECORD:   logged("RECORD", ToDirectory, FromAnyone, "RECORD", noReceipt, noDoubt, since(6, "deduplication in the directory")),
 	ADMIT:    logged("ADMIT", ToDirectory, FromJoinersOrNodes, "admit a node", noReceipt, noDoubt, anyFormat),
 	RETIRE:   logged("RETIRE", ToDirectory, FromLauncherOrNodes, "retire", noReceipt, noDoubt, anyFormat),
 	DISMISS:  logged("DISMISS", ToDirectory, FromLauncherOrNodes, "dismiss a node", noReceipt, noDoubt, anyFormat),

@@ -31,7 +31,7 @@ func ParseRefreshRows(b []byte, items uint64) (all []RefreshRow, err error) {
 		for _, v := range [...]*uint64{&r.Item, &r.Version, &size} {
 			n := 0
 			if *v, n = binary.Uvarint(b); n <= 0 {
-				return nil, Errorf(Internal, "a list of values is cut off")
+				return nil, Errorf(Internal, "the list of values is truncated")
 			}
 			b = b[n:]
 		}
@@ -39,7 +39,7 @@ func ParseRefreshRows(b []byte, items uint64) (all []RefreshRow, err error) {
 			size--
 		}
 		if size > uint64(len(b)) || r.Item < next || r.Item >= items {
-			return nil, Errorf(Internal, "a list of values is cut off, or out of order")
+			return nil, Errorf(Internal, "the list of values is truncated or out of order")
 		}
 		next = r.Item + 1
 		r.Value, b = b[:size:size], b[size:]

@@ -93,7 +93,7 @@ func (t *Tag) UnmarshalJSON(b []byte) error {
 	}
 	w, err := hex.DecodeString(j.Writer)
 	if err != nil || len(w) != len(t.Writer) {
-		return Errorf(InvalidArgument, "%s is not a writer: it has 32 hexadecimal digits", Quote(j.Writer))
+		return Errorf(InvalidArgument, "invalid writer ID %s: expected 32 hexadecimal digits", Quote(j.Writer))
 	}
 	t.TS, t.Writer, t.Op = j.TS, ClientID(w), j.Op
 	return nil
@@ -145,15 +145,15 @@ const MaxReplicas = 9
 // Check says what is wrong with a configuration that came from elsewhere, nil if nothing is.
 func (r Registers) Check() error {
 	if r.Epoch == 0 || r.Replicas < 1 || r.Replicas > MaxReplicas || len(r.Members) == 0 {
-		return Errorf(InvalidArgument, "registers cannot have %d replicas on %d nodes in epoch %d", r.Replicas, len(r.Members), r.Epoch)
+		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d", r.Replicas, len(r.Members), r.Epoch)
 	}
 	for _, list := range [][]Member{r.Members, r.Next} {
 		if len(list) > MaxNodes {
-			return Errorf(InvalidArgument, "registers cannot be kept by %d members; there are at most %d nodes", len(list), MaxNodes)
+			return Errorf(InvalidArgument, "invalid register configuration: %d members, but the limit is %d", len(list), MaxNodes)
 		}
 		for i, m := range list {
 			if m.Node >= MaxNodes || i > 0 && list[i-1].Node >= m.Node {
-				return Errorf(InvalidArgument, "the members of registers are not in order: node %s", m.Node)
+				return Errorf(InvalidArgument, "invalid register configuration: node %s is out of order or out of range", m.Node)
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func (k PublicKey) MarshalText() ([]byte, error) { return []byte(k.String()), ni
 func (k *PublicKey) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
 	if err != nil || len(b) != len(k) {
-		return Errorf(InvalidArgument, "%s is not a public key: one has 64 hexadecimal digits", Quote(string(text)))
+		return Errorf(InvalidArgument, "invalid public key %s: expected 64 hexadecimal digits", Quote(string(text)))
 	}
 	*k = PublicKey(b)
 	return nil

@@ -40,16 +40,16 @@ const LastSnapshot = "last"
 func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
 	if begin == LastSnapshot {
 		if len(all) == 0 {
-			return Snapshot{}, Errorf(Missing, "there are no snapshots; `snap` takes one")
+			return Snapshot{}, Errorf(Missing, "no snapshots exist; run `snap` to take one")
 		}
 		return all[len(all)-1], nil
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(s Snapshot) bool { return !strings.HasPrefix(s.ID, strings.ToLower(begin)) })
 	switch {
 	case len(all) == 0 || begin == "":
-		return Snapshot{}, Errorf(Missing, "no snapshot begins with %s; `snap ls` lists them", Quote(begin))
+		return Snapshot{}, Errorf(Missing, "no snapshot ID starts with %s; run `snap ls` to list the snapshots", Quote(begin))
 	case len(all) > 1:
-		return Snapshot{}, Errorf(InvalidArgument, "%d snapshots begin with %s; give more of its digits", len(all), Quote(begin))
+		return Snapshot{}, Errorf(InvalidArgument, "%d snapshot IDs start with %s; give more digits", len(all), Quote(begin))
 	}
 	return all[0], nil
 }

@@ -14,7 +14,7 @@ type Spec struct {
 	// Format is the oldest cluster format in which a node may propose a logged operation. The node checks it before it
 	// proposes. A state machine must not check it, or old logs would replay differently.
 	Format int
-	// Lacks completes the refusal "this cluster keeps format N, in which ...". It is set if Format is above OldestFormat.
+	// Lacks completes the refusal "the cluster uses data format N, which does not support ...". It is set if Format is above OldestFormat.
 	Lacks string
 	// Receipt is set if a client may ask for a proof that the change was made.
 	Receipt bool
@@ -107,7 +107,7 @@ var (
 	// directory checks the format when it applies them.
 	checkedOnApply = anyFormat
 
-	withTransactions = since(5, "there are no transactions and no tables")
+	withTransactions = since(5, "transactions or tables")
 )
 
 // logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not

@@ -21,10 +21,10 @@ func formatFor(m *message.Message) (format int, lacks string) {
 		return spec.Format, spec.Lacks
 	}
 	if m.Length != 0 && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
-		return logsMore, "allocations have no acks of their own"
+		return logsMore, "per-allocation acks"
 	}
 	if m.Flags&message.Receipt != 0 {
-		return logsMore, "there are no receipts"
+		return logsMore, "receipts"
 	}
 	return 0, ""
 }
@@ -41,9 +41,9 @@ func (n *Node) may(m *message.Message, reply func(*message.Message)) bool {
 		}
 		f := n.directory.Load().Format()
 		if f >= needed {
-			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was done; send the request again"), nil
+			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was changed; send the request again"), nil
 		}
-		return m.Answer(message.Unsupported, fmt.Sprintf("this cluster keeps format %d, in which %s; nothing was done; the command upgrade raises it", f, lacks)), nil
+		return m.Answer(message.Unsupported, fmt.Sprintf("the cluster uses data format %d, which does not support %s; nothing was changed; run `upgrade` to raise it", f, lacks)), nil
 	})
 	return false
 }

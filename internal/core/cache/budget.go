@@ -139,10 +139,10 @@ func (c *Cache) Check() error {
 		leases += int64(len(c.companies[i].leases))
 	}
 	if leases != c.held.Load() {
-		return message.Errorf(message.Internal, "cache: %d leases are counted as %d", leases, c.held.Load())
+		return message.Errorf(message.Internal, "cache: found %d leases, but the counter is %d", leases, c.held.Load())
 	}
 	if pages != c.pages || bytes != c.bytes {
-		return message.Errorf(message.Internal, "cache: %d pages with %d bytes are counted as %d with %d", pages, bytes, c.pages, c.bytes)
+		return message.Errorf(message.Internal, "cache: found %d pages with %d bytes, but the counters are %d and %d", pages, bytes, c.pages, c.bytes)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 	seen := uint64(0)
 	for i, h := range c.companies[id].leases {
 		if i > 0 && c.companies[id].leases[i-1].last >= h.first {
-			return message.Errorf(message.Internal, "cache: leases %d and %d of company %s have a page in common", c.companies[id].leases[i-1].lease.Token, h.lease.Token, id)
+			return message.Errorf(message.Internal, "cache: leases %d and %d of company %s overlap", c.companies[id].leases[i-1].lease.Token, h.lease.Token, id)
 		}
 		for n, p := range h.pages {
 			quiet := p.image != nil && len(p.writes) == 0 && !h.closing
@@ -163,7 +163,7 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 			shown := t.get(n)
 			switch {
 			case n != p.number || p.lease != h || n < h.first || n > h.last || h.gone:
-				return fail("out of place", p)
+				return fail("misplaced page", p)
 			case (shown != nil) != quiet || quiet && shown != p.image:
 				return fail("CACHE1", p)
 			case p.image != nil && (p.image.lease != h || p.image.page != p):
@@ -184,7 +184,7 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 	}
 	images, nodes := t.size()
 	if images != seen {
-		return message.Errorf(message.Internal, "cache: CACHE1: readers see %d pages of company %s, %d of them under no lease", images, id, images-seen)
+		return message.Errorf(message.Internal, "cache: CACHE1: readers see %d pages of company %s, of which %d are not covered by a lease", images, id, images-seen)
 	}
 	*bytes += nodes * nodeBytes
 	return nil

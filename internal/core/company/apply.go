@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -33,9 +34,11 @@ func (r *Result) Answer(m *message.Message) *message.Message {
 	return a
 }
 
-// AnswerTo writes the answer to m into a.
+// AnswerTo writes the answer to m into a. A refusal gets its display wording here.
 func (r *Result) AnswerTo(a, m *message.Message) {
-	m.AnswerTo(a, r.Code, r.Text)
+	if m.AnswerTo(a, r.Code, r.Text); r.Code != message.Done {
+		a.Text = refusal.Reword(r.Code, r.Text)
+	}
 	a.Address, a.Size, a.Value, a.Index, a.Txn = r.Address, r.Size, r.Value, r.Index, r.Txn
 	a.Blocks = append([]message.Block(nil), r.Blocks...)
 	a.Token, a.Length, a.Low, a.Data = r.Token, r.Length, r.Leaf, r.Data
@@ -44,9 +47,8 @@ func (r *Result) AnswerTo(a, m *message.Message) {
 	}
 }
 
-// refuse makes a refusal. Most are kept with their text for the client that asks again, and the sums by which owners compare
-// their states include it. Owners that replay an entry with programs of two versions must therefore say the same: only the
-// text of one that is never kept may change: see passes.
+// refuse makes a refusal. Unless its code passes, the text is stored for deduplication, so it is replicated state and must never
+// change. Package refusal rewords it for display.
 func refuse(code message.Code, format string, args ...any) Result {
 	return Result{Code: code, Text: fmt.Sprintf(format, args...)}
 }
@@ -193,7 +195,7 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 	w := c.clients.open(m.Client, c.clock)
 	c.clients.raise(w, m.Low)
 	if m.Seq < w.low {
-		*r = Result{Code: message.TooOld, Index: e.index, Text: fmt.Sprintf("request %d of client %s is too old: the client has said that it has every answer below %d; nothing was done, use a new number",
+		*r = Result{Code: message.TooOld, Index: e.index, Text: fmt.Sprintf("request %d of client %s is too old: the client has already acknowledged all replies below %d; nothing was changed; use a new sequence number",
 			m.Seq, m.Client, w.low)}
 		return
 	}
@@ -203,7 +205,7 @@ func (c *Company) once(e *entry, m *message.Message, r *Result) {
 		return
 	}
 	if m.Seq-w.low >= MaxWindow {
-		*r = Result{Code: message.Busy, Index: e.index, Text: fmt.Sprintf("request %d of client %s is %d or more ahead of the oldest one without an answer, %d; nothing was done, wait for answers first",
+		*r = Result{Code: message.Busy, Index: e.index, Text: fmt.Sprintf("request %d of client %s is at least %d ahead of its oldest outstanding request (%d); nothing was changed; wait for replies before sending more",
 			m.Seq, m.Client, MaxWindow, w.low)}
 		return
 	}

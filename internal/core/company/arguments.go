@@ -44,7 +44,7 @@ func (f Config) checkWrite(m *message.Message) *Result {
 
 func (f Config) checkRead(m *message.Message) *Result {
 	if m.Size == 0 || m.Size > message.MaxData {
-		return wrong("a read of %d bytes at %s; read 1 to %d at once", m.Size, m.Address, message.MaxData)
+		return wrong("cannot read %d bytes at %s: the size of one read must be between 1 and %d", m.Size, m.Address, message.MaxData)
 	}
 	return f.addressed(m)
 }
@@ -58,7 +58,7 @@ func (f Config) checkWord(m *message.Message) *Result {
 
 func (Config) checkGet(m *message.Message) *Result {
 	if n := len(m.Data); n == 0 || n > message.MaxKey {
-		return wrong("a key of %d bytes; it has 1 to %d", n, message.MaxKey)
+		return wrong("the key is %d bytes long, but must be between 1 and %d", n, message.MaxKey)
 	}
 	return nil
 }

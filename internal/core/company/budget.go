@@ -50,7 +50,7 @@ func (c *Company) charge(e *entry, items []message.Item) *Result {
 	}
 	u := c.usage()
 	if u.work >= maxEntryWork {
-		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was done, try again", c.cfg.ID)
+		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return &r
 	}
 	u.work += work

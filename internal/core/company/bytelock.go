@@ -49,7 +49,7 @@ func (c *Company) doubt(a *message.Message, off uint64) {
 	if len(doubts) == 0 {
 		return
 	}
-	a.Status, a.Text = message.Retry, fmt.Sprintf("%s at %s wait for %d transactions; try again", message.SizeText(a.Size), a.Address, len(doubts))
+	a.Status, a.Text = message.Retry, fmt.Sprintf("the range of %s at %s is locked by %d prepared transactions; try again", message.SizeText(a.Size), a.Address, len(doubts))
 	if len(a.Data) > message.MaxData {
 		a.Data = nil
 	}

@@ -38,7 +38,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s", m.Txn, c.cfg.ID, p.home)
 		}
 		if c.decided.Len() >= maxPledges {
-			return refuse(message.Busy, "company %s has decided %d transactions that other companies have not done yet, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
+			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPledges)
 		}
 	}
 	items, _ := message.ParseItems(m.Data) // they are good: see changeable
@@ -234,7 +234,7 @@ func (c *Company) perform(e *entry, m *message.Message, items []message.Item, pl
 		}
 		off, chosen, refused := c.locate(c.asked(m, x), x.Length())
 		if refused != nil {
-			c.broken("CHANGE2: item %d of transaction %s cannot be done: %s", i+1, m.Txn, refused.Text)
+			c.broken("CHANGE2: cannot apply item %d of transaction %s: %s", i+1, m.Txn, refused.Text)
 			return acks
 		}
 		acks = stronger(acks, chosen)
@@ -340,7 +340,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return Result{Txn: m.Txn, Value: 1}
 	}
 	if c.pledges.Len() >= maxPledges {
-		return refuse(message.Busy, "company %s has pledges of %d transactions, as many as it can; nothing was done, try again", c.cfg.ID, maxPledges)
+		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPledges)
 	}
 	items, _ := message.ParseItems(m.Data)
 	if !isRangeLock(e, items) {
@@ -445,9 +445,9 @@ func (f Config) changeable(m *message.Message) *Result {
 	case len(items) == 0 && m.Op == message.LOOK:
 		return nil
 	case m.Op == message.SCAN && (len(items) != 1 || items[0].Kind != message.CheckKeys):
-		return wrong("SCAN has one item, which checks keys")
+		return wrong("SCAN requires exactly one item, which must be a key range")
 	case m.Op == message.REFRESH && slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind != message.CheckKey }):
-		return wrong("REFRESH checks single keys, and nothing else")
+		return wrong("REFRESH accepts only checks of single keys")
 	case len(items) == 0:
 		return wrong("%s has no items; it checks or changes at least one thing", m.Op)
 	case m.Op == message.PLEDGE && (m.Txn.IsZero() || m.Value == 0 || m.Value > message.MaxCompany || m.Value == uint64(f.ID)):
@@ -455,7 +455,7 @@ func (f Config) changeable(m *message.Message) *Result {
 	case m.Op == message.CHANGE && m.Txn.IsZero() != (len(m.Blocks) == 0):
 		return wrong("a transaction over several companies has a name and names them; this one has one of both")
 	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
-		return wrong("LOOK changes nothing; commit what is to change with CHANGE")
+		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
 	if refused := editable(m, items); refused != nil {
 		return refused
@@ -471,17 +471,17 @@ func (f Config) changeable(m *message.Message) *Result {
 func (c *Company) loadChanges(r *reader) {
 	c.loadCells(r)
 	c.tables.dropped.loaded = c.index
-	for n := r.num(maxPledges, "number of pledges"); n > 0 && r.err == nil; n-- {
-		p := &pledge{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home of a pledge"))}
-		p.data = make([]byte, r.num(message.MaxData, "length of a pledge"))
+	for n := r.num(maxPledges, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
+		p := &pledge{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
+		p.data = make([]byte, r.num(message.MaxData, "length of a prepared transaction"))
 		r.bytes(p.data)
 		items, err := message.ParseItems(p.data)
 		if last, ok := c.pledges.Max(); r.err == nil && (err != nil || ok && !pledgeLess(last, p)) {
-			r.fail("the pledge of transaction %s is damaged or out of order: %v", p.txn, err)
+			r.fail("prepared transaction %s is corrupt or out of order: %v", p.txn, err)
 		}
 		for i := range items {
 			if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 && r.err == nil {
-				at := message.Addr(r.num(math.MaxUint64, "place of a value"))
+				at := message.Addr(r.num(math.MaxUint64, "address of a value"))
 				if at != inPlace {
 					if err := c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}); err != nil {
 						r.fail("%v", err)
@@ -501,7 +501,7 @@ func (c *Company) loadChanges(r *reader) {
 			d.others = append(d.others, message.CompanyID(r.num(message.MaxCompany, "company of a decision")))
 		}
 		if last, ok := c.decided.Max(); r.err == nil && (len(d.others) == 0 || ok && !decisionLess(last, d)) {
-			r.fail("transactions that were decided are out of order")
+			r.fail("transaction decisions are out of order")
 		}
 		c.decided.ReplaceOrInsert(d)
 	}
@@ -518,7 +518,7 @@ func (c *Company) verifyChanges() (err error) {
 				continue
 			}
 			if _, ok := c.holder(items[i].Address); !ok {
-				err = defect("CHANGE2: item %d of transaction %s cannot be done: nothing is at %s", i+1, p.txn, items[i].Address)
+				err = defect("CHANGE2: cannot apply item %d of transaction %s: %s is not allocated", i+1, p.txn, items[i].Address)
 				return false
 			}
 			first, n := pagesOf(c.off(items[i].Address), items[i].Length())
@@ -529,16 +529,16 @@ func (c *Company) verifyChanges() (err error) {
 			}
 		}
 		if locks += len(pages); wrong != nil || c.ended.has(p.txn) {
-			err = defect("CHANGE3: transaction %s has ended and is pledged, or its pledge is damaged: %v", p.txn, wrong)
+			err = defect("CHANGE3: prepared transaction %s has already ended, or is corrupt: %v", p.txn, wrong)
 		}
 		return err == nil
 	})
 	if err == nil && locks != c.locks.Len() {
-		err = defect("CHANGE2: %d pages are locked, and transactions are about %d", c.locks.Len(), locks)
+		err = defect("CHANGE2: %d pages are locked, but prepared transactions cover %d", c.locks.Len(), locks)
 	}
 	ordered.Ascend(c.decided, func(d *decision) bool {
 		if c.ended.has(d.txn) && err == nil {
-			err = defect("CHANGE3: transaction %s was decided and has ended", d.txn)
+			err = defect("CHANGE3: transaction %s is recorded as both decided and ended", d.txn)
 		}
 		return err == nil
 	})

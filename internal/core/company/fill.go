@@ -15,7 +15,7 @@ func (c *Company) fill(m *message.Message) *message.Message {
 	off := c.off(m.Address)
 	first, pages := pagesOf(off, m.Size)
 	if l, ok := c.leases.Get(m.Token); !ok || !l.Covers(first, pages) {
-		r := refuse(message.Fenced, "%s of %s names the lease with token %d, which has ended or covers other pages; nothing was read, take the lease again",
+		r := refuse(message.Fenced, "%s of %s uses lease %d, which has ended or does not cover this range; nothing was read; acquire the lease again",
 			m.Op, c.pageText(first, pages), m.Token)
 		r.Index = c.index
 		return r.Answer(m)

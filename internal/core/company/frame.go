@@ -18,7 +18,7 @@ const maxFrame = 64 << 10
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func corrupt(format string, args ...any) error {
-	return message.Errorf(message.Corrupt, "snapshot of a company: "+format, args...)
+	return message.Errorf(message.Corrupt, "invalid Raft snapshot of a company: "+format, args...)
 }
 
 // writer encodes into frames, or into an image's stream. The first error stays.
@@ -116,25 +116,25 @@ func (r *reader) fail(format string, args ...any) {
 func (r *reader) next() {
 	r.frame = nil
 	if r.err != nil || r.ended {
-		r.fail("it ends in the middle")
+		r.fail("unexpected end of data")
 		return
 	}
 	if _, err := io.ReadFull(r.r, r.buf[:4]); err != nil {
-		r.fail("it is cut off: %v", err)
+		r.fail("truncated: %v", err)
 		return
 	}
 	n := binary.LittleEndian.Uint32(r.buf)
 	if n > maxFrame {
-		r.fail("a frame says it has %d bytes, %d are possible", n, maxFrame)
+		r.fail("a frame is %d bytes long, but the limit is %d", n, maxFrame)
 		return
 	}
 	if _, err := io.ReadFull(r.r, r.buf[4:4+n+4]); err != nil {
-		r.fail("it is cut off: %v", err)
+		r.fail("truncated: %v", err)
 		return
 	}
 	r.sum = crc32.Update(r.sum, castagnoli, r.buf[:4+n])
 	if r.sum != binary.LittleEndian.Uint32(r.buf[4+n:]) {
-		r.fail("its bytes were altered: the checksum differs")
+		r.fail("checksum mismatch")
 		return
 	}
 	r.frame, r.ended = r.buf[4:4+n], n == 0
@@ -176,13 +176,13 @@ func (r *reader) num(most uint64, name string) uint64 {
 		v |= uint64(b&0x7f) << (7 * i)
 		if b < 0x80 {
 			if i > 0 && i+1 != (bits.Len64(v)+6)/7 {
-				r.fail("%s is longer than it need be", name)
+				r.fail("%s is not minimally encoded", name)
 			}
 			break
 		}
 	}
 	if v > most {
-		r.fail("%s is %d, at most %d is possible", name, v, most)
+		r.fail("%s is %d, but the limit is %d", name, v, most)
 	}
 	if r.err != nil {
 		return 0
@@ -198,9 +198,9 @@ func (r *reader) text(most uint64, name string) string {
 
 func (r *reader) txn() (t message.Txn) {
 	r.bytes(t.Client[:])
-	t.Seq = r.num(1<<64-1, "number of a transaction")
+	t.Seq = r.num(1<<64-1, "transaction number")
 	if t.IsZero() {
-		r.fail("a transaction has no name")
+		r.fail("empty transaction ID")
 	}
 	return t
 }
@@ -208,13 +208,13 @@ func (r *reader) txn() (t message.Txn) {
 // end reads the last frame.
 func (r *reader) end() error {
 	if r.err == nil && len(r.frame) > 0 {
-		r.fail("something follows its end")
+		r.fail("unexpected data after the end")
 	}
 	if !r.ended {
 		r.next()
 	}
 	if r.err == nil && !r.ended {
-		r.fail("something follows its end")
+		r.fail("unexpected data after the end")
 	}
 	return r.err
 }

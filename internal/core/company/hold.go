@@ -58,7 +58,7 @@ func (c *Company) still(m *message.Message) *Result {
 			return nil
 		}
 	}
-	r := refuse(message.Busy, "company %s is held for a snapshot; nothing was done, try again in a moment", c.cfg.ID)
+	r := refuse(message.Busy, "writes to company %s are paused for a snapshot; nothing was changed; try again shortly", c.cfg.ID)
 	r.Token = c.hold.token
 	return &r
 }
@@ -68,7 +68,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 	is := c.hold.token != 0
 	switch {
 	case is && c.hold.token != m.Token:
-		r := refuse(message.Busy, "company %s is held for another snapshot; nothing was done, try again in a moment", c.cfg.ID)
+		r := refuse(message.Busy, "another snapshot of company %s is in progress; nothing was changed; try again shortly", c.cfg.ID)
 		r.Token = c.hold.token
 		return r
 	case m.Value == message.SnapHold && !is:

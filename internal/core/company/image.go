@@ -149,10 +149,10 @@ func ParseImage(p image.Piece) (im Image, err error) {
 		return im, err
 	}
 	if err := json.Unmarshal(l.Text, &im); err != nil || len(l.Names) == 0 || len(l.Names) > 2 {
-		return im, message.Errorf(message.Corrupt, "a piece of a snapshot is no company: %s", message.Quote(string(l.Text)))
+		return im, message.Errorf(message.Corrupt, "a snapshot chunk is not a valid company record: %s", message.Quote(string(l.Text)))
 	}
 	if im.Version != imageVersion {
-		return im, message.Errorf(message.Unsupported, "company %s is in this snapshot in version %d; this program reads version %d", im.Company, im.Version, imageVersion)
+		return im, message.Errorf(message.Unsupported, "the snapshot stores company %s in format version %d, but this version of dmalloc reads only version %d", im.Company, im.Version, imageVersion)
 	}
 	im.State = l.Names[0]
 	if len(l.Names) == 2 {

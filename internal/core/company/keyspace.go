@@ -213,7 +213,7 @@ func (c *Company) verifyKeyCosts() (err error) {
 		return err == nil
 	})
 	if err == nil && sum != c.tables.keyBytes {
-		err = defect("KEYS1: the keys cost %d bytes, but %d are counted", sum, c.tables.keyBytes)
+		err = defect("KEYS1: the keys use %d bytes, but the counter is %d", sum, c.tables.keyBytes)
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func (c *Company) unleased(m *message.Message, off, n uint64) *Result {
 		if c.leases.Writes(m.Token, first, pages) {
 			return nil
 		}
-		r := refuse(message.Fenced, "%s at %s names the lease with token %d, which has ended or does not allow writes to %s; nothing was done, take the lease again",
+		r := refuse(message.Fenced, "%s at %s uses lease %d, which has ended or does not allow writes to %s; nothing was changed; acquire the lease again",
 			m.Op, c.cfg.Base+message.Addr(off), m.Token, c.pageText(first, pages))
 		return &r
 	}
@@ -86,7 +86,7 @@ func (c *Company) inTheWay(op message.Op, first, pages uint64, against []lease.L
 	if n := len(against) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
 	}
-	r := refuse(message.Leased, "%s of %s is refused: node %s holds a lease there, with token %d%s; nothing was done, release the lease or wait until it ends",
+	r := refuse(message.Leased, "%s of %s is blocked: node %s holds lease %d%s; nothing was changed; release the lease or wait for it to expire",
 		op, c.pageText(first, pages), l.Node, l.Token, more)
 	r.Address, r.Size = c.pageAddr(first), pages*message.PageSize
 	for _, l := range against {
@@ -113,7 +113,7 @@ func (c *Company) deposed(m *message.Message) *Result {
 	if m.Term >= c.lead.term {
 		return nil
 	}
-	r := refuse(message.Fenced, "%s comes from the leader of term %d, but node %s leads company %s in term %d; nothing was done, ask that node",
+	r := refuse(message.Fenced, "%s was sent by the leader of term %d, but node %s now leads company %s in term %d; nothing was changed; send the request to that node",
 		m.Op, m.Term, c.lead.node, c.cfg.ID, c.lead.term)
 	return &r
 }
@@ -167,14 +167,14 @@ func (c *Company) notGranted(m *message.Message, want lease.Lease, out lease.Out
 	case message.Leased:
 		return *c.inTheWay(m.Op, want.First, want.Pages, out.Against)
 	case message.Busy:
-		return refuse(message.Busy, "company %s has %d leases, as many as it can have; nothing was done, release some", c.cfg.ID, c.leases.Len())
+		return refuse(message.Busy, "company %s has reached its limit of %d leases; nothing was changed; release some leases", c.cfg.ID, c.leases.Len())
 	}
 	if len(out.Against) == 0 {
 		return *wrong("a lease of %d ms for node %s on %s cannot be", want.Length, want.Node, at)
 	}
 	l := out.Against[0]
 	if out.Code == message.Fenced {
-		return refuse(message.Fenced, "session %d of node %s has ended: session %d holds the lease with token %d; nothing was done", want.Session, want.Node, l.Session, l.Token)
+		return refuse(message.Fenced, "session %d of node %s has ended: session %d holds lease %d; nothing was changed", want.Session, want.Node, l.Session, l.Token)
 	}
 	if !want.Covers(l.First, l.Pages) {
 		return *wrong("node %s has a lease already, with token %d, on %s; what was asked for, %s, meets it and does not cover it: give it back first, or ask for all of it",

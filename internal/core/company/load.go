@@ -32,9 +32,9 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	}
 	if version > beforeHolds {
 		c.hold = hold{r.num(math.MaxUint64, "hold"), r.num(math.MaxUint64, "end of a hold")}
-		chosen := r.num(1, "whether acks were chosen") == 1
+		chosen := r.num(1, "custom acks flag") == 1
 		if r.err == nil && (version == beforeChanges && c.hold.token == 0 && !chosen || c.chosen && !chosen) {
-			r.fail("it is not held, has no acks that were chosen or hides them, and is of version %d", version)
+			r.fail("the hold and the custom acks flag are inconsistent with version %d", version)
 		}
 		c.chosen = chosen
 	}
@@ -42,19 +42,19 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		c.loadChanges(r)
 		c.ledger.load(r)
 		if r.err == nil && version == beforeMaps && c.pledges.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.ledger.edge.Size() == 0 {
-			r.fail("it has no tables, transactions or receipts, and is of version %d", version)
+			r.fail("version %d requires tables, transactions or receipts, but there are none", version)
 		}
 	}
 	if version > beforeMaps {
 		c.loadMaps(r)
 		if r.err == nil && version == beforeFormat6 && c.maps.Len() == 0 {
-			r.fail("it has version %d but no mappings", version)
+			r.fail("version %d requires mappings, but there are none", version)
 		}
 	}
 	if version > beforeFormat6 {
 		c.loadTags(r)
 		if r.err == nil && c.tags.last == 0 {
-			r.fail("it has version %d but none of the state that needs this version", version)
+			r.fail("version %d requires tags, but there are none", version)
 		}
 	}
 	c.loadPages(r)
@@ -62,7 +62,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		return nil, err
 	}
 	if err := c.Verify(); err != nil {
-		return nil, corrupt("it contradicts itself: %v", err)
+		return nil, corrupt("inconsistent state: %v", err)
 	}
 	return c, nil
 }
@@ -71,15 +71,15 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 	begin := make([]byte, len(magic))
 	r.bytes(begin)
 	if r.err == nil && string(begin) != magic {
-		r.fail("it begins with %s", message.Quote(string(begin)))
+		r.fail("wrong magic number %s", message.Quote(string(begin)))
 	}
 	if version = r.num(math.MaxUint64, "version"); r.err == nil && (version < beforeLeases || version > snapshotVersion) {
-		r.fail("it has version %d, this program reads %d to %d", version, beforeLeases, snapshotVersion)
+		r.fail("version %d is not supported: expected %d to %d", version, beforeLeases, snapshotVersion)
 	}
 	said := Config{ID: message.CompanyID(r.num(math.MaxUint32, "company")), Base: message.Addr(r.num(math.MaxUint64, "base")),
 		Limit: message.Addr(r.num(math.MaxUint64, "limit")), Capacity: r.num(math.MaxUint64, "capacity")}
 	if r.err == nil && (said.ID != c.cfg.ID || said.Base != c.cfg.Base || said.Limit != c.cfg.Limit || said.Capacity > c.cfg.window()) {
-		r.fail("it is of company %s from %s to %s with %d bytes, wanted is company %s from %s to %s with at most %d bytes",
+		r.fail("it belongs to company %s (%s to %s, capacity %d), but expected company %s (%s to %s, capacity at most %d)",
 			said.ID, said.Base, said.Limit, said.Capacity, c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.window())
 	}
 	if r.err == nil {
@@ -100,14 +100,14 @@ func (c *Company) loadTies(r *reader) map[uint32]*tie {
 	ties := map[uint32]*tie{}
 	txns := map[message.Txn]bool{}
 	next := uint64(0)
-	for range r.num(c.cells(), "number of ties") {
+	for range r.num(c.cells(), "number of transaction links") {
 		t := &tie{txn: r.txn()}
-		at := r.num(c.cells(), "address of a tie")
-		t.company = message.CompanyID(r.num(message.MaxCompany, "company of a tie"))
-		t.home = message.Addr(r.num(math.MaxUint64, "home of a tie"))
+		at := r.num(c.cells(), "address of a transaction link")
+		t.company = message.CompanyID(r.num(message.MaxCompany, "company of a transaction link"))
+		t.home = message.Addr(r.num(math.MaxUint64, "home of a transaction link"))
 		t.blocks = loadBlocks(r)
 		if r.err == nil && (txns[t.txn] || at < next || at >= c.cells()) {
-			r.fail("transaction %s is tied twice, or out of order", t.txn)
+			r.fail("the link of transaction %s is duplicated or out of order", t.txn)
 		}
 		if r.err != nil {
 			return nil
@@ -126,7 +126,7 @@ func loadBlocks(r *reader) []message.Block {
 	blocks := make([]message.Block, n)
 	for i := range blocks {
 		blocks[i] = message.Block{Address: message.Addr(r.num(math.MaxUint64, "address of a block")), Size: r.num(math.MaxUint64, "size of a block"),
-			Company: message.CompanyID(r.num(message.MaxCompany, "company of a block")), Behind: message.Addr(r.num(math.MaxUint64, "address behind a block"))}
+			Company: message.CompanyID(r.num(message.MaxCompany, "company of a block")), Behind: message.Addr(r.num(math.MaxUint64, "backing address of a block"))}
 	}
 	return blocks
 }
@@ -140,7 +140,7 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 		if version > beforeHolds && kind&acksBit != 0 {
 			kind &^= acksBit
 			if x.acks = message.Acks(r.byte()); x.acks == message.AcksAsSet || !x.acks.Valid() {
-				r.fail("a record has acks of kind %d", x.acks)
+				r.fail("a record has the invalid acks setting %d", x.acks)
 			}
 			c.chosen = true
 		}
@@ -149,7 +149,7 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 			return
 		}
 		if at >= c.cells() || x.state == message.Free || x.state > message.Tabled || x.mark > lastMark || x.mark != noMark && (x.state != message.Allocated || x.home) || x.home && !x.homed() || !x.home && x.state == message.Freeing {
-			r.fail("the record at %s is in state %d", c.addr(x.at), kind)
+			r.fail("the record at %s has the invalid state %d", c.addr(x.at), kind)
 			return
 		}
 		if err := c.space.TakeAt(c.extentOf(x)); err != nil {
@@ -158,7 +158,7 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 		}
 		t := ties[x.at]
 		if x.tied() != (t != nil) || x.home != (t != nil && len(t.blocks) > 0) {
-			r.fail("the record at %s and its tie differ", c.addr(x.at))
+			r.fail("the record at %s does not match its transaction link", c.addr(x.at))
 			return
 		}
 		if x.home && t.blocks[0].Size > x.size {
@@ -169,7 +169,7 @@ func (c *Company) loadRecords(r *reader, version uint64, ties map[uint32]*tie) {
 		delete(ties, x.at)
 	}
 	if len(ties) > 0 {
-		r.fail("%d ties have no record", len(ties))
+		r.fail("%d transaction links have no record", len(ties))
 	}
 }
 
@@ -178,10 +178,10 @@ func (c *Company) loadClients(r *reader, version uint64) {
 		var id message.ClientID
 		r.bytes(id[:])
 		last := r.num(c.clock, "clock of a client")
-		low := r.num(math.MaxUint64, "low of a client")
-		n := r.num(MaxWindow, "number of answers")
+		low := r.num(math.MaxUint64, "oldest outstanding request of a client")
+		n := r.num(MaxWindow, "number of replies")
 		if r.err == nil && (c.clients.byID[id] != nil || id == message.ClientID{}) {
-			r.fail("client %s is there twice, or is nobody", id)
+			r.fail("client ID %s is duplicated or empty", id)
 		}
 		if r.err != nil {
 			return
@@ -191,11 +191,11 @@ func (c *Company) loadClients(r *reader, version uint64) {
 		for next := uint64(0); n > 0; n-- {
 			seq, answer := loadAnswer(r, version)
 			if r.err == nil && (seq < next || low+seq < low) {
-				r.fail("answers of client %s are out of order", id)
+				r.fail("the replies for client %s are out of order", id)
 			}
 			c.chosen = c.chosen || answer.Acks != message.AcksAsSet
 			if r.err == nil && c.clients.answers == MaxAnswers {
-				r.fail("there are more than %d answers", MaxAnswers)
+				r.fail("more than %d stored replies", MaxAnswers)
 			}
 			if r.err != nil {
 				return
@@ -207,25 +207,25 @@ func (c *Company) loadClients(r *reader, version uint64) {
 }
 
 func loadAnswer(r *reader, version uint64) (seq uint64, a Result) {
-	seq = r.num(MaxWindow-1, "number of an answer")
-	a.Code = message.Code(r.num(uint64(len(message.Codes())-1), "code of an answer"))
-	a.Address = message.Addr(r.num(math.MaxUint64, "address of an answer"))
-	a.Size = r.num(math.MaxUint64, "size of an answer")
-	a.Value = r.num(math.MaxUint64, "value of an answer")
-	a.Index = r.num(math.MaxUint64, "index of an answer")
-	a.Text = r.text(message.MaxText, "text of an answer")
+	seq = r.num(MaxWindow-1, "sequence number of a reply")
+	a.Code = message.Code(r.num(uint64(len(message.Codes())-1), "code of a reply"))
+	a.Address = message.Addr(r.num(math.MaxUint64, "address of a reply"))
+	a.Size = r.num(math.MaxUint64, "size of a reply")
+	a.Value = r.num(math.MaxUint64, "value of a reply")
+	a.Index = r.num(math.MaxUint64, "index of a reply")
+	a.Text = r.text(message.MaxText, "text of a reply")
 	r.bytes(a.Txn.Client[:])
-	a.Txn.Seq = r.num(math.MaxUint64, "number of a transaction")
+	a.Txn.Seq = r.num(math.MaxUint64, "transaction number")
 	a.Blocks = loadBlocks(r)
 	if version > beforeLeases {
-		a.Token = r.num(math.MaxUint64, "token of an answer")
-		a.Length = r.num(math.MaxUint64, "length of an answer")
+		a.Token = r.num(math.MaxUint64, "token of a reply")
+		a.Length = r.num(math.MaxUint64, "length of a reply")
 	}
 	if version > beforeHolds {
-		a.Acks = message.Acks(r.num(uint64(message.AcksAll), "acks of an answer"))
+		a.Acks = message.Acks(r.num(uint64(message.AcksAll), "acks of a reply"))
 	}
 	if version > beforeChanges {
-		a.Leaf = r.num(math.MaxInt64, "leaf of an answer")
+		a.Leaf = r.num(math.MaxInt64, "receipt leaf of a reply")
 	}
 	return seq, a
 }
@@ -256,7 +256,7 @@ func (c *Company) loadLeases(r *reader) {
 }
 
 func (c *Company) loadRuns(r *reader, version uint64) {
-	c.lastRun = r.num(math.MaxUint64, "last number of a run")
+	c.lastRun = r.num(math.MaxUint64, "last run number")
 	for n := r.num(c.cells(), "number of runs"); n > 0 && r.err == nil; n-- {
 		x := &run{node: message.NodeID(r.num(message.MaxNodes-1, "node of a run")), number: r.num(c.lastRun, "number of a run"), session: r.num(math.MaxUint64, "session of a run"),
 			size: r.num(message.MaxRunSize, "size of a run's blocks"), heard: r.num(c.clock, "clock of a run"), order: r.num(math.MaxUint64, "order of a run"),
@@ -285,7 +285,7 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 		c.settled.ReplaceOrInsert(s)
 	}
 	if r.err == nil && c.lastRun == 0 && c.settled.Len() == 0 && version == beforeHolds {
-		r.fail("it never had a run, and is of version %d", version)
+		r.fail("version %d requires preallocated runs, but there are none", version)
 	}
 }
 
@@ -294,7 +294,7 @@ func (c *Company) loadEnded(r *reader) {
 	for range r.num(MaxEnded, "number of ended transactions") {
 		txn, clock := r.txn(), r.num(c.clock, "clock of an ended transaction")
 		if r.err == nil && (clock < last || !c.ended.add(txn, clock)) {
-			r.fail("transaction %s ended twice, or out of order", txn)
+			r.fail("ended transaction %s is duplicated or out of order", txn)
 		}
 		if r.err != nil {
 			return
@@ -315,7 +315,7 @@ func (c *Company) loadPages(r *reader) {
 		n := r.num(message.PageSize, "length of a page")
 		r.bytes(buf[:n])
 		if r.err == nil && (i >= pages || n == 0 || buf[n-1] == 0) {
-			r.fail("page %d has %d bytes, or is behind the window's end", i, n)
+			r.fail("page %d (%d bytes) has an invalid length or is outside the address range", i, n)
 		}
 		if r.err != nil {
 			return

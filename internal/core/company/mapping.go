@@ -68,7 +68,7 @@ func (c *Company) lent(op message.Op, off, n uint64, most message.Loan) (refused
 }
 
 func (c *Company) mapped(op message.Op, x *message.Mapping, need uint64) *Result {
-	r := refuse(message.Leased, "%s is refused: programs have pages of the memory at %s; nothing was done, try again", op, x.Address)
+	r := refuse(message.Leased, "%s is blocked: programs are using pages of the mapping at %s; nothing was changed; try again", op, x.Address)
 	r.Address, r.Size, r.Value, r.Leases = x.Address, x.Size, need, []message.Lease{c.asLease(x)}
 	return &r
 }
@@ -174,7 +174,7 @@ func (c *Company) save(x *message.Mapping, m *message.Message) Result {
 	first, end := x.UnitsOf(a, uint64(len(data)))
 	for _, u := range x.Units[first:end] {
 		if u.Loan != message.LentToWrite {
-			return refuse(message.Fenced, "the pages at %s are not lent to write; nothing was done", a)
+			return refuse(message.Fenced, "the pages at %s are not mapped for writing; nothing was changed", a)
 		}
 	}
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
@@ -205,7 +205,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	case message.MapsLoad:
 		x := c.Mapping(m.Address)
 		if x == nil || x.Token != m.Token || m.Size > message.MaxData {
-			return m.Answer(message.Missing, m.Address.String()+" is not mapped under this token, or more was asked for than a message carries")
+			return m.Answer(message.Missing, m.Address.String()+" is not mapped with this token, or the requested size exceeds the message limit")
 		}
 		a.Data = make([]byte, m.Size)
 		c.pages.ReadAt(c.off(m.Address), a.Data[:min(m.Size, x.Size-uint64(m.Address-x.Address))])
@@ -244,7 +244,7 @@ func (c *Company) loadMaps(r *reader) {
 	for range r.num(message.MaxMappings, "number of mappings") {
 		x, text := new(message.Mapping), r.text(maxMapping, "mapping")
 		if r.err == nil && (json.Unmarshal([]byte(text), x) != nil || string(message.JSON(x)) != text || x.Address <= last) {
-			r.fail("a mapping cannot be read, or is out of order")
+			r.fail("a mapping is malformed or out of order")
 		}
 		if r.err != nil {
 			return
@@ -257,7 +257,7 @@ func (c *Company) loadMaps(r *reader) {
 func (c *Company) verifyMaps() error {
 	for _, x := range c.Mappings() {
 		if err := grant.Check(x); err != nil || !c.cfg.inside(x.Address) {
-			return defect("the mapping at %s lies outside the window, or: %v", x.Address, err)
+			return defect("the mapping at %s is outside the address range, or is invalid: %v", x.Address, err)
 		}
 		if r, ok := c.holder(x.Address); !ok || c.addr(r.at) != x.Address || r.size != x.Size {
 			return defect("MAP3: the mapping at %s has no allocation", x.Address)

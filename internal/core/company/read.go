@@ -17,7 +17,7 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	if read := operations[m.Op].read; read != nil {
 		return read(c, m)
 	}
-	r := refuse(message.Unsupported, "%s is not an operation that a company can read", m.Op)
+	r := refuse(message.Unsupported, "a company does not support %s as a read operation", m.Op)
 	return r.Answer(m)
 }
 
@@ -76,7 +76,7 @@ func (c *Company) table(m *message.Message) *message.Message {
 		a := c.addr(r.at)
 		row, err := json.Marshal(message.Allocation{Address: a, Size: r.size, State: r.state, Blocks: c.blocks(r), Acks: r.acks})
 		if err != nil {
-			x = refuse(message.Internal, "the allocation at %s cannot be told: %v", a, err)
+			x = refuse(message.Internal, "encode the allocation at %s: %v", a, err)
 			return false
 		}
 		if x.Size == limit || len(data)+len(row)+2 > message.MaxData {

@@ -95,7 +95,7 @@ func (c *Company) Follow(tree string) error {
 		t.edge, err = chain.ParseEdge(b)
 	}
 	if err != nil {
-		return fmt.Errorf("the tree of receipts to go on from cannot be read: %w", err)
+		return fmt.Errorf("read the previous receipt tree: %w", err)
 	}
 	c.ledger = t
 	return nil
@@ -110,9 +110,9 @@ func (t *ledger) write(w *writer) {
 }
 
 func (t *ledger) load(r *reader) {
-	t.cluster = r.text(message.MaxText, "cluster of a tree")
-	t.generation = r.num(1<<(64-message.IndexBits)-1, "generation of a tree")
-	b := make([]byte, r.num(chain.MaxEdge, "length of an edge"))
+	t.cluster = r.text(message.MaxText, "cluster ID of the receipt tree")
+	t.generation = r.num(1<<(64-message.IndexBits)-1, "generation of the receipt tree")
+	b := make([]byte, r.num(chain.MaxEdge, "length of the receipt tree's frontier"))
 	r.bytes(b)
 	if r.err != nil {
 		return

@@ -120,7 +120,7 @@ func (Config) runnable(m *message.Message) *Result {
 
 // fencedRun refuses what a session asks that is settled, or has no such run: RUN4.
 func (c *Company) fencedRun(m *message.Message) Result {
-	return refuse(message.Fenced, "%s of node %s in session %d comes too late: its runs in company %s are settled; nothing was done", m.Op, m.Final, m.Value, c.cfg.ID)
+	return refuse(message.Fenced, "%s from node %s in session %d arrived too late: company %s has already reclaimed its preallocated blocks; nothing was changed", m.Op, m.Final, m.Value, c.cfg.ID)
 }
 
 // setAside is RUN. The blocks are taken one by one where they fit best, so they fill the holes that others left.
@@ -129,7 +129,7 @@ func (c *Company) setAside(e *entry, m *message.Message) Result {
 		return c.fencedRun(m)
 	}
 	if len(c.runsOf(m.Final)) >= message.MaxRuns {
-		return refuse(message.Busy, "node %s has %d runs in company %s, as many as it can have; nothing was done", m.Final, message.MaxRuns, c.cfg.ID)
+		return refuse(message.Busy, "node %s has reached its limit of %d preallocated runs in company %s; nothing was changed", m.Final, message.MaxRuns, c.cfg.ID)
 	}
 	f := block.Footprint(m.Size)
 	most := min(m.Length, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
@@ -347,7 +347,7 @@ func (c *Company) hinted(e *entry, m *message.Message) {
 func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
 	if x := c.runAt(r.at); x != nil && c.clock-x.heard <= silence {
-		return refuse(message.Busy, "node %s will say in a moment whether it has handed out %s; nothing was done, try again", x.node, a)
+		return refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again", x.node, a)
 	}
 	c.pages.Zero(c.off(a), block.Footprint(r.size))
 	c.remark(e, r, dropped)
@@ -395,14 +395,14 @@ func (c *Company) verifyRuns() (err error) {
 			r, ok := c.recordAt(at)
 			isOpen := r.mark == open || r.mark == dropped
 			if !ok || r.size != x.size || r.state != message.Allocated || r.home || r.mark == noMark || isOpen != (i+x.next < x.end) {
-				err = defect("RUN1: block %d of run %d at %s is not what the run says", i+x.next, x.number, c.addr(at))
+				err = defect("RUN1: block %d of run %d at %s does not match its record", i+x.next, x.number, c.addr(at))
 			}
 			listed++
 		}
 		return err == nil
 	})
 	if err == nil && marked != listed {
-		err = defect("RUN1: %d blocks have marks, runs have %d", marked, listed)
+		err = defect("RUN1: %d blocks are marked as preallocated, but the runs list %d", marked, listed)
 	}
 	return err
 }

@@ -411,7 +411,7 @@ func (c *Company) doubtKeys(a *message.Message, from, before string) {
 		return true
 	})
 	if len(doubts) > 0 {
-		a.Status, a.Text = message.Retry, "keys wait for a transaction; try again"
+		a.Status, a.Text = message.Retry, "the keys are locked by a prepared transaction; try again"
 	}
 }
 
@@ -460,7 +460,7 @@ func (c *Company) loadCells(r *reader) {
 		r.bytes(key)
 		k := &cell{string(key), message.Addr(r.num(math.MaxUint64, "address of a value")), r.num(message.MaxData, "length of a value"), r.num(math.MaxUint64, "type of a value"), r.num(math.MaxUint64, "version of a key")}
 		if last, ok := c.tables.cells.Max(); r.err == nil && (ok && !cellLess(last, k) || (k.size > 0) != (k.at > 0)) {
-			r.fail("keys are out of order, or have no place for their values")
+			r.fail("keys are out of order, or a value has no address")
 		}
 		if r.err == nil && k.size > 0 {
 			if err := c.tables.space.TakeAt(k.extent()); err != nil {
@@ -479,7 +479,7 @@ func (c *Company) verifyTables() (err error) {
 		if r.state == message.Tabled {
 			stretches += r.size
 			if x, ok := c.tables.space.Contains(c.addr(r.at)); ok && x.End() >= c.extentOf(r).End() {
-				err = defect("TABLE2: the stretch at %s is empty", c.addr(r.at))
+				err = defect("TABLE2: the table extent at %s is empty", c.addr(r.at))
 			}
 		}
 		return true
@@ -488,11 +488,11 @@ func (c *Company) verifyTables() (err error) {
 		if k.size > 0 {
 			values += block.Footprint(k.size)
 			if r, ok := c.holder(k.at); !ok || r.state != message.Tabled {
-				err = defect("TABLE1: a value of %d bytes at %s lies in no stretch", k.size, k.at)
+				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.size, k.at)
 			}
 		}
 		if k.version > c.tables.newest {
-			err = defect("TABLE3: a key has version %d, and the newest has %d", k.version, c.tables.newest)
+			err = defect("TABLE3: a key has version %d, but the newest version is %d", k.version, c.tables.newest)
 		}
 		return err == nil
 	})
@@ -510,14 +510,14 @@ func (c *Company) verifyTables() (err error) {
 		return true
 	})
 	if err == nil && values+c.tables.space.Free() != stretches {
-		err = defect("TABLE2: values have %d bytes, %d are free, and the stretches have %d", values, c.tables.space.Free(), stretches)
+		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents", values, c.tables.space.Free(), stretches)
 	}
 	for x := range c.tables.space.All() {
 		p := make([]byte, min(x.Size, stretchSize))
 		for at := x.Addr; at < x.End() && err == nil; at += message.Addr(len(p)) {
 			p = p[:min(uint64(len(p)), uint64(x.End()-at))]
 			if c.pages.ReadAt(c.off(at), p); strings.Trim(string(p), "\x00") != "" {
-				err = defect("TABLE2: free bytes from %s on are not zero", at)
+				err = defect("TABLE2: the free bytes at %s are not zero", at)
 			}
 		}
 	}

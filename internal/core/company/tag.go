@@ -107,7 +107,7 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 		return &r
 	}
 	if c.tags.pending.Len() >= message.MaxNames {
-		r := refuse(message.Busy, "company %s has %d allocations that wait for their names; nothing was done, try again", c.cfg.ID, message.MaxNames)
+		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, message.MaxNames)
 		return &r
 	}
 	return nil
@@ -125,7 +125,7 @@ func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *tie) R
 
 // awaitName is the provisional answer to a named request. Retry is never stored, so the final answer can take its place.
 func (c *Company) awaitName(p *pendingName) Result {
-	r := refuse(message.Retry, "the allocation waits for the directory to decide on the name %s; try again", p.name)
+	r := refuse(message.Retry, "the allocation is waiting for the directory to confirm the name %s; try again", p.name)
 	r.Address, r.Token = c.addr(p.at), p.id
 	return r
 }

@@ -42,7 +42,7 @@ func (c *Company) verifyRecords() (err error) {
 	ordered.Ascend(c.records, func(r record) bool {
 		x := c.extentOf(r)
 		if x.Addr < last || x.End() > c.cfg.Limit || r.size == 0 {
-			err = defect("COMPANY1: the record %s begins before %s, is empty or leaves the window", x, last)
+			err = defect("COMPANY1: record %s starts before %s, is empty, or is outside the address range", x, last)
 			return false
 		}
 		n := c.backed(r)
@@ -59,9 +59,9 @@ func (c *Company) verifyRecords() (err error) {
 	switch {
 	case err != nil:
 	case last > c.space.High():
-		err = defect("COMPANY1: the last record ends at %s, behind the high-water mark %s", last, c.space.High())
+		err = defect("COMPANY1: the last record ends at %s, past the high-water mark %s", last, c.space.High())
 	case taken+c.space.Free() != c.cfg.window():
-		err = defect("COMPANY1: %d bytes taken and %d free are not the window's %d", taken, c.space.Free(), c.cfg.window())
+		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d", taken, c.space.Free(), c.cfg.window())
 	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.pledges.Len() == 0 || !c.fitsReserve(0)):
 		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)", c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
 	case held != c.pagesHeld() || c.pages.Resident() > held:
@@ -69,7 +69,7 @@ func (c *Company) verifyRecords() (err error) {
 	}
 	for x := range c.space.All() {
 		if r, ok := c.holder(x.Addr); ok && err == nil {
-			err = defect("COMPANY1: %s is free and taken by %s", x, c.extentOf(r))
+			err = defect("COMPANY1: %s is free but overlaps the allocated extent %s", x, c.extentOf(r))
 		}
 	}
 	return err
@@ -85,16 +85,16 @@ func (c *Company) verifyTies() (err error) {
 		return true
 	})
 	if tied != c.ties.Len() || tied != c.byTxn.Len() {
-		return defect("COMPANY4: %d extents have ties, there are %d, by transaction %d", tied, c.ties.Len(), c.byTxn.Len())
+		return defect("COMPANY4: %d extents need transaction links, but %d links are indexed by address and %d by transaction", tied, c.ties.Len(), c.byTxn.Len())
 	}
 	ordered.Ascend(c.ties, func(t *tie) bool {
 		r, ok := c.recordAt(t.at)
 		u, same := c.tieOf(t.txn)
 		switch {
 		case !ok || !r.tied() || !same || u != t:
-			err = defect("COMPANY4: the tie of %s at %s has no extent", t.txn, c.addr(t.at))
+			err = defect("COMPANY4: the link of transaction %s at %s has no extent", t.txn, c.addr(t.at))
 		case c.ended.has(t.txn):
-			err = defect("COMPANY5: transaction %s has ended and is tied to %s", t.txn, c.addr(t.at))
+			err = defect("COMPANY5: transaction %s has ended but is still linked to %s", t.txn, c.addr(t.at))
 		case r.home:
 			err = c.verifyHome(r, t)
 		case t.blocks != nil || t.company == c.cfg.ID && r.state != message.Reserved || t.company == 0 || (t.home != 0) != (r.state == message.Part):
@@ -110,15 +110,15 @@ func (c *Company) verifyHome(r record, t *tie) error {
 	a := c.addr(r.at)
 	m := message.Message{Op: message.COMMIT, Txn: t.txn, Size: r.size, Value: t.blocks[0].Size, Blocks: t.blocks[1:]}
 	if wrong := c.cfg.arguments(&m); wrong != nil {
-		return defect("COMPANY4: the home at %s: %s", a, wrong.Text)
+		return defect("COMPANY4: invalid home block at %s: %s", a, wrong.Text)
 	}
 	if first := t.blocks[0]; t.home != a || t.company != c.cfg.ID || first.Behind != a || first.Company != c.cfg.ID {
-		return defect("COMPANY4: the home at %s calls itself %s in company %s, behind it %s", a, t.home, t.company, first.Behind)
+		return defect("COMPANY4: the home block at %s records home %s in company %s, with backing address %s", a, t.home, t.company, first.Behind)
 	}
 	next := a
 	for _, b := range t.blocks {
 		if b.Address != next {
-			return defect("COMPANY4: a block of the home at %s is at %s, not %s", a, b.Address, next)
+			return defect("COMPANY4: a block of the allocation at %s is at %s, expected %s", a, b.Address, next)
 		}
 		next += message.Addr(b.Size)
 	}
@@ -147,7 +147,7 @@ func (c *Company) verifyZeros() error {
 		}
 		c.ascend(from, blank)
 		if i := slices.IndexFunc(mine, func(b byte) bool { return b != 0 }); i >= 0 {
-			return defect("COMPANY3: the byte at %s is not zero and in no live block", from+message.Addr(i))
+			return defect("COMPANY3: the unallocated byte at %s is not zero", from+message.Addr(i))
 		}
 	}
 	return nil
@@ -159,20 +159,20 @@ func (c *Company) verifyClients() error {
 	for _, k := range c.clients.list() {
 		answers += k.w.answers.len()
 		if k.last < last || k.last > c.clock || c.clients.byID[k.id] == nil {
-			return defect("COMPANY6: client %s was heard at %d, the one before it at %d; it is %d", k.id, k.last, last, c.clock)
+			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d", k.id, k.last, last, c.clock)
 		}
 		last = k.last
 		for i, a := range k.w.answers.kept() {
 			if a.seq < k.w.low || a.seq-k.w.low >= MaxWindow {
-				return defect("COMPANY6: client %s has an answer to %d; low is %d", k.id, a.seq, k.w.low)
+				return defect("COMPANY6: client %s has a reply to request %d, outside the window that starts at %d", k.id, a.seq, k.w.low)
 			}
 			if i > 0 && a.seq <= k.w.answers.kept()[i-1].seq {
-				return defect("COMPANY6: the answers of client %s are out of order at %d", k.id, a.seq)
+				return defect("COMPANY6: the replies for client %s are out of order at request %d", k.id, a.seq)
 			}
 		}
 	}
 	if answers != c.clients.answers || len(c.clients.byID) != c.clients.used.Len() {
-		return defect("COMPANY6: %d answers kept, %d counted; %d clients, %d in order of use", answers, c.clients.answers, len(c.clients.byID), c.clients.used.Len())
+		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list", answers, c.clients.answers, len(c.clients.byID), c.clients.used.Len())
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (c *Company) verifyClients() error {
 func (c *Company) verifyLeases() error {
 	for l := range c.leases.All() {
 		if l.End() > uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize {
-			return defect("LEASE1: the lease with token %d ends behind the window", l.Token)
+			return defect("LEASE1: lease %d extends past the address range", l.Token)
 		}
 	}
 	return c.leases.Check()

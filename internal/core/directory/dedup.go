@@ -63,8 +63,8 @@ func (a *answer) size() int     { return len(a.Text) + len(a.Data) }
 
 func (a *answer) result(d *message.Directory) company.Result {
 	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
-		return refuse(message.TooOld, "the heap was restored, or a company recovered, since the first attempt with this idempotency key, so what that attempt "+
-			"looked up is out of date; nothing was changed now; check the data, and use a new key to send the request again")
+		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; "+
+			"nothing was changed; check the data, and send the request again with a new key")
 	}
 	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
 }
@@ -120,7 +120,7 @@ func (x *dedup) load(w *window) error {
 	var last uint64
 	for _, a := range w.Answers {
 		if a == nil || a.Clock < last || a.Clock > w.Clock || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
-			return message.Errorf(message.Corrupt, "the directory's snapshot is damaged: a stored answer is invalid, duplicated or out of order")
+			return message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: a stored reply is invalid, duplicated or out of order")
 		}
 		x.add(a)
 		last = a.Clock

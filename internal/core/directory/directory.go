@@ -70,6 +70,8 @@ func (s *State) execute(m *message.Message) company.Result {
 	return result
 }
 
+// refuse makes a refusal. Unless the code is Busy, Stale or Retry, the text is stored for deduplication, so it is replicated state
+// and must never change. Package refusal rewords it for display.
 func refuse(c message.Code, format string, args ...any) company.Result {
 	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
 }
@@ -81,7 +83,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return company.Result{}
 	case message.REGCHANGE:
 		if m.Value == 1 && m.Size != d.Epoch {
-			return refuse(message.Stale, "the directory has changed since this move of registers was planned: from epoch %d to %d; plan it again", m.Size, d.Epoch) // DIRECTORY6
+			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", m.Size, d.Epoch) // DIRECTORY6
 		}
 		if m.Value == 1 {
 			return spread(d, m.Data, true, 0)
@@ -185,7 +187,7 @@ func boot(n *message.Node, said message.Node) company.Result {
 // Read answers DIRECTORY.
 func (s *State) Read(m *message.Message) *message.Message {
 	if m.Op != message.DIRECTORY {
-		return m.Answer(message.Unsupported, fmt.Sprintf("the directory does not answer %s", m.Op))
+		return m.Answer(message.Unsupported, fmt.Sprintf("the directory does not support %s as a read operation", m.Op))
 	}
 	answer := m.Answer(message.Done, "")
 	answer.Epoch = s.d.Epoch
@@ -239,26 +241,26 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 func Load(r io.Reader) (*State, error) {
 	head := make([]byte, 16)
 	if _, err := io.ReadFull(r, head); err != nil {
-		return nil, fmt.Errorf("read the directory's snapshot: %w", err)
+		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
 	}
 	size := binary.LittleEndian.Uint32(head[12:])
 	if string(head[:4]) != magic || size > maxSize {
-		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is damaged: its first bytes are wrong")
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: invalid header")
 	}
 	rest, err := io.ReadAll(io.LimitReader(r, int64(size)+4))
 	if err != nil {
-		return nil, fmt.Errorf("read the directory's snapshot: %w", err)
+		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
 	}
 	if len(rest) != int(size)+4 {
-		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is damaged: its end is missing")
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is truncated")
 	}
 	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, rest[:size])
 	if sum != binary.LittleEndian.Uint32(rest[size:]) {
-		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is damaged: its checksum is wrong")
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: checksum mismatch")
 	}
 	body := stored{Directory: new(message.Directory)}
 	if err := json.Unmarshal(rest[:size], &body); err != nil {
-		return nil, message.Errorf(message.Corrupt, "the directory's snapshot is not JSON: %v", err)
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is not valid JSON: %v", err)
 	}
 	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:])}
 	if body.Dedup != nil {
@@ -276,7 +278,7 @@ func Load(r io.Reader) (*State, error) {
 func (s *State) Check() error {
 	for i, c := range s.d.Companies {
 		if int(c.ID) != i {
-			return message.Errorf(message.Corrupt, "the directory is damaged: it lists company %s at place %d", c.ID, i)
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is listed at position %d", c.ID, i)
 		}
 		seen := map[[2]uint64]bool{}
 		for _, o := range c.Owners {
@@ -285,23 +287,23 @@ func (s *State) Check() error {
 				key[1] = 1
 			}
 			if seen[key] {
-				return message.Errorf(message.Corrupt, "the directory is damaged: company %s has node %s as an owner twice", c.ID, o.Node) // DIRECTORY4
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s lists node %s as an owner twice", c.ID, o.Node) // DIRECTORY4
 			}
 			seen[key] = true
 			if o.Replica >= c.Next {
-				return message.Errorf(message.Corrupt, "the directory is damaged: company %s has replica %d, but the next one is %d", c.ID, o.Replica, c.Next) // DIRECTORY2
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s has replica %d, but its next replica ID is %d", c.ID, o.Replica, c.Next) // DIRECTORY2
 			}
 			if s.d.Node(o.Node) == nil {
-				return message.Errorf(message.Corrupt, "the directory is damaged: company %s is owned by node %s, which does not exist", c.ID, o.Node)
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which does not exist", c.ID, o.Node)
 			}
 			if s.d.Node(o.Node).Gone {
-				return message.Errorf(message.Corrupt, "the directory is damaged: company %s is owned by node %s, which has left for good", c.ID, o.Node) // DIRECTORY7
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which has been removed", c.ID, o.Node) // DIRECTORY7
 			}
 		}
 	}
 	for i, n := range s.d.Nodes {
 		if int(n.ID) != i {
-			return message.Errorf(message.Corrupt, "the directory is damaged: it lists node %s at place %d", n.ID, i)
+			return message.Errorf(message.Corrupt, "the directory is corrupt: node %s is listed at position %d", n.ID, i)
 		}
 	}
 	return s.checkRegisters()

@@ -33,9 +33,9 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 		return nil
 	}
 	if r.Format > Latest {
-		return message.Errorf(message.Unsupported, "the snapshot has format %d, and this program supports formats up to %d; use a newer program", r.Format, Latest)
+		return message.Errorf(message.Unsupported, "the snapshot has data format %d, but this version of dmalloc supports formats up to %d; use a newer version", r.Format, Latest)
 	}
-	return message.Errorf(message.Unsupported, "the snapshot has format %d, and this cluster has format %d; run `upgrade` first", r.Format, d.Format())
+	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; run `upgrade` first", r.Format, d.Format())
 }
 
 // changeName applies NAME.
@@ -47,8 +47,8 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	if why := lacks(d, "names", withNames); why.Code != message.Done {
 		return why
 	}
-	if err := message.CheckName(said.Name); err != nil {
-		return refuse(message.CodeOf(err), "%s", err.Error())
+	if message.CheckName(said.Name) != nil {
+		return invalidName(said.Name)
 	}
 	switch {
 	case !HasTags(d):
@@ -61,13 +61,21 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	case m.Status != message.Done: // the company refused to issue a tag
 		return refuse(m.Status, "%s", m.Text)
 	case m.Value == message.NameSet && said.Tag == 0: // the leader had not seen the upgrade yet
-		return refuse(message.Busy, "the name %s has no tag from its company; nothing was done, try again", said.Name)
+		return refuse(message.Busy, "the name %s has not yet been tagged by its company; nothing was changed; try again", said.Name)
 	}
 	home, _ := said.Address.Company()
 	if c := d.Company(home); c != nil && c.Generation != m.Length {
-		return refuse(message.Stale, "company %s was restored or recovered while the name %s was being changed; nothing was done, try again", home, said.Name)
+		return refuse(message.Stale, "company %s was restored or recovered while the name %s was being changed; nothing was changed; try again", home, said.Name)
 	}
 	return changeTagged(d, said, m.Value)
+}
+
+// invalidName refuses a name that message.CheckName rejects. It has its own texts because they are stored.
+func invalidName(name string) company.Result {
+	if name == "_" || message.IsName(name) {
+		return refuse(message.InvalidArgument, "%s is a word of the shell and cannot be a name; choose another", message.Quote(name))
+	}
+	return refuse(message.InvalidArgument, "%s cannot be a name: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)
 }
 
 // changeTagged applies a step of NAME that depends on what a company has reported about a tag (DIRECTORY12).
@@ -76,7 +84,7 @@ func changeTagged(d *message.Directory, said message.Name, step uint64) company.
 	switch {
 	case step == message.NameSet && i >= 0 && d.Names[i].Tag != 0 && d.Names[i].Tag != said.Tag:
 		// One of the two tags has ended. The leader finds out which before the next attempt.
-		return refuse(message.Busy, "%s still has the name of another allocation; nothing was done, try again", said.Address)
+		return refuse(message.Busy, "%s still has the name of an earlier allocation; nothing was changed; try again", said.Address)
 	case step == message.NameSet:
 		return name(d, said, false)
 	case step == message.NamePurge && i >= 0 && d.Names[i] == said:

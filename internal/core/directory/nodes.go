@@ -74,12 +74,12 @@ func leave(d *message.Directory, id uint64) company.Result {
 	}
 	for _, c := range d.Companies {
 		if slices.Contains(c.OwnerNodes(), n.ID) {
-			return refuse(message.Busy, "node %s still owns company %s", n.ID, c.ID)
+			return refuse(message.Busy, "node %s is still an owner of company %s", n.ID, c.ID)
 		}
 	}
 	keeps := func(m message.Member) bool { return m.Node == n.ID }
 	if slices.ContainsFunc(d.Registers.Members, keeps) || slices.ContainsFunc(d.Registers.Next, keeps) {
-		return refuse(message.Busy, "node %s still keeps registers", n.ID)
+		return refuse(message.Busy, "node %s still stores registers", n.ID)
 	}
 	n.Gone = true
 	return company.Result{}

@@ -66,7 +66,7 @@ func begin(d *message.Directory, data []byte) company.Result {
 		return noCompany(d, m.Company)
 	}
 	if m.Epoch != d.Epoch {
-		return refuse(message.Stale, "the directory has changed since this move was planned: from epoch %d to %d; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
+		return refuse(message.Stale, "the directory changed from epoch %d to %d after this move was planned; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
 	}
 	var from *message.Owner
 	if m.From != 0 {
@@ -75,13 +75,13 @@ func begin(d *message.Directory, data []byte) company.Result {
 		}
 	}
 	if c.Changing() && (from == nil || !from.Joining || from.Leaving) {
-		return refuse(message.Busy, "the owners of company %s are changing already; try again when that is done", c.ID) // DIRECTORY6
+		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
 	}
 	if m.Node == message.NoNode {
 		return giveUp(d, c, from)
 	}
 	if from != nil && from.Joining {
-		return refuse(message.Busy, "replica %d is joining company %s and may vote already; give it up first, without a successor", from.Replica, c.ID) // DIRECTORY9
+		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
 	}
 	switch n := d.Node(m.Node); {
 	case n == nil:
@@ -197,7 +197,7 @@ func found(d *message.Directory, data []byte) company.Result {
 		return refuse(message.InvalidArgument, "the description of a company is not JSON")
 	}
 	if int(said.ID) < len(d.Companies) {
-		return refuse(message.Stale, "company %s exists", said.ID)
+		return refuse(message.Stale, "company %s already exists", said.ID)
 	}
 	if int(said.ID) != len(d.Companies) || said.ID > message.MaxCompany {
 		return refuse(message.InvalidArgument, "company %s cannot be founded: the next one is %d, and the last possible one is %d", said.ID, len(d.Companies), message.MaxCompany)

@@ -29,7 +29,7 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 		return refuse(message.Unsupported, "the directory cannot begin anew in this way, because it would have to agree to that itself")
 	}
 	if m.Epoch != d.Epoch {
-		return refuse(message.Stale, "the directory has changed since this recovery was planned: from epoch %d to %d; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
+		return refuse(message.Stale, "the directory changed from epoch %d to %d after this recovery was planned; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
 	}
 	if o := c.Owner(m.From); o == nil || o.Node != m.Node {
 		return refuse(message.InvalidArgument, "company %s has no replica %d on node %s", c.ID, m.From, m.Node)

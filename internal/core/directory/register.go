@@ -77,7 +77,7 @@ func spreadDone(d *message.Directory, epoch uint64) company.Result {
 		return refuse(message.InvalidArgument, "the nodes that keep registers are not changing; they are at epoch %d", r.Epoch)
 	}
 	if epoch != r.Epoch {
-		return refuse(message.Stale, "the change of epoch %d was replaced by a later one; the registers are at epoch %d", epoch, r.Epoch) // DIRECTORY5
+		return refuse(message.Stale, "the register reconfiguration of epoch %d was superseded; the current epoch is %d", epoch, r.Epoch) // DIRECTORY5
 	}
 	r.Epoch++
 	r.Members, r.Next = r.Next, nil
@@ -107,8 +107,8 @@ func addJob(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &j); err != nil {
 		return refuse(message.InvalidArgument, "the description of a job is not JSON")
 	}
-	if err := message.CheckJobName(j.Name); err != nil {
-		return refuse(message.InvalidArgument, "%s", err.Error())
+	if message.CheckJobName(j.Name) != nil { // its text may change, but this one is stored
+		return refuse(message.InvalidArgument, "%s is not a name for a job: use up to %d letters, digits, - _ and . after the first", message.Quote(j.Name), message.MaxJobName)
 	}
 	i, found := findJob(d, j.Name)
 	if found {
@@ -148,10 +148,10 @@ func (s *State) checkRegisters() error {
 	for _, list := range [][]message.Member{s.d.Registers.Members, s.d.Registers.Next} {
 		for i, m := range list {
 			if s.d.Node(m.Node) == nil {
-				return message.Errorf(message.Corrupt, "the directory is damaged: registers are kept on node %s, which does not exist", m.Node)
+				return message.Errorf(message.Corrupt, "the directory is corrupt: registers are stored on node %s, which does not exist", m.Node)
 			}
 			if i > 0 && list[i-1].Node >= m.Node {
-				return message.Errorf(message.Corrupt, "the directory is damaged: the members of the registers are not in order, %s is before %s", list[i-1], m)
+				return message.Errorf(message.Corrupt, "the directory is corrupt: the register members are out of order (%s precedes %s)", list[i-1], m)
 			}
 		}
 	}

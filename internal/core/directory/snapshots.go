@@ -88,7 +88,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 		return why
 	}
 	if r.Epoch != d.Epoch {
-		return refuse(message.Stale, "the directory has changed since this restore was planned: from epoch %d to %d; plan it again", r.Epoch, d.Epoch) // DIRECTORY6
+		return refuse(message.Stale, "the directory changed from epoch %d to %d after this restore was planned; plan it again", r.Epoch, d.Epoch) // DIRECTORY6
 	}
 	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)

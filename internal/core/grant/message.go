@@ -64,7 +64,7 @@ const headSize = 24
 
 var (
 	order        = binary.LittleEndian
-	errMalformed = errors.New("a message about pages is malformed")
+	errMalformed = errors.New("malformed page message")
 )
 
 // Append encodes the message.

@@ -22,7 +22,7 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 // Step is the mapping after a step that its sender has decided in an epoch. The old one stays as it is.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
 	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) {
-		return nil, message.Errorf(message.Fenced, "epoch %d of the memory at %s is over; nothing was done", epoch, old.Address)
+		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
 	}
 	if s.First < 0 || s.First > s.End || s.End > len(old.Units) || s.Unit.Loan > message.LentToWrite || s.Member.Node >= message.MaxNodes {
 		return nil, message.Errorf(message.InvalidArgument, "the memory at %s has no units %d to %d, or there is no such loan or node", old.Address, s.First, s.End)
@@ -69,7 +69,7 @@ func join(m *message.Mapping, who message.Mapper) *message.Error {
 	case x == nil && len(m.Members) == message.MaxMappers:
 		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them", len(m.Members), m.Address)
 	case x != nil && x.Session != who.Session && x.Left == 0:
-		return message.Errorf(message.Busy, "an earlier mapd of node %s may still use the memory at %s; try again in 3 s", x.Node, m.Address)
+		return message.Errorf(message.Busy, "a previous mapd on node %s may still be using the mapping at %s; try again in 3 s", x.Node, m.Address)
 	}
 	m.Epoch++
 	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), func(n message.NodeID) bool { return n == who.Node })
@@ -141,10 +141,10 @@ func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 // Check says why there can be no such mapping, nil if there can.
 func Check(m *message.Mapping) error {
 	if m.Size == 0 || m.Size > message.WindowSize || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
-		return errors.New("its address, its size or the number of its members is impossible")
+		return errors.New("invalid address, size or number of members")
 	}
 	if _, units := m.UnitsOf(m.Address, m.Size); units != len(m.Units) {
-		return errors.New("its units do not cover it")
+		return errors.New("the number of units does not match the size")
 	}
 	return nil
 }
@@ -166,8 +166,8 @@ func Loss(m *message.Mapping, name string, page int, nowMS int64) *message.Error
 	slices.Sort(nodes)
 	name, age := cmp.Or(name, m.Address.String()), "an older version"
 	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 {
-		age = fmt.Sprintf("it as it was %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
+		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
 	}
-	return message.Errorf(message.Lost, "the page at %s of %s is lost: its newest bytes may be on the machine of node %s, which is dead or cut off; the log has %s, and `map accept %s` goes on from there",
+	return message.Errorf(message.Lost, "the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; the cluster has %s; run `map accept %s` to continue with that version",
 		m.Address+message.Addr(page)*message.PageSize, name, cmp.Or(strings.Join(slices.Compact(nodes), " or "), m.Home.String()), age, name)
 }

@@ -9,7 +9,7 @@ func defect(format string, args ...any) error {
 // Check verifies what doc.go promises of a table.
 func (t *Table) Check() (err error) {
 	if t.byToken.Len() > MaxLeases {
-		return defect("LEASE23: there are %d, at most %d are possible", t.byToken.Len(), MaxLeases)
+		return defect("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
 	}
 	n := 0
 	var reach, exclusive uint64 // where leases so far end, and exclusive ones
@@ -21,13 +21,13 @@ func (t *Table) Check() (err error) {
 		session, known := sessions[l.Node]
 		switch {
 		case !ok || same != l || !t.byNode.Has(l):
-			return defect("the lease with token %d is not found by it or by its node", l.Token)
+			return defect("lease %d is missing from the token index or the node index", l.Token)
 		case !l.possible() || l.Token == 0 || l.Token > t.last:
-			return defect("LEASE21: there is a lease with token %d, the last one given is %d", l.Token, t.last)
+			return defect("LEASE21: lease %d is invalid; the last token issued is %d", l.Token, t.last)
 		case l.First < ends[l.Node]:
 			return defect("LEASE1: node %s has two leases on page %d", l.Node, l.First)
 		case l.First < exclusive || l.Exclusive && l.First < reach:
-			return defect("LEASE1: page %d has two leases, one of them exclusive", l.First)
+			return defect("LEASE1: page %d has two leases, and one is exclusive", l.First)
 		case known && session != l.Session:
 			return defect("LEASE22: node %s has leases in sessions %d and %d", l.Node, session, l.Session)
 		}
@@ -37,7 +37,7 @@ func (t *Table) Check() (err error) {
 		}
 	}
 	if n != t.byToken.Len() || n != t.byNode.Len() {
-		return defect("%d leases by page, %d by token, %d by node", n, t.byToken.Len(), t.byNode.Len())
+		return defect("%d leases are indexed by page, %d by token and %d by node", n, t.byToken.Len(), t.byNode.Len())
 	}
 	return t.pages.check()
 }
@@ -49,14 +49,14 @@ func (t *tree) check() error {
 	}
 	n := *t
 	if n.update().end != t.end {
-		return defect("the tree ends at page %d, not %d", n.end, t.end)
+		return defect("the interval tree should end at page %d, but records %d", n.end, t.end)
 	}
 	for _, c := range []*tree{t.left, t.right} {
 		if c == nil {
 			continue
 		}
 		if weight(c.Token) > weight(t.Token) || before(c.Lease, t.Lease) != (c == t.left) {
-			return defect("the lease with token %d is below the one with token %d", c.Token, t.Token)
+			return defect("lease %d is misplaced below lease %d in the interval tree", c.Token, t.Token)
 		}
 		if err := c.check(); err != nil {
 			return err

@@ -168,10 +168,10 @@ func Restore(last uint64, leases []Lease) (*Table, error) {
 	t.last = last
 	for _, l := range leases {
 		if !l.possible() || t.Len() >= MaxLeases {
-			return nil, defect("the lease with token %d, or so many, cannot be", l.Token)
+			return nil, defect("lease %d is invalid, or there are too many leases", l.Token)
 		}
 		if _, ok := t.Get(l.Token); ok {
-			return nil, defect("LEASE21: token %d is there twice", l.Token)
+			return nil, defect("LEASE21: duplicate token %d", l.Token)
 		}
 		t.insert(l)
 	}

@@ -345,11 +345,11 @@ func (s *Store) Check() error {
 	for off, p := range s.All() {
 		count++
 		if isZero(p) {
-			return message.Errorf(message.Internal, "page: PAGE1: the page at offset %d is all zero", off)
+			return message.Errorf(message.Internal, "page: PAGE1: the stored page at offset %d contains only zeros", off)
 		}
 	}
 	if count != s.count {
-		return message.Errorf(message.Internal, "page: PAGE3: %d pages exist, %d are counted", count, s.count)
+		return message.Errorf(message.Internal, "page: PAGE3: found %d pages, but the counter is %d", count, s.count)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 		if v == nil {
 			return nil, nil
 		}
-		why = "the type null allows no other value; the type any allows all"
+		why = "the type null accepts only null; use the type any to accept any value"
 	case "bool":
 		if _, ok := v.(bool); ok {
 			return v, nil
@@ -94,7 +94,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 			return n, nil
 		}
 		if _, ok := decimalOf(v); ok {
-			why = fmt.Sprintf("write a whole number from %d to %d in plain digits, or use the type float or text", math.MinInt64, math.MaxInt64)
+			why = fmt.Sprintf("use an integer from %d to %d in plain digits, or use the type float or text", math.MinInt64, math.MaxInt64)
 		}
 	case "float":
 		f, reason, ok := fitFloat(v)
@@ -137,7 +137,7 @@ func fitBytes(v any) (any, *mismatch) {
 	s, ok := v.(string)
 	b, err := base64.StdEncoding.DecodeString(s)
 	if !ok || err != nil {
-		return nil, mismatchf("%s is not bytes: write them as a string in base64, such as %q for hello", shown(v), "aGVsbG8=")
+		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello", shown(v), "aGVsbG8=")
 	}
 	return b, nil
 }
@@ -149,7 +149,7 @@ func (t *Type) fitRef(v any) (any, *mismatch) {
 		b, err = hex.DecodeString(s)
 	}
 	if err != nil || len(b) != sha256.Size {
-		return nil, mismatchf("%s is not a reference to %s: write the whole key, %d hexadecimal digits", shown(v), t.table, 2*sha256.Size)
+		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits", shown(v), t.table, 2*sha256.Size)
 	}
 	return b, nil
 }
@@ -182,7 +182,7 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 		if t.kind == "object" {
 			switch f := t.fields[name]; {
 			case f == nil:
-				return nil, mismatchf("the type has no field %s; it is %s", message.Quote(name), t.JSON())
+				return nil, mismatchf("unknown field %s; the type is %s", message.Quote(name), t.JSON())
 			case !f.absent:
 				required++
 			case x == nil:

@@ -69,7 +69,7 @@ func (k Key) Parse(s string) ([]byte, error) {
 	if k.Content {
 		b, err := hex.DecodeString(s)
 		if err != nil || len(b) != sha256.Size {
-			return nil, invalid("%s is no key by content; it has %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+			return nil, invalid("invalid content key %s: expected %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
 		}
 		return b, nil
 	}
@@ -78,7 +78,7 @@ func (k Key) Parse(s string) ([]byte, error) {
 		return nil, err
 	}
 	if len(parts) != len(k.Columns) {
-		return nil, invalid("%s has %d of the key's %d columns (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return nil, invalid("the key %s has %d columns, but the table's key has %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
 	}
 	return k.encode(parts)
 }
@@ -91,7 +91,7 @@ func (k Key) From(s string) ([]byte, error) {
 	case k.Content:
 		b, err := hex.DecodeString(wholeBytes(s))
 		if err != nil || len(s) > 2*sha256.Size {
-			return nil, invalid("%s is not the beginning of a content key; give up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+			return nil, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
 		}
 		return b, nil
 	}
@@ -100,7 +100,7 @@ func (k Key) From(s string) ([]byte, error) {
 		return nil, err
 	}
 	if len(parts) > len(k.Columns) {
-		return nil, invalid("%s has %d columns, and the key has %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return nil, invalid("the key %s has %d columns, but the table's key has only %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
 	}
 	if len(parts) == 0 {
 		return nil, nil
@@ -134,7 +134,7 @@ func (k Key) split(s string) ([]string, error) {
 	}
 	v, err := parseJSON([]byte(s))
 	if err != nil {
-		return nil, invalid("the key %s begins like a JSON list: %v", message.Quote(s), err)
+		return nil, invalid("the key %s starts with [ but is not a valid JSON list: %v", message.Quote(s), err)
 	}
 	all := v.([]any)
 	parts := make([]string, len(all))
@@ -145,7 +145,7 @@ func (k Key) split(s string) ([]string, error) {
 		case json.Number:
 			parts[i] = x.String()
 		default:
-			return nil, invalid("column %d of %s is neither a text nor a number", i+1, message.Quote(s))
+			return nil, invalid("column %d of the key %s must be a string or a number", i+1, message.Quote(s))
 		}
 	}
 	return parts, nil
@@ -156,19 +156,19 @@ func (k Key) encode(parts []string) (b []byte, err error) {
 		switch k.Columns[i].Type {
 		case "text":
 			if !utf8.ValidString(s) {
-				return nil, invalid("the key %s is not valid UTF-8; for binary keys use a table with keys of the kind `bytes`", message.Quote(s))
+				return nil, invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(s))
 			}
 			b = appendBytes(b, []byte(s))
 		case "int":
 			n, err := strconv.ParseInt(s, 10, 64)
 			if err != nil {
-				return nil, invalid("the key %s is not a whole number from %d to %d; other keys need a table with keys of the kind `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
+				return nil, invalid("the key %s is not an integer from %d to %d; for other keys, use a table with the key type `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
 			}
 			b = appendInt(b, n)
 		case "bytes":
 			raw, err := hex.DecodeString(s)
 			if err != nil {
-				return nil, invalid("the key %s is not a sequence of bytes; write two hexadecimal digits for each byte", message.Quote(s))
+				return nil, invalid("the key %s is not valid hexadecimal; use two digits for each byte", message.Quote(s))
 			}
 			b = appendBytes(b, raw)
 		}
@@ -179,13 +179,13 @@ func (k Key) encode(parts []string) (b []byte, err error) {
 // Encode encodes a key from the values of its columns: string, int64 or []byte.
 func (k Key) Encode(columns ...any) (b []byte, err error) {
 	if k.Content || len(columns) != len(k.Columns) {
-		return nil, invalid("a key of %d columns is none of the kind %s", len(columns), k)
+		return nil, invalid("a key with %d columns does not match the key type %s", len(columns), k)
 	}
 	for i, x := range columns {
 		switch x := x.(type) {
 		case string:
 			if err = k.is(i, "text"); !utf8.ValidString(x) {
-				err = invalid("the key %s is not valid UTF-8; for binary keys use a table with keys of the kind `bytes`", message.Quote(x))
+				err = invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(x))
 			}
 			b = appendBytes(b, []byte(x))
 		case int64:
@@ -195,7 +195,7 @@ func (k Key) Encode(columns ...any) (b []byte, err error) {
 			err = k.is(i, "bytes")
 			b = appendBytes(b, x)
 		default:
-			err = invalid("a key has no column of type %T", x)
+			err = invalid("a key column cannot have the Go type %T", x)
 		}
 		if err != nil {
 			return nil, err
@@ -225,7 +225,7 @@ func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(
 
 // Decode returns the columns of an encoded key: string, int64 or []byte.
 func (k Key) Decode(b []byte) ([]any, error) {
-	damaged := func() error { return message.Errorf(message.Corrupt, "a stored key is not of the kind %s", k) }
+	damaged := func() error { return message.Errorf(message.Corrupt, "a stored key does not match the key type %s", k) }
 	all := make([]any, 0, len(k.Columns))
 	for _, c := range k.Columns {
 		if c.Type == "int" {

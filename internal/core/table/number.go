@@ -95,7 +95,7 @@ func whole(v any) (int64, bool) {
 // If it cannot, why says so; why is empty if v is not a number at all.
 func fitFloat(v any) (f float64, why string, ok bool) {
 	if f, ok := v.(float64); ok {
-		return f + 0, "JSON has no NaN and no infinity; store it as text", !math.IsNaN(f) && !math.IsInf(f, 0)
+		return f + 0, "JSON cannot represent NaN or infinity; store it as text", !math.IsNaN(f) && !math.IsInf(f, 0)
 	}
 	d, ok := decimalOf(v)
 	if !ok {
@@ -105,9 +105,9 @@ func fitFloat(v any) (f float64, why string, ok bool) {
 	case exact:
 		return f + 0, "", true
 	case math.IsInf(f, 0):
-		return 0, "it is beyond the range of a 64-bit float; store it as text, in quotes, under the type text or any", false
+		return 0, "it is out of range for a 64-bit float; store it as a quoted string, with the type text or any", false
 	default:
-		return 0, "a 64-bit float would round it to " + string(plain(f+0)) + "; write that number instead, or store it as text, in quotes, under the type text or any", false
+		return 0, "a 64-bit float would round it to " + string(plain(f+0)) + "; use that number instead, or store it as a quoted string, with the type text or any", false
 	}
 }
 

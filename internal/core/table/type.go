@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -58,16 +59,16 @@ func CheckType(text []byte) error {
 		return invalid("the type has lists and objects nested more than %d deep; flatten it, or use the type any for its inner parts", maxDepth)
 	}
 	if _, err := parseJSON(text); err != nil {
-		return fmt.Errorf("the type of the values: %w", err)
+		return fmt.Errorf("invalid value type: %w", err)
 	}
 	t, err := ParseType(text)
 	if err != nil {
-		return err
+		return refusal.RewordError(err)
 	}
 	t.walk(func(t *Type) {
 		for name, f := range t.fields {
 			if strings.HasSuffix(name, "?") && !f.isDeep() { // JSON writes it with one ?, which then reads as the marker
-				err = invalid("the name of the field %s cannot end in ?, which marks a field as optional; rename it", message.Quote(name))
+				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field", message.Quote(name))
 			}
 		}
 	})

@@ -51,7 +51,7 @@ func (t *Type) Encode(v any) ([]byte, error) {
 
 func (t *Type) encode(v any) ([]byte, error) {
 	if t.IsDocument() {
-		return nil, invalid("a document is no value like others; doc changes documents")
+		return nil, invalid("documents cannot be written as table values; use `doc` to change them")
 	}
 	x, m := t.fit(v, maxNest)
 	if m != nil {
@@ -88,7 +88,7 @@ func (t *Type) Decode(b []byte, v any) error {
 		err = decoder.Unmarshal(must(encoder.Marshal(withIntegers(x))), v)
 	}
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "the stored value does not fit into %T: %v", v, err)
+		return message.Errorf(message.InvalidArgument, "cannot decode the stored value into %T: %v", v, err)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
 			return text, nil
 		}
 	}
-	return nil, message.Errorf(message.Corrupt, "a stored value is damaged: %v", err)
+	return nil, message.Errorf(message.Corrupt, "a stored value is corrupt: %v", err)
 }
 
 // show makes of a decoded value what JSON has in its place.

@@ -122,7 +122,7 @@ func (r *reader) fill() {
 	case plain:
 		r.out, r.raw = r.raw, nil
 	case wide:
-		r.raw, r.err = nil, message.Errorf(message.InvalidArgument, "the text is in UTF-32; save it as UTF-8")
+		r.raw, r.err = nil, message.Errorf(message.InvalidArgument, "the text is encoded in UTF-32; save it as UTF-8")
 	default:
 		r.decode()
 	}
@@ -162,5 +162,5 @@ func (r *reader) unit(at int) rune {
 }
 
 func broken() error {
-	return message.Errorf(message.InvalidArgument, "the text looks like UTF-16, but half a character stands in it or at its end; save it as UTF-8")
+	return message.Errorf(message.InvalidArgument, "the text looks like UTF-16, but contains an incomplete character; save it as UTF-8")
 }

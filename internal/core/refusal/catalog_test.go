@@ -1,0 +1,206 @@
+package refusal
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// source says where a package produces stored texts.
+type source struct {
+	dir       string
+	calls     string // functions whose literal arguments are stored, wherever the package calls them
+	functions string // functions in which every literal with a space is stored
+	transient string // codes that the state machine does not store
+}
+
+var sources = []source{
+	{"../company", "refuse wrong full", "nothingAt judgeKey", "Retry Leased Fenced Busy"},
+	{"../directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
+	{"../../../message", "", "ParseItems wrong", ""},
+	{"../chain", "", "parsePublic wrongKey", ""},
+	{"../document", "", "MergeTo ParseEdit tooManyChanges bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
+	{"../grant", "", "Step join", "Fenced Busy"},
+	{"../page", "", "WriteAt", ""},
+	{"../table", "", "ParseKey parseWord parseType extends", ""},
+}
+
+// storedLiterals returns every literal that can become part of a stored refusal, with its position.
+func storedLiterals(t *testing.T) map[string]string {
+	found := map[string]string{}
+	fset := token.NewFileSet()
+	for _, s := range sources {
+		files, _ := filepath.Glob(s.dir + "/*.go")
+		missing := strings.Fields(s.functions)
+		for _, name := range files {
+			if strings.HasSuffix(name, "_test.go") {
+				continue
+			}
+			file, err := parser.ParseFile(fset, name, nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, d := range file.Decls {
+				if f, ok := d.(*ast.FuncDecl); ok {
+					is := func(listed string) bool { return listed == f.Name.Name || listed == receiver(f)+"."+f.Name.Name }
+					missing = slices.DeleteFunc(missing, is)
+					s.collect(f, slices.ContainsFunc(strings.Fields(s.functions), is), func(text string, at token.Pos) {
+						found[text] = fset.Position(at).String()
+					})
+				}
+			}
+		}
+		if len(missing) > 0 {
+			t.Errorf("%s has no functions %v; update sources", s.dir, missing)
+		}
+	}
+	return found
+}
+
+// collect calls add for each stored literal in f. If whole is set, f is one of s.functions.
+func (s source) collect(f ast.Node, whole bool, add func(string, token.Pos)) {
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.CompositeLit:
+			if lastName(n.Type) == "loggedError" { // see table.ParseType: only the second field is stored
+				s.collect(n.Elts[1], true, add)
+				return false
+			}
+		case *ast.CallExpr:
+			if len(n.Args) > 0 && slices.Contains(strings.Fields(s.transient), lastName(n.Args[0])) {
+				return false
+			}
+			if slices.Contains(strings.Fields(s.calls), lastName(n.Fun)) {
+				for _, a := range n.Args {
+					if text, ok := literal(a); ok && text != "%s" && text != "%v" {
+						add(text, a.Pos())
+					}
+				}
+			}
+		case *ast.BasicLit, *ast.BinaryExpr:
+			if text, ok := literal(n.(ast.Expr)); ok {
+				if whole && strings.Contains(strings.TrimSpace(text), " ") {
+					add(text, n.Pos())
+				}
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// literal evaluates a string literal or a concatenation that starts with one. Other operands become %s.
+func literal(e ast.Expr) (string, bool) {
+	switch e := e.(type) {
+	case *ast.BasicLit:
+		text, err := strconv.Unquote(e.Value)
+		return text, err == nil && e.Kind == token.STRING
+	case *ast.BinaryExpr:
+		if left, ok := literal(e.X); ok && e.Op == token.ADD {
+			if right, ok := literal(e.Y); ok {
+				return left + right, true
+			}
+			return left + "%s", true
+		}
+	}
+	return "", false
+}
+
+func lastName(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.Ident:
+		return e.Name
+	case *ast.SelectorExpr:
+		return e.Sel.Name
+	case *ast.StarExpr:
+		return lastName(e.X)
+	}
+	return ""
+}
+
+func receiver(f *ast.FuncDecl) string {
+	if f.Recv == nil {
+		return ""
+	}
+	return lastName(f.Recv.List[0].Type)
+}
+
+const plainFile = "testdata/plain.txt"
+
+// plainTexts returns the stored texts that are displayed as they are.
+func plainTexts(t *testing.T) []string {
+	b, err := os.ReadFile(plainFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.FieldsFunc(string(b), func(r rune) bool { return r == '\n' })
+}
+
+// REFUSAL1. Rewriting only adds lines, so that it cannot hide a change to a stored text.
+func TestStoredTextsArePinned(t *testing.T) {
+	stored, plain := storedLiterals(t), plainTexts(t)
+	pinned := slices.Clone(plain)
+	for _, rules := range catalog {
+		for _, r := range rules {
+			pinned = append(pinned, r.literals...)
+		}
+	}
+	for _, text := range pinned {
+		if stored[text] == "" {
+			t.Errorf("the stored text %q was changed or removed; restore it, and reword it with a rule in the catalog", text)
+		}
+	}
+	rewrite := os.Getenv("DMALLOC_REWRITE") != ""
+	for _, text := range slices.Sorted(maps.Keys(stored)) {
+		if slices.Contains(pinned, text) {
+			continue
+		}
+		if plain = append(plain, text); !rewrite {
+			t.Errorf("%s: %q is a new stored text; once its wording is final, pin it with DMALLOC_REWRITE=1", stored[text], text)
+		}
+	}
+	if rewrite {
+		slices.Sort(plain)
+		if err := os.WriteFile(plainFile, []byte(strings.Join(plain, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A rule under the wrong code would never match.
+func TestRulesHaveTheCodeOfTheirRefusal(t *testing.T) {
+	var code strings.Builder
+	for _, s := range sources {
+		files, _ := filepath.Glob(s.dir + "/*.go")
+		for _, name := range files {
+			if b, err := os.ReadFile(name); err == nil && !strings.HasSuffix(name, "_test.go") {
+				code.Write(b)
+			}
+		}
+	}
+	for c, rules := range catalog {
+		for _, r := range rules {
+			before, _, _ := strings.Cut(code.String(), strings.TrimSuffix(strings.TrimSuffix(strconv.Quote(r.literals[0]), `"`), "%s"))
+			call := before[strings.LastIndexByte(before, '(')+1:]
+			want := "invalidargument"
+			if call == "code, " { // decided at run time
+				continue
+			}
+			if _, name, ok := strings.Cut(call, "message."); ok {
+				want = strings.ToLower(strings.TrimSuffix(name, ", "))
+			}
+			if got := strings.ReplaceAll(message.Code(c).String(), "_", ""); got != want {
+				t.Errorf("the rule for %q is under %s, but the refusal has the code %s", r.literals[0], got, want)
+			}
+		}
+	}
+}

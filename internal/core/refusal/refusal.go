@@ -1,0 +1,174 @@
+package refusal
+
+import (
+	"strings"
+
+	"dmalloc/message"
+)
+
+// Reword returns the display wording of a stored refusal. It returns text unchanged if no rule matches.
+func Reword(code message.Code, text string) string {
+	if int(code) >= len(catalog) {
+		return text
+	}
+	for i := range catalog[code] {
+		r := &catalog[code][i]
+		if args, ok := r.stored.match(text); ok {
+			return clip(r.shown.render(args))
+		}
+	}
+	return text
+}
+
+// RewordError rewords an error from a function that the state machines also call. Call it before wrapping the error, because it
+// returns any error other than a *message.Error unchanged.
+func RewordError(err error) error {
+	e, ok := err.(*message.Error)
+	if !ok || e == nil {
+		return err
+	}
+	reworded := *e
+	if reworded.Text = Reword(e.Code, e.Text); reworded.Text == e.Text {
+		return err
+	}
+	return &reworded
+}
+
+// clip shortens a text that would not fit in a reply.
+func clip(s string) string {
+	if len(s) <= message.MaxText {
+		return s
+	}
+	return strings.ToValidUTF8(s[:message.MaxText-3], "") + "..."
+}
+
+// rule maps one stored format to its display wording.
+type rule struct {
+	stored, shown format
+	literals      []string // the string literals in the source that make up stored
+}
+
+// arg is a part of a rule that leaves a verb in place.
+const arg = ""
+
+// reword makes a rule. The verbs of shown take the arguments in the order in which they appear in the stored text, unless they
+// have an index, as in %[2]s.
+//
+// Some refusals are assembled from several literals. Each of parts replaces the next verb of stored, including the verbs of the
+// parts before it.
+func reword(stored, shown string, parts ...string) rule {
+	r := rule{shown: parse(shown), literals: []string{stored}}
+	from := 0
+	for _, part := range parts {
+		start, end := nextVerb(stored, from)
+		if from = end; part != arg {
+			stored, from = stored[:start]+part+stored[end:], start
+			r.literals = append(r.literals, part)
+		}
+	}
+	r.stored = parse(stored)
+	return r
+}
+
+// format is a parsed format string: text[0], verbs[0], text[1], and so on. It has one more text than verbs.
+type format struct {
+	text  []string
+	verbs []verb
+}
+
+type verb struct {
+	index  int  // of the argument
+	number bool // the verb is %d
+}
+
+// nextVerb finds the first verb at or after from. start is -1 if there is none.
+func nextVerb(s string, from int) (start, end int) {
+	i := strings.IndexByte(s[from:], '%')
+	if i < 0 {
+		return -1, -1
+	}
+	start = from + i
+	return start, start + strings.IndexAny(s[start:], "sdv") + 1
+}
+
+func parse(s string) (f format) {
+	for index := 0; ; index++ {
+		start, end := nextVerb(s, 0)
+		if start < 0 {
+			f.text = append(f.text, s)
+			return f
+		}
+		if s[start+1] == '[' {
+			index = int(s[start+2] - '1')
+		}
+		f.text, f.verbs = append(f.text, s[:start]), append(f.verbs, verb{index, s[end-1] == 'd'})
+		s = s[end:]
+	}
+}
+
+func (f format) render(args []string) string {
+	var b strings.Builder
+	for i, v := range f.verbs {
+		b.WriteString(f.text[i])
+		b.WriteString(args[v.index])
+	}
+	b.WriteString(f.text[len(f.verbs)])
+	return b.String()
+}
+
+// match returns the arguments with which f produces s, in the order in which they appear in s.
+func (f format) match(s string) (args []string, ok bool) {
+	n := len(f.verbs)
+	if n == 0 {
+		return nil, s == f.text[0]
+	}
+	if s, ok = strings.CutPrefix(s, f.text[0]); !ok {
+		return nil, false
+	}
+	if s, ok = strings.CutSuffix(s, f.text[n]); !ok {
+		return nil, false
+	}
+	for _, separator := range f.text[1:n] {
+		at, _ := scan(s, separator)
+		if at < 0 {
+			return nil, false
+		}
+		args, s = append(args, s[:at]), s[at+len(separator):]
+	}
+	args = append(args, s)
+	for i, a := range args {
+		if _, balanced := scan(a, ""); !balanced || f.verbs[i].number && !isNumber(a) {
+			return nil, false
+		}
+		if i > 0 { // if the separator before a occurs again, the text could also be split there (REFUSAL2)
+			if again, _ := scan(f.text[i][1:]+a, f.text[i]); again >= 0 {
+				return nil, false
+			}
+		}
+	}
+	return args, true
+}
+
+// scan returns the offset of the first separator in s that is not inside a Go or JSON string, or -1. Given an empty separator,
+// it reports whether all quotes and backslashes in s belong to complete strings.
+func scan(s, separator string) (at int, balanced bool) {
+	quoted := false
+	for i := 0; i < len(s); i++ {
+		switch {
+		case !quoted && separator != "" && strings.HasPrefix(s[i:], separator):
+			return i, true
+		case s[i] == '"':
+			quoted = !quoted
+		case s[i] == '\\' && !quoted:
+			return -1, false
+		case s[i] == '\\':
+			i++
+		}
+	}
+	return -1, !quoted
+}
+
+func isNumber(s string) bool {
+	s = strings.TrimPrefix(s, "-")
+	return s != "" && strings.Trim(s, "0123456789") == ""
+}
