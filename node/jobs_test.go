@@ -81,7 +81,7 @@ func TestJobOutlivesItsNode(t *testing.T) {
 			n.Close()
 			<-ended
 			switch {
-			case c.writes && (message.CodeOf(failed) != message.Unavailable || !strings.Contains(failed.Error(), "may be there")):
+			case c.writes && (message.CodeOf(failed) != message.Unavailable || !strings.Contains(failed.Error(), "may have been applied")):
 				t.Errorf("a job that had written ends with %+v, %v", x, failed)
 			case !c.writes && (failed != nil || x.Node == at):
 				t.Errorf("a job that had written nothing ends with %+v, %v", x, failed)
