@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 
@@ -132,20 +131,6 @@ func (n *Node) writeMetrics(w io.Writer) {
 		}
 	}
 	metrics.WriteProcessMetrics(w)
-}
-
-// residentBytes is the process's resident memory, and how much of that is mapped files; 0 where the system does not say.
-func residentBytes() (all, mapped uint64) {
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0, 0
-	}
-	var size uint64
-	if _, err := fmt.Sscan(string(b), &size, &all, &mapped); err != nil {
-		return 0, 0
-	}
-	page := uint64(os.Getpagesize())
-	return all * page, mapped * page
 }
 
 func clusterNumber(hex string) uint64 {

@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/page"
 	"dmalloc/internal/server/spill"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -63,7 +64,7 @@ func (n *Node) memoryUse() message.MemoryUse {
 	if n.memory.cached != nil {
 		u.Cache = n.memory.cached.Held()
 	}
-	resident, mapped := residentBytes()
+	resident, mapped := platform.Resident()
 	if n.spill != nil { // the system takes its pages away as it needs to
 		_, u.Spill = n.spill.Use()
 		resident -= mapped - min(mapped, offHeap)

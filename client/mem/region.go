@@ -1,3 +1,5 @@
+//go:build unix
+
 package mem
 
 import (
@@ -100,32 +102,6 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 // pointer is an address of shared memory, which the garbage collector neither moves nor frees.
 func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
 
-func (r *Region) attach(ctx context.Context, size uint64) (err error) {
-	kind := unix.MAP_SHARED
-	if r.faults, err = uffd.New(ctlsock.DeviceOf(ctx, r.socket)); err != nil {
-		r.explicit = message.Errorf(message.Unsupported, "shared memory cannot be used by touch here: %v; it works between Acquire and Release", err)
-		kind = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS
-	}
-	p, err := unix.MmapPtr(r.file, 0, pointer(r.address), uintptr(size), unix.PROT_NONE, kind|unix.MAP_FIXED_NOREPLACE)
-	if err != nil {
-		return err
-	}
-	if r.bytes = unsafe.Slice((*byte)(p), size); r.explicit != nil {
-		return ctx.Err()
-	}
-	_ = unix.Madvise(r.bytes, unix.MADV_NOHUGEPAGE) // a kernel may have no huge pages
-	whole := (size + message.PageSize - 1) &^ (message.PageSize - 1)
-	if err := errors.Join(unix.Madvise(r.bytes, unix.MADV_DONTFORK), unix.Madvise(r.bytes, unix.MADV_DONTDUMP), r.faults.Register(uint64(r.address), whole)); err != nil {
-		return err
-	}
-	q := r.letter(ctlsock.Watch, 0, size, uint64(r.address))
-	q.FDs = []int{int(r.faults)}
-	if err := r.call(ctx, q); err != nil {
-		return err
-	}
-	return unix.Mprotect(r.bytes, unix.PROT_READ|unix.PROT_WRITE)
-}
-
 func (r *Region) detach() {
 	if r.bytes != nil {
 		_ = unix.MunmapPtr(pointer(r.address), uintptr(len(r.bytes))) // it is mapped
@@ -191,8 +167,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 	if mode &= Write; r.explicit != nil {
 		return r.copyIn(ctx, hold{offset: offset, size: size, mode: mode})
 	}
-	advice := unix.MADV_POPULATE_READ + int(mode)
-	if ctx.Done() == nil && size <= message.PageSize && unix.Madvise(r.pages(offset, size), advice) == nil { // nothing can interrupt this
+	if ctx.Done() == nil && size <= message.PageSize && populate(r.pages(offset, size), mode) { // nothing can interrupt this
 		return nil
 	}
 	return r.call(ctx, r.letter(ctlsock.Get, offset, size, uint64(mode)))

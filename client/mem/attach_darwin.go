@@ -1,0 +1,11 @@
+package mem
+
+import (
+	"context"
+
+	"dmalloc/internal/preload/ctlsock"
+)
+
+func (r *Region) attach(context.Context, uint64) error { return ctlsock.ErrPlatform }
+
+func populate([]byte, Mode) bool { return false }
