@@ -67,7 +67,7 @@ func drawBoxes(in Heap) string {
 	// Every box has its place: graphviz itself would put all companies below each other, in an order of its own.
 	g.Attr("layout", dot.Literal("nop"))
 	g.Attr("splines", dot.Literal("true"))
-	title := "nothing is allocated"
+	title := "no allocations"
 	if len(pieces) > 0 {
 		title = heading(in)
 	}
@@ -162,9 +162,9 @@ func emptyText(c picture.Company, r *Row) string {
 	case r != nil || c.Allocations == 0:
 		return "empty"
 	case c.Allocations == 1:
-		return "1 allocation, not read"
+		return "1 allocation (not loaded)"
 	}
-	return fmt.Sprintf("%d allocations, not read", c.Allocations)
+	return fmt.Sprintf("%d allocations (not loaded)", c.Allocations)
 }
 
 // piecesOf lists the blocks of all allocations, by address.
@@ -208,7 +208,7 @@ func describe(p piece, name, nodes string) []string {
 		lines = append(lines, "named "+name)
 	}
 	if p.Behind != 0 && p.Behind != p.Address {
-		lines = append(lines, "lies at "+p.Behind.String())
+		lines = append(lines, "stored at "+p.Behind.String())
 	}
 	if p.whole.State != message.Allocated {
 		lines = append(lines, p.whole.State.String())

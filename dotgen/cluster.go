@@ -2,14 +2,12 @@ package dotgen
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/emicklei/dot"
 
-	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
 	"dmalloc/message"
 )
@@ -18,50 +16,53 @@ const (
 	alive   = "alive"
 	unknown = "unknown"
 
-	// maxGraph is up to how many nodes a cluster is drawn as a graph. With more, its arrows cannot be told apart.
-	maxGraph = 5
+	// maxHops limits the height of a network that is drawn as a graph.
+	maxHops = 12
 )
 
-// DrawCluster draws nodes, companies, who owns and leads what, and the links.
+// DrawCluster draws a table of companies and nodes that shows who owns and leads what, and the links between the nodes.
 func DrawCluster(s picture.State) string {
 	s = ordered(s)
-	if len(s.Nodes) > maxGraph {
-		return drawMatrix(s)
+	if len(s.Nodes) == 0 && len(s.Companies) == 0 {
+		g := newGraph("cluster")
+		note(g, "note", "no information about the cluster")
+		return write(g, "nodes, companies and links")
 	}
-	g := newGraph("cluster")
-	nodes := drawNodes(g, s)
-	drawCompanies(g, s, nodes)
-	drawLinks(g, s.Links, nodes)
-	if lines := verdict(s, 80); len(lines) > 0 {
-		g.Attr("label", quote(lines...))
-		g.Attr("labelloc", dot.Literal("t"))
-	}
-	if len(nodes) == 0 && len(s.Companies) == 0 {
-		note(g, "note", "nothing is known of the cluster")
+	hops := networkLevels(s)
+	g := drawMatrix(s, hops == nil)
+	if hops != nil {
+		drawNetwork(g, s, hops)
 	}
 	return write(g, "nodes, companies and links")
 }
 
-// drawNodes draws the nodes that are described, and as unknown those that others name.
-func drawNodes(g *dot.Graph, s picture.State) map[message.NodeID]dot.Node {
-	all := map[message.NodeID]picture.Node{}
-	for _, c := range s.Companies {
-		for _, o := range c.Owners {
-			all[o.Node] = picture.Node{ID: o.Node}
+// networkLevels returns each node's distance in hops from the first node. It returns nil if the network would not be
+// legible as a graph: if it is a mesh, or too large, dense or long, or not connected.
+func networkLevels(s picture.State) map[message.NodeID]int {
+	if s.Mesh || len(s.Nodes) < 2 || len(s.Nodes) > maxLinked {
+		return nil
+	}
+	links := tidyLinks(s.Links)
+	if 2*len(links) > 3*len(s.Nodes) {
+		return nil
+	}
+	hops := map[message.NodeID]int{s.Nodes[0].ID: 0}
+	for level := range maxHops {
+		for _, l := range links {
+			for _, ends := range [2][2]message.NodeID{{l.A, l.B}, {l.B, l.A}} {
+				_, reached := hops[ends[1]]
+				if from, ok := hops[ends[0]]; ok && from == level && !reached {
+					hops[ends[1]] = level + 1
+				}
+			}
 		}
 	}
-	for _, l := range s.Links {
-		all[l.A], all[l.B] = picture.Node{ID: l.A}, picture.Node{ID: l.B}
+	missing := func(n picture.Node) bool { _, ok := hops[n.ID]; return !ok }
+	stray := func(l picture.Link) bool { _, ok := hops[l.A]; return !ok }
+	if len(hops) != len(s.Nodes) || slices.ContainsFunc(s.Nodes, missing) || slices.ContainsFunc(links, stray) {
+		return nil
 	}
-	for _, n := range s.Nodes {
-		all[n.ID] = n
-	}
-	drawn := map[message.NodeID]dot.Node{}
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		n := all[id]
-		drawn[id] = box(g, "node_"+id.String(), colourOfNode(n.State), describeNode(n)...)
-	}
-	return drawn
+	return hops
 }
 
 func describeNode(n picture.Node) []string {
@@ -81,58 +82,34 @@ func describeNode(n picture.Node) []string {
 	return lines
 }
 
-func drawCompanies(g *dot.Graph, s picture.State, nodes map[message.NodeID]dot.Node) {
-	said := states(s)
-	for _, c := range s.Companies {
-		lines := []string{companyName(c.ID), "no leader"}
-		colour := white
-		switch {
-		case c.Leader != nil:
-			lines[1] = "led by " + nodeName(*c.Leader)
-		default:
-			colour = red
+// drawNetwork draws the direct links next to the table, with one rank for each distance from the first node.
+func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
+	g.Attr("ranksep", quote("0.12"))
+	net := frame(g, "network", "network")
+	net.Attr("color", quote(lineGrey))
+	nodes := map[message.NodeID]dot.Node{}
+	for _, n := range s.Nodes {
+		label := n.ID.String()
+		if n.State != alive {
+			label += " " + stateWord(n.State)
 		}
-		lines[1] += ", term " + strconv.FormatUint(c.Term, 10)
-		if c.State == health.Unavailable {
-			colour = red
-		}
-		if c.Capacity != 0 || c.Used != 0 {
-			lines = append(lines, message.SizeText(c.Used)+" of "+message.SizeText(c.Capacity)+" used")
-		}
-		if c.Why != "" {
-			lines = append(lines, c.Why)
-		}
-		e := box(g, "company_"+c.ID.String(), colour, lines...)
-		e.Attr("shape", dot.Literal("ellipse"))
-		for _, o := range c.Owners {
-			edge := g.Edge(nodes[o.Node], e)
-			switch trouble := ownership(o, said); {
-			case o.Mark == picture.Leads:
-				edge.Attr("style", dot.Literal("bold"))
-				edge.Attr("label", quote("leads"))
-			case trouble != "":
-				edge.Attr("style", dot.Literal("dashed"))
-				edge.Attr("color", dot.Literal("red"))
-				edge.Attr("fontcolor", dot.Literal("red"))
-				edge.Attr("label", quote(trouble))
-			}
-		}
+		x := box(net, "network_node_"+n.ID.String(), colourOfNode(n.State), label)
+		x.Attr("shape", dot.Literal("box")).Attr("style", quote("filled,rounded")).Attr("width", quote("0.4")).Attr("height", quote("0.3"))
+		nodes[n.ID] = x.Attr("fontname", dot.Literal("Helvetica")).Attr("fontsize", dot.Literal(pointSize))
 	}
-}
-
-// drawLinks draws the direct links of a topology, or those of a mesh that are not as they should be.
-func drawLinks(g *dot.Graph, links []picture.Link, nodes map[message.NodeID]dot.Node) {
-	for _, l := range tidyLinks(links) {
-		link := g.Edge(nodes[l.A], nodes[l.B])
-		link.Attr("dir", dot.Literal("none"))
-		link.Attr("style", dot.Literal("dashed"))
-		link.Attr("constraint", dot.Literal("false"))
+	for _, l := range tidyLinks(s.Links) {
+		if hops[l.A] > hops[l.B] {
+			l.A, l.B = l.B, l.A
+		}
+		link := net.Edge(nodes[l.A], nodes[l.B]).Attr("dir", dot.Literal("none"))
+		if hops[l.A] == hops[l.B] {
+			link.Attr("minlen", dot.Literal("0"))
+		}
 		if text := linkText(l); text != "" {
-			link.Attr("label", quote(text))
+			link.Attr("label", quote(" "+text)).Attr("fontname", dot.Literal("Helvetica")).Attr("fontsize", dot.Literal("9"))
 		}
 		if l.Cut || l.Loss > 0 {
-			link.Attr("color", dot.Literal("red"))
-			link.Attr("fontcolor", dot.Literal("red"))
+			link.Attr("style", dot.Literal("dashed")).Attr("color", quote(inkRed)).Attr("fontcolor", quote(inkRed))
 		}
 	}
 }
@@ -147,7 +124,7 @@ func linkText(l picture.Link) string {
 		words = append(words, strconv.FormatFloat(float64(l.SlowUS)/1000, 'f', -1, 64)+" ms")
 	}
 	if l.Loss > 0 {
-		words = append(words, "loses "+strconv.FormatFloat(l.Loss*100, 'f', -1, 64)+" %")
+		words = append(words, strconv.FormatFloat(l.Loss*100, 'f', -1, 64)+"% loss")
 	}
 	return strings.Join(words, ", ")
 }

@@ -3,8 +3,7 @@
 //
 //	             up to 30 allocations    a frame a company, a box a block, an arrow along each allocation over several companies
 //	DrawHeap     more                    a line a company: its nodes, and its blocks by address; neighbours fold into one cell
-//	             up to 5 nodes           a box a node, an ellipse a company, an arrow from each owner (bold: the leader)
-//	DrawCluster  more                    a table of companies and nodes, with a mark where one owns the other
+//	DrawCluster                          a table of companies and nodes, with a mark for each replica; a sparse network as a graph next to it
 //	DrawElections                        one axis of time, with a line a company, and what happened to nodes across all lines
 //
 //	DOTGEN1  Equal states give equal bytes, in whatever order the state is told: everything is sorted and

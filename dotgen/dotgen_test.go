@@ -30,7 +30,7 @@ func odd() picture.State {
 			{ID: 2, State: "dead"}, {ID: 3, State: "paused"}, {ID: 4},
 		},
 		Companies: []picture.Company{
-			{ID: 0, State: health.Degraded, Owners: []picture.Owner{{Node: 0, Mark: picture.Owns}, {Node: 1, Mark: picture.Leads}, {Node: 2, Mark: picture.Away}}, Leader: &leader, Term: 3},
+			{ID: 0, State: health.Degraded, Owners: []picture.Owner{{Node: 0, Mark: picture.Owns}, {Node: 1, Mark: picture.Leads}, {Node: 2, Mark: picture.Away}}, Leader: &leader, Term: 1<<message.TermBits + 3},
 			{ID: 1, State: health.Degraded, Owners: []picture.Owner{{Node: 1, Mark: picture.Leads}, {Node: 2, Mark: picture.Away}, {Node: 7, Mark: picture.Joins}}, Leader: &leader, Term: 4, Used: 100, Capacity: 64 << 20},
 			{ID: 2, State: health.Unavailable, Why: "there is no leader", Owners: []picture.Owner{{Node: 2, Mark: picture.Away}, {Node: 3, Mark: picture.Away}, {Node: 4, Mark: picture.Asks}}, Term: 9, Capacity: 64 << 20, Allocations: 2},
 			{ID: 3, State: health.Healthy, Owners: []picture.Owner{{Node: 0, Mark: picture.Cut}, {Node: 1, Mark: picture.Leads}, {Node: 4, Mark: picture.Behind}}, Leader: &leader, Term: 2, Capacity: 64 << 20},
@@ -99,13 +99,40 @@ func pictures() map[string]string {
 	}
 }
 
+// Ownership is never drawn as arrows, which cross. Only the links of a sparse network are edges.
+func TestClusterHasEdgesOnlyForASparseNetwork(t *testing.T) {
+	network := func(nodes int, steps ...int) picture.State {
+		s := cluster(nodes, nil)
+		s.Mesh, s.Links = len(steps) == 0, nil
+		for i := range nodes {
+			for _, step := range steps {
+				s.Links = append(s.Links, picture.Link{A: message.NodeID(i), B: message.NodeID((i + step) % nodes)})
+			}
+		}
+		return s
+	}
+	for name, c := range map[string]struct {
+		state picture.State
+		edges int
+		rows  bool // the links are rows of the table
+	}{
+		"mesh of 5": {network(5), 0, false}, "ring of 5": {network(5, 1), 5, false}, "ring of 20": {network(20, 1), 20, false},
+		"dense": {network(20, 1, 2), 0, true}, "disconnected": {network(6, 2), 0, true}, "large": {network(30, 1), 0, true},
+	} {
+		text := DrawCluster(c.state)
+		if edges, rows := strings.Count(text, "->"), strings.Contains(text, "links of node 0"); edges != c.edges || rows != c.rows {
+			t.Errorf("%s: %d edges and rows %v, want %d and %v", name, edges, rows, c.edges, c.rows)
+		}
+	}
+}
+
 // Scripts find the parts of a picture by their ids, also in a table.
 func TestIDs(t *testing.T) {
 	all := pictures()
 	for name, ids := range map[string][]string{
 		"allocations":       {"company_1", "company_2", "company_3", "block_0x500000001000", "block_0x501000001000", "block_0x501000101000"},
 		"allocations_lines": {"company_1", "company_2", "company_3", "block_0x500000001000", "block_0x501000001000"},
-		"cluster":           {"node_0", "node_4", "company_0", "company_3"},
+		"cluster":           {"node_0", "node_4", "company_0", "company_3", "network_node_0", "network_node_4"},
 		"cluster_table":     {"node_0", "node_5", "company_0", "company_3"},
 		"elections":         {"company_1", "company_1_term_4"},
 	} {
@@ -123,8 +150,8 @@ func TestTroubleIsNamed(t *testing.T) {
 	for name, words := range map[string][]string{
 		"allocations":       {"2 (dead)", "company 2: unavailable", "revive 2", "named config"},
 		"allocations_lines": {"<S>2</S> dead", "1 dead", "revive 2", "config", "A 2/3"},
-		"cluster":           {"node 2 dead", "node 3 paused", "cut off", "asks for votes", "loses 25 %", "20 ms", "revive 2"},
-		"cluster_table":     {"dead", "paused", "silent", "asks", "25%", "20ms", "partition 3|4", "there is no leader"},
+		"cluster":           {"node 2 dead", "node 3 paused", "cut off", "candidate", "25% loss", "20 ms", "revive 2", ">1:3<"},
+		"cluster_table":     {"dead", "paused", "silent", "candidate", "25%", "20ms", "partition 3|4", "there is no leader"},
 		"elections":         {"0.250 s without a leader", "node 0 killed", "no leader"},
 	} {
 		for _, w := range words {
@@ -269,7 +296,7 @@ func TestLimits(t *testing.T) {
 		tenures = append(tenures, message.Tenure{Company: 1, Term: uint64(i + 1), FromMS: int64(i + 1)})
 	}
 	text := DrawElections(Elections{Tenures: tenures})
-	if n := strings.Count(text, `id="company_1_term_`); n != DefaultTenures || !strings.Contains(text, "206 earlier not shown") {
+	if n := strings.Count(text, `id="company_1_term_`); n != DefaultTenures || !strings.Contains(text, "206 earlier terms not shown") {
 		t.Errorf("%d boxes", n)
 	}
 	s := odd()
@@ -278,7 +305,7 @@ func TestLimits(t *testing.T) {
 	row.Add(message.Allocation{Address: message.CompanyID(3).Base() + 4096, Size: 1})
 	row.Partly = true
 	text = DrawHeap(Heap{State: s, Rows: map[message.CompanyID]*Row{3: row}})
-	if !strings.Contains(text, "and 501 that were not read") || !strings.Contains(text, "1 of 500 allocations") {
+	if !strings.Contains(text, "and 501 more that were not loaded") || !strings.Contains(text, "1 of 500 allocations") {
 		t.Errorf("what was not read is not told:\n%s", text)
 	}
 }

@@ -42,7 +42,7 @@ func DrawElections(in Elections) string {
 	})
 	if len(all) == 0 {
 		g := newGraph("elections")
-		note(g, "note", "no election is known")
+		note(g, "note", "no elections recorded")
 		return write(g, "elections")
 	}
 	in.State = ordered(in.State)
@@ -61,9 +61,9 @@ func DrawElections(in Elections) string {
 	d.ticks(-len(lanes) * pitch)
 	d.events(events, (len(lanes)-1)*pitch)
 	corner(g, axis+rest+130, 0)
-	title := "who led which company; seconds since " + time.UnixMilli(x.moments[0]).UTC().Format("2006-01-02 15:04:05.000") + " UTC"
+	title := "leaders of each company, in seconds since " + time.UnixMilli(x.moments[0]).UTC().Format("2006-01-02 15:04:05.000") + " UTC"
 	if hidden += x.hidden; hidden > 0 {
-		title += fmt.Sprintf("; %d earlier not shown", hidden)
+		title += fmt.Sprintf("; %d earlier terms not shown", hidden)
 	}
 	g.Attr("label", quote(title))
 	return write(g, "elections")
@@ -204,7 +204,7 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 		led = s.Companies[i].Leader != nil
 	}
 	if len(all) == 0 {
-		d.write(name+"_unknown", "no election is known", inkGrey, 0, 140, y)
+		d.write(name+"_unknown", "no elections recorded", inkGrey, 0, 140, y)
 	}
 	for i, t := range all {
 		if t.ToMS != 0 && t.ToMS < d.x.moments[0] {
@@ -214,15 +214,15 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 			d.gap(fmt.Sprintf("%s_before_%d", name, t.Term), seconds(t.GapMS), d.x.x(begin(t)), d.x.x(t.FromMS), y)
 		}
 		left, right := d.x.x(t.FromMS), float64(axis+rest)
-		hint := fmt.Sprintf("%s, term %d: %s since %s", companyName(id), t.Term, nodeName(t.Leader), d.x.since(t.FromMS))
+		hint := fmt.Sprintf("%s, term %s: %s since %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS))
 		last := i == len(all)-1
 		if t.ToMS != 0 {
 			right = d.x.x(t.ToMS)
-			hint = fmt.Sprintf("%s, term %d: %s from %s to %s, for %s", companyName(id), t.Term, nodeName(t.Leader), d.x.since(t.FromMS), d.x.since(t.ToMS), seconds(t.ToMS-t.FromMS))
+			hint = fmt.Sprintf("%s, term %s: %s from %s to %s, for %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS), d.x.since(t.ToMS), seconds(t.ToMS-t.FromMS))
 		} else if last && !led {
 			right = axis
 		}
-		label := fits(right-left, nodeName(t.Leader)+", term "+strconv.FormatUint(t.Term, 10), nodeName(t.Leader), t.Leader.String())
+		label := fits(right-left, nodeName(t.Leader)+", term "+message.TermText(t.Term), nodeName(t.Leader), t.Leader.String())
 		d.put(fmt.Sprintf("%s_term_%d", name, t.Term), hue(t.Leader), label, hint, left, right, y, d.bar)
 		if last && !led {
 			d.gap(name+"_now", "no leader", right, axis+rest, y)

@@ -39,7 +39,7 @@ func newGraph(name string, options ...string) *dot.Graph {
 
 // write finishes a picture with a header that says what it is, and nothing that changes by itself.
 func write(g *dot.Graph, what string) string {
-	return "// dmalloc: " + what + ". Look at it with xdot, or dot -Tsvg.\n" + g.String()
+	return "// dmalloc: " + what + ". View this file with xdot, or render it with dot -Tsvg.\n" + g.String()
 }
 
 // box adds a node of a picture: id is unique in it, and comes out as an attribute.
@@ -127,7 +127,7 @@ func seconds(ms int64) string {
 
 func nodeName(n message.NodeID) string {
 	if n == message.NoNode {
-		return "nobody"
+		return "no node"
 	}
 	return "node " + n.String()
 }

@@ -56,7 +56,7 @@ func heading(in Heap) string {
 	}
 	text := count(n, "allocation", "allocations") + ", " + short(bytes)
 	if hidden > 0 {
-		text += fmt.Sprintf(", and %d that were not read", hidden)
+		text += fmt.Sprintf(", and %d more that were not loaded", hidden)
 	}
 	return text
 }
@@ -158,9 +158,13 @@ func ownership(o picture.Owner, states map[message.NodeID]string) string {
 	case picture.Behind:
 		return "catching up"
 	case picture.Asks:
-		return "asks for votes"
+		return "candidate"
+	case picture.Joins:
+		return "joining"
+	case picture.Leaves:
+		return "leaving"
 	case picture.Grants:
-		return "has voted"
+		return "voted"
 	}
 	return string(o.Mark)
 }

@@ -52,7 +52,7 @@ func drawLines(in Heap) string {
 		t.cell(`ALIGN="RIGHT"`, coloured(inkGrey, "company "))
 		t.cell(`ALIGN="LEFT" WIDTH="130"`, coloured(inkGrey, "nodes ("+signLead+" leads)"))
 		t.cell(`ALIGN="RIGHT"`, coloured(inkGrey, "used "))
-		t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d"`, wide+20), coloured(inkGrey, "blocks by address; the width grows with the logarithm of the size"))
+		t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d"`, wide+20), coloured(inkGrey, "blocks in address order; widths are on a logarithmic scale"))
 	})
 	for _, c := range companies {
 		r := in.Rows[c.ID]
@@ -77,9 +77,9 @@ func (t *table) legend(spans []message.Allocation, names map[message.Addr]string
 		if name := names[a.Address]; name != "" {
 			text += name + ", "
 		}
-		text += fmt.Sprintf("%s, %s over companies", a.Address, message.SizeText(a.Size))
+		text += fmt.Sprintf("%s, %s, spans companies", a.Address, message.SizeText(a.Size))
 		if i == maxNamed {
-			text = fmt.Sprintf("and %s over several companies", count(len(spans)-i, "allocation", "allocations"))
+			text = fmt.Sprintf("and %s spanning several companies", count(len(spans)-i, "allocation", "allocations"))
 		} else {
 			for n, b := range a.Blocks {
 				text += strings.Repeat(",", min(n, 1)) + " " + b.Company.String()
@@ -181,7 +181,7 @@ func (p *page) blocks(c picture.Company, r *Row) string {
 	}
 	if r.Partly {
 		t.row(func() {
-			t.cell(`ALIGN="LEFT"`, coloured(inkGrey, fmt.Sprintf("%d of %d allocations: those behind %s were not read", r.count, max(c.Allocations, uint64(r.count)), r.last)))
+			t.cell(`ALIGN="LEFT"`, coloured(inkGrey, fmt.Sprintf("showing %d of %d allocations; those after %s were not loaded", r.count, max(c.Allocations, uint64(r.count)), r.last)))
 		})
 	}
 	t.close()
@@ -229,13 +229,13 @@ func (p *page) block(t *table, c picture.Company, x cell) {
 	switch {
 	case x.count > 1 && x.away:
 		first, second = count(x.count, "part", "parts"), short(x.bytes)
-		hint = fmt.Sprintf("%d parts of allocations whose home is another company, %s", x.count, message.SizeText(x.bytes))
+		hint = fmt.Sprintf("%d parts of allocations that start in another company, %s", x.count, message.SizeText(x.bytes))
 	case x.count > 1:
 		first, second = count(x.count, "block", "blocks"), short(x.bytes)
 		hint = fmt.Sprintf("%s to %s: %d blocks, %s", x.from, x.to-1, x.count, message.SizeText(x.bytes))
 	case x.span != nil:
 		second = fmt.Sprintf("%s %d/%d", p.letters[x.span.Address], x.part+1, len(x.span.Blocks))
-		hint += fmt.Sprintf(", block %d of %d of %s, which has %s", x.part+1, len(x.span.Blocks), x.span.Address, message.SizeText(x.span.Size))
+		hint += fmt.Sprintf(", block %d of %d of %s (%s in total)", x.part+1, len(x.span.Blocks), x.span.Address, message.SizeText(x.span.Size))
 	}
 	if x.span != nil || x.away {
 		fill = fillSpan

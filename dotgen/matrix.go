@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/emicklei/dot"
+
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
 	"dmalloc/message"
@@ -18,8 +20,9 @@ const (
 	maxFaults  = 12 // faults that are named
 )
 
-// drawMatrix draws a line a company and a column a node, with a mark where the node owns the company.
-func drawMatrix(s picture.State) string {
+// drawMatrix draws a line a company and a column a node, with a mark where the node owns the company. With
+// withLinks, the links follow as further rows.
+func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 	said := states(s)
 	t := &table{}
 	wide, padding := len(s.Nodes) > maxColumns, 3
@@ -28,10 +31,11 @@ func drawMatrix(s picture.State) string {
 	}
 	t.open(fmt.Sprintf(`BORDER="0" CELLBORDER="1" COLOR="%s" CELLSPACING="0" CELLPADDING="%d"`, lineGrey, padding))
 	t.row(func() {
-		t.cell(`BORDER="0"`, "")
 		if wide {
+			t.cell(`BORDER="0"`, "")
 			t.cell(`BORDER="0" ALIGN="LEFT"`, coloured(inkGrey, "nodes"))
 		} else {
+			t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "node"))
 			for _, n := range s.Nodes {
 				t.head(n)
 			}
@@ -50,21 +54,21 @@ func drawMatrix(s picture.State) string {
 			} else {
 				t.marks(c, s.Nodes, said)
 			}
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, strconv.FormatUint(c.Term, 10))
+			t.cell(`BORDER="0" ALIGN="RIGHT"`, message.TermText(c.Term))
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, used(c))
 			t.cell(`BORDER="0" ALIGN="LEFT"`, lacks(c))
 		})
 	}
 	if wide {
 		t.linkList(s)
-	} else {
+	} else if withLinks {
 		t.links(s)
 	}
 	t.faults(s)
 	t.close()
 	title := bold(count(len(s.Nodes), "node", "nodes")+plain(troubled(s))) + ", " + count(len(shards(s)), "company", "companies") +
-		"; " + signLead + " leads, " + signAway + " copy out of reach"
-	return write(sheet("cluster", titled(title, s), t), "nodes, companies and links")
+		"; " + signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
+	return sheet("cluster", titled(title, s), t)
 }
 
 // head is the top of a node's column.
@@ -97,11 +101,11 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.
 		about := text
 		switch o.Mark {
 		case picture.Leads:
-			fill, text, about = fillLead, coloured("#ffffff", signLead), "leads"
+			fill, text, about = fillLead, coloured("#ffffff", signLead), "leader"
 		case picture.Away:
 			fill, text = fillRed, coloured(inkRed, signAway)
 		case picture.Owns, "":
-			fill, text, about = fillOwn, "", "owns"
+			fill, text, about = fillOwn, signOwns, "follower"
 		default:
 			text = small("#222222", plain(sign(o.Mark)))
 		}
@@ -113,15 +117,15 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.
 func sign(m picture.Mark) string {
 	switch m {
 	case picture.Asks:
-		return "asks"
+		return "candidate"
 	case picture.Grants:
-		return "yes"
+		return "voted"
 	case picture.Joins:
-		return "joins"
+		return "joining"
 	case picture.Leaves:
-		return "leaves"
+		return "leaving"
 	case picture.Behind:
-		return "behind"
+		return "lagging"
 	}
 	return string(m)
 }
@@ -130,7 +134,7 @@ func used(c picture.Company) string {
 	if c.ID == 0 {
 		return ""
 	}
-	return plain(short(c.Used))
+	return plain(short(c.Used) + " of " + short(c.Capacity))
 }
 
 // lacks says what is wrong with a company.
@@ -173,7 +177,7 @@ func (t *table) links(s picture.State) {
 			continue
 		}
 		if left--; left < 0 {
-			t.remark(s, fmt.Sprintf("links of %s more", count(len(rows)-maxLinked, "node", "nodes")))
+			t.remark(s, fmt.Sprintf("and the links of %s", count(len(rows)-maxLinked, "more node", "more nodes")))
 			return
 		}
 		t.row(func() {
@@ -192,7 +196,7 @@ func (t *table) links(s picture.State) {
 				case l.SlowUS > 0:
 					fill, text = fillWarn, small("#222222", plain(strconv.FormatFloat(float64(l.SlowUS)/1000, 'f', -1, 64)+"ms"))
 				default:
-					about = "direct"
+					text, about = signOwns, "direct"
 				}
 				t.cell(attr("TITLE", fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about))+`HREF="#" BGCOLOR="`+fill+`"`, text)
 			}
@@ -205,7 +209,7 @@ func (t *table) linkList(s picture.State) {
 	links := slices.DeleteFunc(tidyLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
 	for i, l := range links {
 		if i == maxLinks {
-			t.remark(s, fmt.Sprintf("and %s more", count(len(links)-i, "link", "links")))
+			t.remark(s, fmt.Sprintf("and %s", count(len(links)-i, "more link", "more links")))
 			return
 		}
 		t.remark(s, fmt.Sprintf("link %s-%s: %s", l.A, l.B, linkText(l)))
@@ -216,10 +220,10 @@ func (t *table) linkList(s picture.State) {
 func (t *table) faults(s picture.State) {
 	for i, f := range s.Faults {
 		if i == maxFaults {
-			t.remark(s, fmt.Sprintf("and %s more", count(len(s.Faults)-i, "fault", "faults")))
+			t.remark(s, fmt.Sprintf("and %s", count(len(s.Faults)-i, "more fault", "more faults")))
 			return
 		}
-		t.remark(s, "fault: "+f.Fault)
+		t.remark(s, "injected fault: "+f.Fault)
 	}
 }
 

@@ -22,6 +22,7 @@ const (
 	fillGone  = "#dddddd"
 	lineGrey  = "#cccccc"
 	signLead  = "★"
+	signOwns  = "•"
 	signAway  = "✕"
 	pointSize = "11"
 )

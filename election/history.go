@@ -141,7 +141,7 @@ func (h *History) String() string {
 		w := h.companies[id]
 		fmt.Fprintf(&b, "company %s: term %d", id, w.term)
 		if w.present() == nil {
-			fmt.Fprintf(&b, ", nobody leads since %d", w.vacant)
+			fmt.Fprintf(&b, ", no leader since %d", w.vacant)
 		}
 		b.WriteByte('\n')
 		for _, t := range w.tenures {
@@ -170,10 +170,10 @@ func (h *History) Check() error {
 			return err
 		}
 		if n := len(w.tenures); n > 0 && w.tenures[n-1].Term > w.term {
-			return broken("ELECTION1", id, "term %d is below that of the last tenure", w.term)
+			return broken("ELECTION1", id, "term %d is lower than the term of the last leader", w.term)
 		}
 		if w.present() != nil && w.vacant != 0 {
-			return broken("ELECTION3", id, "somebody leads and nobody does since %d", w.vacant)
+			return broken("ELECTION3", id, "the company has a leader, but is recorded as leaderless since %d", w.vacant)
 		}
 	}
 	return nil
@@ -203,5 +203,5 @@ func check(id message.CompanyID, tenures []message.Tenure) error {
 }
 
 func broken(promise string, id message.CompanyID, format string, args ...any) error {
-	return &message.Error{Op: "election.Check", Code: message.Internal, Text: fmt.Sprintf("%s is broken in company %s: ", promise, id) + fmt.Sprintf(format, args...)}
+	return &message.Error{Op: "election.Check", Code: message.Internal, Text: fmt.Sprintf("invariant %s violated in company %s: ", promise, id) + fmt.Sprintf(format, args...)}
 }

@@ -209,7 +209,7 @@ func (s *Shell) reportWaiting(c *call, who string, delay time.Duration, starting
 			})
 			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != said {
 				said = r.Verdict
-				s.con.say(grey, fmt.Sprintf("%s: %s for others: %s", c.verb.name, who, said))
+				s.con.say(grey, fmt.Sprintf("%s: %s for other nodes: %s", c.verb.name, who, said))
 			}
 		}
 	})

@@ -16,15 +16,15 @@ var signs = []struct {
 	means string
 	style style
 }{
-	{picture.Leads, "L", "leads", strong},
-	{picture.Owns, "o", "owns", plain},
-	{picture.Away, "x", "away", bad},
-	{picture.Asks, "?", "asks for votes", warn},
-	{picture.Grants, "y", "votes yes", warn},
+	{picture.Leads, "L", "leader", strong},
+	{picture.Owns, "o", "follower", plain},
+	{picture.Away, "x", "unreachable", bad},
+	{picture.Asks, "?", "candidate", warn},
+	{picture.Grants, "y", "voted yes", warn},
 	{picture.Cut, "/", "cut off", bad},
-	{picture.Behind, "~", "is behind", plain},
-	{picture.Joins, "+", "joins", plain},
-	{picture.Leaves, "-", "leaves", plain},
+	{picture.Behind, "~", "lagging", plain},
+	{picture.Joins, "+", "joining", plain},
+	{picture.Leaves, "-", "leaving", plain},
 }
 
 func signOf(m picture.Mark) span {
@@ -73,7 +73,7 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 		} else if c.ID == 0 {
 			name = "directory"
 		}
-		row := []cell{word(" " + name), owners(c), word(fmt.Sprint(c.Term)), {}, {}, f.note(c)}
+		row := []cell{word(" " + name), owners(c), word(message.TermText(c.Term)), {}, {}, f.note(c)}
 		if whole && first+i == f.Row {
 			row[0] = styled(">"+name, strong)
 		}
@@ -149,12 +149,12 @@ func list(c picture.Company) (row cell) {
 // note is what is to be said of a company that is not well, above all who asks whom for votes.
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
-		said := fmt.Sprintf("n%s asks", v.Asks)
+		said := fmt.Sprintf("candidate n%s", v.Asks)
 		if len(v.Yes) > 0 {
-			said += ", n" + ids(v.Yes) + ": yes"
+			said += ", yes: " + ids(v.Yes)
 		}
 		if len(v.No) > 0 {
-			said += ", n" + ids(v.No) + ": no"
+			said += ", no: " + ids(v.No)
 		}
 		return styled(said, warn)
 	}
@@ -177,7 +177,7 @@ func (f *frame) note(c picture.Company) cell {
 func (f *frame) companies(room int) {
 	all := f.State.Companies
 	if len(all) == 0 {
-		f.add(span{" no company is known", faint})
+		f.add(span{" no companies", faint})
 		return
 	}
 	f.Row = max(min(f.Row, len(all)-1), 0)
@@ -199,9 +199,9 @@ func (f *frame) companies(room int) {
 func (f *frame) about(c picture.Company) (lines []string) {
 	leader := "no leader"
 	if c.Leader != nil {
-		leader = "node " + c.Leader.String() + " leads"
+		leader = "led by node " + c.Leader.String()
 	}
-	text := fmt.Sprintf("%s: %s, %s in term %d", c.ID.Name(), cmpState(c.State), leader, c.Term)
+	text := fmt.Sprintf("%s: %s, %s in term %s", c.ID.Name(), cmpState(c.State), leader, message.TermText(c.Term))
 	if c.Why != "" {
 		text += "; " + c.Why
 	}
@@ -209,14 +209,14 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	if c.ID == 0 {
 		return lines
 	}
-	text = fmt.Sprintf("from %s: %s of %s in %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
+	text = fmt.Sprintf("base %s: %s of %s used by %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
 	if c.Ops > 0 {
 		text += ", " + rate(c.Ops) + " changes/s"
 	}
 	if s := c.Space; s != nil {
 		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), count(uint64(max(s.Holes, 0)), "free range"))
 		if f.NowMS-s.AtMS > oldAfter.Milliseconds() {
-			text += ", seen " + age(f.NowMS-s.AtMS) + " ago"
+			text += ", measured " + age(f.NowMS-s.AtMS) + " ago"
 		}
 	}
 	return append(lines, text)

@@ -168,9 +168,9 @@ func (f *frame) head() {
 	}
 	switch silent := time.Duration(f.NowMS-f.AtMS) * time.Millisecond; {
 	case f.PastMS > 0:
-		f.add(span{" ", plain}, span{fmt.Sprintf(" THE PAST: %s, %s ago ", f.clock(f.AtMS), age(f.PastMS)), warn})
+		f.add(span{" ", plain}, span{fmt.Sprintf(" REWOUND to %s (%s ago) ", f.clock(f.AtMS), age(f.PastMS)), warn})
 	case f.AtMS > 0 && silent > oldAfter:
-		f.add(span{" ", plain}, span{fmt.Sprintf(" OLD: nothing was heard for %s ", age(silent.Milliseconds())), warn})
+		f.add(span{" ", plain}, span{fmt.Sprintf(" STALE: no update for %s ", age(silent.Milliseconds())), warn})
 	}
 }
 
@@ -198,7 +198,7 @@ func fit(verdict string, room, first, most int) (lines []string) {
 	if lines = broken(verdict); len(lines) <= most {
 		return lines
 	}
-	text, _, _ := strings.Cut(verdict, "; made on purpose: ")
+	text, _, _ := strings.Cut(verdict, "; "+health.InjectedPrefix)
 	if lines = broken(text); len(lines) <= most {
 		return lines
 	}
@@ -223,7 +223,7 @@ func fit(verdict string, room, first, most int) (lines []string) {
 // nodes is the table of nodes, in no more than room lines; 0: all of them.
 func (f *frame) nodes(room int) {
 	columns := []column{{title: " node", least: 5}, {title: "state", least: 11, most: 15}, {title: "leads", least: 6, most: 14, last: 3}, {title: "mem", least: 4, right: true, last: 5},
-		{title: "ops/s", least: 5, right: true, last: 2}, {title: "", least: 4, most: mostTrend, rest: true, last: 6}, {title: "p99", least: 6, right: true, last: 4}, {title: "links", least: 5, most: 24, last: 1}}
+		{title: "ops/s", least: 5, right: true, last: 2}, {title: "", least: 4, most: mostTrend, rest: true, last: 6}, {title: "p99", least: 6, right: true, last: 4}, {title: "links", least: 5, most: 32, last: 1}}
 	if f.Height == 0 { // one moment has no trend
 		columns[5] = column{}
 	}
@@ -303,7 +303,7 @@ func (f *frame) condition(n picture.Node) cell {
 	case n.State == "alive" && (n.Detector == "suspect" || n.Detector == "dead"):
 		return c.and(", ", plain).and("suspect", warn) // the others doubt it
 	case n.State == "alive" && n.CatchingUp:
-		return c.and(", behind", plain)
+		return c.and(", lagging", plain)
 	case n.State == "alive" && n.Master: // there is no room for more
 		return c.and(", master", plain)
 	case n.SinceMS > 0 && f.NowMS >= n.SinceMS:
@@ -322,7 +322,7 @@ func (f *frame) troubled() (all []picture.Link) {
 	return all
 }
 
-// links says what is wrong with a node's links: 2 cut, 3 slow.
+// links says what is wrong with a node's links: "cut to n2, slow to n0 n3".
 func (f *frame) links(id message.NodeID) cell {
 	peers := map[string][]string{}
 	for _, l := range f.troubled() {
@@ -338,21 +338,21 @@ func (f *frame) links(id message.NodeID) cell {
 		} else if l.Loss > 0 {
 			kind = "lossy"
 		}
-		peers[kind] = append(peers[kind], other.String())
+		peers[kind] = append(peers[kind], "n"+other.String())
 	}
 	if len(peers) == 0 {
 		return word("ok")
 	}
 	var parts cell
 	for _, kind := range []string{"cut", "lossy", "slow"} {
-		text, how := strings.Join(peers[kind], " ")+" "+kind, plain
+		text, how := kind+" to "+strings.Join(peers[kind], " "), plain
 		switch n := len(peers[kind]); {
 		case n == 0:
 			continue
 		case n > 2 && n >= len(f.Nodes)-1:
-			text = "all " + kind
+			text = kind + " to all"
 		case n > 3:
-			text = fmt.Sprintf("%d nodes %s", n, kind)
+			text = fmt.Sprintf("%s to %d nodes", kind, n)
 		}
 		if kind == "cut" {
 			how = bad
@@ -411,7 +411,7 @@ func (f *frame) events(room, back int) {
 		f.add(l...)
 	}
 	if len(all) == 0 && f.Tab == Events {
-		f.add(span{" nothing happened so far", faint})
+		f.add(span{" no events yet", faint})
 	}
 }
 

@@ -26,20 +26,20 @@ type key struct {
 func keys() []key {
 	always := func(text string) func(*frame) string { return func(*frame) string { return text } }
 	return []key{
-		{names: []string{"k"}, sign: "k", rank: 2, about: "kills the node; k, p and c ask before a majority is lost", foot: breaks("kill"), not: cannotBreak, press: (*model).kill},
-		{names: []string{"p"}, sign: "p", rank: 2, about: "freezes the node's process", foot: breaks("pause"), not: cannotBreak, press: (*model).pause},
-		{names: []string{"c"}, sign: "c", rank: 2, about: "cuts all links of the node", foot: breaks("cut"), not: cannotBreak, press: (*model).cut},
-		{names: []string{"f"}, sign: "f", rank: 6, about: "changes when a fault from here ends by itself", foot: func(f *frame) string {
+		{names: []string{"k"}, sign: "k", rank: 2, about: "kill the node (k, p and c ask first if a majority would be lost)", foot: breaks("kill"), not: cannotBreak, press: (*model).kill},
+		{names: []string{"p"}, sign: "p", rank: 2, about: "pause the node's process", foot: breaks("pause"), not: cannotBreak, press: (*model).pause},
+		{names: []string{"c"}, sign: "c", rank: 2, about: "cut all of the node's links", foot: breaks("cut"), not: cannotBreak, press: (*model).cut},
+		{names: []string{"f"}, sign: "f", rank: 6, about: "change the duration of new faults", foot: func(f *frame) string {
 			if !f.Break || f.PastMS > 0 {
 				return ""
 			}
 			return lasts(f.Lasts)
 		}, not: cannotBreak, press: (*model).longer},
-		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "choose a node, company or fault; page up and page down go further", foot: func(f *frame) string {
+		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "select a node, company or fault (PgUp and PgDn move 10 rows)", foot: func(f *frame) string {
 			return [tabs]string{"node", "company", "scroll", "fault"}[f.Tab]
 		}, press: (*model).move},
-		{names: []string{"tab", "shift+tab"}, sign: "tab", rank: 8, about: "the next view: overview, companies with their addresses, events, faults", foot: always("view"), press: (*model).turn},
-		{names: []string{"b"}, sign: "b", rank: 3, about: "switches the keys on that break things: k, p, c; and off again", foot: func(f *frame) string {
+		{names: []string{"tab", "shift+tab"}, sign: "tab", rank: 8, about: "switch views: overview, companies, events, faults", foot: always("view"), press: (*model).turn},
+		{names: []string{"b"}, sign: "b", rank: 3, about: "enable or disable the fault keys k, p and c", foot: func(f *frame) string {
 			switch {
 			case !f.Control || f.PastMS > 0:
 				return ""
@@ -48,7 +48,7 @@ func keys() []key {
 			}
 			return "break"
 		}, not: noLauncher, press: func(m *model, _ string) { m.view.Break = !m.view.Break }},
-		{names: []string{"h"}, sign: "h", rank: 4, about: "heals all faults, or the chosen one in the view of faults", foot: func(f *frame) string {
+		{names: []string{"h"}, sign: "h", rank: 4, about: "heal all faults, or the selected one in the faults view", foot: func(f *frame) string {
 			switch {
 			case !f.Control || len(f.State.Faults) == 0 || f.PastMS > 0:
 				return ""
@@ -57,27 +57,27 @@ func keys() []key {
 			}
 			return "heal"
 		}, not: noLauncher, press: (*model).heal},
-		{names: []string{"r"}, sign: "r", rank: 4, about: "revives the node if it is dead, and resumes it if it is frozen", foot: func(f *frame) string {
+		{names: []string{"r"}, sign: "r", rank: 4, about: "revive a dead node or resume a paused one", foot: func(f *frame) string {
 			if n := f.chosen(); f.Control && f.PastMS == 0 && n != nil && n.State != "alive" {
 				return strings.Fields(back(n))[0]
 			}
 			return ""
 		}, not: noLauncher, press: (*model).revive},
-		{names: []string{"left", "right"}, sign: "←→", rank: 9, about: "go back in time, up to ten minutes, and forth; a second at a time", foot: always("time"), press: (*model).wind},
-		{names: []string{"[", "]"}, sign: "[ ]", rank: 10, about: "go back and forth in time from change to change: votes, leaders, events", foot: func(f *frame) string {
+		{names: []string{"left", "right"}, sign: "←→", rank: 9, about: "step one second back or forward through the last ten minutes", foot: always("time"), press: (*model).wind},
+		{names: []string{"[", "]"}, sign: "[ ]", rank: 10, about: "jump to the previous or next change (vote, leader or event)", foot: func(f *frame) string {
 			if f.PastMS > 0 {
-				return "by changes"
+				return "jump"
 			}
 			return ""
 		}, press: (*model).leap},
-		{names: []string{"space", "end", "esc"}, sign: "space", rank: 1, about: "returns to the present; so does End", foot: func(f *frame) string {
+		{names: []string{"space", "end", "esc"}, sign: "space", rank: 1, about: "return to the live view (also End)", foot: func(f *frame) string {
 			if f.PastMS > 0 {
-				return "now"
+				return "live"
 			}
 			return ""
 		}, press: func(m *model, _ string) { m.at, m.shown, m.view.Keys = present, m.now, false }},
-		{names: []string{"?"}, sign: "?", about: "this list", foot: always("keys"), press: func(m *model, _ string) { m.view.Keys = !m.view.Keys }},
-		{names: []string{"q", "ctrl+c"}, sign: "q", about: "leaves; so does Ctrl-C. Ctrl-Z suspends", foot: always("leave"), press: func(m *model, _ string) { m.leaving = true }},
+		{names: []string{"?"}, sign: "?", about: "show or hide this help", foot: always("help"), press: func(m *model, _ string) { m.view.Keys = !m.view.Keys }},
+		{names: []string{"q", "ctrl+c"}, sign: "q", about: "quit (also Ctrl-C); Ctrl-Z suspends", foot: always("quit"), press: func(m *model, _ string) { m.leaving = true }},
 	}
 }
 
@@ -94,9 +94,9 @@ func breaks(what string) func(f *frame) string {
 func noLauncher(f *frame) string {
 	switch {
 	case f.PastMS > 0:
-		return "this is the past, which nobody can change; space returns to the present"
+		return "the view is rewound; press space to return to the live view"
 	case !f.Control:
-		return "nodes cannot be killed, cut off or revived from here, because there is no launcher; use the shell of `dmalloc up`"
+		return "cannot kill, cut off or revive nodes: not connected to a launcher; use the shell that `dmalloc up` opens"
 	}
 	return ""
 }
@@ -106,7 +106,7 @@ func cannotBreak(f *frame) string {
 		return why
 	}
 	if !f.Break {
-		return "breaking is off; b switches it on"
+		return "the fault keys are disabled; press b to enable them"
 	}
 	return ""
 }
@@ -213,7 +213,7 @@ func (f *frame) keyList() {
 	for _, k := range all {
 		about, how := k.about, plain
 		if k.not != nil && !f.Control {
-			about, how = about+" (not here: there is no launcher)", faint
+			about, how = about+" (needs a launcher)", faint
 		}
 		sign := f.say(k.sign)
 		f.add(span{" " + sign + strings.Repeat(" ", widest-cols(sign)+gap), strong}, span{about, how})
@@ -249,12 +249,12 @@ func (f *frame) troubles() {
 
 func (f *frame) faultTable(all []health.Fault, chosen int) {
 	if len(all) == 0 {
-		f.add(span{" no faults were made on purpose", faint})
+		f.add(span{" no injected faults", faint})
 		return
 	}
 	rows := make([][]cell, len(all))
 	for i, x := range all {
-		left := "until ended"
+		left := "no limit"
 		if x.LeftMS > 0 {
 			left = age(x.LeftMS-max(f.NowMS-f.AtMS, 0)) + " left"
 		}
@@ -264,7 +264,7 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 		}
 		rows[i] = []cell{fault, word(left), word(ends(x))}
 	}
-	f.table([]column{{title: " fault", least: 20}, {title: "lasts", least: 12}, {title: "ended by", last: 1}}, rows, nil)
+	f.table([]column{{title: " fault", least: 20}, {title: "duration", least: 12}, {title: "end with", last: 1}}, rows, nil)
 }
 
 // ends is the command that ends one fault.
@@ -289,10 +289,10 @@ func (f *frame) rest() {
 			}
 			slow, loss := "", ""
 			if l.SlowUS > 0 {
-				slow = latency(uint64(l.SlowUS)) + " late"
+				slow = latency(uint64(l.SlowUS)) + " delay"
 			}
 			if l.Loss > 0 && !l.Cut {
-				loss = fmt.Sprintf("%.3g%% lost", 100*l.Loss)
+				loss = fmt.Sprintf("%.3g%% loss", 100*l.Loss)
 			}
 			rows = append(rows, []cell{word(" " + l.A.String() + " - " + l.B.String()), state, word(slow), word(loss)})
 		}

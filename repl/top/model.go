@@ -68,7 +68,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case tea.KeyPressMsg:
 		if msg.String() == "ctrl+z" {
 			if !m.jobs {
-				m.say(false, "no shell would continue this program, so it is not suspended; q leaves")
+				m.say(false, "cannot suspend: the parent shell has no job control; press q to quit")
 				return m, nil
 			}
 			return m, tea.Suspend
@@ -82,7 +82,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case done:
 		m.ended(msg)
 	case gone:
-		m.say(true, "the cluster cannot be watched: %v", msg.err)
+		m.say(true, "cannot watch the cluster: %v", msg.err)
 	case second:
 		return m, tick()
 	}
@@ -102,7 +102,7 @@ func (m *model) frame() string {
 	}
 	if m.came.IsZero() {
 		s := sheet{width: v.Width, utf8: v.UTF8}
-		s.add(span{" looking at the cluster…", plain})
+		s.add(span{" connecting to the cluster…", plain})
 		return s.lines[0]
 	}
 	f := m.seen()
@@ -125,7 +125,7 @@ func (m *model) seen() *frame {
 func (m *model) take(s picture.State) {
 	forgotten, err := m.past.add(s)
 	if err != nil {
-		m.say(true, "this moment is not remembered: %v", err)
+		m.say(true, "cannot record this state in the history: %v", err)
 	}
 	m.now, m.came = s, m.clock()
 	if m.at == present {
@@ -150,7 +150,7 @@ func (m *model) press(name string) {
 		if name == "y" || name == "Y" {
 			m.do(asked)
 		} else {
-			m.say(false, "nothing was done")
+			m.say(false, "canceled; nothing was changed")
 		}
 		return
 	}
@@ -172,7 +172,7 @@ func (m *model) press(name string) {
 // do runs a command of the shell.
 func (m *model) do(line string) {
 	if len(m.working) >= mostWork {
-		m.say(true, "%d commands are running; wait until one has ended", len(m.working))
+		m.say(true, "%d commands are already running; wait for one to finish", len(m.working))
 		return
 	}
 	m.working = append(m.working, line)
@@ -202,7 +202,7 @@ func (m *model) harm(verb, line string) {
 	line += m.lasting()
 	if n := m.seen().chosen(); n != nil && n.KillCosts != "" {
 		m.asked = line
-		m.say(true, "Without node %s, %s. %s? y does it, any other key does not.", n.ID, n.KillCosts, verb)
+		m.say(true, "Without node %s, %s. %s? Press y to confirm, or any other key to cancel.", n.ID, n.KillCosts, verb)
 		return
 	}
 	m.do(line)
@@ -210,7 +210,7 @@ func (m *model) harm(verb, line string) {
 
 func (m *model) kill(string) { m.harm("Kill it", "kill "+m.view.Node.String()) }
 
-func (m *model) pause(string) { m.harm("Freeze it", "pause "+m.view.Node.String()) }
+func (m *model) pause(string) { m.harm("Pause it", "pause "+m.view.Node.String()) }
 
 func (m *model) cut(string) {
 	var others []string
@@ -283,7 +283,7 @@ func (m *model) show(at, of int) {
 	}
 	s, err := m.past.state(at)
 	if err != nil {
-		m.say(true, "that moment cannot be shown: %v", err)
+		m.say(true, "cannot show that point in time: %v", err)
 		return
 	}
 	m.at, m.shown = at, s

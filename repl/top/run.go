@@ -76,9 +76,9 @@ func Run(ctx context.Context, o Options) error {
 	wait.Wait()
 	switch {
 	case panicked.Load() != nil:
-		return fmt.Errorf("internal error in the view of the cluster: %v. This is a bug in dmalloc; please report it", *panicked.Load())
+		return fmt.Errorf("internal error in `top`: %v; this is a bug in dmalloc, please report it", *panicked.Load())
 	case errors.Is(err, tea.ErrProgramPanic):
-		return errors.New("the view of the cluster failed; the terminal is as it was")
+		return errors.New("`top` failed with an internal error; the terminal was restored")
 	case err != nil && !errors.Is(err, tea.ErrInterrupted):
 		return fmt.Errorf("show the cluster: %w", err)
 	}

@@ -17,7 +17,7 @@ func (j *judge) apart() {
 		}
 	}
 	if groups := grouped(living, j.cuts); len(groups) > 1 {
-		j.warn("%s are cut off from each other", sides(groups))
+		j.warn("%s are partitioned from each other", sides(groups))
 		return
 	}
 	held := Cuts{}
@@ -35,7 +35,7 @@ func (j *judge) apart() {
 	}
 	if groups := grouped(living, held); len(groups) > 1 {
 		j.torn = true
-		j.warn("%s believe each other dead: the links between them are cut, or were a moment ago", sides(groups))
+		j.warn("%s consider each other dead: the network between them is partitioned, or was until a moment ago", sides(groups))
 		return
 	}
 	for _, n := range j.report.Nodes {
@@ -45,9 +45,9 @@ func (j *judge) apart() {
 		}
 		switch {
 		case len(cut) > 0:
-			j.warn("node %s and %s cannot talk to each other", n.ID, nodes(cut))
+			j.warn("node %s and %s cannot reach each other", n.ID, nodes(cut))
 		case n.Answers && (n.Detector == "suspect" || n.Detector == "dead"):
-			j.warn("node %s answers, but the other nodes believe that it is %s: its links may be slow or cut", n.ID, n.Detector)
+			j.warn("node %s is responding, but the failure detector reports it as %s: its links may be slow or cut", n.ID, n.Detector)
 		}
 	}
 }

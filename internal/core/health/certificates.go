@@ -14,7 +14,7 @@ const RenewalTime = 30 * 24 * time.Hour
 // What to do about a certificate that has expired or soon will.
 const (
 	RenewAdvice   = "run `dmalloc certs DIR --renew` and copy the new files to every host; running nodes load them without a restart"
-	ReplaceAdvice = "an authority cannot be renewed: create a new one with `dmalloc certs NEWDIR`, copy it to every host, and restart the cluster with `--certs NEWDIR`"
+	ReplaceAdvice = "a certificate authority cannot be renewed: create a new one with `dmalloc certs NEWDIR`, copy it to every host, and restart the cluster with `--certs NEWDIR`"
 )
 
 // Expiry is a certificate that has expired, or expires within RenewalTime.
@@ -29,7 +29,7 @@ type Expiry struct {
 func (e Expiry) String() string {
 	subject, verb := "the certificate of "+nodes(e.Nodes), "expires"
 	if e.Authority {
-		subject = "the certificate of the authority (ca.crt) on " + nodes(e.Nodes)
+		subject = "the CA certificate (ca.crt) on " + nodes(e.Nodes)
 	} else if len(e.Nodes) > 1 {
 		subject, verb = "the certificates of "+nodes(e.Nodes), "expire"
 	}

@@ -35,7 +35,7 @@ func (j *judge) distances() {
 	if len(far) > mostWays {
 		names += fmt.Sprintf(" and %d more", len(far)-mostWays)
 	}
-	j.warn("a round trip between nodes %s takes up to %v, but an election must end within %v: companies there keep their leaders, but one that loses its leader may not get another; heal the slow links",
+	j.warn("a round trip between nodes %s takes up to %v, but an election must finish within %v; the affected companies keep their current leaders but may be unable to elect new ones; heal the slow links",
 		names, longest.Round(time.Millisecond), bears)
 }
 

@@ -35,7 +35,7 @@ func (j *judge) guard() {
 			}
 			slices.Sort(lost[n.ID])
 		}
-		n.KillCosts = majorities(lost[n.ID], "until an owner is back")
+		n.KillCosts = majorities(lost[n.ID], "until an owner returns")
 	}
 }
 
@@ -53,7 +53,7 @@ func (r Report) CutCosts(fault string) string {
 			lost = append(lost, c.ID)
 		}
 	}
-	return majorities(lost, "until that is healed")
+	return majorities(lost, "until the fault is healed")
 }
 
 // serving are the owners that answer and do their work, cut off or not.
@@ -142,13 +142,13 @@ func majorities(lost []message.CompanyID, until string) string {
 	case len(lost) == 0:
 		return ""
 	case len(lost) == 1 && lost[0] == 0:
-		return "the directory (company 0) loses its majority, and cannot be used " + until
+		return "the directory (company 0) would lose its majority and be unavailable " + until
 	case len(lost) == 1:
-		return "company " + lost[0].String() + " loses its majority, and cannot be used " + until
+		return "company " + lost[0].String() + " would lose its majority and be unavailable " + until
 	case more > 0:
-		return fmt.Sprintf("companies %s and %d more lose their majority, and cannot be used %s", list(lost[:mostCompanies]), more, until)
+		return fmt.Sprintf("companies %s and %d more would lose their majority and be unavailable %s", list(lost[:mostCompanies]), more, until)
 	}
-	return "companies " + list(lost) + " lose their majority, and cannot be used " + until
+	return "companies " + list(lost) + " would lose their majority and be unavailable " + until
 }
 
 // mostCompanies is how many companies a cost names.

@@ -76,21 +76,21 @@ func (j *judge) nodes() {
 			if u := s.MemoryUse; u != nil {
 				x.MemoryLimit = u.Limit
 				if u.Full() {
-					j.warn("node %s uses %s of memory, and its limit is %s; `memory` shows what takes it", n.ID, message.RoughSize(u.Resident), message.RoughSize(u.Limit))
+					j.warn("node %s is using %s of memory, but its limit is %s; run `memory` for a breakdown", n.ID, message.RoughSize(u.Resident), message.RoughSize(u.Limit))
 				}
 			}
 			if c, ok := j.v.Clocks[n.ID]; ok && !c.Unmeasured {
 				x.Clock = &c
 			}
 			if s.DiskTotal > 0 && s.DiskFree < littleDisk {
-				j.warn("node %s has %s left on its disk; make room before it is full", n.ID, message.RoughSize(s.DiskFree))
+				j.warn("node %s has only %s of disk space left; free some before the disk fills up", n.ID, message.RoughSize(s.DiskFree))
 			}
 		}
 		j.report.Nodes = append(j.report.Nodes, x)
 	}
 	for _, x := range j.report.Nodes {
 		if c := x.Clock; c != nil && max(c.AheadMS, -c.AheadMS)-c.WithinMS > clockApart {
-			j.warn("the clock of node %s is %d ms off; times in logs and certificates depend on it", x.ID, c.AheadMS)
+			j.warn("the clock of node %s is off by %d ms, which affects log timestamps and certificate checks", x.ID, c.AheadMS)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (j *judge) cluster() {
 	}
 	slices.Sort(c.Versions)
 	if len(c.Versions) > 1 {
-		j.warn("the nodes run %d versions: %s; restart those that are behind", len(c.Versions), strings.Join(c.Versions, ", "))
+		j.warn("the nodes run %d different versions (%s); restart the nodes that run an older one", len(c.Versions), strings.Join(c.Versions, ", "))
 	}
 	j.report.Cluster = c
 }
@@ -189,7 +189,7 @@ func (j *judge) verdict(needs []need) {
 		r.Revive = sets
 	}
 	if len(r.Companies) == 0 {
-		r.State, r.Verdict = Unavailable, "unavailable: nothing is known of the cluster"
+		r.State, r.Verdict = Unavailable, "unavailable: no information about the cluster"
 		return
 	}
 	var parts []string
@@ -197,20 +197,20 @@ func (j *judge) verdict(needs []need) {
 		parts = append(parts, companies(lost)+" no majority")
 	}
 	if len(split) > 0 {
-		parts = append(parts, companies(split)+" no majority of owners that reach each other")
+		parts = append(parts, companies(split)+" no majority of owners that can reach each other")
 	}
 	if len(leaderless) > 0 {
-		parts = append(parts, companies(leaderless)+" no leader yet, though a majority is there: "+j.election())
+		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.election()+")")
 	}
 	if n := r.Registers.Unavailable; n > 0 {
 		lack := "have no quorum"
 		if j.d.Settings.Acks == "all" && !j.d.Settings.Signed {
-			lack = "lack replicas that must acknowledge (acks all)"
+			lack = "are missing a replica (acks all requires every one)"
 		}
-		parts = append(parts, fmt.Sprintf("registers of %d of %s %s", n, count(r.Registers.Shards, "shard"), lack))
+		parts = append(parts, fmt.Sprintf("%d of %s %s", n, count(r.Registers.Shards, "register shard"), lack))
 	}
 	if heap := slices.DeleteFunc(slices.Clone(weak), func(id message.CompanyID) bool { return id == 0 }); len(heap) > 0 && j.d.Settings.Acks == "all" {
-		parts = append(parts, "changes of companies "+list(heap)+" wait for all of their owners")
+		parts = append(parts, "writes to companies "+list(heap)+" are blocked until all of their owners are reachable")
 	}
 	if r.State == Degraded {
 		parts = j.weaknesses(weak, torn, behind, waiting)
@@ -220,9 +220,9 @@ func (j *judge) verdict(needs []need) {
 	}
 	switch {
 	case r.State == Healthy:
-		r.Verdict = fmt.Sprintf("healthy: %s, %s, all there", count(len(j.d.Present()), "node"), count(len(r.Companies)-1, "company"))
+		r.Verdict = fmt.Sprintf("healthy: %s, %s, all replicas available", count(len(j.d.Present()), "node"), count(len(r.Companies)-1, "company"))
 		if n, all := r.Cluster.Answering, len(j.d.Present()); n < all { // others have taken the places of the rest
-			r.Verdict = fmt.Sprintf("healthy: %s, none lacks an owner; %d of %s answer", count(len(r.Companies)-1, "company"), n, count(all, "node"))
+			r.Verdict = fmt.Sprintf("healthy: %s, all replicas available; %d of %s reachable", count(len(r.Companies)-1, "company"), n, count(all, "node"))
 		}
 		if j.full != "" {
 			r.Verdict += "; " + j.full
@@ -236,16 +236,16 @@ func (j *judge) verdict(needs []need) {
 	if len(sets) > 0 {
 		r.Verdict += "; " + alternatives(sets, j.states)
 		if !exact && len(sets) == 1 {
-			r.Verdict += ", which is enough, though fewer may do"
+			r.Verdict += " (fewer nodes may be enough)"
 		}
 	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
-		r.Verdict += "; reviving nodes would not restore it: see the companies' reasons"
+		r.Verdict += "; reviving nodes will not help; see the reason given for each company"
 	}
 	if dead := j.died(); len(dead) > 0 && r.State == Degraded {
 		r.Verdict += "; " + alternatives([][]message.NodeID{dead}, j.states)
 	}
 	if made := OnPurpose(j.v.Faults, nil); made != "" {
-		r.Verdict += "; made on purpose: " + made
+		r.Verdict += "; " + InjectedPrefix + made
 	}
 }
 
@@ -262,9 +262,9 @@ func (j *judge) died() (all []message.NodeID) {
 // election is why a company has no leader that could have one.
 func (j *judge) election() string {
 	if j.torn {
-		return "an election is under way, or links are cut"
+		return "an election is in progress, or the network is partitioned"
 	}
-	return "an election is under way"
+	return "an election is in progress"
 }
 
 // weaknesses say why a cluster that works is not healthy.
@@ -276,11 +276,11 @@ func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (par
 		}
 	}
 	if len(quiet) > 0 {
-		verb := "do"
+		verb := "are"
 		if len(quiet) == 1 {
-			verb = "does"
+			verb = "is"
 		}
-		parts = append(parts, fmt.Sprintf("%s %s not answer", nodes(quiet), verb))
+		parts = append(parts, fmt.Sprintf("%s %s unreachable", nodes(quiet), verb))
 	}
 	var thin []string
 	if len(weak) > 0 {
@@ -290,11 +290,11 @@ func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (par
 		thin = append(thin, fmt.Sprintf("registers (%d of %s)", r.Degraded, count(r.Shards, "shard")))
 	}
 	if len(thin) > 0 {
-		verb := "work"
+		verb := "are"
 		if len(weak) == 1 && len(thin) == 1 {
-			verb = "works"
+			verb = "is"
 		}
-		parts = append(parts, strings.Join(thin, " and ")+" "+verb+" with fewer copies")
+		parts = append(parts, strings.Join(thin, " and ")+" "+verb+" under-replicated")
 	}
 	if len(torn) > 0 {
 		parts = append(parts, companies(torn)+" owners that are cut off from the leader")
@@ -303,7 +303,7 @@ func (j *judge) weaknesses(weak, torn, behind, waiting []message.CompanyID) (par
 		parts = append(parts, companies(behind)+" owners that are catching up")
 	}
 	if len(waiting) > 0 {
-		parts = append(parts, companies(waiting)+" new owners that do not answer")
+		parts = append(parts, companies(waiting)+" new owners that are unreachable")
 	}
 	return parts
 }

@@ -37,7 +37,7 @@ func (j *judge) company(d *message.Company) (Company, []need) {
 		if !ok || r.State != "" {
 			c.Broken = append(c.Broken, o.Node)
 			if r.State != "" {
-				c.Why = fmt.Sprintf("node %s does not serve it: %s", o.Node, r.State)
+				c.Why = fmt.Sprintf("the replica on node %s is not serving: %s", o.Node, r.State)
 			}
 			continue
 		}
@@ -88,34 +88,34 @@ func (j *judge) settle(c *Company, serving int, absent []message.NodeID) []need 
 	switch {
 	case serving < majority:
 		c.State, c.Leader = Unavailable, nil // who believes to lead can do nothing
-		why := fmt.Sprintf("%d of %d owners serve, %d are needed", serving, len(c.Owners), majority)
+		why := fmt.Sprintf("%d of %d owners available, %d needed", serving, len(c.Owners), majority)
 		if c.Why != "" {
 			why += "; " + c.Why
 		}
 		c.Why = why
 		n := need{majority - serving, c.Missing}
 		if n.k > len(n.of) {
-			c.Why += "; reviving the owners that do not answer would not be enough: look at the logs of " + nodes(c.Broken)
+			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
 			return nil
 		}
 		c.Revive, _ = j.restore([]need{n})
 		c.Why += "; " + alternatives(c.Revive, j.states)
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
-		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners serve, but none of them reaches a majority", serving, len(c.Owners))
+		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
 	case c.Leader == nil:
-		c.State, c.Why = Unavailable, "there is no leader: "+j.election()
+		c.State, c.Why = Unavailable, "no leader: "+j.election()
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
-			c.Why = fmt.Sprintf("%s of %d missing", count(len(c.Missing)+len(c.Broken), "owner"), len(c.Owners))
+			c.Why = fmt.Sprintf("%d of %d owners missing", len(c.Missing)+len(c.Broken), len(c.Owners))
 		}
 	case len(c.CutOff) > 0:
 		c.State, c.Why = Degraded, nodes(c.CutOff)+" cut off from the leader, node "+c.Leader.String()
 	case len(c.CatchingUp) > 0:
 		c.State, c.Why = Degraded, nodes(c.CatchingUp)+" catching up"
 	case len(absent) > 0:
-		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to answer and join"
+		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to respond and join"
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (j *judge) registers() (needs []need) {
 		j.report.Registers.Liars = j.v.Liars
 	}()
 	for _, l := range j.v.Liars {
-		j.warn("node %s has lied: %s; `reg evidence %s FILE` saves the proof, and `reg forgive %s` drops it", l.Node, l.What, l.Node, l.Node)
+		j.warn("node %s was caught lying: %s; run `reg evidence %s FILE` to save the proof, or `reg forgive %s` to discard it", l.Node, l.What, l.Node, l.Node)
 	}
 	if len(d.Members) == 0 {
 		return nil

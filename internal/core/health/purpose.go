@@ -84,20 +84,23 @@ func (f Fault) nodes() (all []message.NodeID) {
 	return []message.NodeID{x.Node}
 }
 
+// InjectedPrefix introduces the result of OnPurpose in a message.
+const InjectedPrefix = "injected faults: "
+
 // mostNamed is how many faults a line names.
 const mostNamed = 4
 
 // OnPurpose names the faults that trouble any of these nodes, or all faults if nodes is nil, each with the command that ends
-// it: "kill 0 (`revive 0` ends it)". It is empty if there are none.
+// it: "kill 0 (end with `revive 0`)". It is empty if there are none.
 func OnPurpose(faults []Fault, nodes []message.NodeID) string {
 	var words []string
 	for _, f := range faults {
 		if nodes == nil || slices.ContainsFunc(f.nodes(), func(n message.NodeID) bool { return slices.Contains(nodes, n) }) {
-			words = append(words, fmt.Sprintf("%s (`%s` ends it)", f.Fault, f.Ends()))
+			words = append(words, fmt.Sprintf("%s (end with `%s`)", f.Fault, f.Ends()))
 		}
 	}
 	if more := len(words) - mostNamed; more > 0 {
-		words = append(words[:mostNamed], fmt.Sprintf("%d more (`faults` lists them)", more))
+		words = append(words[:mostNamed], fmt.Sprintf("%d more (see `faults`)", more))
 	}
 	return strings.Join(words, ", ")
 }

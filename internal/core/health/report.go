@@ -199,7 +199,7 @@ func verbFor(state string) string {
 	case "starting":
 		return "wait for"
 	case silent: // its process need not be started, but something stands between
-		return "reach"
+		return "reconnect"
 	}
 	return "revive"
 }

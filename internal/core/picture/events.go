@@ -120,24 +120,24 @@ func (y *Story) hear(all []message.Happening) {
 				text += " (" + h.Text + ")"
 			}
 		case message.NodeDied:
-			text, state = "node "+node.String()+" is dead; nobody killed it", "dead"
+			text, state = "node "+node.String()+" died unexpectedly", "dead"
 			if h.Text != "" {
 				text += " (" + h.Text + ")"
 			}
 		case message.NodePaused:
-			text, state = "node "+node.String()+" is frozen", "paused"
+			text, state = "node "+node.String()+" paused", "paused"
 		case message.NodeGoesOn:
-			text, state = "node "+node.String()+" runs again", "alive"
+			text, state = "node "+node.String()+" resumed", "alive"
 		case message.NodeStarts:
-			text, state = strings.TrimSpace("node "+node.String()+" starts "+h.Text), "starting"
+			text, state = strings.TrimSpace("node "+node.String()+" is starting "+h.Text), "starting"
 		case message.NodeIsBack:
-			text, state = "node "+node.String()+" is back and has caught up", "alive"
+			text, state = "node "+node.String()+" restarted and caught up", "alive"
 		case message.NodeJoined:
-			kind, text, state = "member", "node "+node.String()+" has joined", "alive"
+			kind, text, state = "member", "node "+node.String()+" joined", "alive"
 		case message.NodeLeaves:
 			kind, text = "member", "node "+node.String()+" is leaving"
 		case message.NodeLeft:
-			kind, text = "member", "node "+node.String()+" has left"
+			kind, text = "member", "node "+node.String()+" left"
 		case message.FaultBegan:
 			kind, text = "fault", h.Text
 		case message.FaultEnded:
@@ -172,7 +172,7 @@ func (y *Story) elected(all []message.Tenure) {
 			continue
 		}
 		y.led[name] = true
-		text := fmt.Sprintf("%s: node %s leads in term %d", t.Company.Name(), t.Leader, t.Term)
+		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
 		if t.GapMS >= 10 {
 			text += fmt.Sprintf(", after %.2f s without a leader", float64(t.GapMS)/1000)
 		}
@@ -238,11 +238,11 @@ func (y *Story) answers(s *State, n *Node) {
 			y.silent = map[message.NodeID]bool{}
 		}
 		y.silent[n.ID] = true
-		y.add(Event{AtMS: n.SinceMS, Kind: "node", Text: "node " + n.ID.String() + " does not answer"})
+		y.add(Event{AtMS: n.SinceMS, Kind: "node", Text: "node " + n.ID.String() + " is unreachable"})
 	case !quiet && y.silent[n.ID]:
 		delete(y.silent, n.ID)
 		if n.State == "alive" {
-			y.add(Event{AtMS: s.AtMS, Kind: "node", Text: "node " + n.ID.String() + " answers again"})
+			y.add(Event{AtMS: s.AtMS, Kind: "node", Text: "node " + n.ID.String() + " is reachable again"})
 		}
 	}
 }
@@ -270,11 +270,11 @@ func (y *Story) moved(before, now *State) {
 		text := ""
 		switch {
 		case len(came) > 0 && len(left) > 0:
-			text = fmt.Sprintf("%s: %s in the place of %s", c.ID.Name(), nodes(came), nodes(left))
+			text = fmt.Sprintf("%s: %s replaced %s", c.ID.Name(), nodes(came), nodes(left))
 		case len(came) > 0:
-			text = fmt.Sprintf("%s: %s owns it, too", c.ID.Name(), nodes(came))
+			text = fmt.Sprintf("%s: added %s to the owners", c.ID.Name(), nodes(came))
 		case len(left) > 0:
-			text = fmt.Sprintf("%s: without %s", c.ID.Name(), nodes(left))
+			text = fmt.Sprintf("%s: removed %s from the owners", c.ID.Name(), nodes(left))
 		default:
 			continue
 		}
