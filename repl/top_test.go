@@ -14,6 +14,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -112,7 +113,7 @@ func (v *viewer) types(keys string) {
 // state is how the terminal is set.
 func (v *viewer) state() unix.Termios {
 	v.t.Helper()
-	s, err := unix.IoctlGetTermios(int(v.tty.Fd()), unix.TCGETS)
+	s, err := platform.TerminalMode(int(v.tty.Fd()))
 	if err != nil {
 		v.t.Fatal(err)
 	}
