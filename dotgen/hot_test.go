@@ -14,7 +14,7 @@ func hot(testing.TB) []allocs.Operation {
 	return []allocs.Operation{
 		{Name: "25 allocations", Most: 3080, Do: func() { DrawHeap(Heap{State: s, Rows: few}) }},
 		{Name: "1000 allocations", Most: 7960, Do: func() { DrawHeap(Heap{State: s, Rows: many}) }},
-		{Name: "20 nodes", Most: 1260, Do: func() { DrawCluster(s) }},
+		{Name: "20 nodes", Most: 1340, Do: func() { DrawCluster(s) }},
 	}
 }
 

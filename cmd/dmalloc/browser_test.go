@@ -274,7 +274,7 @@ func TestBrowserLooks(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v; run npm ci in internal/server/web/page/testdata", err)
 	}
-	for _, line := range []string{"m 100k", "kill 4", "slow 0 1 50ms", "drop 1 2 10%", "partition 0|3"} {
+	for _, line := range []string{"m 100k", "kv table notes text any", `kv put notes a/b {"text":"<b>milk"}`, "ns add todo", `doc add todo/list {"text":"eggs"}`, "kill 4", "slow 0 1 50ms", "drop 1 2 10%", "partition 0|3"} {
 		if a := l.do("%s", line); !a.OK {
 			t.Fatal(line, a.Error)
 		}
@@ -286,7 +286,7 @@ func TestBrowserLooks(t *testing.T) {
 		scheme string
 		view   string
 	}{
-		{"light", 1400, "light", ""},
+		{"light", 1366, "light", ""},
 		{"dark", 1400, "dark", "#on=1"},
 		{"phone", 400, "light", "#on=1"},
 		{"dark phone", 400, "dark", "#tables=1"},
@@ -298,6 +298,19 @@ func TestBrowserLooks(t *testing.T) {
 		}
 		b.open(pages[0] + c.view)
 		b.until("faults", `document.querySelectorAll(".faults li").length > 2`)
+		for _, words := range [][3]string{{"notes", "a/b", "<b>milk"}, {"todo", "list", "eggs"}} {
+			b.click(words[0])
+			b.click(words[1])
+			b.until("the value of "+words[1], fmt.Sprintf(`document.querySelector("#data pre")?.innerText.includes(%q)`, words[2]))
+		}
+		if got := eval[string](b, `[...document.querySelectorAll("#links a")].map((a) => a.pathname).join()`); got != "/list,/openapi.json" {
+			t.Errorf("%s: the links lead to %s", c.name, got)
+		}
+		const clipped = `{ const all = document.querySelector("#figure svg").getBoundingClientRect();
+			[...document.querySelectorAll("#figure tspan")].filter((x) => x.getBoundingClientRect().left < all.left || x.getBoundingClientRect().right > all.right).map((x) => x.textContent).join(); }`
+		if got := eval[string](b, clipped); got != "" {
+			t.Errorf("%s: labels are cut off: %s", c.name, got)
+		}
 		if wide := eval[int64](b, "document.documentElement.scrollWidth"); wide > c.width {
 			t.Errorf("%s: the page is %d wide, and the window %d", c.name, wide, c.width)
 		}
@@ -336,7 +349,7 @@ func TestBrowserAsksForToken(t *testing.T) {
 	b.do("open", chromedp.Navigate(pages[0]))
 	b.until("the question", `document.querySelector("#ask-token").open`)
 	b.do("a wrong token", chromedp.SendKeys("#token", "wrong"+kb.Enter))
-	b.until("its refusal", `document.querySelector("#token-error").innerText.includes("does not know")`)
+	b.until("its refusal", `document.querySelector("#token-error").innerText.includes("not valid")`)
 	b.do("a token for documents only", chromedp.SendKeys("#token", "list"+kb.Enter))
 	b.until("its refusal", `document.querySelector("#token-error").innerText.includes("documents:todo")`)
 	b.do("the token", chromedp.SendKeys("#token", "secret"+kb.Enter))

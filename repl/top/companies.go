@@ -238,11 +238,15 @@ func (f *frame) space(c picture.Company, width int) string {
 		return full(c.Used, c.Capacity, min(barWidth, width)) // nobody has looked where the allocations are
 	}
 	cells := c.Space.Used
-	all := max(len(cells), spaceCells)
+	all := max(len(cells), 1) // fragmentation can place allocations beyond the capacity
+	if c.Space.Cell > 0 {
+		all = max(all, int(min(c.Capacity/c.Space.Cell, spaceCells)))
+	}
 	shades := []rune("░▒▓█")
-	out := make([]rune, min(width, all))
+	out := make([]rune, min(width, spaceCells))
 	for i := range out {
-		from, to := i*all/len(out), (i+1)*all/len(out)
+		from := i * all / len(out)
+		to := max((i+1)*all/len(out), from+1)
 		sum, any := 0, false
 		for k := from; k < min(to, len(cells)); k++ {
 			d := int(cells[k]) - '0'

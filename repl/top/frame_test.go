@@ -203,3 +203,15 @@ func TestEveryFrameFits(t *testing.T) {
 		Frame(s, v) // for `top --once`
 	})
 }
+
+// A cell's size is a power of two, so a capacity of 341 MiB takes only 341 of the 512 possible cells.
+func TestAFullCompanyFillsItsStrip(t *testing.T) {
+	for _, width := range []int{20, 400} {
+		for cells, want := range map[int]int{341: width, 170: width / 2} {
+			c := picture.Company{ID: 1, Capacity: 341 << 20, Space: &picture.Space{Cell: 1 << 20, Used: strings.Repeat("9", cells)}}
+			if got := (&frame{}).space(c, width); strings.Count(got, "█") != want {
+				t.Errorf("%d full cells in %d columns: %s", cells, width, got)
+			}
+		}
+	}
+}

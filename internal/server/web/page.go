@@ -22,7 +22,7 @@ const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img
 var pageSource embed.FS
 
 // modules are the page's scripts, each after those that it uses.
-var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "timeline", "save", "page"}
+var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "save", "page"}
 
 // pageFile is a file of the page as it is served.
 type pageFile struct {
@@ -45,13 +45,13 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 
 func pageRoutes() []route {
 	return []route{
-		{method: "GET", path: "/", name: "page", scope: public, about: "the page that shows the cluster in a browser, and breaks it", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "the page's style", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "the page's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "a JavaScript module with which a page uses documents, also offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list", name: "list", scope: public, about: "a shared list: an example of what /client.js does", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "the example's style", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "what opens the example without a connection", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/", name: "page", scope: public, about: "get the dashboard, a web page for watching the cluster and injecting faults", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "get the dashboard's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "get the dashboard's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "get the JavaScript client for documents, which also works offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list", name: "list", scope: public, about: "get the shared list, an example application of /client.js", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "get the example's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "get the service worker that lets the example load offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
 	}
 }
 
@@ -60,7 +60,7 @@ func source(name string) []byte { return embedded(pageSource, "page/"+name) }
 func embedded(from embed.FS, name string) []byte {
 	b, err := from.ReadFile(name)
 	if err != nil {
-		panic(fmt.Sprintf("a file of the page is not embedded: %v", err)) // a programmer's mistake, which every test meets
+		panic(fmt.Sprintf("read an embedded file of the web page: %v", err)) // a programmer's mistake, which every test meets
 	}
 	return b
 }

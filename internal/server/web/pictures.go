@@ -57,7 +57,7 @@ func (p *pictures) join() (*watch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		return nil, message.Errorf(message.Unavailable, "this node is stopping; ask another")
+		return nil, message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 	}
 	w := p.now
 	if w == nil || w.ctx.Err() != nil {
@@ -140,7 +140,7 @@ func (w *watch) show(now client.Picture) error {
 	if w.begun { // which only this goroutine changes, as it does shown
 		b, err := picture.Diff(w.shown, now)
 		if err != nil {
-			return fmt.Errorf("encode the change of a picture: %w", err)
+			return fmt.Errorf("encode a cluster state change: %w", err)
 		}
 		if string(b) == "{}" {
 			return nil

@@ -30,9 +30,9 @@ export class Breaker {
     const button = (/** @type {string} */ key, /** @type {string} */ text, /** @type {() => void} */ does, breaks = true) =>
       make("button", { type: "button", class: breaks ? "breaks" : "heals", "aria-keyshortcuts": key || null, click: does }, text, key && make("kbd", { "aria-hidden": "true" }, key));
     this.power = make("button", { type: "button", role: "switch", id: "power", "aria-checked": "false", "aria-labelledby": "break-title", click: () => this.turn(!this.on) }, make("span", { "aria-hidden": "true" }, "off"));
-    this.length = this.choice("how long it lasts", [["5s", "5 s"], ["10s", "10 s"], [usual, "30 s"], ["2m", "2 min"], ["", "until healed"]], usual);
+    this.length = this.choice("fault duration", [["5s", "5 s"], ["10s", "10 s"], [usual, "30 s"], ["2m", "2 min"], ["", "until healed"]], usual);
     this.nodes = this.choice("node", [], "", () => this.select(Number(this.nodes.value)));
-    this.others = this.choice("the other node of the link", [], "", () => (this.other = Number(this.others.value)));
+    this.others = this.choice("node at the other end of the link", [], "", () => (this.other = Number(this.others.value)));
     this.delay = this.choice("delay", [["20ms", "20 ms"], ["50ms", "50 ms"], ["200ms", "200 ms"], ["1s", "1 s"]], "50ms");
     this.loss = this.choice("loss", [["5%", "5 %"], ["10%", "10 %"], ["30%", "30 %"], ["60%", "60 %"]], "10%");
     this.kill = button("k", "Kill", () => this.down("kill"));
@@ -47,7 +47,7 @@ export class Breaker {
     const link = (/** @type {() => string} */ words) => () => this.fault(words());
     const pair = () => `${this.node} ${this.other}`;
     this.controls = make("div", { class: "controls" },
-      make("p", { class: "row" }, this.power, make("label", {}, "ends after ", this.length)),
+      make("p", { class: "row" }, this.power, make("label", {}, "Duration ", this.length)),
       make("p", { class: "row", id: "of-node" }, make("label", {}, "Node ", this.nodes), this.kill, this.pause, this.cut, this.revive, this.resume),
       make("p", { class: "row", id: "of-link" }, make("label", {}, "Link to ", this.others), button("", "Slow", link(() => `slow ${pair()} ${this.delay.value}`)), this.delay,
         button("", "Lossy", link(() => `drop ${pair()} ${this.loss.value}`)), this.loss, button("", "Cut", link(() => `partition ${this.node}|${this.other}`))),
@@ -92,10 +92,10 @@ export class Breaker {
     const able = state.control && this.time !== "saved";
     this.controls.hidden = !able;
     this.why.hidden = able && this.time === "live" && this.on;
-    const why = this.time === "saved" ? "This is a recording: there is nothing to break."
-      : !state.control ? "This cluster has no launcher, and only a launcher can kill, pause, cut off and revive nodes. Start the cluster with `dmalloc up`."
-      : this.time === "past" ? "This is the past. Go back to now to break or heal something."
-      : "Switch this on to break something. It heals by itself, unless you choose otherwise.";
+    const why = this.time === "saved" ? "Faults cannot be injected into a recording."
+      : !state.control ? "Injecting faults requires a launcher, and this cluster has none. Start the cluster with `dmalloc up`."
+      : this.time === "past" ? "The page is rewound. Return to the live view to inject or heal faults."
+      : "Turn on the switch to inject faults. Each fault ends after the selected duration.";
     if (this.why.dataset.text !== why) {
       this.why.dataset.text = why;
       this.why.replaceChildren(...prose(why));
@@ -139,7 +139,7 @@ export class Breaker {
       this.faults.replaceChildren(...state.faults.map((f) => make("li", {}, make("code", {}, f.fault), make("span", { class: "quiet" }),
         f.id > 0 && make("button", { type: "button", class: "heals", "aria-label": `Heal ${f.fault}`, disabled: this.time !== "live", click: () => this.heal(f.id) }, "Heal"))));
     }
-    state.faults.forEach((f, i) => say(this.faults.children[i].children[1], f.left_ms ? `ends in ${span(Math.ceil(f.left_ms / 1000) * 1000)}` : f.id ? "until it is healed" : "until the node is back"));
+    state.faults.forEach((f, i) => say(this.faults.children[i].children[1], f.left_ms ? `ends in ${span(Math.ceil(f.left_ms / 1000) * 1000)}` : f.id ? "until healed" : "until the node is revived or resumed"));
   }
 
   /** @param {KeyboardEvent} event */
@@ -182,8 +182,8 @@ export class Breaker {
     }
     await this.run(how === "kill" ? `killing node ${node}` : `pausing node ${node}`, async () => {
       const done = await this.ask("POST", `v1/nodes/${node}/${how}`, this.lasts());
-      const led = (done.took_over ?? []).map((/** @type {{company: number, node: number, gap_ms: number}} */ t) => `node ${t.node} leads ${t.company === 0 ? "the directory" : `company ${t.company}`} after ${span(t.gap_ms)}`);
-      return [`Node ${node} is ${how === "kill" ? "dead" : "frozen"}`, ...led].join("; ") + ".";
+      const led = (done.took_over ?? []).map((/** @type {{company: number, node: number, gap_ms: number}} */ t) => `node ${t.node} took over ${t.company === 0 ? "the directory" : `company ${t.company}`} after ${span(t.gap_ms)}`);
+      return [`Node ${node} ${how === "kill" ? "killed" : "paused"}`, ...led].join("; ") + ".";
     });
   }
 
@@ -198,9 +198,9 @@ export class Breaker {
   /** @param {"revive" | "resume"} how */
   raise(how) {
     const node = this.node;
-    return this.run(how === "revive" ? `node ${node} starts and catches up` : `resuming node ${node}`, async () => {
+    return this.run(how === "revive" ? `reviving node ${node}` : `resuming node ${node}`, async () => {
       const done = await this.ask("POST", `v1/nodes/${node}/${how}`);
-      return `Node ${node} is back after ${span(done.ms)}.`;
+      return `Node ${node} ${how === "revive" ? "revived" : "resumed"} in ${span(done.ms)}.`;
     });
   }
 
@@ -208,7 +208,7 @@ export class Breaker {
   fault(words) {
     return this.run(words, async () => {
       const done = await this.ask("POST", "v1/faults", { fault: words, ...this.lasts() });
-      return `${done.fault ?? words}: the nodes apply it.`;
+      return `Injected: ${done.fault ?? words}.`;
     });
   }
 
@@ -216,7 +216,7 @@ export class Breaker {
   heal(id) {
     return this.run("healing", async () => {
       const done = await this.ask("DELETE", id === null ? "v1/faults" : `v1/faults/${id}`);
-      return `Healed: ${(done.healed ?? []).map((/** @type {{fault: string}} */ f) => f.fault).join("; ") || "nothing was left"}.`;
+      return `Healed: ${(done.healed ?? []).map((/** @type {{fault: string}} */ f) => f.fault).join("; ") || "no faults were active"}.`;
     });
   }
 

@@ -1,25 +1,25 @@
 // Which node owns and leads what: a table of companies and nodes, and how full each company's addresses are.
 
-import { attribute, bytes, companyName, count, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
-import { mostOnCircle, shades } from "./layout.js";
+import { attribute, bytes, companyName, count, generation, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
+import { mostOnCircle, shades, stripCells } from "./layout.js";
 
 /** @typedef {import("./state.js").State} State */
 /** @typedef {import("./state.js").Company} Company */
 
 /** What the marks mean. @type {{[mark: string]: string}} */
 const meanings = {
-  leads: "leads",
-  owns: "owns",
-  away: "away",
-  asks: "asks for votes",
-  grants: "gave its vote",
+  leads: "leader",
+  owns: "follower",
+  away: "unreachable",
+  asks: "candidate",
+  grants: "voted",
   cut: "cut off",
-  joins: "joins",
-  leaves: "leaves",
+  joins: "joining",
+  leaves: "leaving",
   behind: "catching up",
 };
 
-/** How many cells a company's addresses are drawn in. */
+/** The number of cells in a strip until the company's layout is known. */
 const cells = 512;
 
 /**
@@ -33,8 +33,8 @@ function remark(company, at) {
     return company.why ? company.why + lost : "";
   }
   const v = company.votes;
-  const gave = (/** @type {number[]} */ all, /** @type {string} */ what) => (all.length > 0 ? `; ${all.map((n) => `n${n}`).join(", ")}: ${what}` : "");
-  return `n${v.asks} asks in term ${v.term}${gave(v.yes.filter((n) => n !== v.asks), "yes")}${gave(v.no, "no")}; ${v.needs} votes win${lost}`;
+  const gave = (/** @type {number[]} */ all, /** @type {string} */ what) => (all.length > 0 ? `; ${all.map((n) => `n${n}`).join(", ")} voted ${what}` : "");
+  return `n${v.asks} is a candidate in term ${generation(v.term, "term")}${gave(v.yes.filter((n) => n !== v.asks), "yes")}${gave(v.no, "no")}; ${v.needs} votes needed${lost}`;
 }
 
 /** The table of companies and nodes. */
@@ -82,7 +82,7 @@ export class Matrix {
       this.columns = columns;
       this.selected = selected;
       this.head.replaceChildren(make("tr", {}, make("th", { scope: "col" }, "company"), this.wide && make("th", { scope: "col" }, "owners"), ...this.nodes.map((n) => make("th", { scope: "col", class: n === selected ? "node selected" : "node" }, `n${n}`)),
-        ...["term", "used", "changes/s"].map((t) => make("th", { scope: "col", class: "number" }, t)), make("th", { scope: "col", class: "remark" }, make("span", { class: "hidden" }, "remark"))));
+        ...["term", "used", "changes/s"].map((t) => make("th", { scope: "col", class: "number" }, t)), make("th", { scope: "col", class: "remark" }, make("span", { class: "hidden" }, "status"))));
     }
     const troubled = state.companies.some((c) => c.lost_ms);
     this.rows.show(state.companies, (c) => c.id, troubled ? `${columns} ${Math.floor(state.at_ms / 250)}` : columns);
@@ -114,7 +114,7 @@ export class Matrix {
         const meaning = meanings[mark] ?? mark;
         return make("td", { class: `node ${mark}${chosen}`, title: `node ${n}: ${meaning}` }, this.words ? meaning : icon(mark), !this.words && make("span", { class: "hidden" }, meaning));
       }),
-      make("td", { class: "number" }, String(company.term)),
+      make("td", { class: "number" }, generation(company.term, "term")),
       make("td", { class: "number" }, company.capacity ? percent(share) : "-"),
       make("td", { class: "number" }, rough(company.ops)),
       make("td", { class: "remark" }, ...prose(remark(company, this.at))),
@@ -152,7 +152,7 @@ export class AddressSpace {
    * @returns {HTMLDivElement}
    */
   create(company) {
-    const strip = svg("svg", { class: "strip", viewBox: `0 0 ${cells} 1`, preserveAspectRatio: "none", "aria-hidden": "true", click: (event) => this.pick(event, company.id) }, ...[0, 1, 2, 3].map((i) => svg("path", { class: `shade${i}` })));
+    const strip = svg("svg", { class: "strip", preserveAspectRatio: "none", "aria-hidden": "true", click: (event) => this.pick(event, company.id) }, ...[0, 1, 2, 3].map((i) => svg("path", { class: `shade${i}` })));
     return make("div", { class: "window", "data-company": company.id }, make("b", {}, companyName(company.id)), make("button", { type: "button", class: "base", click: () => this.look(company.base ?? "") }, company.base), strip, make("span", { class: "room" }));
   }
 
@@ -165,6 +165,7 @@ export class AddressSpace {
     const space = company.space;
     // Until somebody has looked where allocations are, the strip tells how much they are.
     const used = space?.used ?? "9".repeat(company.capacity ? Math.ceil((company.used / company.capacity) * cells) : 0);
+    attribute(strip, "viewBox", `0 0 ${space ? stripCells(space, company.capacity) : cells} 1`);
     attribute(strip, "data-cell", space ? space.cell : company.capacity / cells);
     shades(used).forEach((d, i) => attribute(strip.children[i], "d", d));
     say(room, `${count(company.allocations, "allocation")}, ${space ? `largest free ${bytes(space.free)}` : `${bytes(company.used)} of ${bytes(company.capacity)}`}`);
@@ -177,9 +178,10 @@ export class AddressSpace {
    */
   pick(event, id) {
     const row = this.rows.rows.get(id);
-    const strip = /** @type {Element} */ (event.currentTarget);
+    const strip = /** @type {SVGSVGElement} */ (event.currentTarget);
+    const shown = strip.viewBox.baseVal.width;
     const box = strip.getBoundingClientRect();
-    const cell = Math.min(cells - 1, Math.max(0, Math.floor(((event.clientX - box.left) / box.width) * cells)));
+    const cell = Math.min(shown - 1, Math.max(0, Math.floor(((event.clientX - box.left) / box.width) * shown)));
     const base = row?.item?.base;
     if (base) {
       this.look(`0x${(BigInt(base) + BigInt(cell) * BigInt(Math.floor(Number(strip.getAttribute("data-cell"))))).toString(16)}`);

@@ -186,6 +186,17 @@ export function companyName(id) {
 }
 
 /**
+ * Formats a term, or a log index or version, as message.TermText and IndexText do: "7", or "1:2" in generation 1.
+ * @param {number | string} value
+ * @param {"term" | "index"} kind
+ */
+export function generation(value, kind) {
+  const size = 1n << (kind === "term" ? 32n : 40n);
+  const n = BigInt(value);
+  return n < size ? String(n) : `${n / size}:${n % size}`;
+}
+
+/**
  * A number as people read it: 950, 18.2k, 3.1M.
  * @param {number} n
  */

@@ -1,7 +1,7 @@
 // The figure of nodes and links, its tables, and the votes that travel through it.
 
 import { attribute, companyName, icons, make, rough, Rows, say, span, svg } from "./dom.js";
-import { line, path, place, sides } from "./layout.js";
+import { labelPlace, line, path, place, wrapLabel } from "./layout.js";
 
 /** @typedef {import("./state.js").State} State */
 /** @typedef {import("./state.js").Node} ClusterNode */
@@ -42,10 +42,10 @@ export function trouble(link) {
     words.push("cut");
   }
   if (link.slow_us) {
-    words.push(`${span(link.slow_us / 1000)} late`);
+    words.push(`${span(link.slow_us / 1000)} delay`);
   }
   if (link.loss) {
-    words.push(`loses ${Math.round(link.loss * 1000) / 10} %`);
+    words.push(`${Math.round(link.loss * 1000) / 10} % loss`);
   }
   return words.join(", ") || "ok";
 }
@@ -72,7 +72,7 @@ export class Figure {
     this.lines = svg("g", { class: "links" });
     this.ballots = svg("g", { class: "ballots", "aria-hidden": "true" });
     this.discs = svg("g", { class: "discs", keydown: (event) => this.walk(event) });
-    this.root = svg("svg", { role: "group", "aria-label": "Nodes; arrow keys go from one to the next" }, this.frames, this.mesh, this.lines, this.discs, this.ballots);
+    this.root = svg("svg", { role: "group", "aria-label": "Nodes; use the arrow keys to move between them" }, this.frames, this.mesh, this.lines, this.discs, this.ballots);
     home.append(this.root);
     /** @type {Rows<Link, SVGGElement>} */
     this.links = new Rows(this.lines, () => svg("g", {}, svg("title"), svg("path"), svg("g", { class: "mark" }), svg("text")), (g, link) => this.drawLink(g, link));
@@ -167,7 +167,7 @@ export class Figure {
     const [halo, disc, , badge, state, more] = g.children;
     const well = node.state === "alive";
     const leads = leadership(node);
-    const detector = well && (node.detector === "suspect" || node.detector === "dead") ? `others believe it is ${node.detector}` : "";
+    const detector = well && (node.detector === "suspect" || node.detector === "dead") ? `detector: ${node.detector}` : "";
     attribute(g, "class", `node ${well ? "alive" : node.state}${node.leads.length > 0 ? " leads" : ""}${detector ? " doubted" : ""}`);
     attribute(g, "transform", `translate(${at.x} ${at.y})`);
     attribute(g, "aria-pressed", node.id === this.selected ? "true" : "false");
@@ -181,15 +181,16 @@ export class Figure {
     }
     attribute(badge, "transform", `translate(${r * 0.8} ${-r * 0.8})`);
     const crowded = this.layout.at.size > 12; // there only what is wrong has room
-    const side = this.layout.circle ? label(at, this.layout, r) : { x: 0, y: r + 10, anchor: "middle" };
-    for (const [element, text, down] of /** @type {[Element, string, number][]} */ ([
-      [state, !well ? condition(node, now) : crowded ? "" : node.catching_up ? "catching up" : leads, 0],
-      [more, well ? detector || (node.ops && !crowded ? `${rough(node.ops)} ops/s` : "") : "", 15],
+    const side = labelPlace(at, this.layout);
+    let y = side.y;
+    for (const [element, text] of /** @type {[Element, string][]} */ ([
+      [state, !well ? condition(node, now) : crowded ? "" : node.catching_up ? "catching up" : leads],
+      [more, well ? detector || (node.ops && !crowded ? `${rough(node.ops)} ops/s` : "") : ""],
     ])) {
-      attribute(element, "x", side.x);
-      attribute(element, "y", side.y + down);
+      const lines = wrapLabel(this.layout.circle ? text : "", side.letters);
       attribute(element, "text-anchor", side.anchor);
-      say(element, this.layout.circle ? text : "");
+      element.replaceChildren(...lines.map((words, i) => svg("tspan", { x: side.x, y: y + 15 * i }, i < lines.length - 1 ? `${words} ` : words)));
+      y += 15 * Math.max(1, lines.length);
     }
     // Its name begins with what can be seen, so that somebody who speaks to the page can say it.
     attribute(g, "aria-label", [`node ${node.id}`, state.textContent, more.textContent, condition(node, now), leads].filter((words, i, all) => words && all.indexOf(words) === i).join(", "));
@@ -284,23 +285,6 @@ export class Figure {
 }
 
 /**
- * Where a node's words stand: away from the centre, and below it on a small screen.
- * @param {{x: number, y: number}} at
- * @param {Layout} layout
- * @param {number} r
- */
-function label(at, layout, r) {
-  if (layout.width < 640) {
-    return { x: 0, y: r + 15, anchor: "middle" };
-  }
-  const x = (at.x - layout.width / 2) / (layout.width / 2 - sides(layout.width));
-  if (Math.abs(x) < 0.3) {
-    return { x: 0, y: at.y > layout.height / 2 ? r + 16 : -r - 25, anchor: "middle" };
-  }
-  return { x: Math.sign(x) * (r + 14), y: 1, anchor: x > 0 ? "start" : "end" };
-}
-
-/**
  * The same as tables.
  * @param {State} state
  */
@@ -310,7 +294,7 @@ function listing(state) {
   const links = state.links.map((l) => [`${l.a}-${l.b}`, trouble(l)]);
   return [
     table("Nodes", ["node", "state", "leads", "owns", "memory", "ops/s", "p99", "host", "HTTP"], nodes),
-    links.length > 0 ? table(state.mesh ? "Links that are not as they should be" : "Links", ["link", "state"], links) : make("p", { class: "quiet" }, "Every node has a direct link to every other one, and no fault is on any of them."),
+    links.length > 0 ? table(state.mesh ? "Links with faults" : "Links", ["link", "state"], links) : make("p", { class: "quiet" }, "All nodes are directly connected, and no link has a fault."),
   ];
 }
 

@@ -177,6 +177,54 @@ export function shades(used) {
 }
 
 /**
+ * The number of cells that a company's strip is divided into. A cell's size is a power of two, so the capacity usually takes
+ * fewer cells than the maximum. Fragmentation can place allocations beyond the capacity.
+ * @param {{cell: number, used: string}} space
+ * @param {number} capacity
+ */
+export function stripCells(space, capacity) {
+  return Math.max(1, space.used.length, Math.floor(capacity / space.cell));
+}
+
+/** An upper bound for the average width of a character in a node's label. */
+export const letterWidth = 7.6;
+
+/**
+ * Places a node's label away from the centre, or below the node on a small screen. letters is the length of the longest line
+ * that stays inside the figure.
+ * @param {Point} at
+ * @param {Layout} layout
+ */
+export function labelPlace(at, layout) {
+  const r = layout.radius;
+  const edge = Math.min(at.x, layout.width - at.x);
+  const x = (at.x - layout.width / 2) / (layout.width / 2 - sides(layout.width));
+  if (layout.width < 640 || Math.abs(x) < 0.3) {
+    const y = layout.width < 640 ? r + 15 : at.y > layout.height / 2 ? r + 16 : -r - 25;
+    return { x: 0, y, anchor: "middle", letters: Math.floor((2 * edge) / letterWidth) };
+  }
+  return { x: Math.sign(x) * (r + 14), y: 1, anchor: x > 0 ? "start" : "end", letters: Math.floor((edge - r - 14) / letterWidth) };
+}
+
+/**
+ * Breaks text at spaces into lines of at most so many letters.
+ * @param {string} text
+ * @param {number} letters
+ */
+export function wrapLabel(text, letters) {
+  /** @type {string[]} */
+  const lines = [];
+  for (const word of text.split(" ").filter(Boolean)) {
+    if (lines.length > 0 && `${lines.at(-1)} ${word}`.length <= letters) {
+      lines[lines.length - 1] += ` ${word}`;
+    } else {
+      lines.push(word);
+    }
+  }
+  return lines;
+}
+
+/**
  * The shade of a digit: -1 for an empty cell, 3 for a full one.
  * @param {string} digit
  */

@@ -2,9 +2,10 @@
 
 import { Breaker } from "./breaker.js";
 import { AddressSpace, Matrix } from "./companies.js";
+import { DataBrowser } from "./data.js";
 import { attribute, byId, clock, count, icon, make, prose, rough, Rows, say, span } from "./dom.js";
 import { Figure } from "./figure.js";
-import { recording, save } from "./save.js";
+import { download, recording, save } from "./save.js";
 import { apply, History } from "./state.js";
 import { answers, ask, others, Refusal, watch } from "./stream.js";
 import { Timeline } from "./timeline.js";
@@ -19,6 +20,7 @@ const figure = new Figure(byId("figure"), byId("figure-table"), select);
 const matrix = new Matrix(byId("companies"), byId("marks"));
 const space = new AddressSpace(byId("space"), look);
 const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
+const dataBrowser = new DataBrowser(byId("data"), (path) => ask(token, "GET", path));
 /** @type {Rows<ClusterEvent, HTMLLIElement>} */
 const events = new Rows(byId("events"), (e) => make("li", {}, make("button", { type: "button", title: "Show the cluster at this moment", click: () => timeline.go(e.at_ms) }, clock(e.at_ms, true)), " ", make("span")), (li, e) => {
   attribute(li, "class", e.kind);
@@ -69,6 +71,10 @@ function paint() {
     // The newest first, so that it is seen without scrolling.
     events.show([...state.events].reverse(), (e) => e.id);
     byId("look").hidden = Boolean(old);
+    byId("data").hidden = Boolean(old);
+    if (live && now) {
+      dataBrowser.show(state);
+    }
     timeline.draw();
   }
   document.body.classList.toggle("past", timeline.at !== null);
@@ -143,7 +149,7 @@ setInterval(() => {
   const silent = Math.round((performance.now() - lately) / 1000);
   document.body.classList.toggle("stale", !old && (!live || silent >= 3));
   if (live && silent >= 3) {
-    say(byId("link-state"), `no news for ${silent} s`);
+    say(byId("link-state"), `no update for ${silent} s`);
   }
 }, 1000);
 
@@ -164,7 +170,7 @@ async function follow() {
         } else if (m.kind !== "change" || !before) {
           return;
         } else if (m.id !== number + 1) {
-          throw new Error("a change is missing");
+          throw new Error("an update was lost");
         } else {
           const change = JSON.parse(m.data);
           history.add(apply(before.state, change), change);
@@ -184,7 +190,7 @@ async function follow() {
         break;
       }
       if (error instanceof Refusal && error.status === 401) {
-        await askToken(token ? "The cluster does not know this token." : "");
+        await askToken(token ? "This token is not valid." : "");
         continue;
       }
       if (error instanceof Refusal && error.status === 403 && token) { // it is limited to documents
@@ -212,7 +218,7 @@ function hide() {
 /** Goes to the page of another node, if one answers. */
 async function move() {
   const all = others(history.moments.at(-1)?.state, location);
-  notice(all.length > 0 ? "This page's node does not answer. Looking for another one …" : "This page's node does not answer. The page goes on as soon as it does.");
+  notice(all.length > 0 ? "The node that serves this page is unreachable. Looking for another node …" : "The node that serves this page is unreachable. The page will reconnect automatically.");
   try {
     const origin = await Promise.any(all.slice(0, 32).map((n) => answers(n.origin, 2000).then(() => n.origin)));
     // A dead node's port may be somebody else's: the token goes along only where a certificate shows whose it is.
@@ -221,7 +227,7 @@ async function move() {
     location.replace(`${origin}/#${view}`);
     await new Promise(() => {});
   } catch {
-    notice("No node answers. Nodes that were killed come back with `revive` in the shell; the page goes on as soon as one answers.");
+    notice("No node is reachable. Run `revive` in the shell to restart a killed node. The page will reconnect automatically.");
   }
 }
 
@@ -272,12 +278,12 @@ async function look(address) {
       if (!next) {
         throw error;
       }
-      say(found, `Nothing is allocated at ${address}. The next allocation:`);
+      say(found, `Nothing is allocated at ${address}. Loading the next allocation …`);
       x = await (await ask(token, "GET", `v1/allocations/${next.address}`)).json();
     }
-    const owners = x.companies.map((/** @type {{id: number, owners: number[], leader?: number}} */ c) => `company ${c.id} on nodes ${c.owners.join(", ")}${c.leader === undefined ? ", without a leader" : `, led by ${c.leader}`}`);
+    const owners = x.companies.map((/** @type {{id: number, owners: number[], leader?: number}} */ c) => `company ${c.id} on nodes ${c.owners.join(", ")}${c.leader === undefined ? ", without a leader" : `, led by node ${c.leader}`}`);
     const start = await (await ask(token, "GET", `v1/memory/${x.address}?size=${Math.min(64, x.size)}`)).arrayBuffer();
-    found.replaceChildren(make("p", {}, make("b", {}, x.address), `, ${count(x.size, "byte")}${x.name ? `, named ${x.name}` : ""}: ${owners.join("; ")}`), make("pre", { tabindex: 0, "aria-label": "the first bytes" }, dump(new Uint8Array(start))));
+    found.replaceChildren(make("p", {}, make("b", {}, x.address), `, ${count(x.size, "byte")}${x.name ? `, named ${x.name}` : ""}: ${owners.join("; ")}`), make("pre", { tabindex: 0, "aria-label": "First bytes of the allocation" }, dump(new Uint8Array(start))));
   } catch (error) {
     say(found, error instanceof Error ? error.message : String(error));
   }
@@ -310,6 +316,17 @@ function asTables(on) {
   draw();
 }
 
+/**
+ * Downloads the API description if it needs a token, which a plain link cannot send.
+ * @param {MouseEvent} event
+ */
+function getAPI(event) {
+  if (token) {
+    event.preventDefault();
+    ask(token, "GET", "openapi.json").then(async (reply) => download(await reply.blob(), "openapi.json")).catch((error) => notice(error.message));
+  }
+}
+
 /** Takes what stands behind #, and takes it out of the address: it may have a token. */
 function arrive() {
   const view = new URLSearchParams(location.hash.slice(1));
@@ -333,8 +350,11 @@ byId("theme").addEventListener("click", () => {
   localStorage.setItem("theme", theme);
 });
 byId("tables").addEventListener("click", () => asTables(!tables));
-byId("save").addEventListener("click", () => save(history).catch((error) => notice(`The file could not be made: ${error.message}`)));
+byId("save").addEventListener("click", () => save(history).catch((error) => notice(`Could not save the recording: ${error.message}`)));
 byId("save").hidden = Boolean(old);
+if (!old) {
+  byId("links").append(make("a", { href: "list", title: "An example application that uses documents" }, "Shared list"), make("a", { href: "openapi.json", title: "The OpenAPI description of the HTTP API", click: getAPI }, "API"));
+}
 byId("look").addEventListener("submit", (event) => {
   event.preventDefault();
   look(/** @type {HTMLInputElement} */ (byId("address")).value);

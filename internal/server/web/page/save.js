@@ -34,16 +34,24 @@ export async function save(history) {
   const get = async (/** @type {string} */ path) => {
     const answer = await fetch(path);
     if (!answer.ok) {
-      throw new Error(`${path} answers ${answer.status}`);
+      throw new Error(`${path} returned HTTP ${answer.status}`);
     }
     return answer.text();
   };
   const [html, style, script] = await Promise.all([get("./"), get("page/page.css"), get("page/page.js")]);
   const nonce = Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
   const file = new Blob([single(html, style, script, history.pack(), nonce)], { type: "text/html" });
+  download(file, `dmalloc-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`);
+}
+
+/**
+ * @param {Blob} file
+ * @param {string} name
+ */
+export function download(file, name) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(file);
-  link.download = `dmalloc-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`;
+  link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -37,6 +37,7 @@
  * @property {Owner[]} owners
  * @property {number} [leader]
  * @property {number} term
+ * @property {number} applied
  * @property {number} used
  * @property {number} capacity
  * @property {number} allocations

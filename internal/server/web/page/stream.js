@@ -39,10 +39,10 @@ export async function ask(token, method, path, body, signal) {
     said = JSON.parse(text).error.message;
   } catch {
     if (said.startsWith("<")) { // a proxy's error page
-      said = `a proxy answers ${answer.status} in place of the node`;
+      said = `a proxy returned HTTP ${answer.status}`;
     }
   }
-  throw new Refusal(answer.status, said || `the answer is ${answer.status}`);
+  throw new Refusal(answer.status, said || `the node returned HTTP ${answer.status}`);
 }
 
 /**
@@ -55,7 +55,7 @@ export async function ask(token, method, path, body, signal) {
  */
 export async function watch(token, signal, take, patience) {
   const silent = new AbortController();
-  let timer = setTimeout(() => silent.abort(new Error("the node is silent")), patience());
+  let timer = setTimeout(() => silent.abort(new Error("the node stopped sending updates")), patience());
   try {
     const answer = await ask(token, "GET", "v1/picture/watch", undefined, AbortSignal.any([signal, silent.signal]));
     const reader = /** @type {ReadableStream<Uint8Array>} */ (answer.body).getReader();
@@ -63,10 +63,10 @@ export async function watch(token, signal, take, patience) {
     for (;;) {
       const { done, value } = await reader.read();
       if (done) {
-        throw new Error("the stream has ended");
+        throw new Error("the stream ended");
       }
       clearTimeout(timer);
-      timer = setTimeout(() => silent.abort(new Error("the node is silent")), patience());
+      timer = setTimeout(() => silent.abort(new Error("the node stopped sending updates")), patience());
       parser.push(value).forEach((event) => take({ ...event, id: Number(event.id) }));
     }
   } finally {

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { bytes, count, rough, span } from "../dom.js";
-import { line, path, place, shades } from "../layout.js";
+import { bytes, count, generation, rough, span } from "../dom.js";
+import { labelPlace, letterWidth, line, path, place, shades, stripCells, wrapLabel } from "../layout.js";
 import { single } from "../save.js";
 import { apply, History, kept, summary } from "../state.js";
 import { others } from "../stream.js";
@@ -119,6 +119,36 @@ test("every node has a place of its own, inside the figure", () => {
 test("cells that are equally full are one piece", () => {
   assert.deepEqual(shades("0999012"), ["M5 0h2v1h-2z", "", "", "M1 0h3v1h-3z"]);
   assert.deepEqual(shades(""), ["", "", "", ""]);
+});
+
+test("a full company fills its strip", () => {
+  const [capacity, cell] = [357_912_576, 1 << 20]; // a third of 1 GiB
+  assert.equal(stripCells({ cell, used: "9".repeat(342) }, capacity), 342);
+  assert.equal(stripCells({ cell, used: "9" }, capacity), 341);
+  assert.equal(stripCells({ cell, used: "90".repeat(200) }, capacity), 400, "fragmented beyond the capacity");
+  assert.equal(stripCells({ cell, used: "" }, 0), 1);
+});
+
+test("labels stay inside the figure", () => {
+  const text = "master, leads directory, 10, 11, 12, 13";
+  for (const n of [1, 2, 3, 4, 5, 8, 12, 20, 24]) {
+    const nodes = Array.from({ length: n }, (_, id) => ({ id }));
+    for (const layout of [place(nodes), place(nodes, true)]) {
+      for (const point of layout.at.values()) {
+        const label = labelPlace(point, layout);
+        const lines = wrapLabel(text, label.letters);
+        const width = Math.max(...lines.map((l) => l.length)) * letterWidth;
+        const left = point.x + label.x - width * ({ start: 0, middle: 0.5 }[label.anchor] ?? 1);
+        assert.equal(lines.join(" "), text);
+        assert.ok(left >= 0 && left + width <= layout.width && point.y + label.y + 15 * lines.length <= layout.height, `${n} nodes: ${JSON.stringify([point, lines])}`);
+      }
+    }
+  }
+});
+
+test("terms and versions show their generation", () => {
+  assert.deepEqual([7, 4294967298].map((n) => generation(n, "term")), ["7", "1:2"]);
+  assert.deepEqual(["812", "1099511627793", "18446744073709551615"].map((n) => generation(n, "index")), ["812", "1:17", "16777215:1099511627775"]);
 });
 
 test("numbers as people read them", () => {
