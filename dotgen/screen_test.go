@@ -44,7 +44,7 @@ func cluster(nodes int, broken map[int]string) picture.State {
 			c.Owners = append(c.Owners, o)
 		}
 		if gone > 0 {
-			c.State, c.Why = health.Degraded, fmt.Sprintf("%d owner of 3 missing", gone)
+			c.State, c.Why = health.Degraded, fmt.Sprintf("%d of 3 owners missing", gone)
 			if s.State == health.Healthy {
 				s.State, s.Verdict = health.Degraded, "degraded: some companies lack an owner"
 			}

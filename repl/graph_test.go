@@ -92,7 +92,7 @@ func TestKeepCurrentIsLost(t *testing.T) {
 	if err := d.change(); err == nil {
 		t.Error("a file in no directory was written")
 	}
-	if err := <-lost; !strings.Contains(err.Error(), "does not follow") {
+	if err := <-lost; !strings.Contains(err.Error(), "stopped updating") {
 		t.Error(err)
 	}
 	stop()
@@ -118,7 +118,7 @@ func TestGraphFollows(t *testing.T) {
 	if status := Run(t.Context(), o); status != ExitOK || content(t, "c.dot") != "cluster +++++" || content(t, "still.dot") != "allocations ++++" {
 		t.Errorf("status %d, %q, %q: %s%s", status, content(t, "c.dot"), content(t, "still.dot"), out.String(), errs.String())
 	}
-	if !strings.Contains(out.String(), "follows every change until this shell ends") {
+	if !strings.Contains(out.String(), "will be updated until this shell exits") {
 		t.Errorf("said %q", out.String())
 	}
 }
@@ -132,7 +132,7 @@ func TestGraphFollowsSoMany(t *testing.T) {
 	for i := range maxFollowed + 1 {
 		o.Commands = append(o.Commands, fmt.Sprintf("graph %d.dot --follow", i))
 	}
-	if status := Run(t.Context(), o); status != ExitFailed || !strings.Contains(errs.String(), "already keeps 16 files") {
+	if status := Run(t.Context(), o); status != ExitFailed || !strings.Contains(errs.String(), "already updating 16 files") {
 		t.Errorf("status %d: %s", status, errs.String())
 	}
 }

@@ -131,31 +131,31 @@ func TestTop(t *testing.T) {
 	v.types("top\r")
 	v.sees(`HEALTHY +3 nodes`)
 	v.sees(`>0 +alive`)
-	v.sees(`tab view  b break .*\? keys  q leave`)
+	v.sees(`tab view  b break .*\? help  q quit`)
 	for _, x := range []struct{ keys, want string }{
-		{"k", `breaking is off; b switches it on`},
+		{"k", `the fault keys are disabled; press b to enable them`},
 		{"\x1b[B", `>1 +alive`},
-		{"b", `Without node 1, company 1 loses its majority`},
-		{"k", `Without node 1, company 1 loses its majority, and cannot be used until an\s+owner is back. Kill it\?`},
-		{"n", `nothing was done`},
-		{"ky", `node 1 killed, for 30s[^$]*>1 +dead|>1 +dead[^$]*node 1 killed, for 30s`},
-		{"r", `node 1 is back`},
-		{"py", `node 1 is frozen, for 30s`},
+		{"b", `Without node 1, company 1 would lose its majority`},
+		{"k", `Without node 1, company 1 would lose its majority and be unavailable until\s+an\s+owner returns. Kill it\?`},
+		{"n", `nothing was changed`},
+		{"ky", `node 1 killed for 30s[^$]*>1 +dead|>1 +dead[^$]*node 1 killed for 30s`},
+		{"r", `node 1 restarted`},
+		{"py", `node 1 paused for 30s`},
 		{"ff", `f for 10 min`},
 		{"\x1b[A", `>0 +alive`},
 		{"c", `fault \d: partition 0\|1,2, for another 10m0s`},
 		{"h", `ended fault \d`},
 		{"b", `b break`},
 		{"\t", `address space`},
-		{"\x1b[B\x1b[B", `company 1: healthy, node 1 leads`},
+		{"\x1b[B\x1b[B", `company 1: healthy, led by node 1`},
 		{"\t", `node 2 is \^\[\[31mback`},
-		{"\t", `no faults`},
-		{"\x1a", `no shell would continue this program`},
+		{"\t", `no injected faults`},
+		{"\x1a", `cannot suspend`},
 		{"?", `owners of a company:`},
-		{"\x1b[Z", `no faults|node 2 is`},
+		{"\x1b[Z", `no injected faults|node 2 is`},
 		{"\t\t", `>0 +alive`},
-		{"\x1b[D", `THE PAST`},
-		{"k", `this is the past`},
+		{"\x1b[D", `REWOUND`},
+		{"k", `the view is rewound`},
 		{" ", `tab view  b break`},
 	} {
 		v.types(x.keys)
@@ -164,7 +164,7 @@ func TestTop(t *testing.T) {
 	v.resize(40, 12)
 	v.sees(`^ HEALTHY  12 ops/s  p99 300 µs\s*\n 3 nodes`)
 	v.resize(100, 30)
-	v.sees(`HEALTHY  3 nodes, 1 company, all there {10}`)
+	v.sees(`HEALTHY  3 nodes, 1 company, all replicas available {10}`)
 	v.types("\x03")
 	v.sees(`top\s+dmalloc n0!> \s*$`)
 	if v.screen.IsAltScreen() || v.screen.CursorHidden() {
@@ -202,7 +202,7 @@ func TestTopEnds(t *testing.T) {
 			if v.screen.IsAltScreen() || v.screen.CursorHidden() {
 				t.Error("the screen was not given back")
 			}
-			if strings.Contains(name, "panic") != strings.Contains(v.text(), "error: internal error in the view of the cluster: planted") {
+			if strings.Contains(name, "panic") != strings.Contains(v.text(), "error: internal error in `top`: planted") {
 				t.Errorf("the screen:\n%s", v.text())
 			}
 		})
@@ -212,5 +212,5 @@ func TestTopEnds(t *testing.T) {
 // A terminal without escape codes gets advice.
 func TestTopOnADumbTerminal(t *testing.T) {
 	v := lookAt(t, "top", "TERM=dumb")
-	v.sees("`top --once` prints one picture")
+	v.sees("run `top --once` to print a single frame")
 }

@@ -29,7 +29,7 @@ func TestPicturesFollow(t *testing.T) {
 	if a := l.do("graph elections.dot elections --follow"); !a.OK {
 		t.Fatal(a.Error)
 	}
-	has("heap.dot", "nothing is allocated")
+	has("heap.dot", "no allocations")
 	a := l.do("m 100")
 	has("heap.dot", "block_"+a.Address)
 	has("cluster.dot", "node 0 alive")
@@ -40,5 +40,5 @@ func TestPicturesFollow(t *testing.T) {
 	has("heap.dot", "0 (dead)")
 	has("elections.dot", "without a leader")
 	l.do("f %s", a.Address)
-	has("heap.dot", "nothing is allocated")
+	has("heap.dot", "no allocations")
 }

@@ -27,7 +27,7 @@ func leader(id message.NodeID) *message.NodeID { return &id }
 // broken is the cluster of the design: node 0 is dead, company 2 elects, and links of node 4 are cut and slow.
 func broken() picture.State {
 	s := picture.State{AtMS: noon, Cluster: "c0ffee", State: health.Unavailable, Control: true, Ops: 18_200, P99US: 6_100, Mesh: true,
-		Verdict:  "unavailable: company 2 has no leader yet, though a majority is there: an election is under way; made on purpose: kill 0 (`revive 0` ends it)",
+		Verdict:  "unavailable: company 2 has a majority but no leader yet (an election is in progress); injected faults: kill 0 (end with `revive 0`)",
 		Revive:   [][]message.NodeID{{0}},
 		Warnings: []string{"node 3 has 80 MiB left on its disk"},
 		Links:    []picture.Link{{A: 2, B: 4, Cut: true}, {A: 3, B: 4, SlowUS: 50_000}, {A: 1, B: 3, Loss: 0.1}},
@@ -40,7 +40,7 @@ func broken() picture.State {
 	s.Nodes[0].State, s.Nodes[0].SinceMS, s.Nodes[0].Memory = "dead", noon-3_400, 0
 	s.Nodes[1].Leads, s.Nodes[4].Leads = []message.CompanyID{0, 1}, []message.CompanyID{3}
 	s.Nodes[1].Owns = []message.CompanyID{0, 1}
-	s.Nodes[1].KillCosts = "companies 1,2 lose their majority, and cannot be used until an owner is back"
+	s.Nodes[1].KillCosts = "companies 1,2 would lose their majority and be unavailable until an owner returns"
 	s.Nodes[3].Detector = "suspect"
 	at := func(marks ...picture.Mark) (all []picture.Owner) {
 		for id, m := range marks {
@@ -55,11 +55,11 @@ func broken() picture.State {
 		{ID: 0, State: health.Degraded, Why: "node 0 is away", Owners: at(away, leads, owns, owns, owns), Leader: leader(1), Term: 7},
 		{ID: 1, Base: 0x500000000000, State: health.Degraded, Why: "node 0 is away", Owners: at(away, leads, owns), Leader: leader(1), Term: 9, Used: 41 << 20, Capacity: 100 << 20, Allocations: 1204, Ops: 6100,
 			Space: &picture.Space{Cell: 1 << 18, Used: strings.Repeat("9", 80) + strings.Repeat("4", 60) + strings.Repeat("0", 100) + "1", Free: 50 << 20, Holes: 12, AtMS: noon}},
-		{ID: 2, Base: 0x501000000000, State: health.Unavailable, Why: "an election is under way", Owners: at(away, "", asks, yes), Term: 12, Used: 3 << 20, Capacity: 100 << 20, Allocations: 31, LostMS: noon - 400,
+		{ID: 2, Base: 0x501000000000, State: health.Unavailable, Why: "an election is in progress", Owners: at(away, "", asks, yes), Term: 12, Used: 3 << 20, Capacity: 100 << 20, Allocations: 31, LostMS: noon - 400,
 			Votes: &picture.Votes{Term: 13, Asks: 2, Yes: []message.NodeID{3}, Needs: 2}},
 		{ID: 3, Base: 0x502000000000, State: health.Healthy, Owners: at("", "", owns, owns, leads), Leader: leader(4), Term: 4, Used: 12 << 20, Capacity: 100 << 20, Allocations: 7},
 	}
-	for i, text := range []string{"node 0 killed", "company 1: node 1 leads in term 9, after 0.31 s without", "node 2 asks for votes in company 2, in term 13"} {
+	for i, text := range []string{"node 0 killed", "company 1: node 1 elected leader in term 9, after 0.31 s without", "node 2 asks for votes in company 2, in term 13"} {
 		s.Events = append(s.Events, picture.Event{ID: uint64(i) + 1, AtMS: noon - 3_400 + 300*int64(i), Kind: "node", Text: text})
 	}
 	return s
@@ -67,7 +67,7 @@ func broken() picture.State {
 
 // large has 20 nodes and 64 companies.
 func large() picture.State {
-	s := picture.State{AtMS: noon, State: health.Healthy, Verdict: "healthy: 20 nodes, 65 companies, all there", Control: true, Mesh: true, Ops: 184_000, P99US: 900}
+	s := picture.State{AtMS: noon, State: health.Healthy, Verdict: "healthy: 20 nodes, 65 companies, all replicas available", Control: true, Mesh: true, Ops: 184_000, P99US: 900}
 	for id := range message.NodeID(20) {
 		s.Nodes = append(s.Nodes, picture.Node{ID: id, State: "alive", Memory: 1 << 30, Ops: 9_200, P99US: 900})
 	}

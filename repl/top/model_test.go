@@ -50,7 +50,7 @@ func TestKeys(t *testing.T) {
 		if ran := p.keys(name); ran != "" {
 			t.Errorf("%s runs %s before b", name, ran)
 		}
-		p.shows(t, "breaking is off; b switches it on")
+		p.shows(t, "the fault keys are disabled; press b to enable them")
 	}
 	for _, x := range []struct {
 		keys string
@@ -91,7 +91,7 @@ func TestKeys(t *testing.T) {
 	if ran := p.keys("b", "k", "h", "r"); ran != "" {
 		t.Errorf("without a launcher it runs %s", ran)
 	}
-	p.shows(t, "nodes cannot be killed")
+	p.shows(t, "cannot kill, cut off or revive")
 }
 
 // So many commands run at once, and no more.
@@ -104,7 +104,7 @@ func TestCommandsHaveABound(t *testing.T) {
 	if p.keys(names...); len(p.ran) != mostWork {
 		t.Errorf("%d commands run", len(p.ran))
 	}
-	p.shows(t, "8 commands are running")
+	p.shows(t, "8 commands are already running")
 }
 
 // A question stays while other commands end, and another key than y is a no.
@@ -134,7 +134,7 @@ func TestWindingBack(t *testing.T) {
 	}
 	p.shows(t, " 140 ")
 	p.keys("left")
-	p.shows(t, " 139 ", "THE PAST", "1 s ago")
+	p.shows(t, " 139 ", "REWOUND", "1 s ago")
 	next(41, 14)
 	p.shows(t, " 139 ", "2 s ago")
 	p.keys("[")
@@ -154,7 +154,7 @@ func TestWindingBack(t *testing.T) {
 		t.Error("the last moment is not the present")
 	}
 	p.now = p.now.Add(5 * time.Second)
-	p.shows(t, "OLD: nothing was heard for 5 s")
+	p.shows(t, "STALE: no update for 5 s")
 }
 
 // A key winds back by a second, however many pictures came in it.

@@ -32,7 +32,7 @@ func TestNearlyFullCompanies(t *testing.T) {
 			}
 			r := Judge(v)
 			warnings := strings.Join(r.Warnings, "\n")
-			if r.State != Healthy || !strings.HasSuffix(r.Verdict, "all there"+c.verdict) || !strings.HasPrefix(warnings, c.warning) || (warnings == "") != (c.warning == "") {
+			if r.State != Healthy || !strings.HasSuffix(r.Verdict, "all replicas available"+c.verdict) || !strings.HasPrefix(warnings, c.warning) || (warnings == "") != (c.warning == "") {
 				t.Errorf("verdict %q, warnings %q", r.Verdict, warnings)
 			}
 		})

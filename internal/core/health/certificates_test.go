@@ -17,12 +17,12 @@ func TestCertificateExpiry(t *testing.T) {
 		verdict   string
 		warning   string
 	}{
-		{[3]int{30, 30, 365}, 3000, "healthy: 3 nodes, 3 companies, all there", ""},
-		{[3]int{29, 29, 365}, 3000, "healthy: 3 nodes, 3 companies, all there; 1 warning", "the certificates of nodes 0,1 expire on 2030-06-30; " + RenewAdvice},
+		{[3]int{30, 30, 365}, 3000, "healthy: 3 nodes, 3 companies, all replicas available", ""},
+		{[3]int{29, 29, 365}, 3000, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning", "the certificates of nodes 0,1 expire on 2030-06-30; " + RenewAdvice},
 		{[3]int{365, -1, 365}, 3000, "degraded: the certificate of node 1 expired on 2030-05-31", "the certificate of node 1 expired on 2030-05-31, so new connections fail; " + RenewAdvice},
-		{[3]int{9, 9, 9}, 9, "healthy: 3 nodes, 3 companies, all there; 1 warning", "the certificate of the authority (ca.crt) on nodes 0,1,2 expires on 2030-06-10; " + ReplaceAdvice},
-		{[3]int{-1, -1, -1}, -1, "degraded: the certificate of the authority (ca.crt) on nodes 0,1,2 expired on 2030-05-31",
-			"the certificate of the authority (ca.crt) on nodes 0,1,2 expired on 2030-05-31, so new connections fail; " + ReplaceAdvice},
+		{[3]int{9, 9, 9}, 9, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning", "the CA certificate (ca.crt) on nodes 0,1,2 expires on 2030-06-10; " + ReplaceAdvice},
+		{[3]int{-1, -1, -1}, -1, "degraded: the CA certificate (ca.crt) on nodes 0,1,2 expired on 2030-05-31",
+			"the CA certificate (ca.crt) on nodes 0,1,2 expired on 2030-05-31, so new connections fail; " + ReplaceAdvice},
 	} {
 		v := world(3)
 		for id, s := range v.Said {

@@ -17,7 +17,7 @@ func TestDistances(t *testing.T) {
 	}{
 		"near":             {func(View) {}, ""},
 		"within bounds":    {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 100_000)) }, ""},
-		"too far":          {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 101_000)) }, "a round trip between nodes 0-1 takes up to 201ms, but an election must end within 200ms"},
+		"too far":          {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 101_000)) }, "a round trip between nodes 0-1 takes up to 201ms, but an election must finish within 200ms"},
 		"in one direction": {func(v View) { change(v, 2, to(0, 300_000)) }, "between nodes 0-2 takes "},
 		"all": {func(v View) {
 			for i := range 3 {

@@ -24,16 +24,16 @@ func TestKillCosts(t *testing.T) {
 		want string
 	}{
 		"nobody is missing":      {world(3), 0, ""},
-		"one is dead":            {without(world(3), "dead", 2), 0, "companies 0,1,2,3 lose their majority, and cannot be used until an owner is back"},
-		"one is frozen":          {without(world(3), "paused", 2), 1, "companies 0,1,2,3 lose"},
+		"one is dead":            {without(world(3), "dead", 2), 0, "companies 0,1,2,3 would lose their majority and be unavailable until an owner returns"},
+		"one is frozen":          {without(world(3), "paused", 2), 1, "companies 0,1,2,3 would lose"},
 		"dead already":           {without(world(3), "dead", 2), 2, ""},
 		"no majority now":        {without(world(3), "dead", 1, 2), 0, ""},
-		"one is cut off":         {faulty(world(3), "partition 0,1|2"), 0, "companies 0,1,2,3 lose"},
+		"one is cut off":         {faulty(world(3), "partition 0,1|2"), 0, "companies 0,1,2,3 would lose"},
 		"the one that is cut":    {faulty(world(3), "partition 0,1|2"), 2, ""},
-		"the middle of a line":   {line(world(3)), 1, "companies 0,1,2,3 lose"},
+		"the middle of a line":   {line(world(3)), 1, "companies 0,1,2,3 would lose"},
 		"the end of a line":      {line(world(3)), 0, ""},
 		"many":                   {without(world(40), "dead", 1), 2, "compan"},
-		"a company of one owner": {alone(world(1)), 0, "the directory (company 0) loses its majority, and"},
+		"a company of one owner": {alone(world(1)), 0, "the directory (company 0) would lose its majority and"},
 	} {
 		if got := Judge(c.view).Nodes[c.node].KillCosts; (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -99,7 +99,7 @@ func TestCutCosts(t *testing.T) {
 			t.Errorf("%s: %q", fault, got)
 		}
 	}
-	if got := Judge(without(world(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until that is healed") {
+	if got := Judge(without(world(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
 		t.Errorf("the last link of two: %q", got)
 	}
 }

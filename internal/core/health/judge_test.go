@@ -103,29 +103,29 @@ func TestVerdicts(t *testing.T) {
 		state   State
 		verdict string
 	}{
-		{"all well", world(5), Healthy, "healthy: 5 nodes, 5 companies, all there"},
-		{"one dead", without(world(3), "dead", 1), Degraded, "degraded: node 1 does not answer, companies 0,1,2,3 and registers (1024 of 1024 shards) work with fewer copies; revive 1"},
-		{"two dead", without(world(3), "dead", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; revive 0 or 2"},
-		{"dead and frozen", without(without(world(3), "dead", 0), "paused", 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; revive 0 or resume 2"},
-		{"two frozen", without(world(3), "paused", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; resume 0 or 2"},
-		{"all dead", without(world(3), "dead", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; revive 0 and 1, or 0 and 2, or 1 and 2"},
-		{"no launcher to ask", noLauncher, Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; revive 1 or 2"},
-		{"late answers", late, Unavailable, "unavailable: companies 0,1,2,3 have no majority, registers of 1024 of 1024 shards have no quorum; resume 0 or revive 2"},
-		{"all must acknowledge", acksAll, Unavailable, "unavailable: registers of 1024 of 1024 shards lack replicas that must acknowledge (acks all), changes of companies 1,2,3 wait for all of their owners; revive 1"},
-		{"an election", nobodyLeads, Unavailable, "unavailable: company 2 has no leader yet, though a majority is there: an election is under way"},
-		{"a lost disk", lostDisk, Degraded, "degraded: registers (1024 of 1024 shards) work with fewer copies"},
+		{"all well", world(5), Healthy, "healthy: 5 nodes, 5 companies, all replicas available"},
+		{"one dead", without(world(3), "dead", 1), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; revive 1"},
+		{"two dead", without(world(3), "dead", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or 2"},
+		{"dead and frozen", without(without(world(3), "dead", 0), "paused", 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or resume 2"},
+		{"two frozen", without(world(3), "paused", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or 2"},
+		{"all dead", without(world(3), "dead", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 and 1, or 0 and 2, or 1 and 2"},
+		{"no launcher to ask", noLauncher, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 1 or 2"},
+		{"late answers", late, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or revive 2"},
+		{"all must acknowledge", acksAll, Unavailable, "unavailable: 1024 of 1024 register shards are missing a replica (acks all requires every one), writes to companies 1,2,3 are blocked until all of their owners are reachable; revive 1"},
+		{"an election", nobodyLeads, Unavailable, "unavailable: company 2 has a majority but no leader yet (an election is in progress)"},
+		{"a lost disk", lostDisk, Degraded, "degraded: registers (1024 of 1024 shards) are under-replicated"},
 		{"behind", change(world(3), 2, func(s *message.NodeStatus) { s.Replicas[1].Applied = 5; s.CaughtUp = false }), Degraded, "degraded: company 1 has owners that are catching up"},
-		{"does not serve", change(world(3), 2, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" }), Degraded, "degraded: company 1 works with fewer copies"},
-		{"two versions", change(world(3), 2, func(s *message.NodeStatus) { s.Version = "v2" }), Healthy, "healthy: 3 nodes, 3 companies, all there; 1 warning"},
-		{"a full disk", change(world(3), 2, func(s *message.NodeStatus) { s.DiskFree = 1 << 20 }), Healthy, "healthy: 3 nodes, 3 companies, all there; 1 warning"},
-		{"cut in two", faulty(world(5), "partition 0,1|2,3,4"), Unavailable, "unavailable: companies 0,2,5 have no leader yet, though a majority is there: an election is under way; made on purpose: partition 0,1|2,3,4 (`heal` ends it)"},
-		{"two of three cut off", faulty(world(3), "partition 0|1"), Degraded, "degraded: companies 0,1,2 have owners that are cut off from the leader; made on purpose: partition 0|1 (`heal` ends it)"},
-		{"cut in three", faulty(world(3), "partition 0|1|2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that reach each other; made on purpose: partition 0|1|2 (`heal` ends it)"},
-		{"all messages lost", faulty(world(3), "drop 0 1 100%", "drop 1 2 100%", "drop 0 2 100%"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that reach each other; made on purpose: drop 0 1 100% (`heal` ends it), drop 1 2 100% (`heal` ends it), drop 0 2 100% (`heal` ends it)"},
-		{"killed, and the others cut off", faulty(without(world(3), "dead", 1), "kill 1", "partition 0>2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that reach each other; made on purpose: kill 1 (`revive 1` ends it), partition 0>2 (`heal` ends it)"},
-		{"frozen", faulty(without(world(3), "paused", 1), "pause 1"), Degraded, "degraded: node 1 does not answer, companies 0,1,2,3 and registers (1024 of 1024 shards) work with fewer copies; made on purpose: pause 1 (`resume 1` ends it)"},
-		{"slow", faulty(world(3), "slow 0 1 5ms", "disk slow 2 1s", "clock 1 +1s", "drop 0 1 1%", "clock 1 +2s"), Healthy, "healthy: 3 nodes, 3 companies, all there; made on purpose: slow 0 1 5ms (`heal` ends it), disk slow 2 1s (`heal` ends it), clock 1 +1s (`heal` ends it), drop 0 1 1% (`heal` ends it), 1 more (`faults` lists them)"},
-		{"nothing", View{}, Unavailable, "unavailable: nothing is known of the cluster"},
+		{"does not serve", change(world(3), 2, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" }), Degraded, "degraded: company 1 is under-replicated"},
+		{"two versions", change(world(3), 2, func(s *message.NodeStatus) { s.Version = "v2" }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
+		{"a full disk", change(world(3), 2, func(s *message.NodeStatus) { s.DiskFree = 1 << 20 }), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; 1 warning"},
+		{"cut in two", faulty(world(5), "partition 0,1|2,3,4"), Unavailable, "unavailable: companies 0,2,5 have a majority but no leader yet (an election is in progress); injected faults: partition 0,1|2,3,4 (end with `heal`)"},
+		{"two of three cut off", faulty(world(3), "partition 0|1"), Degraded, "degraded: companies 0,1,2 have owners that are cut off from the leader; injected faults: partition 0|1 (end with `heal`)"},
+		{"cut in three", faulty(world(3), "partition 0|1|2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: partition 0|1|2 (end with `heal`)"},
+		{"all messages lost", faulty(world(3), "drop 0 1 100%", "drop 1 2 100%", "drop 0 2 100%"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: drop 0 1 100% (end with `heal`), drop 1 2 100% (end with `heal`), drop 0 2 100% (end with `heal`)"},
+		{"killed, and the others cut off", faulty(without(world(3), "dead", 1), "kill 1", "partition 0>2"), Unavailable, "unavailable: companies 0,1,2,3 have no majority of owners that can reach each other; injected faults: kill 1 (end with `revive 1`), partition 0>2 (end with `heal`)"},
+		{"frozen", faulty(without(world(3), "paused", 1), "pause 1"), Degraded, "degraded: node 1 is unreachable, companies 0,1,2,3 and registers (1024 of 1024 shards) are under-replicated; injected faults: pause 1 (end with `resume 1`)"},
+		{"slow", faulty(world(3), "slow 0 1 5ms", "disk slow 2 1s", "clock 1 +1s", "drop 0 1 1%", "clock 1 +2s"), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; injected faults: slow 0 1 5ms (end with `heal`), disk slow 2 1s (end with `heal`), clock 1 +1s (end with `heal`), drop 0 1 1% (end with `heal`), 1 more (see `faults`)"},
+		{"nothing", View{}, Unavailable, "unavailable: no information about the cluster"},
 	} {
 		r := Judge(c.v)
 		if r.State != c.state || r.Verdict != c.verdict {
@@ -154,10 +154,10 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 		t.Errorf("while it answers: %+v", c)
 	}
 	r := Judge(joining(without(world(3), "dead", 2)))
-	if c := r.Companies[1]; c.State != Degraded || len(c.CatchingUp)+len(c.Missing) > 0 || c.Why != "waiting for node 2 to answer and join" {
+	if c := r.Companies[1]; c.State != Degraded || len(c.CatchingUp)+len(c.Missing) > 0 || c.Why != "waiting for node 2 to respond and join" {
 		t.Errorf("while it is dead: %+v", c)
 	}
-	if !strings.Contains(r.Verdict, "company 1 has new owners that do not answer") || strings.Contains(r.Verdict, "catching up") {
+	if !strings.Contains(r.Verdict, "company 1 has new owners that are unreachable") || strings.Contains(r.Verdict, "catching up") {
 		t.Error(r.Verdict)
 	}
 }
@@ -216,7 +216,7 @@ func TestPaths(t *testing.T) {
 	if r := Judge(without(line(), "dead", 0, 1, 2, 3, 4)); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(0, 1, 2, 3), ids(1, 2, 3, 4)}) {
 		t.Errorf("of a line without a living node: %v", r.Revive)
 	}
-	if r := Judge(without(world(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reach 0 or 2") {
+	if r := Judge(without(world(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reconnect 0 or 2") {
 		t.Errorf("%s", r.Verdict)
 	}
 }
@@ -243,7 +243,7 @@ func TestWarnings(t *testing.T) {
 		change(v, i, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
 	}
 	r := Judge(v)
-	if r.State != Healthy || len(r.Warnings) != 2 || !strings.Contains(r.Warnings[0], "clock of node 1 is -4000 ms off") || !strings.Contains(r.Warnings[1], "node 2 answers, but") {
+	if r.State != Healthy || len(r.Warnings) != 2 || !strings.Contains(r.Warnings[0], "clock of node 1 is off by -4000 ms") || !strings.Contains(r.Warnings[1], "node 2 is responding, but") {
 		t.Errorf("%s %q", r.State, r.Warnings)
 	}
 }
@@ -267,7 +267,7 @@ func TestNobodyWouldRestore(t *testing.T) {
 		change(v, i, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" })
 	}
 	r := Judge(v)
-	if r.State != Unavailable || len(r.Revive) != 0 || !strings.Contains(r.Verdict, "company 1 has no majority") || !strings.Contains(r.Verdict, "would not restore it") || !strings.Contains(r.Companies[1].Why, "look at the logs of nodes 0,1") {
+	if r.State != Unavailable || len(r.Revive) != 0 || !strings.Contains(r.Verdict, "company 1 has no majority") || !strings.Contains(r.Verdict, "will not help") || !strings.Contains(r.Companies[1].Why, "check the logs of nodes 0,1") {
 		t.Errorf("%s\n%+v", r.Verdict, r.Companies[1])
 	}
 }
@@ -283,10 +283,10 @@ func TestWhoIsCutOff(t *testing.T) {
 		}
 	}
 	for warning, v := range map[string]View{
-		"nodes 0,1 and nodes 2,3,4 are cut off from each other":                                                 faulty(world(5), "partition 0,1|2,3,4"),
-		"node 0, node 1 and node 2 are cut off from each other":                                                 faulty(world(3), "partition 0|1|2"),
-		"node 0 and nodes 1,2 cannot talk to each other":                                                        faulty(world(4), "partition 0>1", "drop 2 0 100%"),
-		"nodes 0,1 and nodes 2,3 believe each other dead: the links between them are cut, or were a moment ago": torn,
+		"nodes 0,1 and nodes 2,3,4 are partitioned from each other":                                                            faulty(world(5), "partition 0,1|2,3,4"),
+		"node 0, node 1 and node 2 are partitioned from each other":                                                            faulty(world(3), "partition 0|1|2"),
+		"node 0 and nodes 1,2 cannot reach each other":                                                                         faulty(world(4), "partition 0>1", "drop 2 0 100%"),
+		"nodes 0,1 and nodes 2,3 consider each other dead: the network between them is partitioned, or was until a moment ago": torn,
 	} {
 		if r := Judge(v); len(r.Warnings) != 1 || r.Warnings[0] != warning {
 			t.Errorf("%q, want %q", r.Warnings, warning)

@@ -73,12 +73,12 @@ func TestStory(t *testing.T) {
 	y.Tell(s, nil, nil)
 	want := `0.0 member: the cluster is up
 5.0 node: node 1 killed
-5.4 leader: the directory: node 0 leads in term 3, after 0.31 s without a leader
-5.5 leader: company 1: node 2 leads in term 4, after 0.40 s without a leader
+5.4 leader: the directory: node 0 elected leader in term 3, after 0.31 s without a leader
+5.5 leader: company 1: node 2 elected leader in term 4, after 0.40 s without a leader
 6.0 verdict: unavailable: VERDICT
 7.0 fault: slow 0 1 20ms
 8.0 fault: healed: slow 0 1 20ms
-9.0 node: node 2 is dead; nobody killed it (signal: killed)
+9.0 node: node 2 died unexpectedly (signal: killed)
 `
 	if got := lines(s.Events); got != strings.ReplaceAll(want, "unavailable: VERDICT", s.Events[4].Text) || !strings.HasPrefix(s.Events[4].Text, string(health.Unavailable)) {
 		t.Errorf("%s\nwant %s", got, want)
@@ -94,8 +94,8 @@ func TestStorySettles(t *testing.T) {
 		"a late answer":  {[]*State{at(1, ""), at(2, "silent", 2), at(3, "silent", 2), at(4, ""), at(5, "")}, "2.0 verdict degraded, 4.0 verdict healthy"},
 		"one late state": {[]*State{at(1, ""), at(2, "silent", 2), at(2.5, ""), at(3, "")}, ""},
 		"silent": {[]*State{at(1, ""), at(2, "silent", 2), at(3, "silent", 2), at(5, "silent", 2), at(6, ""), at(7, "")},
-			"2.0 node does, 2.0 verdict degraded, 6.0 node answers, 6.0 verdict healthy"},
-		"seldom": {[]*State{at(1, ""), at(60, "silent", 2)}, "60.0 node does, 60.0 verdict degraded"},
+			"2.0 node unreachable, 2.0 verdict degraded, 6.0 node reachable, 6.0 verdict healthy"},
+		"seldom": {[]*State{at(1, ""), at(60, "silent", 2)}, "60.0 node unreachable, 60.0 verdict degraded"},
 	} {
 		var y Story
 		var s *State
@@ -104,7 +104,7 @@ func TestStorySettles(t *testing.T) {
 		}
 		var words []string
 		for _, e := range s.Events {
-			word, _, _ := strings.Cut(strings.TrimPrefix(e.Text, "node 2 "), " ")
+			word, _, _ := strings.Cut(strings.TrimPrefix(e.Text, "node 2 is "), " ")
 			words = append(words, fmt.Sprintf("%.1f %s %s", float64(e.AtMS-start)/1000, e.Kind, strings.TrimSuffix(word, ":")))
 		}
 		slices.Sort(words)
@@ -122,7 +122,7 @@ func TestOwnersMove(t *testing.T) {
 	for _, s := range []*State{before, joins, after} {
 		y.Tell(s, nil, nil)
 	}
-	if got := lines(after.Events); got != "3.0 member: company 1: node 3 in the place of node 0\n" {
+	if got := lines(after.Events); got != "3.0 member: company 1: node 3 replaced node 0\n" {
 		t.Error(got)
 	}
 }
