@@ -66,7 +66,7 @@ func TestNoReceiptAfterUnknownOutcome(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.recordChange(&call{command: cmd, ctx: t.Context()}, nil, result{}, context.DeadlineExceeded)
-	if s.runLine(t.Context(), "receipt"); !strings.Contains(said.String(), "`add`, may or may not have been made") {
+	if s.runLine(t.Context(), "receipt"); !strings.Contains(said.String(), "`add`, has no receipt, because its outcome is unknown") {
 		t.Errorf("said %q", said)
 	}
 }
