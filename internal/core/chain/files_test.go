@@ -67,10 +67,10 @@ func TestKeysFile(t *testing.T) {
 		"majority 2 of company 65":      "such as \"majority 2\"",
 		"cluster 0000000000000000":      "only one cluster",
 		"two words":                     "expected a key",
-		"hello":                         "no key: it has a name",
-		"\u009b2J+00000000+AQ==":        "no key: it has a name",
-		changed:                         "one of them was changed",
-		"a+0c7c7a4b+Bg==":               "no key",
+		"hello":                         "expected NAME+HASH+KEY",
+		"\u009b2J+00000000+AQ==":        "expected NAME+HASH+KEY",
+		changed:                         "one of them was modified",
+		"a+0c7c7a4b+Bg==":               "invalid key",
 		owner(t, 1).Public() + " again": "expected a key",
 	} {
 		if _, err := ParseKeys([]byte(good + line)); err == nil || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "line 5") {

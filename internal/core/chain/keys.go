@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/mod/sumdb/note"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
@@ -96,7 +97,7 @@ func (k *Keys) read(words []string) error {
 		return message.Errorf(message.InvalidArgument, "cannot parse %s: expected a key, \"cluster ID\" or \"majority NUMBER [of company NUMBER]\"", message.Quote(strings.Join(words, " ")))
 	}
 	if _, err := parsePublic(words[0]); err != nil {
-		return err
+		return refusal.RewordError(err)
 	}
 	if !slices.Contains(k.Public, words[0]) {
 		k.Public = append(k.Public, words[0])
@@ -155,7 +156,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	for _, p := range k.Public {
 		v, err := parsePublic(p)
 		if err != nil {
-			return nil, err
+			return nil, refusal.RewordError(err)
 		}
 		known = append(known, v)
 		witnesses[fmt.Sprint(v.name, " ", v.id)] = v.kind == cosigns
