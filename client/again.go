@@ -41,7 +41,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	}
 	d := h.doubt.Swap(nil)
 	if d == nil || !h.seqs.keeps(d.m.Seq) {
-		return Repeated{}, message.Errorf(message.InvalidArgument, "there is no request of which it is not known whether it happened; nothing was done")
+		return Repeated{}, message.Errorf(message.InvalidArgument, "nothing to retry: no request has an unknown outcome")
 	}
 	m := d.m
 	got := h.goOn(ctx, d.company, &m, true)
@@ -53,7 +53,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	r := Repeated{Op: m.Op, Value: a.Value, Swapped: a.Size == 1}
 	switch {
 	case a.Status == message.Elsewhere: // the bytes lie in another company, to which it was never sent
-		return r, message.Errorf(message.Unavailable, "the request had not happened; repeat the command")
+		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")
 	case a.Status != message.Done:
 		return r, a.Err()
 	case m.Op == message.MALLOC || m.Op == message.COMMIT:

@@ -51,7 +51,7 @@ func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (me
 
 func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if size == 0 {
-		return message.Allocation{}, message.Errorf(message.InvalidArgument, "0 bytes cannot be allocated; ask for at least 1")
+		return message.Allocation{}, message.Errorf(message.InvalidArgument, "cannot allocate 0 bytes; the minimum size is 1 byte")
 	}
 	if o == (MallocOptions{}) && !proofs.Requested(ctx) {
 		if a, ok := h.takeAside(ctx, size); ok {
@@ -113,7 +113,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		sum += c.Capacity
 	}
 	if size > sum {
-		return message.Errorf(message.OutOfMemory, "%s do not fit: all companies together hold %s; ask for less, or add a node with node add", message.SizeText(size), message.SizeText(sum))
+		return message.Errorf(message.OutOfMemory, "cannot allocate %s: the cluster's total capacity is %s; request less, or run `node add` to add a node", message.SizeText(size), message.SizeText(sum))
 	}
 	h.mu.Lock()
 	all := h.spaces()
@@ -126,7 +126,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		return full(size, all)
 	}
 	most := all[0]
-	return message.Errorf(message.OutOfMemory, "no company has %s free, and a request with a key stays within one company; the largest free piece is about %s, in company %s (nodes %s); ask for less, or send the request without the key",
+	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
 		message.SizeText(size), message.SizeText(most.bytes), most.id, rpc.NodeList(most.nodes))
 }
 

@@ -20,36 +20,28 @@ func (r *request) lacking(a *message.Message) {
 	}
 }
 
-// haveText is for "until nodes 1,2 have" it.
-func haveText(nodes []message.NodeID) string {
-	if len(nodes) == 1 {
-		return "node " + nodes[0].String() + " has"
-	}
-	return "nodes " + rpc.NodeList(nodes) + " have"
-}
-
 // fate says what has happened to a change that not every owner has.
 func (r *request) fate() string {
 	switch r.m.Op {
 	case message.RESERVE: // what it is for does not come to be
-		return fmt.Sprintf("nothing is allocated: its part in company %s was reserved", r.company)
+		return fmt.Sprintf("nothing was allocated: space in company %s was reserved", r.company)
 	case message.MALLOC, message.COMMIT:
-		return "the allocation is made and stays"
+		return "the allocation is committed"
 	case message.FREE:
-		return r.m.Address.String() + " is freed and stays so"
+		return r.m.Address.String() + " has been freed"
 	case message.CHANGE, message.FULFIL:
 		return "the transaction has committed"
 	}
-	return fmt.Sprintf("the change at %s is made and stays", r.m.Address)
+	return fmt.Sprintf("the change at %s is committed", r.m.Address)
 }
 
 // giveUpBehind is giveUp for a change that is made, but that some owners lack.
 func (r *request) giveUpBehind(ctx context.Context) error {
-	them, otherwise := "node "+r.behind[0].String()+" does not have", fmt.Sprintf("`revive %s` if it is dead", r.behind[0])
+		them, otherwise := rpc.Nodes(r.behind)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.behind[0])
 	if len(r.behind) > 1 {
-		them, otherwise = "nodes "+rpc.NodeList(r.behind)+" do not have", "`revive` those that are dead"
+		them, otherwise = rpc.Nodes(r.behind)+" have", "run `revive` for the nodes that are down"
 	}
-	return behind{message.Errorf(message.Timeout, "%s, but %s it yet, and all owners of company %s must have it before it is acknowledged; %s",
+	return behind{message.Errorf(message.Timeout, "%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
 		r.fate(), them, r.company, r.h.remedy(ctx, r.behind, otherwise))}
 }
 

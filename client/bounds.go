@@ -12,11 +12,11 @@ import (
 // NotAllocated that x does not hold a. what names the operation in the text: "read" or "write".
 func Fits(x message.Allocation, what string, a message.Addr, n uint64) error {
 	if a < x.Address || uint64(a-x.Address) >= x.Size {
-		return message.Errorf(message.NotAllocated, "%s is not in the allocation of %s at %s; list the allocations with t", a, message.SizeText(x.Size), x.Address)
+		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations", a, message.SizeText(x.Size), x.Address)
 	}
 	if room := x.Size - uint64(a-x.Address); n > room {
-		return message.Errorf(message.OutOfBounds, "a %s of %s at %s ends past its allocation: %s has %s, %s from there on",
-			what, message.SizeText(n), a, x.Address, message.SizeText(x.Size), message.SizeText(room))
+				return message.Errorf(message.OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
+			what, message.SizeText(n), a, message.SizeText(x.Size), x.Address, message.SizeText(room))
 	}
 	return nil
 }

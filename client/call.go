@@ -26,7 +26,7 @@ func refuseOversized(m *message.Message) *message.Message {
 	if len(m.Data) <= message.MaxData {
 		return nil
 	}
-	return m.Answer(message.InvalidArgument, fmt.Sprintf("the request is too large: it has %d bytes, and the limit is %d (%s); nothing was done; split it into smaller requests",
+	return m.Answer(message.InvalidArgument, fmt.Sprintf("the request is too large: it is %d bytes, but the limit is %d (%s); nothing was changed; split it into smaller requests",
 		len(m.Data), message.MaxData, message.SizeText(message.MaxData)))
 }
 

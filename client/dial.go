@@ -53,7 +53,7 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 		if message.CodeOf(err) == message.Forbidden {
 			return nil, err
 		}
-		return nil, message.Errorf(message.Unavailable, "no node of a cluster answers at %s: %v", address, err)
+		return nil, message.Errorf(message.Unavailable, "cannot connect to a node at %s: %v", address, err)
 	}
 	return c, nil
 }

@@ -24,7 +24,7 @@ func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) 
 	if !h.seqs.pinned {
 		switch a, err := h.Named(ctx, o.Name); message.CodeOf(err) {
 		case message.Done:
-			return message.Allocation{}, message.Errorf(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", o.Name, a, o.Name)
+			return message.Allocation{}, message.Errorf(message.Taken, "name %s already refers to %s; choose another name, or run `name rm %s` first", o.Name, a, o.Name)
 		case message.NotAllocated:
 		default:
 			return message.Allocation{}, err

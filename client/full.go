@@ -57,24 +57,24 @@ func full(size uint64, all []space) error {
 		sum += s.bytes
 		switch n := len(places); {
 		case n == 0:
-			places = append(places, fmt.Sprintf("the largest free piece is %s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
+			places = append(places, fmt.Sprintf("the largest free range is %s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
 		case n < placesTold:
 			places = append(places, fmt.Sprintf("%s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
 		}
 	}
-	text := "there is no room for " + message.SizeText(size)
+	text := "cannot allocate " + message.SizeText(size)
 	if len(places) == 0 {
 		text += ": every company is full"
 	} else {
-		text += fmt.Sprintf(": only %s are free in all; %s", message.SizeText(sum), strings.Join(places, ", then "))
+		text += fmt.Sprintf(": the total free space is only %s; %s", message.SizeText(sum), strings.Join(places, ", then "))
 	}
 	if len(away) > 0 {
-		text += "; without a leader and not asked: company " + strings.Join(away, ", company ")
+		text += "; skipped for lack of a leader: company " + strings.Join(away, ", company ")
 	}
 	if sum > 0 {
-		text += "; ask for less, free something with f, or add a node with node add"
+		text += "; request less, free memory with `f`, or add a node with `node add`"
 	} else {
-		text += "; free something with f, or add a node with node add"
+		text += "; free memory with `f`, or add a node with `node add`"
 	}
 	return message.Errorf(message.OutOfMemory, "%s", text)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -42,21 +43,21 @@ func (r *request) giveUp(ctx context.Context) error {
 		case len(r.behind) > 0:
 			text = "canceled; " + r.fate()
 		case r.sent:
-			text = "canceled; whether it happened is not known"
+			text = "canceled; the outcome is unknown"
 		}
 		return message.Errorf(message.Canceled, "%s", text)
 	}
 	known := "nothing was changed"
 	switch {
 	case r.m.Op == message.SYNC:
-		known = "bytes that are not written back yet stay on the node"
+		known = "data that has not been written back remains cached on the node"
 	case r.m.Op == message.READ:
 		known = "nothing was read"
 	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation
 		known = "nothing was allocated"
 	case !r.m.Op.Logged(): // others may be the beginning of a write
 	case r.sent:
-		known = "whether it happened cannot be known yet"
+		known = "the outcome is unknown"
 	}
 	if len(r.behind) > 0 {
 		return r.giveUpBehind(ctx)
@@ -75,8 +76,8 @@ func (r *request) giveUp(ctx context.Context) error {
 		owners = c.OwnerNodes()
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
-		return message.Errorf(message.Unavailable, "company %s has no majority: of its owners %s, %s do not answer; %s; %s",
-			r.company, rpc.NodeList(owners), rpc.NodeList(silent), known, r.h.remedy(ctx, owners, "revive a dead node or resume a frozen one"))
+				return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
+			r.company, unreachableText(owners, silent), known, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
 	}
 	var why string
 	switch r.blocked.code {
@@ -87,23 +88,31 @@ func (r *request) giveUp(ctx context.Context) error {
 		}
 		return rpc.Expired(ctx, while, known+after("; ", r.h.remedy(ctx, owners, "")))
 	case message.NotLeader:
-		if why = "had no leader"; len(silent) > 0 {
-			why += " that could be reached (" + silenceText(silent) + ")"
+		if why = "has no leader"; len(silent) > 0 {
+			why += " that is reachable (" + silenceText(silent) + ")"
 		}
 	default:
 		why = "could not serve the request (" + r.blocked.text + ")"
 	}
-	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or see `status`"))
+	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, known, r.h.remedy(ctx, owners, "try again, or run `status`"))
 }
 
 func silenceText(nodes []message.NodeID) string {
-	switch len(nodes) {
-	case 0:
+	if len(nodes) == 0 {
 		return ""
-	case 1:
-		return "node " + nodes[0].String() + " did not respond"
 	}
-	return "nodes " + rpc.NodeList(nodes) + " did not respond"
+	return rpc.Nodes(nodes) + " did not respond"
+}
+
+// unreachableText explains why a company has no majority.
+func unreachableText(owners, silent []message.NodeID) string {
+	switch {
+	case len(owners) == 1:
+		return "its only owner is unreachable (" + rpc.Nodes(silent) + ")"
+	case len(silent) == 1:
+		return fmt.Sprintf("1 of its %d owners is unreachable (%s)", len(owners), rpc.Nodes(silent))
+	}
+	return fmt.Sprintf("%d of its %d owners are unreachable (%s)", min(len(silent), len(owners)), len(owners), rpc.Nodes(silent))
 }
 
 // after is text behind what separates it, if there is any text.

@@ -159,7 +159,7 @@ type room struct {
 func New(cfg Config) (*Heap, error) {
 	h := &Heap{cfg: cfg.WithDefaults(), pace: &pace{}, leaders: &rpc.LeaderCache{}, rooms: map[message.CompanyID]room{}}
 	if _, err := rand.Read(h.id[:]); err != nil {
-		return nil, fmt.Errorf("draw a client id: %w", err)
+		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}
 	h.bind(nil)
 	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()

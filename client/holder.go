@@ -82,7 +82,7 @@ func (r *request) byHolder(ctx context.Context, l leases.Held) (*message.Message
 		case !mayHave:
 			return nil, nil
 		case r.astray || !time.Now().Before(l.Until):
-			return nil, message.Errorf(message.Timeout, "whether the write at %s happened is not known: node %s had a lease there, may have kept the write to itself, and no longer answers; read the bytes, and write them again if they are not there", r.m.Address, l.Node)
+			return nil, message.Errorf(message.Timeout, "the write at %s may still be cached on node %s, which held a lease on it and is now unreachable; the outcome is unknown; read the data, and write it again if it is missing", r.m.Address, l.Node)
 		}
 		if a, over := r.rest(ctx, round); a != nil || over || r.turned {
 			return a, nil
@@ -135,8 +135,8 @@ func (r *request) judgeHolder(l leases.Held, a *message.Message) *message.Messag
 func (r *request) giveUpHolder(ctx context.Context, known string) error {
 	switch {
 	case len(r.silent) > 0:
-		return message.Errorf(message.Unavailable, "node %s, which would hold the lease, does not answer; %s; %s", r.only, known,
-			r.h.remedy(ctx, []message.NodeID{r.only}, "revive it, or connect to another node"))
+		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", r.only, known,
+			r.h.remedy(ctx, []message.NodeID{r.only}, "`revive` it, or connect to another node"))
 	case r.refused == message.Done:
 		return rpc.Expired(ctx, "waiting for node "+r.only.String(), known)
 	}
@@ -154,10 +154,10 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		what = m.Address.String()
 	}
 	if len(all) == 0 {
-		return fmt.Sprintf("%s is leased by another node, which did not give it back in time; %s; `leases` shows which one", what, known)
+		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", what, known)
 	}
 	if l := all[0]; l.Mapped {
-		return fmt.Sprintf("programs have the memory at %s mapped, and node %s, its home, has not brought their pages back in time; %s; `maps` lists the programs, and `faults` the links that are cut", l.Address, l.Holder, known)
+		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, known)
 	}
 	const most = 3
 	var words []string
@@ -166,13 +166,13 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 			words = append(words, fmt.Sprintf("%d more", len(all)-most))
 			break
 		}
-		doing := "to read"
+		doing := "for reading"
 		if l.Mode == "w" {
-			doing = "to write"
+			doing = "for writing"
 		}
-		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d) for another %v at most", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
+		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
 	}
-	return fmt.Sprintf("%s is leased: %s, and has not given it back in time; %s; try again then, or `release` it there", what, strings.Join(words, ", "), known)
+	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", what, strings.Join(words, ", "), known)
 }
 
 // touched is how many bytes at its address an operation needs, and whether it changes them. False are those

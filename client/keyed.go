@@ -82,7 +82,7 @@ func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 		return err
 	}
 	if register && f.h.directory().Settings.Signed {
-		return message.Errorf(message.InvalidArgument, "a write to a signed register takes no idempotency key, because only the node that signed a write can repeat it; nothing was written; send it without the key")
+		return message.Errorf(message.InvalidArgument, "writes to signed registers do not support idempotency keys, because only the node that signed a write can retry it; nothing was changed; send the request without the key")
 	}
 	return rpc.Supports(ctx, caller(f), directory.CanDeduplicate)
 }

@@ -43,10 +43,10 @@ func (h *Heap) forget(a message.Addr) { h.inSpans(func(l *span.Lists) { l.Forget
 // outside is the error for an address in no company's window.
 func (h *Heap) outside(a message.Addr) error {
 	if a >= message.PrivateBase && a < message.PrivateBase+message.PrivateSize {
-		return message.Errorf(message.Forbidden, "%s is where programs have their private heaps, which nobody else reads or writes; maps lists them", a)
+		return message.Errorf(message.Forbidden, "%s is in the address range of programs' private heaps, which other clients cannot access; run `maps` to list them", a)
 	}
 	last := message.CompanyID(max(1, len(h.directory().Companies)-1))
-	return message.Errorf(message.NotAllocated, "%s is not in the heap, which goes from %s to %s", a, message.Addr(message.HeapBase), last.Limit()-1)
+	return message.Errorf(message.NotAllocated, "%s is outside the heap, which spans %s to %s", a, message.Addr(message.HeapBase), last.Limit()-1)
 }
 
 // messages are used again by access: neither a carrier nor a request keeps one that is over, whatever came of it.
@@ -101,7 +101,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 }
 
 // errCrosses tells the caller of access to cut its piece at the end of the block.
-var errCrosses = message.Errorf(message.Internal, "piece crosses the end of a block")
+var errCrosses = message.Errorf(message.Internal, "the range crosses the end of a block")
 
 // piece cuts the next piece of a transfer: at MaxData, and at the end of a block where that is known.
 func (h *Heap) piece(a message.Addr, n int) int {
@@ -203,7 +203,7 @@ func (h *Heap) pieceOrHalves(ctx context.Context, p []byte, a message.Addr, do f
 // InvalidArgument that p is empty.
 func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if len(p) == 0 {
-		return message.Errorf(message.InvalidArgument, "a read of 0 bytes at %s; read at least one", a)
+		return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the minimum size is 1 byte", a)
 	}
 	if scope.Active(ctx) {
 		return h.readScoped(ctx, p, a)
@@ -242,7 +242,7 @@ func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 		return err
 	}
 	if len(answer.Data) != len(p) {
-		return message.Errorf(message.Internal, "asked for %d bytes at %s, got %d", len(p), a, len(answer.Data))
+		return message.Errorf(message.Internal, "requested %d bytes at %s, but received %d", len(p), a, len(answer.Data))
 	}
 	copy(p, answer.Data)
 	return nil
@@ -262,7 +262,7 @@ func (h *Heap) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, e
 // Write is WriteAt with a result that also says whether the bytes are in the log yet.
 func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, error) {
 	if len(p) == 0 {
-		return Written{}, message.Errorf(message.InvalidArgument, "a write of 0 bytes at %s; write at least one", a)
+		return Written{}, message.Errorf(message.InvalidArgument, "cannot write 0 bytes at %s; the minimum size is 1 byte", a)
 	}
 	if scope.Active(ctx) {
 		return Written{}, h.writeScoped(ctx, p, a)
@@ -346,7 +346,7 @@ func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old 
 
 // wordCrosses is for a word at the end of an allocation: within one, blocks meet at pages.
 func wordCrosses(a message.Addr) error {
-	return message.Errorf(message.OutOfBounds, "the 8 bytes at %s end past their allocation; see who %s", a, a)
+	return message.Errorf(message.OutOfBounds, "the 8 bytes at %s extend past the end of the allocation; run `who %s` to see its size", a, a)
 }
 
 // Lookup describes the allocation that holds a: its address and size, and the companies and nodes behind it. NotAllocated
@@ -445,7 +445,7 @@ func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message
 	}
 	var page []message.Allocation
 	if err := json.Unmarshal(answer.Data, &page); err != nil {
-		return nil, 0, fmt.Errorf("read the table of company %s: %w", id, err)
+		return nil, 0, fmt.Errorf("decode the allocations of company %s: %w", id, err)
 	}
 	for i := range page {
 		page[i].Blocks = h.withBehind(h.withNodes(page[i].Blocks))

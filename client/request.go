@@ -295,13 +295,13 @@ func (r *request) rest(ctx context.Context, round int) (*message.Message, bool) 
 		r.said = true
 		switch {
 		case r.leased && len(r.standing) > 0:
-			r.h.say(fmt.Sprintf("node %s holds a lease on %s; waiting until it gives it back", r.standing[0].Holder, r.standing[0].Address))
+			r.h.say(fmt.Sprintf("waiting for node %s to release its lease on %s", r.standing[0].Holder, r.standing[0].Address))
 		case len(r.behind) > 0:
-			r.h.say(fmt.Sprintf("company %s has made the change; waiting until %s it, too", r.company, haveText(r.behind)))
+			r.h.say(fmt.Sprintf("company %s has committed the change; waiting for %s to replicate it", r.company, rpc.Nodes(r.behind)))
 		case r.only != message.NoNode:
-			r.h.say(fmt.Sprintf("node %s does not answer yet; waiting", r.only))
+			r.h.say(fmt.Sprintf("waiting for node %s to respond", r.only))
 		default:
-			r.h.say(fmt.Sprintf("company %s does not answer yet; waiting", r.company))
+			r.h.say(fmt.Sprintf("waiting for company %s to respond", r.company))
 		}
 	}
 	if round%8 == 3 && !r.leased {

@@ -19,7 +19,7 @@ func (h *Heap) join(ctx context.Context) (*Tx, error) {
 	case tx == nil:
 		return nil, errPast
 	case tx.h != h:
-		return nil, message.Errorf(message.InvalidArgument, "the transaction belongs to another Heap; use the one that began it")
+		return nil, message.Errorf(message.InvalidArgument, "the transaction belongs to a different Heap; use the Heap that started it")
 	}
 	return tx, tx.usable()
 }
@@ -28,9 +28,9 @@ func (h *Heap) join(ctx context.Context) (*Tx, error) {
 func (tx *Tx) usable() error {
 	switch s := tx.session; {
 	case tx.ended || s != nil && s.over:
-		return message.Errorf(message.InvalidArgument, "the transaction is over; begin a new one")
+		return message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
 	case s != nil && s.asked:
-		return message.Errorf(message.InvalidArgument, "the transaction may have been committed already, so nothing can be added; commit again, which does it once")
+		return message.Errorf(message.InvalidArgument, "cannot add to the transaction, because it may already have committed; commit again, which is safe to retry")
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (h *Heap) updateScoped(ctx context.Context, a message.Addr, next func(old u
 		return 0, false, err
 	}
 	if a%8 != 0 {
-		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; an atomic operation needs an aligned address", a)
+		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; atomic operations require an aligned address", a)
 	}
 	var word [8]byte
 	if err := tx.readAt(scope.Without(ctx), word[:], a); err != nil {

@@ -122,7 +122,7 @@ func (s *Session) Add(ctx context.Context, a message.Addr, delta uint64) error {
 // CompareAndSwap sets the 8 bytes at a to new if they are old. It returns what they are.
 func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
 	if a%8 != 0 {
-		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; cas needs such an address", a)
+		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; `cas` requires an aligned address", a)
 	}
 	var word [8]byte
 	if err := s.ReadAt(ctx, word[:], a); err != nil {
@@ -162,7 +162,7 @@ func (s *Session) Free(ctx context.Context, a message.Addr) error {
 // hold counts the bytes that the session keeps.
 func (s *Session) hold(n int) error {
 	if s.held+uint64(n) > mostHeld {
-		return message.Errorf(message.InvalidArgument, "the transaction has %s already, and %s more do not fit: it can read and write up to %s; do that outside of it", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(mostHeld))
+		return message.Errorf(message.InvalidArgument, "the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(mostHeld))
 	}
 	s.held += uint64(n)
 	return nil
@@ -182,7 +182,7 @@ func (s *Session) changes(tx *Tx, what string, a message.Addr, n uint64) error {
 	}
 	c := x.Blocks[0].Company
 	if s.sent[c]+n > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "the transaction changes %s in company %s already, and %s more do not fit: %s are possible in each company; write large data outside of transactions",
+		return message.Errorf(message.InvalidArgument, "the transaction already changes %s in company %s, and %s more would exceed the limit of %s per company; write large data outside transactions",
 			message.SizeText(s.sent[c]), c, message.SizeText(n), message.SizeText(message.MaxData))
 	}
 	s.sent[c] += n
@@ -193,7 +193,7 @@ func (s *Session) changes(tx *Tx, what string, a message.Addr, n uint64) error {
 func (tx *Tx) unfreed(a message.Addr, n uint64) error {
 	for _, x := range tx.items {
 		if x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
-			return message.Errorf(message.AlreadyFree, "this transaction has freed the allocation at %s", x.at)
+			return message.Errorf(message.AlreadyFree, "this transaction has already freed the allocation at %s", x.at)
 		}
 	}
 	return nil
@@ -208,7 +208,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		return Committed{}, err
 	}
 	if s.over {
-		return Committed{}, message.Errorf(message.InvalidArgument, "the transaction is over; begin a new one")
+		return Committed{}, message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
 	}
 	changes := 0
 	for _, x := range s.tx.items {
@@ -252,7 +252,7 @@ func (s *Session) Abort(ctx context.Context) error {
 	}
 	s.over = true
 	if s.asked {
-		return message.Errorf(message.Unavailable, "it is not known whether the transaction was committed; what it has allocated stays")
+		return message.Errorf(message.Unavailable, "cannot abort: a commit was sent, and the outcome is unknown; the transaction's allocations were not freed")
 	}
 	return s.giveBack(ctx)
 }
@@ -267,7 +267,7 @@ func (s *Session) giveBack(ctx context.Context) error {
 		case message.Done, message.AlreadyFree, message.NotAllocated:
 			return nil
 		}
-		return fmt.Errorf("%s stays allocated: %w", a, err)
+		return fmt.Errorf("%s is still allocated: %w", a, err)
 	})
 }
 
@@ -285,9 +285,9 @@ func (tx *Tx) explain(x txItem, err error) error {
 	what := message.SizeText(uint64(len(now))) + " at " + x.at.String()
 	was, is := shownBoth(x.Data, now)
 	if was == "" {
-		return message.Errorf(message.Conflict, "%s have changed since the transaction read them; nothing was done", what)
+		return message.Errorf(message.Conflict, "the range of %s was modified after the transaction read it; nothing was changed", what)
 	}
-	return message.Errorf(message.Conflict, "%s were %s when the transaction read them, and are %s now; nothing was done", what, was, is)
+	return message.Errorf(message.Conflict, "the range of %s contained %s when the transaction read it, but now contains %s; nothing was changed", what, was, is)
 }
 
 // readable is a short text in quotes, and "" for all else.

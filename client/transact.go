@@ -89,7 +89,7 @@ func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResu
 		return Committed{}, nil, err
 	}
 	if len(t.If)+len(t.Do) == 0 {
-		return Committed{}, nil, message.Errorf(message.InvalidArgument, "the transaction checks nothing and changes nothing")
+		return Committed{}, nil, message.Errorf(message.InvalidArgument, "the transaction is empty: it has no checks and no changes")
 	}
 	out, err := h.transact(ctx, t)
 	return out.Committed, out.Results, err
@@ -109,7 +109,7 @@ const (
 )
 
 // errRecalled ends the attempts of a transaction whose result the directory has.
-var errRecalled = errors.New("the transaction has committed before")
+var errRecalled = errors.New("the transaction has already committed")
 
 // transact runs a transaction. Usually the companies' remembered answers reproduce the result for a repetition. The directory
 // stores it where they do not: after many attempts, and where it depends on reads of key versions or of a spanning allocation.
@@ -202,7 +202,7 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 		a := x.Address
 		if x.Of != 0 {
 			if x.Of < 1 || x.Of > i || t.Do[x.Of-1].Kind != TxMalloc {
-				return nil, message.Errorf(message.InvalidArgument, "do[%d] refers to do[%d], which is no allocation before it", i, x.Of-1)
+				return nil, message.Errorf(message.InvalidArgument, "do[%d] refers to do[%d], which is not an earlier allocation", i, x.Of-1)
 			}
 			a += *results[x.Of-1].Address
 		}
@@ -231,7 +231,7 @@ func (tx *Tx) check(c TxCheck) error {
 		})
 	}
 	if len(c.Data) == 0 || len(c.Data) > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "it compares %d bytes; 1 to %d are possible", len(c.Data), message.MaxData)
+		return message.Errorf(message.InvalidArgument, "cannot compare %d bytes: the size must be between 1 and %d", len(c.Data), message.MaxData)
 	}
 	tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(c.Data)), Data: c.Data}, c.Address)
 	return nil
@@ -268,7 +268,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	case TxRemove:
 		return TxResult{Key: x.Key}, tx.removeKey(x.Table, x.Key)
 	default:
-		err = message.Errorf(message.InvalidArgument, "there is no change of kind %d", x.Kind)
+		err = message.Errorf(message.InvalidArgument, "unknown change type %d", x.Kind)
 	}
 	return r, err
 }
@@ -292,22 +292,22 @@ func (tx *Tx) removeKey(name, key string) error {
 func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
 	if c.Table != "" {
 		row, err := tx.h.TableGet(ctx, c.Table, c.Key)
-		is := fmt.Sprintf("at %d", row.Version)
+		is := "has version " + message.IndexText(row.Version)
 		if err != nil {
-			is = "not there"
+			is = "does not exist"
 		}
-		return message.Errorf(message.Conflict, "%s/%s is %s, not at %d; nothing was done", c.Table, c.Key, is, c.Version)
+		return message.Errorf(message.Conflict, "%s/%s %s, but version %s was expected; nothing was changed", c.Table, c.Key, is, message.IndexText(c.Version))
 	}
 	now := make([]byte, len(c.Data))
 	what := fmt.Sprintf("%s at %s", message.SizeText(uint64(len(now))), c.Address)
 	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it was so a moment ago
-		return message.Errorf(message.Conflict, "%s were not as expected; nothing was done", what)
+		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", what)
 	}
 	is, want := shownBoth(now, c.Data)
 	if is == "" {
-		return message.Errorf(message.Conflict, "%s are not as expected; nothing was done", what)
+		return message.Errorf(message.Conflict, "the range of %s does not contain the expected value; nothing was changed", what)
 	}
-	return message.Errorf(message.Conflict, "%s are %s, not %s; nothing was done", what, is, want)
+	return message.Errorf(message.Conflict, "the range of %s contains %s, not %s; nothing was changed", what, is, want)
 }
 
 // shownBoth shows two values of one length in the same way: as texts, as numbers, or not at all.

@@ -90,7 +90,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 		return err
 	}
 	if len(p) == 0 || len(p) > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "a transaction reads 1 to %d bytes at once, not %d", message.MaxData, len(p))
+		return message.Errorf(message.InvalidArgument, "a read in a transaction must be 1 to %d bytes, not %d", message.MaxData, len(p))
 	}
 	from, to := a, a+message.Addr(len(p))
 	for _, x := range tx.items {
@@ -140,7 +140,7 @@ func (tx *Tx) WriteAt(p []byte, a message.Addr) error {
 		return err
 	}
 	if len(p) == 0 || len(p) > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "a transaction writes 1 to %d bytes at once, not %d", message.MaxData, len(p))
+		return message.Errorf(message.InvalidArgument, "a write in a transaction must be 1 to %d bytes, not %d", message.MaxData, len(p))
 	}
 	tx.add(message.Item{Kind: message.SetBytes, Data: slices.Clone(p)}, a)
 	return nil
@@ -164,7 +164,7 @@ func (tx *Tx) Add(a message.Addr, delta uint64) error {
 		return err
 	}
 	if a%8 != 0 {
-		return message.Errorf(message.InvalidArgument, "%s is no multiple of 8, and 8 bytes are added to there", a)
+		return message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; `add` requires an aligned address", a)
 	}
 	tx.add(message.Item{Kind: message.AddWord, Value: delta}, a)
 	return nil
@@ -213,7 +213,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	}
 	for c, b := range all {
 		if len(b) > message.MaxData {
-			return nil, message.Errorf(message.InvalidArgument, "the transaction has %s in company %s, and at most %s are possible; make several of it", message.SizeText(uint64(len(b))), c, message.SizeText(message.MaxData))
+			return nil, message.Errorf(message.InvalidArgument, "the transaction is too large: it has %s in company %s, but the limit is %s; split it into smaller transactions", message.SizeText(uint64(len(b))), c, message.SizeText(message.MaxData))
 		}
 	}
 	return all, nil
@@ -405,7 +405,7 @@ func (r *request) certain(ctx context.Context, a *message.Message) *message.Mess
 		m.Txn = d.Txn
 		said, err := r.h.do(ctx, d.Home, m)
 		if message.CodeOf(err) == message.Unavailable {
-			r.declined = obstacle{message.Unavailable, "a transaction holds the data, and its coordinator, company " + d.Home.String() + ", is unavailable"}
+			r.declined = obstacle{message.Unavailable, "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"}
 			r.endRound()
 		}
 		if err != nil || said.Status != message.Done {
@@ -439,7 +439,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.roomiest(size, tried)
 		if !ok {
-			return 0, message.Errorf(message.OutOfMemory, "no company has %s free, and a transaction allocates within one; allocate before it, or ask for less", message.SizeText(size))
+			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
 		tried[c] = true
 		seq, _ := tx.h.seqs.begin()
@@ -474,7 +474,7 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 		return err
 	}
 	if x.Address != a {
-		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free that address", a, x.Address)
+		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free the start address instead", a, x.Address)
 	}
 	if tx.h.runs() {
 		tx.h.told(ctx)

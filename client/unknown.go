@@ -16,7 +16,7 @@ func (h *Heap) window(ctx context.Context, a message.Addr) (message.CompanyID, e
 	if ok && h.directory().Company(c) == nil {
 		rpc.LearnNewestDirectory(ctx, caller{h})
 		if err := ctx.Err(); err != nil {
-			return 0, message.Errorf(message.Unavailable, "%s is in no company that this client knows, and no node has answered that may know more: %v", a, err)
+			return 0, message.Errorf(message.Unavailable, "%s is not in any company known to this client, and no node could be reached to refresh the directory: %v", a, err)
 		}
 	}
 	if !ok || h.directory().Company(c) == nil {

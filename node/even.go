@@ -66,7 +66,7 @@ func (n *Node) evenLeaders() {
 			return
 		}
 		if err := n.heap.Lead(ctx, c, to); err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("spread leadership", "company", c, "to", to, "error", err)
+			n.cfg.Log.Warn("failed to rebalance leadership", "company", c, "to", to, "error", err)
 			select {
 			case <-time.After(evenAgain):
 			case <-n.ctx.Done():

@@ -40,7 +40,7 @@ func (n *Node) planNext() {
 			}
 			if err := n.heap.Carry(ctx, c); err != nil {
 				if message.CodeOf(err) != message.Stale && n.ctx.Err() == nil {
-					n.cfg.Log.Warn("plan a change", "change", c, "error", err)
+					n.cfg.Log.Warn("failed to plan a placement change", "change", c, "error", err)
 				}
 				return
 			}

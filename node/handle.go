@@ -26,7 +26,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	defer func() {
 		if r := recover(); r != nil { // a defect of ours must cost one request, not the node
 			n.cfg.Log.Error("request failed", "message", m.String(), "panic", r, "stack", string(debug.Stack()))
-			answer(m.Answer(message.Internal, fmt.Sprintf("node %s has a defect and could not do %s; its log has the details", n.cfg.ID, m.Op)))
+			answer(m.Answer(message.Internal, fmt.Sprintf("internal error on node %s while handling %s; see the node's log for details", n.cfg.ID, m.Op)))
 		}
 	}()
 	if m.Flags&message.NeedCallback != 0 {
@@ -36,7 +36,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(alive)
 	}
 	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL { // those say why it takes so long
-		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was done", n.cfg.ID)))
+		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was changed", n.cfg.ID)))
 		return
 	}
 	if h := n.services.Handler(m.Op); h != nil {
@@ -86,10 +86,10 @@ func (n *Node) elsewhere(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	c := d.Company(m.Company)
 	if c == nil {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("company %s does not exist; there are 0 to %d", m.Company, len(d.Companies)-1)))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("company %s does not exist; company IDs range from 0 to %d", m.Company, len(d.Companies)-1)))
 		return
 	}
-	a := m.Answer(message.Stale, fmt.Sprintf("node %s does not own company %s; ask nodes %v", n.cfg.ID, m.Company, c.OwnerNodes()))
+	a := m.Answer(message.Stale, fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", n.cfg.ID, m.Company, c.OwnerNodes()))
 	a.Epoch = d.Epoch
 	reply(a)
 }
@@ -198,7 +198,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 	leader, term, known := r.Leader()
 	if !r.Leads() {
-		a := m.Answer(message.NotLeader, fmt.Sprintf("node %s does not lead company %s", n.cfg.ID, m.Company))
+		a := m.Answer(message.NotLeader, fmt.Sprintf("node %s is not the leader of company %s", n.cfg.ID, m.Company))
 		a.Term = term
 		if known {
 			a.Final = leader
@@ -210,10 +210,10 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	if to == n.cfg.ID {
 		n.query(m, reply, memberTime, func(ctx context.Context) (any, error) { // it may have been frozen, and not have heard of a successor
 			if err := r.CatchUp(ctx); err != nil {
-				return nil, message.Errorf(message.Unavailable, "node %s cannot tell whether it still leads company %s: no majority has confirmed it; try again", to, m.Company)
+				return nil, message.Errorf(message.Unavailable, "node %s could not confirm its leadership of company %s with a majority; try again", to, m.Company)
 			}
 			if !r.Leads() {
-				return nil, message.Errorf(message.NotLeader, "node %s does not lead company %s any more", to, m.Company)
+				return nil, message.Errorf(message.NotLeader, "node %s is no longer the leader of company %s", to, m.Company)
 			}
 			return nil, nil
 		})
@@ -221,7 +221,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	}
 	c := n.directory.Load().Company(m.Company)
 	if c == nil { // founded, and led, before this node's directory has it
-		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know yet who owns company %s; ask again", n.cfg.ID, m.Company)))
+		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the list of owners of company %s yet; try again", n.cfg.ID, m.Company)))
 		return
 	}
 	for _, o := range c.Owners {
@@ -239,7 +239,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 			return
 		}
 	}
-	reply(m.Answer(message.InvalidArgument, fmt.Sprintf("node %s does not own company %s; its owners are %v", to, m.Company, c.OwnerNodes())))
+	reply(m.Answer(message.InvalidArgument, fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", to, m.Company, c.OwnerNodes())))
 }
 
 const queryTime = service.QueryTimeout
@@ -254,7 +254,7 @@ func (n *Node) slot(m *message.Message, reply func(*message.Message), limit time
 	select {
 	case n.queries <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is running %d queries, as many as it can; try again", n.cfg.ID, queries)))
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is already running the maximum of %d queries; try again", n.cfg.ID, queries)))
 		return
 	}
 	started := n.spawn(func() {
@@ -269,7 +269,7 @@ func (n *Node) slot(m *message.Message, reply func(*message.Message), limit time
 	})
 	if !started {
 		<-n.queries
-		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was done"))
+		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
 	}
 }
 

@@ -31,7 +31,7 @@ func (n *Node) openWeb() (err error) {
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		PublicURLs: n.cfg.PublicURLs, DropReply: n.dropsReply,
 		Report: func(err error, stack []byte) {
-			n.cfg.Log.Error("an HTTP request failed", "error", err, "stack", string(stack))
+			n.cfg.Log.Error("HTTP request failed", "error", err, "stack", string(stack))
 		},
 	})
 	if err != nil {

@@ -61,7 +61,7 @@ func decodeIdentity(b []byte) (id identity, err error) {
 		return id, nil
 	}
 	if again, err := id.encode(); err != nil || !bytes.Equal(again, b) {
-		return id, errors.New("its checksum is wrong")
+		return id, errors.New("checksum mismatch")
 	}
 	return id, nil
 }
@@ -86,21 +86,21 @@ const identityFile = "identity.json"
 // openIdentity reads the identity in dir, or makes one with these seats for an empty dir, and counts this start.
 func openIdentity(dir string, cfg Config, seats []kept) (*identity, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; give a directory that can be written", cfg.ID, dir, err)
+		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", cfg.ID, dir, err)
 	}
 	id := &identity{Version: cfg.Settings.Version, Cluster: cfg.Settings.Cluster, Node: cfg.ID, Incarnation: cfg.Incarnation, Replicas: seats}
 	b, err := os.ReadFile(filepath.Join(dir, identityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if entries, err := os.ReadDir(filepath.Join(dir, "raft")); err == nil && len(entries) > 0 {
-			return nil, message.Errorf(message.Corrupt, "%s has a log but no %s, so files of the node are missing; start it with revive %s --wipe", dir, identityFile, cfg.ID)
+			return nil, message.Errorf(message.Corrupt, "%s contains a Raft log but no %s, so some of the node's files are missing; run `revive %s --wipe`", dir, identityFile, cfg.ID)
 		}
 	case err != nil:
-		return nil, message.Errorf(message.InvalidArgument, "node %s cannot read its identity: %v", cfg.ID, err)
+		return nil, message.Errorf(message.InvalidArgument, "node %s cannot read its identity file: %v", cfg.ID, err)
 	default:
 		found, err := decodeIdentity(b)
 		if err != nil {
-			return nil, message.Errorf(message.Corrupt, "%s in %s is damaged (%v); start the node with revive %s --wipe", identityFile, dir, err, cfg.ID)
+			return nil, message.Errorf(message.Corrupt, "%s in %s is corrupt (%v); run `revive %s --wipe`", identityFile, dir, err, cfg.ID)
 		}
 		if err := found.matches(dir, id); err != nil {
 			return nil, err
@@ -115,13 +115,13 @@ func openIdentity(dir string, cfg Config, seats []kept) (*identity, error) {
 func (id *identity) matches(dir string, want *identity) error {
 	switch {
 	case id.Version < want.Version || id.Version > directory.Latest:
-		return message.Errorf(message.InvalidArgument, "%s has files of version %d, and this program uses version %d; use the program that made them", dir, id.Version, max(want.Version, directory.Latest))
+		return message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc uses format %d; use the version that wrote the files", dir, id.Version, max(want.Version, directory.Latest))
 	case id.Cluster != want.Cluster:
-		return message.Errorf(message.InvalidArgument, "%s belongs to cluster %s, not to %s; give another directory", dir, id.Cluster, want.Cluster)
+		return message.Errorf(message.InvalidArgument, "%s belongs to cluster %s, not %s; choose another data directory", dir, id.Cluster, want.Cluster)
 	case id.Node != want.Node:
-		return message.Errorf(message.InvalidArgument, "%s belongs to node %s, not to node %s; give another directory", dir, id.Node, want.Node)
+		return message.Errorf(message.InvalidArgument, "%s belongs to node %s, not node %s; choose another data directory", dir, id.Node, want.Node)
 	case id.Incarnation != want.Incarnation:
-		return message.Errorf(message.Corrupt, "%s has files of incarnation %d of node %s, and the node is at incarnation %d; start it with revive %s --wipe", dir, id.Incarnation, id.Node, want.Incarnation, id.Node)
+		return message.Errorf(message.Corrupt, "%s contains files from incarnation %d of node %s, but the node is at incarnation %d; run `revive %s --wipe`", dir, id.Incarnation, id.Node, want.Incarnation, id.Node)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (id *identity) save(dir string) error {
 		return err
 	}
 	if err := powerfs.ReplaceFile(filepath.Join(dir, identityFile), b); err != nil {
-		return fmt.Errorf("keep the identity of node %s in %s: %w", id.Node, dir, err)
+		return fmt.Errorf("save the identity of node %s in %s: %w", id.Node, dir, err)
 	}
 	return nil
 }

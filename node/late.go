@@ -15,7 +15,7 @@ func (n *Node) tooLate(m *message.Message, since stall.Moment) *message.Message 
 		return nil
 	}
 	n.stats.Refused.Add(1)
-	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s stood still, and this request may have waited for longer than its client; nothing was done, send it again", n.cfg.ID))
+	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s was stalled, and the client may already have given up on this request; nothing was changed; send it again", n.cfg.ID))
 	if m.Op == message.JOB || m.Op == message.JOBRUN {
 		a.Value = message.JobLeft
 	}
@@ -24,6 +24,6 @@ func (n *Node) tooLate(m *message.Message, since stall.Moment) *message.Message 
 
 // stood hears that this process stood still for a time.
 func (n *Node) stood(long time.Duration, slept bool) {
-	n.cfg.Log.Warn("the process stood still: it was stopped, its machine slept, or there was no processor for it; requests from before are refused", "for", long.Round(time.Millisecond))
+	n.cfg.Log.Warn("process stalled (paused, host suspended, or starved of CPU); rejecting requests that arrived earlier", "for", long.Round(time.Millisecond))
 	n.transport.AfterGap(slept)
 }

@@ -116,7 +116,7 @@ func (n *Node) takeAll(d *message.Directory, due []*owner.Replica) {
 				return // at one of the next ticks
 			}
 			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && n.ctx.Err() == nil {
-				n.cfg.Log.Warn("lead a company as the master", "company", r.ID, "error", err)
+				n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
 			}
 		})
 	}

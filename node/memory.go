@@ -18,13 +18,13 @@ func (n *Node) openSpill() (err error) {
 		return nil
 	}
 	n.spill, err = spill.Open(spill.Config{Dir: dir, Least: logRoom, Full: func(err error) {
-		n.cfg.Log.Warn("the disk of --spill has no more room; new pages stay in memory", "dir", dir, "error", err)
+		n.cfg.Log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
 	}})
 	if err == nil && spill.InMemory(dir) {
-		err = message.Errorf(message.InvalidArgument, "%s cannot hold pages of the heap: it lies in memory itself; give --spill a directory on a disk", dir)
+		err = message.Errorf(message.InvalidArgument, "cannot spill to %s: it is on an in-memory file system; give --spill a directory on a disk", dir)
 	}
 	if err == nil && n.spill.CopyOnWrite() {
-		n.cfg.Log.Warn("the file system of --spill uses copy-on-write, so this node will end if that disk fills; use ext4 or xfs to avoid that", "dir", dir)
+		n.cfg.Log.Warn("the --spill file system uses copy-on-write, so this node will crash if the disk fills; use ext4 or xfs to avoid that", "dir", dir)
 	}
 	return err
 }

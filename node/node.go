@@ -233,7 +233,7 @@ func Start(cfg Config) (_ *Node, err error) {
 
 func (n *Node) openFiles() error {
 	if err := os.MkdirAll(n.cfg.Dir, 0o700); err != nil {
-		return message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; give a directory that can be written", n.cfg.ID, n.cfg.Dir, err)
+		return message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", n.cfg.ID, n.cfg.Dir, err)
 	}
 	n.lock = flock.New(filepath.Join(n.cfg.Dir, "lock"))
 	got, err := n.lock.TryLock()
@@ -241,7 +241,7 @@ func (n *Node) openFiles() error {
 		return message.Errorf(message.InvalidArgument, "node %s cannot lock %s: %v", n.cfg.ID, n.cfg.Dir, err)
 	}
 	if !got {
-		return message.Errorf(message.InvalidArgument, "another process uses %s; end it first", n.cfg.Dir)
+		return message.Errorf(message.InvalidArgument, "the data directory %s is in use by another process; stop that process first", n.cfg.Dir)
 	}
 	var seats []kept
 	if !n.cfg.Join {
@@ -283,7 +283,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	}
 	for _, k := range n.identity.Replicas {
 		if k.Started && !k.Removed && !n.host.Keeps(k.Company, k.Generation, k.Replica) {
-			return message.Errorf(message.Corrupt, "node %s has lost the log of company %s; start it with revive %s --wipe", n.cfg.ID, k.Company, n.cfg.ID)
+			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
 		}
 	}
 	for _, k := range slices.Clone(n.identity.Replicas) {

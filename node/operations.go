@@ -69,6 +69,6 @@ func (n *Node) route(m *message.Message, reply service.Reply) {
 	case spec.Target == message.ToLauncher:
 		toLauncher(n, m, reply)
 	default:
-		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not answer %s", n.cfg.ID, m.Op)))
+		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not support %s", n.cfg.ID, m.Op)))
 	}
 }

@@ -34,7 +34,7 @@ func admitProgram(n *Node, m *message.Message, reply func(*message.Message)) {
 		code = message.Corrupt // the only refusal at which released programs exit
 		n.dismissNewcomer(d, m)
 	}
-	reply(m.Answer(code, fmt.Sprintf("the cluster has format %d, and this node's program supports formats up to %d; install the program that the other nodes run, and start the node again", d.Format(), supported)))
+	reply(m.Answer(code, fmt.Sprintf("the cluster uses data format %d, but this node's version of dmalloc supports formats up to %d; install the version that the other nodes run, and restart the node", d.Format(), supported)))
 }
 
 // dismissNewcomer removes the sender of a refused BOOT if it has never started. It was admitted because its ADMIT did not
@@ -52,7 +52,7 @@ func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
 			err = n.heap.Dismiss(ctx, said.ID)
 		}
 		if err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("remove a node whose program is too old", "node", said.ID, "error", err)
+			n.cfg.Log.Warn("failed to remove a node whose version is too old", "node", said.ID, "error", err)
 		}
 	})
 }
@@ -116,7 +116,7 @@ func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message)
 		}
 	})
 	if d == nil {
-		return m.Answer(message.Unavailable, fmt.Sprintf("node %s no longer owns the directory; try again", n.cfg.ID))
+		return m.Answer(message.Unavailable, fmt.Sprintf("node %s is no longer an owner of the directory; try again", n.cfg.ID))
 	}
 	if m.Value <= uint64(d.Format()) || m.Value > directory.Latest { // the directory itself answers these
 		return m.Answer(message.Done, "")
@@ -139,7 +139,7 @@ func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message)
 	if more := len(objections) - mostNamed; more > 0 {
 		text += fmt.Sprintf(" (and %d more nodes)", more)
 	}
-	a := m.Answer(message.Unsupported, fmt.Sprintf("cannot upgrade to format %d: %s; nothing was changed; start each such node with the new program, or use `node remove`", m.Value, text))
+	a := m.Answer(message.Unsupported, fmt.Sprintf("cannot upgrade to format %d: %s; nothing was changed; restart each of these nodes with the new version, or remove it with `node remove`", m.Value, text))
 	a.Index = index // without it, clients take Unsupported to mean "ask another node"
 	return a
 }
@@ -154,10 +154,10 @@ func (n *Node) objection(ctx context.Context, id message.NodeID, announced, form
 	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT
 		supported, runs = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced), "runs"
 	case announced == 0:
-		return fmt.Sprintf("node %s is unreachable, and its program is not known", id)
+		return fmt.Sprintf("node %s is unreachable, and its version is unknown", id)
 	}
 	if supported >= format {
 		return ""
 	}
-	return fmt.Sprintf("node %s %s a program that supports formats up to %d", id, runs, supported)
+	return fmt.Sprintf("node %s %s a version that supports formats up to %d", id, runs, supported)
 }

@@ -32,10 +32,10 @@ func (n *Node) saved(c *message.Company, k kept) bool {
 		return true
 	}
 	if err := n.host.WriteSeed(c.ID, f.Replica); err != nil {
-		n.cfg.Log.Error("save what a company will begin anew from", "company", c.ID, "replica", k.Replica, "error", err)
+		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
 		return false
 	}
-	n.cfg.Log.Info("company begins anew", "company", c.ID, "generation", c.Generation, "replica", f.Replica, "from", k.Replica)
+	n.cfg.Log.Info("restarting company in a new generation", "company", c.ID, "generation", c.Generation, "replica", f.Replica, "from", k.Replica)
 	return true
 }
 
@@ -43,7 +43,7 @@ func (n *Node) saved(c *message.Company, k kept) bool {
 // of is kept. Without that it would begin with nothing.
 func (n *Node) canBegin(id message.CompanyID, replica uint64) bool {
 	if !n.host.HasSeed(id, replica) {
-		n.cfg.Log.Error("a company cannot begin anew: the state that it needs is not on this node", "company", id, "replica", replica)
+		n.cfg.Log.Error("cannot restart company in a new generation: its initial state is not on this node", "company", id, "replica", replica)
 		return false
 	}
 	return true
@@ -73,7 +73,7 @@ func (n *Node) sealed(r *owner.Replica) bool {
 			err = n.unseed(r)
 		}
 		if err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("take the first snapshot of a company that began anew", "company", r.ID, "error", err)
+			n.cfg.Log.Warn("failed to take the first Raft snapshot of a new generation", "company", r.ID, "error", err)
 		}
 		n.seatMu.Lock()
 		delete(n.sealing, s)
@@ -129,7 +129,7 @@ func (n *Node) mine(m *message.Message, reply func(*message.Message)) *owner.Rep
 		return nil
 	}
 	if !n.current(r) {
-		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started and waits for the directory to say whether it still owns company %s; that needs a majority of the directory's owners", n.cfg.ID, m.Company)))
+		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}
 	if n.quiet(r, m, reply) {

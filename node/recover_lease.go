@@ -106,6 +106,6 @@ func (n *Node) quiet(r *owner.Replica, m *message.Message, reply func(*message.M
 	if _, is := n.unheard.of(r); !is {
 		return false
 	}
-	reply(m.Answer(message.NotLeader, fmt.Sprintf("company %s has begun anew on node %s and waits until all nodes have heard of it, because they may hold leases; ask again", m.Company, n.cfg.ID)))
+	reply(m.Answer(message.NotLeader, fmt.Sprintf("company %s was restored or recovered on node %s, and is waiting for all nodes to drop their old leases; try again", m.Company, n.cfg.ID)))
 	return true
 }

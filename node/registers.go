@@ -92,7 +92,7 @@ func (n *Node) moveRegisters() {
 			err = n.heap.RegistersMoved(ctx, config.Epoch)
 		}
 		if err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("move registers", "epoch", config.Epoch, "error", err)
+			n.cfg.Log.Warn("failed to move registers", "epoch", config.Epoch, "error", err)
 			select {
 			case <-time.After(moveAgain):
 			case <-n.ctx.Done():

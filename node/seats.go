@@ -47,7 +47,7 @@ func (n *Node) takeSeats() {
 			delete(n.failed, id)
 			if err := n.takeSeat(c, o); err != nil {
 				n.failed[id] = time.Now()
-				n.cfg.Log.Error("join a company", "company", c.ID, "replica", o.Replica, "error", err)
+				n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func (n *Node) raise(format int) {
 	n.identity.Version = format
 	if err := n.identity.save(n.cfg.Dir); err != nil {
 		n.identity.Version = old // and again at the next look
-		n.cfg.Log.Warn("keep the cluster's new format", "format", format, "error", err)
+		n.cfg.Log.Warn("failed to save the cluster's new data format", "format", format, "error", err)
 	}
 }
 
@@ -123,7 +123,7 @@ func (n *Node) dropSeats(d *message.Directory) {
 			continue
 		}
 		if err := n.drop(k); err != nil {
-			n.cfg.Log.Warn("leave a company", "company", k.Company, "replica", k.Replica, "error", err)
+			n.cfg.Log.Warn("failed to leave a company", "company", k.Company, "replica", k.Replica, "error", err)
 		}
 	}
 	n.askLeave(ask)

@@ -53,11 +53,11 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 	s := sendersOf(m)
 	if allows(s, from, n.cfg.Certs != nil) {
 		if byHolder(m) && m.Final != m.Source {
-			return fmt.Sprintf("node %s sent %s in the name of node %s; only the holder of a lease or run may do that", m.Source, m.Op, m.Final)
+			return fmt.Sprintf("node %s sent %s on behalf of node %s; only the holder of a lease or run may send it", m.Source, m.Op, m.Final)
 		}
 		return ""
 	}
-	return fmt.Sprintf("node %s accepts %s only from %s, and this came from %s; use a command of the shell instead, or connect with the right certificate",
+	return fmt.Sprintf("node %s accepts %s only from %s, but this request came from %s; use a shell command instead, or connect with the appropriate certificate",
 		n.cfg.ID, m.Op, s, from)
 }
 

@@ -34,6 +34,6 @@ func toLauncher(n *Node, m *message.Message, reply func(*message.Message)) {
 		reply(a)
 	})
 	if !started {
-		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s is stopping; ask another node", n.cfg.ID)))
+		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s is shutting down; try another node", n.cfg.ID)))
 	}
 }

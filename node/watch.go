@@ -212,7 +212,7 @@ func (n *Node) mend(r *owner.Replica, look bool) {
 			n.documents.Flush(ctx, r.ID)
 		}
 		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, order); err != nil {
-			n.cfg.Log.Warn("mend a company", "company", r.ID, "step", step, "error", err)
+			n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
 			return
 		}
 		if step.Kind == ring.Handover { // the next leader goes on
@@ -254,7 +254,7 @@ func (n *Node) settle(r *owner.Replica, seen map[company.PendingKey]time.Time) m
 			err = n.heap.ReleaseParts(ctx, r.ID, p.Address, p.Txn, p.Blocks[1:])
 		}
 		if err != nil {
-			n.cfg.Log.Warn("settle a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
+			n.cfg.Log.Warn("failed to resolve a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
 			continue
 		}
 		n.stats.Settled.Add(1)

@@ -35,7 +35,7 @@ func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, t
 		a, err := ac.backend.Call(ctx, n, m(), wait)
 		if err == nil {
 			if i > 0 {
-				ac.backend.Notify(fmt.Sprintf("node %s does not answer; this is from node %s", ac.backend.ConnectedNode(), n))
+				ac.backend.Notify(fmt.Sprintf("node %s is unreachable; showing the result from node %s", ac.backend.ConnectedNode(), n))
 			}
 			return a, a.Err()
 		}
@@ -45,9 +45,9 @@ func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, t
 		}
 	}
 	if errors.Is(last, context.DeadlineExceeded) {
-		return nil, message.Errorf(message.Timeout, "node %s has not answered within the command's time; ask for less, or give it more with set timeout", ac.backend.ConnectedNode())
+		return nil, message.Errorf(message.Timeout, "node %s did not respond in time; request less data, or allow more time with `set timeout`", ac.backend.ConnectedNode())
 	}
-	return nil, message.Errorf(message.Unavailable, "no node answers: %v", last)
+	return nil, message.Errorf(message.Unavailable, "no node is reachable: %v", last)
 }
 
 // SQL runs a read-only query on the page table of the user's node, which records what is or was stored on that node. Numbers
@@ -79,7 +79,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	}
 	d := ac.backend.Directory()
 	if !all && d.Company(company) == nil {
-		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
+		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
 	}
 	ask := func() *message.Message {
 		m := message.New(message.LOG)
@@ -95,7 +95,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 		a, err = ac.callHome(ctx, ask, 5*time.Second)
 	} else {
 		// The user's node has no replica of the company, so ask an owner.
-		err = message.Errorf(message.Unavailable, "none of the owners of company %s, %s, answers; revive one", company, rpc.NodeList(d.Company(company).OwnerNodes()))
+		err = message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; revive one of them", company, rpc.Nodes(d.Company(company).OwnerNodes()))
 		for _, o := range d.Company(company).Owners {
 			if got, e := ac.backend.Call(ctx, o.Node, ask(), rpc.StatusWait); e == nil && got.Status == message.Done {
 				a, err = got, nil
@@ -130,7 +130,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	})
 	sort.Slice(all, func(i, j int) bool { return all[i].Node < all[j].Node })
 	if len(all) == 0 {
-		return nil, message.Errorf(message.Unavailable, "no node answers")
+		return nil, message.Errorf(message.Unavailable, "no node is reachable")
 	}
 	return all, ctx.Err()
 }

@@ -98,7 +98,7 @@ func (ac AdminClient) newRenderer(what string) (*renderer, error) {
 		what = "allocations"
 	case "allocations", "cluster", "elections":
 	default:
-		return nil, message.Errorf(message.InvalidArgument, "%s cannot be drawn; use allocations, cluster or elections", message.Quote(what))
+		return nil, message.Errorf(message.InvalidArgument, "unknown graph %s: expected allocations, cluster or elections", message.Quote(what))
 	}
 	return &renderer{admin: ac, kind: what, rows: map[message.CompanyID]*cachedRow{}, terms: map[message.CompanyID]uint64{}}, nil
 }

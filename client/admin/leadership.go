@@ -21,17 +21,17 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 	d := ac.backend.Directory()
 	c := d.Company(company)
 	if c == nil {
-		return message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
+		return message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
 	}
 	if d.Node(node) == nil {
-		return message.Errorf(message.NoSuchNode, "node %s does not exist; there are 0 to %d", node, len(d.Nodes)-1)
+		return message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
 	owner := false
 	for _, o := range c.Owners {
 		owner = owner || (o.Node == node && !o.Joining)
 	}
 	if !owner {
-		return message.Errorf(message.InvalidArgument, "node %s does not own company %s; its owners are %s", node, company, rpc.NodeList(c.OwnerNodes()))
+		return message.Errorf(message.InvalidArgument, "node %s is not an owner of company %s, which is stored on %s", node, company, rpc.Nodes(c.OwnerNodes()))
 	}
 	for {
 		m := message.New(message.LEADER)
@@ -59,7 +59,7 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 			select {
 			case <-time.After(20 * time.Millisecond):
 			case <-ctx.Done():
-				return message.Errorf(message.Timeout, "node %s does not lead company %s yet, but may do so later; `leaders` shows it", node, company)
+				return message.Errorf(message.Timeout, "node %s has not become the leader of company %s yet, but the transfer may still complete; run `leaders` to check", node, company)
 			}
 		}
 	}

@@ -37,11 +37,11 @@ type Survivor struct {
 func (r Recovery) Loses() string {
 	have := make([]string, len(r.Survivors))
 	for i, s := range r.Survivors {
-		have[i] = fmt.Sprintf("node %s up to index %d", s.Node, s.Index)
+				have[i] = fmt.Sprintf("node %s up to index %s", s.Node, message.IndexText(s.Index))
 	}
-	return fmt.Sprintf("Company %s survives on %s. Nodes %s do not answer; if they come back with their files, nothing is lost (revive %s). Without them, the company starts again from node %s. "+
-		"Then every acknowledged operation after index %d may be lost, and so may open transactions and leases. The company's data on nodes %s is deleted when they come back.",
-		r.Company, strings.Join(have, ", "), rpc.NodeList(r.Missing), rpc.NodeList(r.Missing), r.Node, r.Index, rpc.NodeList(r.Missing))
+		return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files (`revive ID`), nothing is lost. Otherwise, recovery restarts the company from node %s. "+
+		"Every acknowledged operation after index %s may then be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
+		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
 }
 
 const (
@@ -65,8 +65,8 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 			return r, err
 		}
 		if time.Since(begin) > stepDownTimeout {
-			return r, message.Errorf(message.InvalidArgument, "company %s has a majority: node %s hears from its leader, node %s; nodes %s do not answer here, but may be alive; nothing was done",
-				company, led.reporter, led.leader, rpc.NodeList(r.Missing))
+						return r, message.Errorf(message.InvalidArgument, "company %s still has a majority: node %s is in contact with its leader, node %s; the owners that this client cannot reach (%s) may still be running; nothing was changed",
+				company, led.reporter, led.leader, rpc.Nodes(r.Missing))
 		}
 		select {
 		case <-time.After(recoverPollInterval):
@@ -87,11 +87,11 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	}
 	c := d.Company(company)
 	if c == nil {
-		return Recovery{}, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 1 to %d", company, len(d.Companies)-1)
+		return Recovery{}, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 1 to %d", company, len(d.Companies)-1)
 	}
 	if company == 0 {
 		return Recovery{}, nil, message.Errorf(message.Unsupported, "`recover` does not apply to the directory (company 0), because the directory records each recovery; "+
-			"if `status` says that it has no majority, revive a majority of nodes %s, from copies of their files if necessary", rpc.NodeList(c.OwnerNodes()))
+						"if `status` reports that it has no majority, revive a majority of %s, from backups of their files if necessary", rpc.Nodes(c.OwnerNodes()))
 	}
 	r := Recovery{Company: company, Generation: c.Generation + 1, Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0
@@ -127,11 +127,11 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	case ctx.Err() != nil:
 		return r, nil, ctx.Err()
 	case 2*answering > voters:
-		return r, nil, message.Errorf(message.InvalidArgument, "company %s has a majority, so nothing is lost: %d of its %d owners answer; nothing was done", company, answering, voters)
+		return r, nil, message.Errorf(message.InvalidArgument, "company %s still has a majority and needs no recovery: %d of its %d owners are reachable; nothing was changed", company, answering, voters)
 	case len(r.Survivors) == 0 && isRecovering(c):
-		return r, nil, message.Errorf(message.Unavailable, "company %s is already beginning anew on node %s, which has all that is left of it but does not serve yet; revive the node if it is dead", company, c.Owners[0].Node)
+		return r, nil, message.Errorf(message.Unavailable, "company %s is already being recovered on node %s, which has the only remaining copy but is not serving yet; revive that node if it is down", company, c.Owners[0].Node)
 	case len(r.Survivors) == 0 || r.Survivors[0].Index == 0:
-		return r, nil, message.Errorf(message.Unavailable, "no owner that answers has any data of company %s, so it has nothing to begin anew from; revive one of nodes %s", company, rpc.NodeList(c.OwnerNodes()))
+				return r, nil, message.Errorf(message.Unavailable, "cannot recover company %s: no reachable owner has any of its data; revive one of its owners (%s)", company, rpc.Nodes(c.OwnerNodes()))
 	}
 	r.Node, r.Index, r.replica = r.Survivors[0].Node, r.Survivors[0].Index, r.Survivors[0].replica
 	return r, leads, nil
@@ -192,7 +192,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 			return r, err
 		}
 		if !yes {
-			return r, message.Errorf(message.InvalidArgument, "%s Nothing was done; say yes to go on: --yes in a shell, {\"yes\": true} over HTTP", r.Loses())
+			return r, message.Errorf(message.InvalidArgument, "%s Nothing was changed. To confirm, use --yes in the shell, or {\"yes\": true} over HTTP", r.Loses())
 		}
 		err = rpc.Change(ctx, ac.backend, message.RECOVER, message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch})
 		if err == nil || message.CodeOf(err) == message.Stale && ac.recoveryApplied(ctx, r) {
@@ -217,7 +217,7 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 
 // awaitRecovery waits until the recovered company has a leader.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
-	ac.backend.Notify(fmt.Sprintf("company %s begins anew on node %s", r.Company, r.Node))
+	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	for {
 		d, _ := ac.Directory(ctx)
 		c := d.Company(r.Company)
@@ -231,7 +231,7 @@ func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 		select {
 		case <-time.After(recoverPollInterval):
 		case <-ctx.Done():
-			return message.Errorf(message.Timeout, "company %s is beginning anew on node %s, but does not serve yet; `companies` shows when it does", r.Company, r.Node)
+			return message.Errorf(message.Timeout, "company %s is being recovered on node %s, but is not serving yet; run `companies` to check", r.Company, r.Node)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
 		return err
 	}
 	if a.Status == message.InvalidArgument { // it does not know FORMAT, and would not check UPGRADE either
-		return message.Errorf(message.Unsupported, "cannot upgrade to format %d: node %s runs an older program; nothing was changed; start it with the new program, or use `node remove`",
+		return message.Errorf(message.Unsupported, "cannot upgrade to format %d: node %s runs an older version of dmalloc; nothing was changed; restart it with the new version, or remove it with `node remove`",
 			m.Value, a.Source)
 	}
 	return a.Err()

@@ -40,7 +40,7 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 		return nil, err
 	}
 	if !all && d.Company(company) == nil {
-		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; there are 0 to %d", company, len(d.Companies)-1)
+		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
 	}
 	var out []Verified
 	for i := range d.Companies {
@@ -123,7 +123,7 @@ func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c
 	wait := checksumTimeout
 	if level == 0 { // probe first, so that a dead or paused node does not use up the timeout
 		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
-			return x, message.Errorf(message.Unavailable, "node %s does not answer", node)
+			return x, message.Errorf(message.Unavailable, "node %s is unreachable", node)
 		}
 	}
 	m := message.New(message.VERIFY)
@@ -161,7 +161,7 @@ func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, 
 		case ok && x.Index == v.Index:
 			roots[x.Root] = append(roots[x.Root], n)
 		case ok:
-			missing = append(missing, fmt.Sprintf("node %s is at index %d, not %d", n, x.Index, v.Index))
+			missing = append(missing, fmt.Sprintf("node %s is at index %s, not %s", n, message.IndexText(x.Index), message.IndexText(v.Index)))
 		case got.missing[n] != "":
 			missing = append(missing, got.missing[n])
 		}
@@ -186,20 +186,20 @@ func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, 
 
 // describeDivergence records in v which owners are wrong and where they first differ from the others.
 func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company, got checksums, v *Verified) {
-	where := "in a place that can no longer be found"
+	where := "the difference can no longer be located"
 	a, b := v.Owners[0], v.Differ[0]
 	if got.sums[a].State != got.sums[b].State {
-		where = "in their allocations, transactions or kept answers"
+		where = "the difference is in allocations, transactions or stored replies"
 	}
 	if page, found := ac.firstDivergentPage(ctx, c, v.Index, a, b); found {
 		v.Page = &page
-		where = "first in the page at " + page.String()
+		where = "the first difference is in the page at " + page.String()
 	}
 	if 2*len(v.Owners) > len(c.OwnerNodes()) {
-		v.Wrong = fmt.Sprintf("node %s is wrong about company %s at index %d: it differs from nodes %s %s", rpc.NodeList(v.Differ), c.ID, v.Index, rpc.NodeList(v.Owners), where)
+		v.Wrong = fmt.Sprintf("company %s has diverged on %s at index %s, compared with the majority (%s): %s", c.ID, rpc.Nodes(v.Differ), message.IndexText(v.Index), rpc.Nodes(v.Owners), where)
 		return
 	}
-	v.Wrong = fmt.Sprintf("nodes %s and %s differ about company %s at index %d, and neither side is a majority: %s", rpc.NodeList(v.Owners), rpc.NodeList(v.Differ), c.ID, v.Index, where)
+	v.Wrong = fmt.Sprintf("company %s has diverged at index %s, and neither side is a majority (%s versus %s): %s", c.ID, message.IndexText(v.Index), rpc.Nodes(v.Owners), rpc.Nodes(v.Differ), where)
 }
 
 // firstDivergentPage descends the checksum trees of two owners to the first page that differs.

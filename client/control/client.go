@@ -119,7 +119,7 @@ func (c *Client) Pass(ctx context.Context, m *message.Message) (*message.Message
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	default:
-		return nil, message.Errorf(message.Busy, "%d orders to the launcher are under way; try again", maxInFlight)
+		return nil, message.Errorf(message.Busy, "too many requests to the launcher are in progress (%d); try again", maxInFlight)
 	}
 	if pipe != nil {
 		return (*pipe)(ctx, m)
@@ -145,7 +145,7 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	own := *m
 	a, err := link.Call(ctx, LauncherID, &own, nil)
 	if err != nil && !errors.Is(err, &message.Error{Code: message.Canceled}) {
-		err = message.Errorf(message.CodeOf(err), "the launcher does not answer at %s: %v", c.cfg.Address, err)
+		err = message.Errorf(message.CodeOf(err), "cannot reach the launcher at %s: %v", c.cfg.Address, err)
 	}
 	return a, err
 }
@@ -169,7 +169,7 @@ func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 		return err
 	}
 	if err := json.Unmarshal(a.Data, to); err != nil {
-		return fmt.Errorf("read the launcher's answer to %s: %w", m.Op, err)
+		return fmt.Errorf("decode the launcher's reply to %s: %w", m.Op, err)
 	}
 	return nil
 }

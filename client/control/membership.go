@@ -21,7 +21,7 @@ func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n No
 // withJoinHint adds to an Unsupported error how to add a node without a launcher.
 func withJoinHint(err error) error {
 	if message.CodeOf(err) == message.Unsupported {
-		return message.Errorf(message.Unsupported, "%v; `dmalloc node --join HOST:PORT` adds a node without one", err)
+		return message.Errorf(message.Unsupported, "%v; to add a node without a launcher, run `dmalloc node --join HOST:PORT`", err)
 	}
 	return err
 }
@@ -63,5 +63,5 @@ func StillLeaving(ctx context.Context, r message.Removal) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = message.Canceled
 	}
-	return &message.Error{Code: code, Err: ctx.Err(), Text: fmt.Sprintf("%s; it goes on leaving, and `node remove %s` waits for it again", r.Text, r.Node)}
+	return &message.Error{Code: code, Err: ctx.Err(), Text: fmt.Sprintf("%s; the removal continues in the background; run `node remove %s` to wait for it again", r.Text, r.Node)}
 }

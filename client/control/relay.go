@@ -79,7 +79,7 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 			return nil, r.expiredError(ctx, m, last)
 		}
 	}
-	return nil, message.Errorf(message.Unavailable, "no node could ask the launcher to %s (%v); see which nodes live with `nodes`, and try again", describe(m), last)
+	return nil, message.Errorf(message.Unavailable, "no node could forward the request to %s to the launcher (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
 }
 
 // NoLauncher returns the error for a request m in a cluster that has no launcher.
@@ -104,21 +104,21 @@ func describe(m *message.Message) string {
 	case message.NODEREMOVE:
 		return "remove node " + n
 	case message.FAULT:
-		return "begin a fault"
+		return "inject a fault"
 	case message.HEAL:
 		return "heal faults"
 	case message.FAULTS:
 		return "list faults"
 	case message.CHRONICLE:
-		return "say what has happened"
+		return "list cluster events"
 	case message.ANNOUNCE:
-		return "announce something"
+		return "record an announcement"
 	case message.MONKEY:
 		return "start, stop or show the monkey"
 	case message.CORRUPT:
 		return "corrupt the files of node " + n
 	}
-	return "say how the processes are"
+	return "report the state of node processes"
 }
 
 // expiredError returns the error for a request whose context has ended. Its outcome is unknown.
@@ -127,7 +127,7 @@ func (r *relay) expiredError(ctx context.Context, m *message.Message, last error
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		code = message.Timeout
 	}
-	text := "the launcher has not answered in time. Whether it could " + describe(m) + " is not known; `nodes` and `faults` show it"
+	text := "the launcher did not respond in time to the request to " + describe(m) + "; the outcome is unknown; run `nodes` or `faults` to check"
 	if last != nil {
 		text += fmt.Sprintf(" (%v)", last)
 	}

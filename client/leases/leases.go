@@ -86,10 +86,10 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 // checkLease rejects arguments that every node would refuse.
 func checkLease(mode string, length time.Duration) error {
 	if mode != "r" && mode != "w" {
-		return message.Errorf(message.InvalidArgument, "a lease has mode r, to read, or w, to write as well; %s is neither", message.Quote(mode))
+		return message.Errorf(message.InvalidArgument, "invalid lease mode %s: expected r (read) or w (read and write)", message.Quote(mode))
 	}
 	if length < 0 || length > 0 && length < time.Millisecond || length > message.MaxLease*time.Millisecond {
-		return message.Errorf(message.InvalidArgument, "a lease cannot last %v; it lasts 1ms to %v, and can be taken again", length, message.MaxLease*time.Millisecond)
+		return message.Errorf(message.InvalidArgument, "invalid lease duration %v: expected 1ms to %v; renew the lease to hold it longer", length, message.MaxLease*time.Millisecond)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	}
 	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
-		return l, message.Errorf(message.Fenced, "the lease is given back, but these bytes are lost, because it had ended before they were written back: %s", lostRanges(answer))
+		return l, message.Errorf(message.Fenced, "the lease was released, but it had expired before these writes were written back, so they are lost: %s", lostRanges(answer))
 	}
 	return l, nil
 }
@@ -144,12 +144,12 @@ func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span
 func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
 	text := fmt.Sprintf("node %s has no lease on the page at %s", holder, a)
 	if has := DecodeList(answer.Data); len(has) > 0 {
-		text += "; it has " + formatLeases(has)
+		text += "; it holds " + formatLeases(has)
 	}
 	if len(answer.Blocks) > 0 {
-		text += "; bytes written under an earlier one are lost: " + lostRanges(answer)
+		text += "; writes under an earlier lease were lost: " + lostRanges(answer)
 	}
-	return message.Errorf(message.Fenced, "%s; `leases` shows those of all nodes", text)
+	return message.Errorf(message.Fenced, "%s; run `leases` to list all leases", text)
 }
 
 // Sync makes the user's node write back the writes that it has buffered under leases: those in the block that contains a, or
@@ -183,7 +183,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		return 0, err
 	}
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "%s written back, but these are lost, because their lease had ended: %s", message.SizeText(answer.Value), lostRanges(answer))
+		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but these writes are lost because their lease had ended: %s", message.SizeText(answer.Value), lostRanges(answer))
 	}
 	return answer.Value, answer.Err()
 }
@@ -284,7 +284,7 @@ func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all
 		var page []message.Lease
 		if len(answer.Data) > 0 {
 			if err := json.Unmarshal(answer.Data, &page); err != nil {
-				return all, fmt.Errorf("read the leases of company %s: %w", c, err)
+				return all, fmt.Errorf("decode the leases of company %s: %w", c, err)
 			}
 		}
 		for _, l := range page {
@@ -303,7 +303,7 @@ func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all
 
 func decodeLease(data []byte) (l message.Lease, err error) {
 	if err = json.Unmarshal(data, &l); err != nil {
-		return l, fmt.Errorf("read a lease: %w", err)
+		return l, fmt.Errorf("decode a lease: %w", err)
 	}
 	return l, nil
 }

@@ -47,7 +47,7 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 		return message.Mapped{}, err
 	}
 	if size == 0 {
-		return m, message.Errorf(message.InvalidArgument, "a shared memory of 0 bytes cannot be made; ask for at least 1")
+		return m, message.Errorf(message.InvalidArgument, "cannot create a shared memory region of 0 bytes; the minimum size is 1 byte")
 	}
 	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, name == "" && exclusive) // an allocation that spans companies cannot be mapped
 	created := err == nil
@@ -56,7 +56,7 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 			x, err = mc.b.Lookup(ctx, x.Address)
 		}
 		if err == nil && x.Size < size {
-			err = message.Errorf(message.Taken, "%s is there already with %s, and %s were asked for; choose another name, or free it first", name, message.SizeText(x.Size), message.SizeText(size))
+			err = message.Errorf(message.Taken, "%s already exists with a size of %s, which is less than the requested %s; choose another name, or free it first", name, message.SizeText(x.Size), message.SizeText(size))
 		}
 	}
 	if err != nil {

@@ -84,7 +84,7 @@ func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error
 	page := a &^ (message.PageSize - 1)
 	all, err := mc.describePages(ctx, map[message.Addr][]message.PageUse{page: mc.pageUses(ctx, page)[page]})
 	if err != nil || len(all) == 0 {
-		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is in no shared memory; maps lists them", a)))
+		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is not in a shared memory region; run `maps` to list the regions", a)))
 	}
 	return all[0], nil
 }

@@ -19,10 +19,10 @@ type Ptr[T any] struct{ address message.Addr }
 func At[T any](r *Region, offset uint64) (Ptr[T], error) {
 	t := reflect.TypeFor[T]()
 	if bad := pointing(t); bad != nil {
-		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot lie in shared memory, because %v points into one process; use numbers, arrays and mem.Ptr", t, bad)
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot be stored in shared memory, because %v contains a process-local pointer; use numbers, arrays and mem.Ptr", t, bad)
 	}
 	if offset%uint64(t.Align()) != 0 {
-		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot lie at offset %d; use a multiple of %d", t, offset, t.Align())
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v is not aligned at offset %d; use a multiple of %d", t, offset, t.Align())
 	}
 	if err := r.inside(offset, uint64(t.Size())); err != nil {
 		return Ptr[T]{}, err
@@ -61,7 +61,7 @@ func (p Ptr[T]) in(ctx context.Context, f func(r *Region, offset, size uint64) e
 	r := regionAt(p.address)
 	regions.RUnlock()
 	if r == nil {
-		return message.Errorf(message.NotAllocated, "%s is in no shared memory that this program has open", p.address)
+		return message.Errorf(message.NotAllocated, "%s is not in a shared memory region that this program has open", p.address)
 	}
 	return f(r, uint64(p.address-r.address), uint64(unsafe.Sizeof(*p.Get())))
 }

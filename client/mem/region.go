@@ -80,7 +80,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 		err = unix.EMFILE
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open the shared memory %s: %w", message.Quote(name), err)
+		return nil, fmt.Errorf("open shared memory %s: %w", message.Quote(name), err)
 	}
 	r := &Region{socket: socket, address: message.Addr(a.Args[0]), token: a.Args[1], claim: a.Args[3], file: a.FDs[0], opens: 1,
 		turn: make(chan struct{}, 1), held: make(chan hold, 1)}
@@ -93,7 +93,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	}
 	if err := r.attach(ctx, a.Args[2]); err != nil {
 		r.detach()
-		return nil, fmt.Errorf("map the shared memory %s at %s: %w", message.Quote(name), r.address, err)
+		return nil, fmt.Errorf("map shared memory %s at %s: %w", message.Quote(name), r.address, err)
 	}
 	regions.all = append(regions.all, r)
 	return r, nil
@@ -115,7 +115,7 @@ func (r *Region) Close() error {
 	regions.Lock()
 	defer regions.Unlock()
 	if r.opens == 0 {
-		return message.Errorf(message.InvalidArgument, "the shared memory at %s is closed already", r.address)
+		return message.Errorf(message.InvalidArgument, "the shared memory region at %s is already closed", r.address)
 	}
 	if r.opens--; r.opens == 0 {
 		regions.all = slices.DeleteFunc(regions.all, func(x *Region) bool { return x == r })
@@ -147,7 +147,7 @@ func (r *Region) call(ctx context.Context, q ctlsock.Letter) error {
 
 func (r *Region) inside(offset, size uint64) error {
 	if n := uint64(len(r.bytes)); size == 0 || offset >= n || size > n-offset {
-		return message.Errorf(message.OutOfBounds, "%d bytes at offset %d were asked for, and the memory at %s has %d", size, offset, r.address, n)
+		return message.Errorf(message.OutOfBounds, "cannot access %d bytes at offset %d: the region at %s has %d bytes", size, offset, r.address, n)
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (r *Region) Release(ctx context.Context) error {
 	select {
 	case h = <-r.held:
 	default:
-		return message.Errorf(message.InvalidArgument, "nothing of the memory at %s is acquired", r.address)
+		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}
 	defer func() { _ = h.conn.Close(); <-r.turn }()
 	q, pages := ctlsock.Letter{Op: ctlsock.Put}, r.pages(h.offset, h.size)
@@ -218,7 +218,7 @@ func (r *Region) Release(ctx context.Context) error {
 	}
 	_, err := h.conn.Ask(ctx, q)
 	if err == ctlsock.ErrBroken {
-		err = message.Errorf(message.Unavailable, "mapd has started again, so it is not known whether the bytes at %s were stored; acquire them and look", r.address+message.Addr(h.offset))
+		err = message.Errorf(message.Unavailable, "mapd restarted while storing the bytes at %s; the outcome is unknown; acquire them again to check", r.address+message.Addr(h.offset))
 	}
 	return errors.Join(err, unix.Mprotect(pages, unix.PROT_NONE), unix.Madvise(pages, unix.MADV_DONTNEED))
 }

@@ -27,7 +27,7 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 	} else if code, err := nc.firstOutcome(ctx, x.Blocks[0].Company, setName); err != nil {
 		return message.Allocation{}, err // the allocation stays for the next attempt with this key
 	} else if code != message.Done {
-		refusal = message.Errorf(code, "the allocation could not be named %s (%s), and was freed; `name ls` lists the names in use", name, code)
+		refusal = message.Errorf(code, "the allocation could not be named %s (%s), and was freed; run `name ls` to list the names in use", name, code)
 	}
 	if refusal == nil {
 		return x, nil

@@ -87,7 +87,7 @@ func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, erro
 			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
 		if len(found) == 0 {
-			return 0, nil, message.Errorf(message.NotAllocated, "nothing is called %s; name ls lists the names", message.Quote(name))
+			return 0, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
 		}
 		return found[0].Address, rpc.CompanyIn(d, found[0].Address), nil
 	})

@@ -29,7 +29,7 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 			return ended, err
 		}
 		if !wait.Sleep(ctx, delay) {
-			return ended, message.Errorf(message.Timeout, "the allocation named %s is being created or freed, and the outcome is not known yet; try again", names[0].Name)
+			return ended, message.Errorf(message.Timeout, "the allocation named %s is still being created or freed; try again", names[0].Name)
 		}
 	}
 }
@@ -53,9 +53,9 @@ func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names 
 		case a.Status != message.Done:
 			return a.Err()
 		case message.GenerationOf(a.Index) != d.Company(c).Generation:
-			return message.Errorf(message.Stale, "company %s was restored or recovered during the lookup of a name; try again", c)
+			return message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
 		case len(a.Data) != len(byCompany[c]):
-			return message.Errorf(message.Internal, "company %s was asked about %d names and answered for %d", c, len(byCompany[c]), len(a.Data))
+			return message.Errorf(message.Internal, "company %s was queried for %d names, but returned %d results", c, len(byCompany[c]), len(a.Data))
 		}
 		mu.Lock()
 		defer mu.Unlock()

@@ -33,7 +33,7 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 	case err != nil:
 		return err
 	case a.Status == message.Done && a.Token != p.attempt:
-		return message.Errorf(message.Aborted, "another attempt with the same key has made this change")
+		return message.Errorf(message.Aborted, "another attempt with the same idempotency key has already made this change")
 	}
 	return a.Err()
 }

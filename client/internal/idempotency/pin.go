@@ -53,7 +53,7 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	}
 	data := message.JSON(v)
 	if len(data) > message.MaxData {
-		return v, message.Errorf(message.InvalidArgument, "a result of %s is too large to be remembered under a key", message.SizeText(uint64(len(data))))
+		return v, message.Errorf(message.InvalidArgument, "the result (%s) is too large to store for an idempotency key", message.SizeText(uint64(len(data))))
 	}
 	a, err := Record(ctx, c, label, message.RecordResult, data, err)
 	if err != nil {

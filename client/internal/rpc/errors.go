@@ -9,7 +9,7 @@ import (
 )
 
 // ErrSilent means that a node did not respond in time.
-var ErrSilent = errors.New("no sign of life")
+var ErrSilent = errors.New("no response")
 
 // AllowMoreTime is the advice that ends the text of a timeout.
 const AllowMoreTime = "allow more time with `set timeout` in the shell, `?timeout=` over HTTP, or the context's deadline in Go"
@@ -40,4 +40,16 @@ func NodeList(nodes []message.NodeID) string {
 		words[i] = n.String()
 	}
 	return strings.Join(words, ",")
+}
+
+// Nodes names nodes in a sentence: "node 1", "nodes 1 and 2" or "nodes 0, 1 and 2".
+func Nodes(nodes []message.NodeID) string {
+	last := len(nodes) - 1
+	switch last {
+	case -1:
+		return "no nodes"
+	case 0:
+		return "node " + nodes[0].String()
+	}
+	return "nodes " + strings.ReplaceAll(NodeList(nodes[:last]), ",", ", ") + " and " + nodes[last].String()
 }

@@ -70,7 +70,7 @@ func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message
 	}
 	a, err := c.Call(ctx, n, m, most)
 	if errors.Is(err, ErrSilent) || errors.Is(err, context.DeadlineExceeded) {
-		return nil, message.Errorf(message.Unavailable, "node %s does not answer", n)
+		return nil, message.Errorf(message.Unavailable, "node %s is unreachable", n)
 	}
 	if err == nil {
 		err = a.Err()
@@ -117,7 +117,7 @@ func NodeStatus(ctx context.Context, c Caller, n message.NodeID) (s message.Node
 func DecodeDirectory(data []byte) (*message.Directory, error) {
 	d := new(message.Directory)
 	if err := json.Unmarshal(data, d); err != nil {
-		return nil, fmt.Errorf("read the directory: %w", err)
+		return nil, fmt.Errorf("decode the directory: %w", err)
 	}
 	return d, nil
 }

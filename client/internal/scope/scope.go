@@ -11,7 +11,7 @@ type Key struct{}
 
 // ErrRefused is the error of a call that cannot take part in the scope of its context.
 var ErrRefused = message.Errorf(message.InvalidArgument,
-	"this call cannot take part in the transaction or snapshot that its context carries; nothing was done; to run it separately, pass a context that carries neither")
+	"this call cannot be used with the transaction or snapshot in its context; nothing was changed; to run it separately, pass a context that has neither")
 
 // Active reports whether ctx carries a transaction or a snapshot.
 func Active(ctx context.Context) bool { return ctx.Value(Key{}) != nil }

@@ -78,7 +78,7 @@ func (k Key) Parse(s string) ([]byte, error) {
 		return nil, err
 	}
 	if len(parts) != len(k.Columns) {
-		return nil, invalid("the key %s has %d columns, but the table's key has %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return nil, invalid("the key %s has only %d of the %d key columns (%s)", message.Quote(s), len(parts), len(k.Columns), k)
 	}
 	return k.encode(parts)
 }

@@ -95,7 +95,7 @@ func withCommas(n int) string {
 func TestManual(t *testing.T) {
 	t.Parallel()
 	const file = "../../../docs/limits.md"
-	const head = "| area | what | at most | beyond the limit |\n| --- | --- | ---: | --- |\n"
+	const head = "| area | limit | maximum | when exceeded |\n| --- | --- | ---: | --- |\n"
 	table := head
 	code := regexp.MustCompile(`\b[a-z_]+$`)
 	for _, a := range areas() {

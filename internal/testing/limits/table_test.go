@@ -27,27 +27,27 @@ func clusterLimits() area {
 	}
 	network := func(u *user, dot string) refusal { return u.up(u.file("net.dot", dot)) }
 	return area{name: "cluster", limits: []limit{
-		{what: "nodes, including removed ones", source: "message MaxNodes", beyond: "exit status 3", onlyBeyond: true, try: flag("-n")},
-		{what: "companies", source: "message MaxCompany", beyond: notStarted, onlyBeyond: true, try: flag("--companies")},
-		{what: "blocks that `--runs` sets aside", source: "message MaxRun", beyond: notStarted, try: flag("--runs")},
-		{what: "size of one company", source: "internal/core/ring MaxCapacity+message.PageSize", unit: inBytes,
-			beyond: "the rest of `--memory` is not used", provedBy: "internal/core/ring TestPlanTakesNonsense"},
-		{what: "line of a hostfile", source: "internal/cluster maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "number of nodes, including removed nodes", source: "message MaxNodes", beyond: "exit status 3", onlyBeyond: true, try: flag("-n")},
+		{what: "number of companies", source: "message MaxCompany", beyond: notStarted, onlyBeyond: true, try: flag("--companies")},
+		{what: "blocks preallocated by `--runs`", source: "message MaxRun", beyond: notStarted, try: flag("--runs")},
+		{what: "capacity of a company", source: "internal/core/ring MaxCapacity+message.PageSize", unit: inBytes,
+			beyond: "the excess `--memory` is unused", provedBy: "internal/core/ring TestPlanTakesNonsense"},
+		{what: "length of a hostfile line", source: "internal/cluster maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			return u.up("-n", "1", "--hostfile", u.file("hostfile", padded("localhost slots=1", n)+"\n"))
 		}},
-		{what: "size of a network's DOT file", source: "internal/cluster maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "size of a network topology (DOT) file", source: "internal/cluster maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			if n > 64<<20 {
 				return u.up("/dev/zero") // which has no size, and no end
 			}
 			return network(u, padded("graph net { 0 }", n))
 		}},
-		{what: "nesting of subgraphs in that file", source: "internal/cluster maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "subgraph nesting depth in a topology file", source: "internal/cluster maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
 			return network(u, "graph net {"+nested("{", "0", "}", n)+"}")
 		}},
-		{what: "latency of a link in that file", source: "internal/cluster maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "link latency in a topology file", source: "internal/cluster maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return network(u, fmt.Sprintf(`graph net { 0 -- 1 [latency="%dms"] }`, n))
 		}},
-		{what: "tokens", source: "internal/server/web maxTokens", beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "number of access tokens", source: "internal/server/web maxTokens", beyond: notStarted, try: func(u *user, n int) refusal {
 			return u.up("-n", "1", "--token-file", u.file("tokens", listOf("secret-token-#", "\n", n)))
 		}},
 		{what: "size of the token file", source: "internal/server/web maxTokenFile", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
@@ -64,9 +64,9 @@ func faultLimits() area {
 		}
 	}
 	return area{name: "faults", flags: []string{"-n", "2", "--replicas", "1"}, limits: []limit{
-		{what: "delay of a link or a disk", source: "internal/core/fault MaxDelay", unit: inNanoseconds, beyond: invalid, try: healed("slow 0 1 %dms")},
-		{what: "offset of a clock", source: "internal/core/fault MaxClock", unit: inNanoseconds, beyond: invalid, try: healed("clock 1 +%dms")},
-		{what: "active faults", source: "internal/core/fault MaxFaults", beyond: "busy", try: func(u *user, n int) refusal {
+		{what: "injected link or disk delay", source: "internal/core/fault MaxDelay", unit: inNanoseconds, beyond: invalid, try: healed("slow 0 1 %dms")},
+		{what: "injected clock offset", source: "internal/core/fault MaxClock", unit: inNanoseconds, beyond: invalid, try: healed("clock 1 +%dms")},
+		{what: "number of active faults", source: "internal/core/fault MaxFaults", beyond: "busy", try: func(u *user, n int) refusal {
 			return u.upTo("faults", n, func(i int) refusal { return u.shell("slow 0 1 %dus", i+1) })
 		}},
 	}}
@@ -74,14 +74,14 @@ func faultLimits() area {
 
 func heapLimits() area {
 	return area{name: "heap", setup: []string{"m 8 as first"}, limits: []limit{
-		{what: "duration of a lease", source: "message MaxLease", unit: inMilliseconds, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "lease duration", source: "message MaxLease", unit: inMilliseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("lease first r %dms", n)
 		}},
-		{what: "leases in one company", source: "internal/core/lease MaxLeases", beyond: "`busy`", provedBy: "internal/core/lease TestFullTable"},
-		{what: "name of an allocation, a table or a namespace", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "leases per company", source: "internal/core/lease MaxLeases", beyond: "`busy`", provedBy: "internal/core/lease TestFullTable"},
+		{what: "length of an allocation, table or namespace name", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("m 8 as %s", letters(n))
 		}},
-		{what: "named allocations", source: "message MaxNames", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "number of named allocations", source: "message MaxNames", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("names", n-2, func(i int) refusal { return u.shell("m 8 as n%d", i) }) // two exist already
 		}},
 	}}
@@ -89,14 +89,14 @@ func heapLimits() area {
 
 func snapshotLimits() area {
 	return area{name: "snapshots", limits: []limit{
-		{what: "`--keep` of a schedule", source: "message MaxSnapshots/2", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "scheduled snapshots retained (`--keep`)", source: "message MaxSnapshots/2", beyond: invalid, try: func(u *user, n int) refusal {
 			defer u.must("snap every off")
 			return u.shell("snap every 24h --keep %d", n)
 		}},
-		{what: "note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("snap as %s", letters(n))
 		}},
-		{what: "snapshots in a cluster", source: "message MaxSnapshots", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "number of snapshots", source: "message MaxSnapshots", beyond: noSpace, try: func(u *user, n int) refusal {
 			if u.made["snapshots"] == 0 {
 				u.made["snapshots"] = u.count("snap ls", "snapshots")
 			}
@@ -105,7 +105,7 @@ func snapshotLimits() area {
 				return u.shell("snap")
 			})
 		}},
-		{what: "snapshot file sent over HTTP", source: "internal/server/web mostFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "size of a snapshot file uploaded over HTTP", source: "internal/server/web mostFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.upload("POST", "/v1/snapshots/file", n)
 		}},
 	}}
@@ -114,15 +114,15 @@ func snapshotLimits() area {
 func transactionLimits() area {
 	setup := []string{"m 1MiB as one"}
 	return area{name: "transactions", flags: []string{"--companies", "2", "--memory", "256MiB"}, setup: setup, limits: []limit{
-		{what: "checks and changes in one company", source: "message MaxItems", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "checks and changes per company", source: "message MaxItems", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/transactions?timeout=30s", `{"do":[`+listOf(`{"write":{"address":"one+#0","value":"x"}}`, ",", n)+`]}`)
 		}},
-		{what: "bytes checked and written in one company, with their addresses", source: "message MaxData", unit: inBytes, spare: 64, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "data checked and written per company, including addresses", source: "message MaxData", unit: inBytes, spare: 64, beyond: invalid, try: func(u *user, n int) refusal {
 			u.must(fmt.Sprintf("m %d as target", n))
 			defer u.must("f target")
 			return u.http("POST", "/v1/transactions", `{"do":[{"write":{"address":"target","value":"`+letters(n)+`"}}]}`)
 		}},
-		{what: "one allocation or free, if several companies take part", source: "internal/core/company mostPledged", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
+		{what: "size of a block allocated or freed in a multi-company transaction", source: "internal/core/company mostPledged", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
 			// The limit does not apply in the company that decides the transaction, so both companies get a block.
 			blocks := map[int]string{}
 			for len(blocks) < 2 {
@@ -135,7 +135,7 @@ func transactionLimits() area {
 			}
 			return u.http("POST", "/v1/transactions", fmt.Sprintf(`{"do":[{"free":{"address":%q}},{"free":{"address":%q}}]}`, blocks[1], blocks[2]))
 		}},
-		{what: "bytes read and written between `begin` and `commit`", source: "client mostHeld", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "data read and written between `begin` and `commit`", source: "client mostHeld", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			size := min(n, 100<<20)
 			u.must(fmt.Sprintf("m %d as large", size), "begin")
 			defer u.must("abort", "f large")
@@ -147,31 +147,31 @@ func transactionLimits() area {
 func tableLimits() area {
 	setup := []string{"kv table anything text any", "kv table files text bytes", "kv table photos content bytes"}
 	return area{name: "tables", setup: setup, limits: []limit{
-		{what: "key, with 2 bytes for each text column", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "key size, including 2 bytes of overhead per text column", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put anything %s 1", letters(n))
 		}},
-		{what: "columns of a key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "columns per key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table columns%d %s int", n, listOf("c#:int", ",", n))
 		}},
-		{what: "value, both as sent and as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "value size, both as sent and as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put files k %s", u.sparse("value", n))
 		}},
-		{what: "file in a table with `content` keys", source: "client MaxContentSize", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "file size in a table with `content` keys", source: "client MaxContentSize", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.shell("kv put photos %s", u.sparse("photo", n))
 		}},
-		{what: "nesting of a value", source: "internal/core/table maxNest", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of a value", source: "internal/core/table maxNest", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/tables/anything/k", nested("[", "1", "]", n))
 		}},
-		{what: "nesting of a type", source: "internal/core/table maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of a type", source: "internal/core/table maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table deep%d text %s", n, nested("[", `"int"`, "]", n))
 		}},
-		{what: "successive types of one table", source: "message MaxTableTypes", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "type versions per table", source: "message MaxTableTypes", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("types", n, func(i int) refusal { return u.shell("kv table grown text {%s}", listOf(`"f#":"int?"`, ",", i+1)) })
 		}},
-		{what: "text of all types of one table", source: "message MaxTableText", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "total size of a table's type versions", source: "message MaxTableText", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell(`kv table wide%d text {"%s":"int"}`, n, letters(n-len(`{"":"int"}`)))
 		}},
-		{what: "tables and namespaces in a cluster", source: "message MaxTables", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "number of tables and namespaces", source: "message MaxTables", beyond: noSpace, try: func(u *user, n int) refusal {
 			if u.made["tables"] == 0 {
 				u.made["tables"] = u.count("kv tables", "tables")
 			}
@@ -183,38 +183,38 @@ func tableLimits() area {
 func documentLimits() area {
 	put := func(u *user, entries string) refusal { return u.http("PUT", "/v1/documents/d/put", "["+entries+"]") }
 	return area{name: "documents", setup: []string{"ns add d"}, limits: []limit{
-		{what: "entries", source: "internal/core/document MaxEntries", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "entries per document", source: "internal/core/document MaxEntries", beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, listOf("{}", ",", n))
 		}},
-		{what: "size, as stored", source: "internal/core/document MaxContent", unit: inBytes, spare: 128, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "stored size of a document", source: "internal/core/document MaxContent", unit: inBytes, spare: 128, beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, `{"t":"`+letters(n)+`"}`)
 		}},
-		{what: "nesting of an entry", source: "internal/core/document MaxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of an entry", source: "internal/core/document MaxDepth", beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, nested(`{"a":`, "1", "}", n))
 		}},
-		{what: "id of a document or an entry", source: "internal/core/document MaxID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a document or entry ID", source: "internal/core/document MaxID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, `{"_id":"`+letters(n)+`"}`)
 		}},
-		{what: "changes in one edit", source: "internal/core/document MaxChanges", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "changes per edit", source: "internal/core/document MaxChanges", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/edited", `{"changes":[`+listOf(`["+",0,{"n":#}]`, ",", n)+`]}`)
 		}},
-		{what: "size of an edit, as sent between nodes", source: "internal/core/document MaxEditSize", unit: inBytes, onlyBeyond: true, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "encoded size of an edit", source: "internal/core/document MaxEditSize", unit: inBytes, onlyBeyond: true, beyond: invalid, try: func(u *user, n int) refusal {
 			// A document is smaller, so only an edit that removes entries again could be this large and succeed.
 			return u.http("PATCH", "/v1/documents/d/large", `{"changes":[`+listOf(`["+",0,{"t":"`+letters(n/2)+`"}]`, ",", 2)+`]}`)
 		}},
-		{what: "changes given to a document tool", source: "internal/core/document MaxChangeList", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "changes passed to a document tool", source: "internal/core/document MaxChangeList", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/document-tools/replay?timeout=30s", `{"document":[],"changes":[`+listOf(`["-","a"]`, ",", min(n, 100_000))+`]}`)
 		}},
-		{what: "id of an edit", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of an edit ID", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/named", `{"changes_id":"`+letters(n)+`","changes":[["+",0,{}]]}`)
 		}},
-		{what: "JSON of a document or an edit in a request", source: "internal/server/web mostDocument", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "JSON size of a document or edit in a request", source: "internal/server/web mostDocument", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/documents/d/put", padded("[]", n))
 		}},
-		{what: "options of a pager", source: "message MaxOptions", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "size of pager options", source: "message MaxOptions", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell(`ns add paged%d sim --options {"delay":"%s1ms"}`, n, strings.Repeat("0", n-len(`{"delay":"1ms"}`)))
 		}},
-		{what: "documents in one stream", source: "client MaxWatched", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "documents per stream", source: "client MaxWatched", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/watch", `{"documents":[`+listOf(`"d/w#"`, ",", n)+`]}`)
 		}},
 	}}
@@ -224,8 +224,8 @@ func writeRegister(u *user, n int) refusal { return u.shell("reg w 1 %s", letter
 
 func registerLimits() area {
 	return area{name: "registers", limits: []limit{
-		{what: "value", source: "message MaxData", unit: inBytes, beyond: invalid, try: writeRegister},
-		{what: "replicas", source: "message MaxReplicas", beyond: "exit status 3", try: func(u *user, n int) refusal {
+		{what: "value size", source: "message MaxData", unit: inBytes, beyond: invalid, try: writeRegister},
+		{what: "replicas per register", source: "message MaxReplicas", beyond: "exit status 3", try: func(u *user, n int) refusal {
 			return u.up("-n", "1", "--register-replicas", strconv.Itoa(n))
 		}},
 	}}
@@ -233,7 +233,7 @@ func registerLimits() area {
 
 func signedLimits() area {
 	return area{name: "signed registers", flags: []string{"-n", "4", "--companies", "1", "--registers", "signed"}, limits: []limit{
-		{what: "value", source: "message MaxSigned", unit: inBytes, beyond: invalid, try: writeRegister},
+		{what: "value size", source: "message MaxSigned", unit: inBytes, beyond: invalid, try: writeRegister},
 	}}
 }
 
@@ -252,30 +252,30 @@ func module(pages, size int) string {
 
 func jobLimits() area {
 	return area{name: "jobs", setup: []string{"reg w 1 text"}, limits: []limit{
-		{what: "inputs", source: "message MaxJobAddresses", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "inputs per job", source: "message MaxJobAddresses", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("job count %s", listOf("1", " ", n))
 		}},
-		{what: "JSON of the arguments", source: "message MaxJobArgs", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "JSON size of the arguments", source: "message MaxJobArgs", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("job count 1 --args %s}", padded("{", n-1))
 		}},
-		{what: "pattern of `grep`", source: "internal/server/job maxPattern", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a `grep` pattern", source: "internal/server/job maxPattern", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell(`job grep 1 --args {"pattern":"%s"}`, letters(n))
 		}},
-		{what: "result", source: "message MaxJobResult", unit: inBytes, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
-		{what: "running time", source: "internal/server/job DefaultTime", unit: inNanoseconds, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
-		{what: "memory of a module", source: "internal/server/job DefaultMemory", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "result size", source: "message MaxJobResult", unit: inBytes, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
+		{what: "run time", source: "internal/server/job DefaultTime", unit: inNanoseconds, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
+		{what: "memory per module", source: "internal/server/job DefaultMemory", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			if r := u.http("PUT", "/v1/jobs/m0", module((n+0xffff)>>16, 0)); r.code != "" {
 				return r
 			}
 			return u.shell("job m0 1")
 		}},
-		{what: "size of a module", source: "message MaxJobModule", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "module size", source: "message MaxJobModule", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/jobs/m0", module(1, n))
 		}},
-		{what: "name of a module", source: "message MaxJobName", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a module name", source: "message MaxJobName", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/jobs/"+letters(n), module(1, 0))
 		}},
-		{what: "modules", source: "internal/core/directory maxJobs", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "number of modules", source: "internal/core/directory maxJobs", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("modules", n-1, func(i int) refusal { return u.http("PUT", fmt.Sprintf("/v1/jobs/m%d", i), module(1, 0)) }) // one has a long name
 		}},
 	}}
@@ -283,9 +283,9 @@ func jobLimits() area {
 
 func programLimits() area {
 	return area{name: "programs", limits: []limit{
-		{what: "heap of a program", source: "message PrivateSize", unit: inBytes, beyond: "`malloc` returns NULL", provedBy: "cmd/dmalloc TestPrivatePagesSurvive"},
-		{what: "nodes that map one shared memory at a time", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/grant TestTooManyMappers"},
-		{what: "shared memories in one company", source: "message MaxMappings", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "heap size of a program", source: "message PrivateSize", unit: inBytes, beyond: "`malloc` returns NULL", provedBy: "cmd/dmalloc TestPrivatePagesSurvive"},
+		{what: "nodes that map a shared region concurrently", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/grant TestTooManyMappers"},
+		{what: "shared regions per company", source: "message MaxMappings", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("mappings", n, func(int) refusal {
 				u.must("m 4KiB")
 				return u.shell("map _")
@@ -296,34 +296,34 @@ func programLimits() area {
 
 func httpLimits() area {
 	return area{name: "HTTP", setup: []string{"m 65MiB as large", "ns add d"}, limits: []limit{
-		{what: "request line and headers", source: "internal/server/web maxHeader", unit: inBytes, spare: 128, beyond: "431 too_large", try: func(u *user, n int) refusal {
+		{what: "size of the request line and headers", source: "internal/server/web maxHeader", unit: inBytes, spare: 128, beyond: "431 too_large", try: func(u *user, n int) refusal {
 			return u.http("GET", "/v1/nodes", "", "Padding: "+letters(n))
 		}},
-		{what: "JSON body, unless another row applies", source: "internal/server/web defaultJSON", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "JSON body size, unless listed separately", source: "internal/server/web defaultJSON", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/malloc", padded(`{"size":1}`, n))
 		}},
-		{what: "bytes in one write", source: "internal/server/web defaultBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "size of a write", source: "internal/server/web defaultBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.upload("PUT", "/v1/memory/large?timeout=30s", n)
 		}},
-		{what: "`Idempotency-Key`", source: "internal/server/web maxKey", unit: inBytes, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+		{what: "length of `Idempotency-Key`", source: "internal/server/web maxKey", unit: inBytes, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/malloc", `{"size":1}`, "Idempotency-Key: "+letters(n))
 		}},
 		{what: "`?timeout=`, except for table values, snapshots and other long operations", source: "internal/server/web maxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/nodes?timeout=%dms", n), "")
 		}},
-		{what: "rows in one listing", source: "internal/server/web maxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+		{what: "rows per page of a listing", source: "internal/server/web maxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/allocations?limit=%d", n), "")
 		}},
-		{what: "time for the next 64 KiB of a body or an answer", source: "internal/server/web defaultStall", unit: inNanoseconds, beyond: "408 `timeout`, or the connection is closed", provedBy: "internal/server/web TestBodiesOfAllSpeeds"},
-		{what: "open requests of one caller", source: "internal/server/web defaultOpen", beyond: "503 `busy`, or a stalled request gives way", provedBy: "internal/server/web TestStalledRequestsLeaveRoom"},
-		{what: "memory for one caller's transfers", source: "internal/server/web defaultTransfers", unit: inMiB, beyond: "the request waits, or a stalled one gives way", provedBy: "internal/server/web TestOnlySlowTransfersAreEvicted"},
-		{what: "connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle one is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},
-		{what: "memory for the lists of documents that one caller watches", source: "internal/server/web maxWatchBytes", unit: inBytes, beyond: "503 `busy`", provedBy: "internal/server/web TestWatchedDocumentsAreBounded"},
-		{what: "memory for large events that one caller has not read", source: "internal/server/web maxEventBytes", unit: inBytes, beyond: "the stream ends", provedBy: "internal/server/web TestStalledStreamsHoldBoundedEvents"},
-		{what: "picture streams of one caller", source: "internal/server/web mostViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
+		{what: "time to transfer each 64 KiB of a request or response body", source: "internal/server/web defaultStall", unit: inNanoseconds, beyond: "408 `timeout`, or the connection is closed", provedBy: "internal/server/web TestBodiesOfAllSpeeds"},
+		{what: "concurrent requests per caller", source: "internal/server/web defaultOpen", beyond: "503 `busy`, or a stalled request is evicted", provedBy: "internal/server/web TestStalledRequestsLeaveRoom"},
+		{what: "transfer buffers per caller", source: "internal/server/web defaultTransfers", unit: inMiB, beyond: "the request waits, or a stalled transfer is evicted", provedBy: "internal/server/web TestOnlySlowTransfersAreEvicted"},
+		{what: "number of connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle connection is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},
+		{what: "memory for watch lists per caller", source: "internal/server/web maxWatchBytes", unit: inBytes, beyond: "503 `busy`", provedBy: "internal/server/web TestWatchedDocumentsAreBounded"},
+		{what: "memory for large unread events per caller", source: "internal/server/web maxEventBytes", unit: inBytes, beyond: "the stream is closed", provedBy: "internal/server/web TestStalledStreamsHoldBoundedEvents"},
+		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web mostViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
 		}},
-		{what: "document streams of one caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
+		{what: "document streams per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("streams", n, func(int) refusal { return u.stream("/v1/documents/d/a/watch") })
 		}},
 	}}
@@ -331,20 +331,20 @@ func httpLimits() area {
 
 func shellLimits() area {
 	return area{name: "shell", setup: []string{"ns add d"}, limits: []limit{
-		{what: "line", source: "repl maxLine", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a command line", source: "repl maxLine", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("%s", padded("t", n))
 		}},
-		{what: "timeout", source: "repl maxTimeout", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "command timeout", source: "repl maxTimeout", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("set timeout %dms", n)
 		}},
-		{what: "`sql` query", source: "internal/server/pagetable maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of an `sql` query", source: "internal/server/pagetable maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("sql %s1", padded("select", min(n, 4<<20)-1))
 		}},
-		{what: "file for `doc load`", source: "repl mostDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "file size for `doc load`", source: "repl mostDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("doc load d/a %s", u.file("document.json", padded("[]", n)))
 		}},
-		{what: "documents that `doc watch` follows at the prompt", source: "repl maxWatched", beyond: "`busy`", provedBy: "repl TestTooManyWatchesAtThePrompt"},
-		{what: "files under `graph --follow`", source: "repl maxFollowed", beyond: "busy", try: func(u *user, n int) refusal {
+		{what: "documents watched in the background by `doc watch`", source: "repl maxWatched", beyond: "`busy`", provedBy: "repl TestTooManyWatchesAtThePrompt"},
+		{what: "files updated by `graph --follow`", source: "repl maxFollowed", beyond: "busy", try: func(u *user, n int) refusal {
 			return u.upTo("graphs", n, func(i int) refusal { return u.shell("graph g%d.dot --follow", i) })
 		}},
 	}}
