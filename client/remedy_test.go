@@ -41,7 +41,7 @@ func TestGivingUpSaysWhatHelps(t *testing.T) {
 		"write":  try(func(ctx context.Context) error { _, err := h.WriteAt(ctx, []byte("x"), a); return err }),
 		"lookup": try(func(ctx context.Context) error { _, err := h.Lookup(ctx, a); return err }), // with which a long write begins
 	} {
-		if !strings.HasSuffix(text, "; made on purpose: partition 0|1|2 (`heal` ends it)") || strings.Contains(text, "nothing was read") != (name == "read") {
+		if !strings.HasSuffix(text, "; injected faults: partition 0|1|2 (end with `heal`)") || strings.Contains(text, "nothing was read") != (name == "read") {
 			t.Errorf("%s: %s", name, text)
 		}
 	}

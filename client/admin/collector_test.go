@@ -47,7 +47,7 @@ func TestPictureIncludesEvents(t *testing.T) {
 		}
 		return strings.Join(all, "; ")
 	}
-	const past = "node 2 killed; company 1: node 0 leads in term 2, after 0.41 s without a leader"
+	const past = "node 2 killed; company 1: node 0 elected leader in term 2, after 0.41 s without a leader"
 	s, err := h.Picture(t.Context())
 	if err != nil || words(s) != past {
 		t.Errorf("%s, %v; want %s", words(s), err, past)
