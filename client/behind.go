@@ -37,7 +37,7 @@ func (r *request) fate() string {
 
 // giveUpBehind is giveUp for a change that is made, but that some owners lack.
 func (r *request) giveUpBehind(ctx context.Context) error {
-		them, otherwise := rpc.Nodes(r.behind)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.behind[0])
+	them, otherwise := rpc.Nodes(r.behind)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.behind[0])
 	if len(r.behind) > 1 {
 		them, otherwise = rpc.Nodes(r.behind)+" have", "run `revive` for the nodes that are down"
 	}

@@ -15,7 +15,7 @@ func Fits(x message.Allocation, what string, a message.Addr, n uint64) error {
 		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations", a, message.SizeText(x.Size), x.Address)
 	}
 	if room := x.Size - uint64(a-x.Address); n > room {
-				return message.Errorf(message.OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
+		return message.Errorf(message.OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
 			what, message.SizeText(n), a, message.SizeText(x.Size), x.Address, message.SizeText(room))
 	}
 	return nil

@@ -76,7 +76,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		owners = c.OwnerNodes()
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
-				return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
+		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
 			r.company, unreachableText(owners, silent), known, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
 	}
 	var why string

@@ -21,7 +21,7 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise str
 	defer cancel()
 	faults, _ := h.cfg.Faults(ctx)
 	if made := health.OnPurpose(faults, nodes); made != "" && len(nodes) > 0 {
-		return "injected faults: " + made
+		return health.InjectedPrefix + made
 	}
 	return otherwise
 }
