@@ -84,11 +84,11 @@ func shellForms() map[string][][]string {
 	all := map[string][][]string{}
 	for _, section := range strings.Split(repl.Markdown(), "### ")[1:] {
 		name, _, _ := strings.Cut(section, "\n")
-		for line := range strings.Lines(strings.Split(section, "```\n")[1]) {
+		for line := range strings.Lines(strings.Split(strings.Replace(section, "```text\n", "```\n", 1), "```\n")[1]) {
 			form, _, _ := strings.Cut(line, "  ")
 			all[name] = append(all[name], strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(form))[1:])
 		}
-		if _, rest, found := strings.Cut(section, "* Other names: "); found {
+		if _, rest, found := strings.Cut(section, "* Aliases: "); found {
 			line, _, _ := strings.Cut(rest, "\n")
 			for _, alias := range backticked.FindAllStringSubmatch(line, -1) {
 				all[alias[1]] = all[name]

@@ -23,7 +23,7 @@ func TestDoctorChecksCertificates(t *testing.T) {
 		{now.AddDate(-2, 0, 0), now.AddDate(-1, 0, 5), exitOK, "WARN  certs      launcher.crt"},
 		{now.AddDate(-2, 0, 0), now.AddDate(-1, 0, -5), exitFailed, "dmalloc certs DIR --renew"},
 		{now.AddDate(-10, 0, 5), now, exitOK, "WARN  certs      ca.crt"},
-		{now.AddDate(-10, 0, -5), now.AddDate(0, -1, 0), exitFailed, "an authority cannot be renewed"},
+		{now.AddDate(-10, 0, -5), now.AddDate(0, -1, 0), exitFailed, "a certificate authority cannot be renewed"},
 	} {
 		dir := filepath.Join(t.TempDir(), "certs")
 		if err := certs.MakeAt(dir, nil, 1, c.made); err != nil {

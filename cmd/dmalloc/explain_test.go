@@ -31,7 +31,7 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 	if err := json.NewDecoder(answer.Body).Decode(&r); err != nil || answer.StatusCode != http.StatusOK {
 		t.Fatalf("%s: %v", answer.Status, err)
 	}
-	if r.State != health.Unavailable || len(r.Revive) != 2 || !strings.Contains(r.Verdict, "; revive 0 or 1; made on purpose: kill 0 (`revive 0` ends it)") {
+	if r.State != health.Unavailable || len(r.Revive) != 2 || !strings.Contains(r.Verdict, "; revive 0 or 1; injected faults: kill 0 (end with `revive 0`)") {
 		t.Errorf("%+v", r)
 	}
 	out, err := exec.Command(binary, "doctor", "-n", "3", "--connect", last.Address).CombinedOutput()
@@ -48,7 +48,7 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 	if a := c.do("revive 0"); !a.OK {
 		t.Errorf("%+v", a)
 	}
-	if a := c.do("status"); !a.OK || !strings.Contains(c.out.Text(), `"verdict":"degraded: node 1 does not answer`) {
+	if a := c.do("status"); !a.OK || !strings.Contains(c.out.Text(), `"verdict":"degraded: node 1 is unreachable`) {
 		t.Errorf("after the revival: %s", c.out.Text())
 	}
 }

@@ -111,7 +111,7 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 	}
 	// The allocation that is freed fills company 2, and a document lies in any of the three.
 	if out, err := run("name 0x500000001000 config; upgrade; f 0x501000001000; ns add todo; doc add todo/a {\"text\":\"milk\"}; name 0x500000001000 config; m 64 as passing; f passing; m 64"); err == nil ||
-		!strings.Contains(out, "keeps format 6 now") || !strings.Contains(out, "todo/a: 1 entry") {
+		!strings.Contains(out, "now uses data format 6") || !strings.Contains(out, "todo/a: 1 entry") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, "node-0", "identity.json"))
@@ -131,7 +131,7 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	if out, err := run("f config; r config 5"); err == nil || !strings.Contains(out, "No allocation has this name") {
+	if out, err := run("f config; r config 5"); err == nil || !strings.Contains(out, "not the name of an allocation") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

@@ -62,6 +62,6 @@ func TestProgramsOutliveTheCluster(t *testing.T) {
 	h.check(h.cmd.Wait())
 	private.finishes()
 	shared.want("load 8192", "SIGBUS")
-	shared.complains("kept is gone", "its node has ended")
+	shared.complains("kept is no longer available", "its node stopped")
 	hosting{live: start(t, "--data", data)}.holds("kept+8192", 7)
 }

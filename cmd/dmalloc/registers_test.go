@@ -56,7 +56,7 @@ func TestRegistersWithoutMajority(t *testing.T) {
 	if status, got := l.ask("GET", nodes[2].HTTP, "/read/1?timeout=1s", ""); status != 503 || !strings.Contains(fmt.Sprint(got), "no quorum") {
 		t.Error(status, got)
 	}
-	if status, got := l.ask("POST", nodes[2].HTTP, "/write?timeout=1s", `{"addr":1,"value":"lost"}`); status != 503 || !strings.Contains(fmt.Sprint(got), "nothing was written") {
+	if status, got := l.ask("POST", nodes[2].HTTP, "/write?timeout=1s", `{"addr":1,"value":"lost"}`); status != 503 || !strings.Contains(fmt.Sprint(got), "nothing was changed") {
 		t.Error(status, got)
 	}
 	l.do("resume 1")

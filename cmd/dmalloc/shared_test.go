@@ -165,7 +165,7 @@ func TestLostPagesAreNeverOlder(t *testing.T) {
 	h.must("kill 1 --machine")
 	for name, m := range all {
 		m.victim.want("load 0", "SIGBUS")
-		m.victim.complains("the machine of node 1 has died")
+		m.victim.complains("the machine of node 1 failed")
 		m.other.want("load 4096", "2")
 		m.other.want("load 8192", "3")
 		m.other.want("load 0", "SIGBUS")
@@ -211,7 +211,7 @@ func TestFrozenMachine(t *testing.T) {
 	other.want("load 0", "5")
 	awaited.want("fence", "0")
 	replaced.want("load 0", "SIGBUS")
-	replaced.complains("accepted the loss")
+	replaced.complains("the loss of its writes was accepted")
 	h.holds("replaced", 0)
 }
 

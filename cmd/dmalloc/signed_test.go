@@ -43,7 +43,7 @@ func TestSignedRegisters(t *testing.T) {
 		l.until("the evidence", func() bool { return l.do("reg evidence %s %s.json", node, how).OK })
 		l.until("the nodes keep it", func() bool {
 			_, text := l.http(0, "GET", "/v1/status", "")
-			return strings.Contains(text, "node "+node+" has lied")
+			return strings.Contains(text, "node "+node+" was caught lying")
 		})
 		l.must("heal lie")
 	}
@@ -71,9 +71,9 @@ func TestSignedRegisters(t *testing.T) {
 	if said := l.says("reg r 1"); !strings.Contains(said, `"value":"last"`) {
 		t.Errorf("after a restart: %s", said)
 	}
-	l.until("status names the liars", func() bool { return strings.Count(l.says("status"), "has lied") == 2 })
+	l.until("status names the liars", func() bool { return strings.Count(l.says("status"), "was caught lying") == 2 })
 	l.must("reg forgive 1")
-	if said := l.says("status"); strings.Contains(said, "node 1 has lied") {
+	if said := l.says("status"); strings.Contains(said, "node 1 was caught lying") {
 		t.Errorf("forgiven: %s", said)
 	}
 }
@@ -100,12 +100,12 @@ func checkEvidence(t *testing.T, dir string) {
 		want   string
 	}{
 		{"old.json --keys keys.txt", 0, "proves that node 2 of"},
-		{"other.json", 0, "--keys FILE checks it"},
-		{"other.json --keys keys.txt -o json", 0, `"ok":true,"node":1,"what":"it showed a false value`},
-		{"wide.json", 0, "and then showed"},
-		{"cut.json", 1, "damaged"},
-		{"foreign.json", 1, "proves nothing"},
-		{"blamed.json --keys keys.txt", 1, "does not have their key as that of node 3"},
+		{"other.json", 0, "pass --keys FILE to check it"},
+		{"other.json --keys keys.txt -o json", 0, `"ok":true,"node":1,"what":"it returned a forged value`},
+		{"wide.json", 0, "and later returned"},
+		{"cut.json", 1, "corrupt"},
+		{"foreign.json", 1, "invalid evidence"},
+		{"blamed.json --keys keys.txt", 1, "does not list the signer's key for node 3"},
 	} {
 		cmd := exec.Command(binary, append([]string{"verify"}, strings.Fields(x.args)...)...)
 		cmd.Dir = dir
@@ -123,7 +123,7 @@ func TestSignedCommandLines(t *testing.T) {
 		"up -n 4 --registers byzantine -c t":                    "expected plain or signed",
 		"sim --liars --count 50":                                "pass: 50 Byzantine histories",
 		"sim --liars --without write-back":                      "--without write-back",
-		"sim --liars --without nothing":                         "is no rule",
+		"sim --liars --without nothing":                         "unknown signed register rule",
 	} {
 		if out, _ := exec.Command(binary, strings.Fields(args)...).CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("%s: %s", args, out)

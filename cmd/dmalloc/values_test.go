@@ -51,7 +51,7 @@ func TestTablesKeepValuesExactly(t *testing.T) {
 	for way, put := range ways {
 		for value, refusal := range map[string]string{
 			`{"id":12345678901234567890}`: "", `[0.1,9007199254740993,"😀"]`: "", `[98765432109876543210]`: "would round it", `1e-400`: "would round it to 0",
-			`1e400`: "beyond the range", `["\ud800"]`: "surrogate pair", "[\"\xff\"]": "UTF-8", `{"a":1,"a":2}`: "twice",
+			`1e400`: "out of range", `["\ud800"]`: "surrogate pair", "[\"\xff\"]": "UTF-8", `{"a":1,"a":2}`: "twice",
 		} {
 			a.must("PUT", "/v1/tables/t/k", "0")
 			said, want := put(value), value
