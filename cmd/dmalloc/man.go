@@ -229,7 +229,7 @@ func shellManual(date, markdown string) string {
 func (r *roff) markdown(text string) {
 	for i, part := range strings.Split(text, "```") {
 		if i%2 == 1 {
-			r.example(strings.Split(strings.Trim(part, "\n"), "\n"))
+			r.example(strings.Split(strings.Trim(strings.TrimPrefix(part, "text\n"), "\n"), "\n"))
 			continue
 		}
 		for _, line := range strings.Split(part, "\n") {

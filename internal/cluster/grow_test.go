@@ -148,7 +148,7 @@ func TestNodesComeAndGo(t *testing.T) {
 		}
 		cancel()
 	})
-	refused(t, err, message.Canceled, "goes on leaving", "node remove 1")
+	refused(t, err, message.Canceled, "the removal continues", "node remove 1")
 	pid := state(l, 1).Pid
 	r.drained(1)
 	s, err := l.RemoveNode(ctx, 1, nil)

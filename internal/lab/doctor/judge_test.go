@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 		{"bad hostfile", Facts{HostErr: "hosts:3: slots=many"}, Fail},
 		{"unreachable host", Facts{Hosts: []Host{{Name: "a"}, {Name: "b", Err: "ssh: no route to host"}}}, Fail},
 		{"no cluster", Facts{Cluster: &Cluster{Err: "no node of a cluster answers at 127.0.0.1:1"}}, Fail},
-		{"degraded", Facts{Cluster: &Cluster{Verdict: "degraded: node 1 does not answer", State: "degraded", Own: "v1", Versions: ids{0: "v1"}}}, Warn},
+		{"degraded", Facts{Cluster: &Cluster{Verdict: "degraded: node 1 is unreachable", State: "degraded", Own: "v1", Versions: ids{0: "v1"}}}, Warn},
 		{"unavailable", Facts{Cluster: &Cluster{Verdict: "unavailable: …", State: "unavailable", Own: "v1", Versions: ids{0: "v1"}}}, Fail},
 		{"mixed versions", Facts{Cluster: &Cluster{State: "healthy", Own: "v1", Versions: ids{2: "v1", 0: "v1", 1: "v2"}}}, Warn},
 		{"another program", Facts{Cluster: &Cluster{State: "healthy", Own: "v3", Versions: ids{0: "v1"}}}, Warn},
