@@ -13,7 +13,7 @@ import (
 	"dmalloc/certs"
 )
 
-// A program in another module gets dmalloc from a git repository, by the commands that its comment and the README show,
+// A program in another module gets dmalloc from a git repository, by the commands that its comment and docs/go.md show,
 // and uses a heap that the installed program started.
 func TestLongOutside(t *testing.T) {
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
@@ -51,11 +51,11 @@ func TestLongOutside(t *testing.T) {
 	l := start(t, "-n", "3", "--certs", secrets)
 	got := outside.run(filepath.Join(bin, "outside"), l.do("nodes").Nodes[0].Address, secrets)
 	if !strings.HasPrefix(got, "hello at 0x") {
-		t.Errorf("the program says %s", got)
+		t.Errorf("the program prints %s", got)
 	}
 }
 
-// shown are the commands in the comment of the example. The README shows the same ones.
+// shown are the commands in the comment of the example. docs/go.md shows the same ones.
 func shown(t *testing.T, source string) (commands []string) {
 	comment, _, _ := strings.Cut(source, "package main")
 	for _, line := range strings.Split(comment, "\n") {
@@ -63,13 +63,13 @@ func shown(t *testing.T, source string) (commands []string) {
 			commands = append(commands, command)
 		}
 	}
-	readme, err := os.ReadFile("../../README.md")
+	page, err := os.ReadFile("../../docs/go.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, command := range commands {
-		if strings.Contains(string(readme), "-replace dmalloc") && !strings.Contains(string(readme), command) {
-			t.Errorf("the README does not show %q, as the comment of the example does", command)
+		if !strings.Contains(string(page), command) {
+			t.Errorf("docs/go.md does not show %q, as the comment of the example does", command)
 		}
 	}
 	return commands

@@ -67,7 +67,7 @@ func run(address string, dir []string) error {
 	}
 	err = heap.Free(ctx, block.Address)
 	if message.CodeOf(err) != message.AlreadyFree {
-		return fmt.Errorf("a second free says %w", err)
+		return fmt.Errorf("the second free returned %w, not already_free", err)
 	}
 	fmt.Println("freed twice:", err)
 	return nil
