@@ -1,71 +1,53 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/internal/cluster"
 )
 
-// A block of a page says by its first word how it is tested:
-//
-//	dmalloc   lines for the shell; each succeeds, in this order, after ./run.sh 5
-//	console   the same with the prompt before each line, and below it what is printed
-//	sh        lines for the system's shell: those with curl succeed, in this order, after ./run.sh 5, and those with
-//	          dmalloc have a command and flags that exist
-//
-// Others are not tested.
-type block struct {
-	page  string
-	kind  string
-	lines []string
-}
-
-// pages are the texts whose blocks are tested.
-func pages(t *testing.T) (all []block) {
-	files, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	design, err := filepath.Glob("../../docs/design/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range append(append(files, design...), "../../README.md") {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var open *block
-		for _, line := range strings.Split(string(text), "\n") {
-			kind, fence := strings.CutPrefix(line, "```")
-			switch {
-			case fence && open != nil:
-				all, open = append(all, *open), nil
-			case fence:
-				open = &block{page: strings.TrimPrefix(file, "../../"), kind: kind}
-			case open != nil:
-				open.lines = append(open.lines, line)
-			}
-		}
-	}
-	return all
-}
-
-func ofKind(t *testing.T, kind string) (some []block) {
+// No block escapes the tests because it has no kind, or one that no test knows.
+func TestPagesKinds(t *testing.T) {
+	t.Parallel()
 	for _, b := range pages(t) {
-		if b.kind == kind {
-			some = append(some, b)
+		switch {
+		case b.untested != "":
+		case b.kind == "text" && slices.ContainsFunc(b.lines, promptPattern.MatchString):
+			t.Errorf("%s: this block shows a session; make it a console block, or add <!-- untested: REASON -->", b)
+		case b.kind == "json":
+			for d := json.NewDecoder(strings.NewReader(b.text())); d.More(); {
+				if err := d.Decode(new(any)); err != nil {
+					t.Errorf("%s: %v", b, err)
+					break
+				}
+			}
+		case b.kind == "dot":
+			if _, _, err := cluster.ParseTopology(b.page, b.text(), 0); err != nil {
+				t.Errorf("%s: %v", b, err)
+			}
+		case !slices.Contains([]string{"text", "dmalloc", "console", "sh", "go", "c", "python", "js"}, b.kind):
+			t.Errorf("%s: no test runs blocks of the kind %q; see the list in blocks_test.go", b, b.kind)
 		}
 	}
-	if len(some) == 0 {
-		t.Fatalf("no page has a block of the kind %s", kind)
-	}
-	return some
+}
+
+// run executes the setup of a block, and then the commands, as a script in a new cluster.
+func (b block) run(t *testing.T, stdout, stderr *bytes.Buffer, commands []string, flags ...string) {
+	dir := t.TempDir()
+	cmd := exec.Command(binary, slices.Concat([]string{"up", "-q"}, b.up, flags)...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "HOME="+dir, "NO_COLOR=1", "EDITOR=true")
+	cmd.Stdin = strings.NewReader(strings.Join(slices.Concat(b.setup, commands), "\n") + "\n")
+	cmd.Stdout, cmd.Stderr = stdout, stderr
+	_ = cmd.Run() // the output shows what failed
 }
 
 // Every line that a page gives to the shell works.
@@ -74,84 +56,70 @@ func TestPagesShell(t *testing.T) {
 	for _, b := range ofKind(t, "dmalloc") {
 		t.Run(b.page, func(t *testing.T) {
 			t.Parallel()
-			commands := 0
+			commands := len(b.setup)
 			for _, line := range b.lines {
 				if line != "" && !strings.HasPrefix(line, "#") {
 					commands++
 				}
 			}
-			out, errs := session(t, "5", b.lines)
-			failed(t, out, errs, commands)
+			var out, errs bytes.Buffer
+			b.run(t, &out, &errs, b.lines, "-o", "json")
+			failed(t, out.String(), b.String()+"\n"+errs.String(), commands)
 		})
 	}
 }
 
-// elected matches what an election decides: a leader and a term at the end of a row, and the lines that say who took over.
-var elected = regexp.MustCompile(`(?m) +\d+ +\d+$|^.* leads after .*\n?`)
-
-// width matches what differs between a terminal, which a page shows, and a pipe: there a size in a table is one number.
-var width = regexp.MustCompile(`(?: bytes)? +`)
-
-// A session that a page shows has the output that is shown.
+// A session that a page shows has the output that is shown. TestTutorial covers the pages in terminalPages.
 func TestPagesConsole(t *testing.T) {
 	t.Parallel()
 	for _, b := range ofKind(t, "console") {
-		t.Run(b.page, func(t *testing.T) {
-			var commands, want []string
-			for _, line := range b.lines {
-				if _, command, ok := strings.Cut(line, "> "); ok && strings.HasPrefix(line, "dmalloc n") {
-					commands = append(commands, command)
-				} else {
-					want = append(want, strings.TrimRight(line, " "))
-				}
-			}
-			cmd := exec.Command(binary, "up", "-q", "-n", "5")
-			cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "NO_COLOR=1")
-			cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
-			out, err := cmd.CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v\n%s", err, out)
-			}
-			var got []string
-			for _, line := range strings.Split(strings.TrimSpace(string(out)), "\n") {
-				if !strings.HasPrefix(line, "note: ") { // it says that something takes long, which depends on the machine
-					got = append(got, strings.TrimRight(line, " "))
-				}
-			}
-			same := func(lines []string) string {
-				return width.ReplaceAllString(elected.ReplaceAllString(strings.Join(lines, "\n"), ""), " ")
-			}
-			a, b := same(got), same(want)
-			if a != b {
-				t.Errorf("the session prints\n%s\nand the page shows\n%s", a, b)
-			}
-		})
-	}
-}
-
-// Every request that a page makes is answered with success.
-func TestPagesHTTP(t *testing.T) {
-	t.Parallel()
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("there is no curl on this machine")
-	}
-	for _, b := range ofKind(t, "sh") {
-		if !strings.HasPrefix(b.lines[0], "curl") {
+		if slices.Contains(terminalPages, b.page) {
 			continue
 		}
 		t.Run(b.page, func(t *testing.T) {
 			t.Parallel()
-			dir := t.TempDir() // some lines write files
-			nodes := start(t, "-n", "5").do("nodes")
-			for _, line := range b.lines {
-				for i, n := range nodes.Nodes { // a person finds node i at port 8000+i
-					line = strings.ReplaceAll(line, "localhost:800"+string(rune('0'+i)), n.HTTP)
+			var commands, want []string
+			if len(b.setup) > 0 {
+				want = append(want, "…") // the output of the setup
+			}
+			for _, e := range b.exchanges() {
+				commands, want = append(commands, e.command), append(want, e.output...)
+			}
+			var out bytes.Buffer
+			b.run(t, &out, &out, commands)
+			// A terminal shows a size in a table with its unit, and a pipe without.
+			unitless := strings.NewReplacer(" bytes", "").Replace
+			if !outputMatches(unitless(out.String()), unitless(strings.Join(want, "\n"))) {
+				t.Errorf("%s: the session prints\n%s\nbut the page shows\n%s", b, &out, strings.Join(want, "\n"))
+			}
+		})
+	}
+}
+
+// Every request that a page makes with curl succeeds.
+func TestPagesHTTP(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("curl is not installed")
+	}
+	for _, b := range ofKind(t, "sh") {
+		lines := b.shellLines()
+		if !strings.HasPrefix(lines[0], "curl") {
+			continue
+		}
+		t.Run(b.page, func(t *testing.T) {
+			t.Parallel()
+			l := start(t, b.up...)
+			l.setUp(b)
+			redirect := l.redirector()
+			for _, line := range lines {
+				if strings.Contains(line, "curl") && redirect(line) == line {
+					t.Fatalf("%s: %s does not address localhost:8000 or another node; add <!-- untested: REASON -->", b, line)
 				}
-				line = strings.Replace(line, "curl", "curl -sS --fail-with-body", 1)
-				cmd := exec.Command("sh", "-c", line)
-				cmd.Dir = dir
+				cmd := exec.CommandContext(within(t, time.Minute), "sh", "-c", `curl() { command curl -sS -m 50 --fail-with-body "$@"; }; `+redirect(line))
+				cmd.Dir = l.dir // some lines read and write files
 				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%s\n%v\n%s", line, err, out)
+					t.Errorf("%s: %s\n%v\n%s", b, line, err, out)
 				}
 			}
 		})
@@ -166,7 +134,10 @@ func TestPagesFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, b := range ofKind(t, "sh") {
-		for _, line := range b.lines {
+		if out, err := exec.Command("sh", "-n", "-c", b.text()).CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", b, err, out)
+		}
+		for _, line := range b.shellLines() {
 			if !strings.HasPrefix(line, "dmalloc ") {
 				continue
 			}

@@ -1,0 +1,211 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A block is a fenced block of the README or of a page under docs. The word after the fence selects its test:
+//
+//	dmalloc    shell commands; each must succeed, in order, in a new cluster of five nodes
+//	console    a shell session with prompts and output, which must match (see outputMatches)
+//	sh         system commands; dmalloc command lines are parsed, and a block that starts with curl is run
+//	go         the body of a function, which is run (see TestPagesGo)
+//	c, python  a complete program, which is run on cluster memory (see TestPagesPrograms)
+//	js         a module, which is run in Chromium (see TestBrowserExamples)
+//	json, dot  data, which is parsed
+//	text       output, diagrams and other text that cannot be run
+//
+// TestPagesKinds rejects any other kind. HTML comments on the lines directly above the fence adjust the test:
+//
+//	<!-- setup: ns add todo -->           runs a shell command first; can be repeated
+//	<!-- up: -n 4 --registers signed -->  replaces -n 5 for a dmalloc, console or curl block
+//	<!-- untested: REASON -->             exempts the block
+type block struct {
+	page  string
+	line  int // the line number of lines[0]
+	kind  string
+	lines []string
+
+	setup    []string
+	up       []string
+	untested string
+}
+
+func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
+
+func (b block) text() string { return strings.Join(b.lines, "\n") + "\n" }
+
+// shellLines returns the commands of an sh block, with continuation lines joined and comment lines removed.
+func (b block) shellLines() []string {
+	lines := strings.Split(strings.ReplaceAll(b.text(), "\\\n", " "), "\n")
+	return slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "#") })
+}
+
+var directivePattern = regexp.MustCompile(`^<!-- (setup|up|untested): (.+) -->$`)
+
+// pages returns the blocks of all pages.
+func pages(t *testing.T) (all []block) {
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/design/*.md"} {
+		files, err := filepath.Glob("../../" + pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			all = append(all, parseBlocks(strings.TrimPrefix(file, "../../"), string(read(t, file)))...)
+		}
+	}
+	return all
+}
+
+func parseBlocks(page, text string) (all []block) {
+	var b block
+	for i, line := range strings.Split(text, "\n") {
+		kind, fence := strings.CutPrefix(strings.TrimLeft(line, " "), "```")
+		directive := directivePattern.FindStringSubmatch(line)
+		switch open := b.line != 0; {
+		case fence && open:
+			all, b = append(all, b), block{}
+		case fence:
+			b.page, b.line, b.kind = page, i+2, kind
+			if b.up == nil {
+				b.up = []string{"-n", "5"}
+			}
+		case open:
+			b.lines = append(b.lines, line)
+		case directive == nil:
+			b = block{}
+		case directive[1] == "setup":
+			b.setup = append(b.setup, directive[2])
+		case directive[1] == "up":
+			b.up = strings.Fields(directive[2])
+		default:
+			b.untested = directive[2]
+		}
+	}
+	return all
+}
+
+// ofKind returns the blocks of one kind that are not exempt.
+func ofKind(t *testing.T, kind string) []block {
+	some := slices.DeleteFunc(pages(t), func(b block) bool { return b.kind != kind || b.untested != "" })
+	if len(some) == 0 {
+		t.Fatalf("no page has a block of the kind %s", kind)
+	}
+	return some
+}
+
+func byPage(blocks []block) map[string][]block {
+	groups := map[string][]block{}
+	for _, b := range blocks {
+		groups[b.page] = append(groups[b.page], b)
+	}
+	return groups
+}
+
+// setUp runs the setup commands of a block.
+func (l *live) setUp(b block) {
+	l.t.Helper()
+	for _, line := range b.setup {
+		if a := l.do("%s", line); !a.OK {
+			l.t.Fatalf("%s: %s: %s", b, line, a.Error.Message)
+		}
+	}
+}
+
+// redirector returns a function that replaces the default addresses in an example with those of this cluster.
+func (l *live) redirector() func(string) string {
+	var pairs []string
+	for i, n := range l.do("nodes").Nodes {
+		for _, host := range []string{"localhost", "127.0.0.1"} {
+			pairs = append(pairs, fmt.Sprintf("%s:%d", host, 7000+i), n.Address, fmt.Sprintf("%s:%d", host, 8000+i), n.HTTP)
+		}
+		pairs = append(pairs, fmt.Sprintf("https://n%d.example:8000", i), "http://"+n.HTTP)
+	}
+	return strings.NewReplacer(pairs...).Replace
+}
+
+// promptPattern matches the shell's prompt at the start of a line.
+var promptPattern = regexp.MustCompile(`^dmalloc n\d+[^>]*> ?`)
+
+// An exchange is a command of a console block, with the output that the page shows for it.
+type exchange struct {
+	command string
+	output  []string
+}
+
+func (b block) exchanges() (all []exchange) {
+	for _, line := range b.lines {
+		if prompt := promptPattern.FindString(line); prompt != "" || all == nil {
+			all = append(all, exchange{command: line[len(prompt):]})
+		} else {
+			all[len(all)-1].output = append(all[len(all)-1].output, line)
+		}
+	}
+	return all
+}
+
+// runDependent lists the parts of the output that differ from run to run, each with its replacement.
+var runDependent = []struct {
+	pattern *regexp.Regexp
+	mask    string
+}{
+	{regexp.MustCompile(`(?m)^note: .*$`), ""},                        // a command is slow
+	{regexp.MustCompile(`(?m)^[a-z]+: .*, \d+s$`), ""},                // the progress of a slow command
+	{regexp.MustCompile(`(?m)^.* took over as leader after .*$`), ""}, // the winner of an election
+	{regexp.MustCompile(`(?m)  +\d+  +\d+$`), " <elected>"},           // the leader and the term at the end of a row
+	{regexp.MustCompile(`\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:[\d.]+)?Z?`), "<time>"},
+	{regexp.MustCompile(`\b(\d+h)?(\d+m)?\d+(\.\d+)? ?(µs|ms|s)\b`), "<duration>"},
+	{regexp.MustCompile(`\b[0-9a-f]{8,}\b`), "<id>"},
+}
+
+func mask(text string) string {
+	for _, r := range runDependent {
+		text = r.pattern.ReplaceAllString(text, r.mask)
+	}
+	return text
+}
+
+// outputMatches reports whether the output of a session is what a page shows. It ignores the amount of white space, line
+// breaks and the values in runDependent. On the page, … stands for any text within a line, and a line that holds only …
+// stands for any number of lines.
+func outputMatches(got, shown string) bool {
+	var pattern strings.Builder
+	for line := range strings.Lines(mask(shown)) {
+		if strings.TrimSpace(line) == "…" {
+			pattern.WriteString(`(?s:.*)`)
+			continue
+		}
+		for _, word := range strings.Fields(line) {
+			pattern.WriteString(strings.ReplaceAll(regexp.QuoteMeta(word), "…", ".*") + `\s+`)
+		}
+	}
+	return regexp.MustCompile(`^\s*` + pattern.String() + `$`).MatchString(mask(got) + "\n")
+}
+
+// The masks must hide what depends on the run, and nothing else.
+func TestPagesOutputMatches(t *testing.T) {
+	for _, c := range []struct {
+		got, shown string
+		want       bool
+	}{
+		{"", "", true},
+		{"hello\n", "", false},
+		{"hello wrold\n", "hello world", false},
+		{"hello world\nmore\n", "hello world", false},
+		{"0x500000001000\n", "0x500000002000", false},
+		{"wrote 11 bytes\n", "wrote 12 bytes", false},
+		{"note: waiting\ntook 1.5s, id f182e9b8\n", "took 499 ms,\nid 77d01a9c", true},
+		{"a b c\nd\n", "a …\nd", true},
+		{"a b c\nd\n", "a …", false},
+		{"a\nb\nc\nd\n", "a\n…\nd", true},
+	} {
+		if outputMatches(c.got, c.shown) != c.want {
+			t.Errorf("outputMatches(%q, %q) is not %v", c.got, c.shown, c.want)
+		}
+	}
+}
