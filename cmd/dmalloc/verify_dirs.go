@@ -166,7 +166,7 @@ func saveDead(a *snapshots.Offline, id, since, file string) error {
 	}
 	err = repl.ReplacePrivateFile(file, write)
 	if err == nil {
-		fmt.Printf("saved snapshot %.8s to %s (%s)\n", n, file, message.RoughSize(size))
+		fmt.Printf("saved %.8s to %s: %s\n", n, file, message.RoughSize(size))
 	}
 	return err
 }

@@ -362,7 +362,7 @@ func (l *Launcher) member(id message.NodeID) (*member, error) {
 	if slices.Contains(l.kept.Gone, id) {
 		return nil, message.Errorf(message.NoSuchNode, "node %s has left the cluster", id)
 	}
-	return nil, message.Errorf(message.NoSuchNode, "node %s is not managed by this launcher, which started nodes %s", id, l.listed())
+	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.listed())
 }
 
 // find is nil if there is no such node. l.mu is held.

@@ -221,7 +221,7 @@ func (t *Transport) Identify(ctx context.Context, address string) (Greeting, err
 		return Greeting{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
 	}
 	if err != nil {
-		e := &message.Error{Code: message.Unavailable, Text: "cannot reach a node at " + address, Err: err}
+		e := &message.Error{Code: message.Unavailable, Text: "connection failed", Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
 			e.Code, e.Text = message.Forbidden, "the handshake with the node at "+address+" failed"
 		}
