@@ -31,7 +31,7 @@ func readVerb() verb {
 		does: "read from the heap to the screen or a file",
 		each: []string{
 			"print SIZE bytes, as text or as a hex dump",
-			"save SIZE bytes, or all the rest, to a file",
+			"read into a file (default: to the end)",
 		},
 		more:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, a read into a file continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
 		examples: []string{"r 0x500000001000 5", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}

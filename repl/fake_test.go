@@ -66,13 +66,13 @@ func (f *fake) Picture(ctx context.Context) (client.Picture, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	one := message.NodeID(1)
-	p := client.Picture{AtMS: 1_766_145_847_500, Cluster: "c0ffee", State: "healthy", Verdict: "healthy: 3 nodes, 1 company, all there", Control: true, Ops: 12, P99US: 300, Mesh: true,
+	p := client.Picture{AtMS: 1_766_145_847_500, Cluster: "c0ffee", State: "healthy", Verdict: "healthy: 3 nodes, 1 company, all replicas available", Control: true, Ops: 12, P99US: 300, Mesh: true,
 		Revive: [][]message.NodeID{}, Warnings: []string{}, Links: []picture.Link{}, Faults: []client.Fault{}, Events: []picture.Event{{ID: 1, AtMS: 1_766_145_847_000, Kind: "node", Text: "node 2 is \x1b[31mback"}}}
 	c := picture.Company{ID: 1, Base: message.HeapBase, State: "healthy", Leader: &one, Term: 3, Used: 100, Capacity: 64 << 20, Allocations: 1}
 	for id := range message.NodeID(3) {
 		n := picture.Node{ID: id, State: f.states[id], Leads: []message.CompanyID{}, Owns: []message.CompanyID{1}, Memory: 200 << 20}
 		if id == 1 {
-			n.Leads, n.KillCosts = []message.CompanyID{1}, "company 1 loses its majority, and cannot be used until an owner is back"
+			n.Leads, n.KillCosts = []message.CompanyID{1}, "company 1 would lose its majority and be unavailable until an owner returns"
 		}
 		p.Nodes = append(p.Nodes, n)
 		c.Owners = append(c.Owners, picture.Owner{Node: id, Mark: map[bool]picture.Mark{true: picture.Leads, false: picture.Owns}[id == 1]})

@@ -66,25 +66,25 @@ func (v *verb) allRows() (rows [][]string) {
 	return rows
 }
 
-// mainRows has a row for the command itself and for each featured subcommand, then one that names the other subcommands.
+// mainRows has a row for every form, unless the group features some subcommands. Then it has a row for the command itself
+// and for each of those, and one that names the others.
 func (m listed) mainRows() (rows [][]string) {
 	if m.each == nil {
 		return [][]string{m.row(0, false)}
 	}
-	featured, others := m.featured, m.subcommandNames()
-	if len(featured) == 0 {
-		featured = others
+	if len(m.featured) == 0 {
+		for i := range m.forms {
+			rows = append(rows, m.row(i, false))
+		}
+		return rows
 	}
-	for _, name := range append([]string{""}, featured...) {
+	for _, name := range append([]string{""}, m.featured...) {
 		if i := slices.IndexFunc(m.forms, func(form string) bool { return ownWord(form) == name }); i >= 0 {
 			rows = append(rows, m.row(i, false))
 		}
 	}
-	others = slices.DeleteFunc(slices.Clone(others), func(name string) bool { return slices.Contains(featured, name) })
-	if len(others) > 0 {
-		rows = append(rows, []string{m.name + " ...", "also: " + strings.Join(others, ", ")})
-	}
-	return rows
+	others := slices.DeleteFunc(m.subcommandNames(), func(name string) bool { return slices.Contains(m.featured, name) })
+	return append(rows, []string{m.name + " ...", "also: " + strings.Join(others, ", ")})
 }
 
 // twoColumns aligns rows of a usage and a description, and wraps the descriptions to width; 0 wraps nothing.

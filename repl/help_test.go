@@ -59,8 +59,10 @@ func TestOverview(t *testing.T) {
 			t.Errorf("folded, the help of %s reads\n%s", v.name, fold(page, 60))
 		}
 	}
-	if !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, "kv get TABLE KEY ") }) {
-		t.Error("the overview has no line for `kv get`")
+	for _, usage := range []string{"kv get TABLE KEY ", "alias WORD = LINE "} {
+		if !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, usage) }) {
+			t.Errorf("the overview has no line for %s", usage)
+		}
 	}
 }
 

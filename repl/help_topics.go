@@ -13,7 +13,7 @@ type topic struct {
 	page     string // the file under docs/ that has the details
 
 	// commands are the members of a group, or the commands related to a term. Words after a command's name are the
-	// subcommands that the overview features; without any, it lists them all.
+	// subcommands that the overview features; without any, it lists every form.
 	commands []string
 }
 
@@ -52,7 +52,7 @@ var groups = []topic{
 		"tables.md", []string{"kv table put get ls rm"}},
 	{"documents", []string{"document", "namespace", "namespaces"},
 		"A document is an ordered list of JSON entries that several clients can edit concurrently. Every document belongs to a namespace.",
-		"documents.md", []string{"ns add ls", "doc add r set ls"}},
+		"documents.md", []string{"ns", "doc add r set ls"}},
 	{"registers", nil,
 		"Registers are small numbered values, stored outside the heap. A quorum of replicas serves each read and write, without a leader.",
 		"signed.md", []string{"reg r w ls"}},

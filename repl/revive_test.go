@@ -36,7 +36,7 @@ func TestReviveSaysWhatItWaitsFor(t *testing.T) {
 				t.Fatal(err)
 			}
 			newShell(o, newConsole(&out, &errs, nil, nil)).runLine(t.Context(), "revive 0")
-			if got := strings.Count(errs.String(), "revive: node 0 waits for others: unavailable: companies 0,1,2 have no majority"); got != tt.says {
+			if got := strings.Count(errs.String(), "revive: node 0 waits for other nodes: unavailable: companies 0,1,2 have no majority"); got != tt.says {
 				t.Errorf("with %v dead it was said %d times:\n%s", tt.dead, got, errs.String())
 			}
 		})
@@ -62,7 +62,7 @@ func TestPowerFailureSaysWhatItWaitsFor(t *testing.T) {
 				t.Fatal(err)
 			}
 			newShell(o, newConsole(&out, &errs, nil, nil)).runLine(t.Context(), "kill all --power")
-			if got := strings.Count(errs.String(), "kill: the restarted nodes wait for others: unavailable: "); got != says {
+			if got := strings.Count(errs.String(), "kill: the restarted nodes wait for other nodes: unavailable: "); got != says {
 				t.Errorf("with %d dead it was said %d times:\n%s", dead, got, errs.String())
 			}
 		})

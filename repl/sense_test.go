@@ -52,7 +52,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"kill 2", true, true, ""},
 		{"kil 2 --yes", true, true, ""},
 		{"kil 2", false, true, ""},
-		{"rev 2 --wipe", true, false, "deletes everything"},
+		{"rev 2 --wipe", true, false, "deletes all data"},
 		{"corr 2", true, false, "will corrupt the files"},
 		{"di full 2", true, false, "di is short for disk"},
 		{"sta", true, false, ""},

@@ -292,7 +292,7 @@ func TestFiles(t *testing.T) {
 	}
 	status, out, err := runOn(t, f, Options{Commands: []string{"m 9MiB; w _ in; r _ out; w _+1 in"}})
 	got, _ := os.ReadFile("out")
-	if status != ExitFailed || !bytes.Equal(got, data) || f.largest > relayed || !strings.Contains(err, "ends past its allocation") {
+	if status != ExitFailed || !bytes.Equal(got, data) || f.largest > relayed || !strings.Contains(err, "left from that address") {
 		t.Fatalf("status %d, out %q, err %q, %d bytes, at most %d at once", status, out, err, len(got), f.largest)
 	}
 	if p := f.allocs[message.HeapBase+message.PageSize]; !bytes.Equal(p, data) {
@@ -439,7 +439,7 @@ func TestConfirm(t *testing.T) {
 		if tt.asked && tt.answer == "no" && (f.states[0] != "alive" || len(f.faults) > 0) {
 			t.Errorf("%s was done, though the answer was no", tt.line)
 		}
-		if tt.asked && !strings.Contains(errs.String(), "companies 0,1,2 lose their majority") {
+		if tt.asked && !strings.Contains(errs.String(), "companies 0,1,2 would lose their majority") {
 			t.Errorf("asked %q after %s", asked, errs.String())
 		}
 	}

@@ -281,7 +281,7 @@ func TestPromptIsMarked(t *testing.T) {
 	p := sitDown(t, os.DevNull, "NO_COLOR=1")
 	p.sees("dmalloc n0> ")
 	p.types("pause 1\r")
-	p.sees("node 1 is frozen")
+	p.sees("node 1 paused")
 	p.types("echo he")
 	p.sees(`dmalloc n0!> echo he`)
 	p.types("re\r")

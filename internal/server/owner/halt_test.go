@@ -27,8 +27,8 @@ func unreadableEntries(t *testing.T) map[string][]byte {
 	unknownOp := entry(directory.Latest)
 	unknownOp[bytes.LastIndex(unknownOp, []byte{message.Version, byte(message.FREE)})+1] = 255
 	return map[string][]byte{
-		"the batch is not of version":                        {200, 1, 2, 3},
-		"unknown operation 255":                              unknownOp,
+		"unsupported batch version":                       {200, 1, 2, 3},
+		"unknown operation 255":                           unknownOp,
 		fmt.Sprintf("data format %d", directory.Latest+1): entry(directory.Latest + 1),
 	}
 }
