@@ -1,0 +1,26 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// tagsVariable adds build tags to the program under test. With "portable", these tests run on the fallbacks for macOS.
+const tagsVariable = "DMALLOC_TEST_TAGS"
+
+func TestPortableBuildRefusesMappedMemory(t *testing.T) {
+	if os.Getenv(tagsVariable) != "portable" {
+		t.Skipf("set %s=portable", tagsVariable)
+	}
+	t.Parallel()
+	for _, args := range [][]string{
+		{"run", "--", "true"},
+		{"preload"},
+		{"up", "-n", "3", "-c", "m 4k; drill 1s --workload mapped"},
+	} {
+		if said, status := command(t, args...); status == 0 || !strings.Contains(said, "require Linux") {
+			t.Errorf("%v: exit status %d\n%s", args, status, said)
+		}
+	}
+}
