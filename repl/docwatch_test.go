@@ -98,7 +98,7 @@ this shell         1       unknown
 	for line, says := range map[string]string{
 		"doc watch todo/a":           "requires --for in a script",
 		"doc watch --for 5s":         "doc watch needs DOCUMENT",
-		"doc watch todo/a --for":     "--for needs a value after it",
+		"doc watch todo/a --for":     "--for requires a value",
 		"doc watch none/a --for 5s":  "there is no namespace none",
 		"doc unwatch todo/a":         "is not watching",
 		"doc unwatch":                "no documents were being watched",

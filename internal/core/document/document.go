@@ -180,7 +180,18 @@ func invalid(format string, args ...any) *message.Error {
 	return message.Errorf(message.InvalidArgument, format, args...)
 }
 
-// wrongID says what is wrong with an id, a link or a sig, nil if nothing is.
+// invalidID validates an id, a link or a sig outside the state machine.
+func invalidID(what, s string) error {
+	switch {
+	case len(s) > MaxID:
+		return invalid("%s %s is %d bytes long, but the limit is %d", what, message.Quote(s), len(s), MaxID)
+	case !utf8.ValidString(s):
+		return invalid("%s %s is not valid UTF-8", what, message.Quote(s))
+	}
+	return nil
+}
+
+// wrongID is invalidID for MergeTo. Companies store its texts, so they must not change; package refusal rewords them for display.
 func wrongID(what, s string) error {
 	switch {
 	case len(s) > MaxID:

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -109,11 +110,13 @@ type subject struct {
 // what a watcher does with its copy: equal arguments give equal bytes. If the document remembers the edit, next is nil, for nothing
 // changes.
 func Merge(stored []byte, version uint64, edit []byte) (next, report []byte, err error) {
-	return MergeTo(nil, stored, version, edit, false)
+	next, report, err = MergeTo(nil, stored, version, edit, false)
+	return next, report, refusal.RewordError(err)
 }
 
 // MergeTo is Merge with next in the memory of to, if there is enough. Neither result has anything of the other arguments. If quiet is set,
-// the report has no hash, which takes as long as all the rest.
+// the report has no hash, which takes as long as all the rest. Companies store the text of its errors, so unlike Merge it does not
+// reword them.
 func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, report []byte, err error) {
 	e, err := ParseEdit(edit)
 	if err != nil {

@@ -17,7 +17,7 @@ func SplitName(name string) (ns, id string, err error) {
 	case len(id) > MaxID:
 		err = invalid("the document id is %d bytes long, but the limit is %d", len(id), MaxID)
 	default:
-		err = wrongID("the document's id", id)
+		err = invalidID("the document id", id)
 	}
 	return ns, id, err
 }

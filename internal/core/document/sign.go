@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -80,7 +81,7 @@ func markEdited(d, was *Document) *Document {
 // Check says why the document cannot be stored, nil if it can. Unlike Put, it reads the bodies of entries that Go programs have made.
 func (d *Document) Check() error {
 	if err := d.bounds(); err != nil {
-		return err
+		return refusal.RewordError(err)
 	}
 	for i := range d.Entries {
 		if err := d.Entries[i].checkBody(); err != nil {
@@ -94,7 +95,7 @@ func (d *Document) Check() error {
 // have made.
 func (e *Edit) Check() error {
 	if err := e.bounds(); err != nil {
-		return err
+		return refusal.RewordError(err)
 	}
 	for i := range e.Changes {
 		if err := e.Changes[i].Entry.checkBody(); err != nil {

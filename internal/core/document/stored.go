@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -70,7 +71,7 @@ func parseFrame(b []byte) (*frame, error) {
 func ParseStored(b []byte) (*Stored, error) {
 	f, err := parseFrame(b)
 	if err != nil {
-		return nil, err
+		return nil, refusal.RewordError(err)
 	}
 	s := &Stored{Document: f.Document, Forgotten: f.forgotten, memory: f.memory}
 	if len(f.ends) > 0 {
@@ -229,12 +230,12 @@ func Put(stored []byte, d *Document) (next []byte, err error) {
 	if stored != nil {
 		f, err := parseFrame(stored)
 		if err != nil {
-			return nil, err
+			return nil, refusal.RewordError(err)
 		}
 		s.Forgotten, s.memory = f.forgotten, f.memory
 	}
 	if err := d.bounds(); err != nil {
-		return nil, err
+		return nil, refusal.RewordError(err)
 	}
 	s.Document = *d
 	if d.Keyed {
@@ -249,7 +250,7 @@ func (d *Document) bounds() error {
 		return invalid("the document has no _id")
 	}
 	for _, x := range [...]struct{ what, id string }{{"the document's _id", d.ID}, {"_head", d.Head}, {"_next", d.Next}, {"_prev", d.Prev}} {
-		if err := wrongID(x.what, x.id); err != nil {
+		if err := invalidID(x.what, x.id); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -169,7 +170,7 @@ func (f *fed) done(d *Document) []byte {
 		size += d.Entries[i].size()
 	}
 	if f.err == nil {
-		f.err = tooLarge(d.ID, len(d.Entries), size)
+		f.err = refusal.RewordError(tooLarge(d.ID, len(d.Entries), size))
 	}
 	if f.err != nil {
 		return nil

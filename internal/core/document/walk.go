@@ -281,7 +281,7 @@ func (w *walker) id(what string) string {
 }
 
 func (w *walker) checkID(what, s string, at int) {
-	if err := wrongID("the "+what, s); err != nil && w.err == nil {
+	if err := invalidID("the "+what, s); err != nil && w.err == nil {
 		w.at = at
 		w.fail("%v", err)
 	}
