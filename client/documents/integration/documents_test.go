@@ -76,7 +76,7 @@ func TestDocuments(t *testing.T) {
 			_, err := a.EditDocument(ctx, name, &client.DocumentEdit{Changes: []client.DocumentChange{insert("x9", "", 0)}}, rev)
 			return err
 		}},
-		{"an edit of nothing", message.Missing, "bring it back", func() error {
+		{"an edit of nothing", message.Missing, "create it again", func() error {
 			_, err := a.EditDocument(ctx, "todo/other", &client.DocumentEdit{Rev: 7}, client.AnyVersion)
 			return err
 		}},
@@ -86,7 +86,7 @@ func TestDocuments(t *testing.T) {
 		{"no id", message.InvalidArgument, "NAMESPACE/ID", func() error { _, _, err := a.Document(ctx, "todo"); return err }},
 		{"an id that no URL can have", message.InvalidArgument, "browsers", func() error { _, _, err := a.Document(ctx, "todo/.."); return err }},
 		{"a / in the id", message.InvalidArgument, "NAMESPACE/ID", func() error { _, _, err := a.Document(ctx, "todo/a/b"); return err }},
-		{"a long id", message.InvalidArgument, "at most 128", func() error { _, _, err := a.Document(ctx, "todo/"+strings.Repeat("x", 129)); return err }},
+		{"a long id", message.InvalidArgument, "the limit is 128", func() error { _, _, err := a.Document(ctx, "todo/"+strings.Repeat("x", 129)); return err }},
 		{"another _id", message.InvalidArgument, "omit _id", func() error { _, err := a.PutDocument(ctx, "todo/other", d, client.AnyVersion); return err }},
 		{"a pager that is none", message.InvalidArgument, "cluster, live", func() error { _, err := a.MakeNamespace(ctx, "todo", message.Pager{Kind: "x"}); return err }},
 		{"a name that is none", message.InvalidArgument, "invalid namespace name", func() error { _, err := a.MakeNamespace(ctx, "Todo!", message.Pager{}); return err }},

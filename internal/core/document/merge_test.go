@@ -221,15 +221,15 @@ func TestMergeRefuses(t *testing.T) {
 		want   string
 	}{
 		{nil, &Edit{ID: "e", Of: "p", Rev: 3, Changes: one}, message.Missing, "deleted after version 3"},
-		{nil, &Edit{ID: "e", Changes: one}, message.InvalidArgument, "does not name it"},
-		{stored, &Edit{ID: "e", Changes: one}, message.InvalidArgument, "4097 entries, and 4096 are the most"},
-		{nil, &Edit{ID: "e", Of: "p", Changes: []Change{{Kind: Insert, Entry: Entry{ID: "x", Sig: "1", Body: large}}}}, message.InvalidArgument, "are the most; put some into another document"},
-		{stored, &Edit{ID: "e", Changes: make([]Change, MaxChanges+1)}, message.InvalidArgument, "1025 changes, and 1024 are the most"},
-		{stored, &Edit{Changes: one}, message.InvalidArgument, "needs an id"},
+		{nil, &Edit{ID: "e", Changes: one}, message.InvalidArgument, "does not include its id"},
+		{stored, &Edit{ID: "e", Changes: one}, message.InvalidArgument, "4097 entries, but the limit is 4096"},
+		{nil, &Edit{ID: "e", Of: "p", Changes: []Change{{Kind: Insert, Entry: Entry{ID: "x", Sig: "1", Body: large}}}}, message.InvalidArgument, "but the limit is 977600; move some entries"},
+		{stored, &Edit{ID: "e", Changes: make([]Change, MaxChanges+1)}, message.InvalidArgument, "1025 changes, but the limit is 1024"},
+		{stored, &Edit{Changes: one}, message.InvalidArgument, "the id of an edit"},
 		{stored, &Edit{ID: "e", Changes: []Change{{Kind: Insert, Entry: Entry{ID: "x"}}}}, message.InvalidArgument, "no _sig"},
-		{stored, &Edit{ID: "e", Changes: []Change{{Kind: Remove}}}, message.InvalidArgument, "a change - names no entry"},
-		{stored, &Edit{ID: "e", Changes: []Change{{Kind: Insert, Entry: Entry{Sig: "1"}}}}, message.InvalidArgument, "damaged"},
-		{stored[:len(stored)-1], &Edit{ID: "e", Changes: one}, message.Corrupt, "damaged"},
+		{stored, &Edit{ID: "e", Changes: []Change{{Kind: Remove}}}, message.InvalidArgument, "a - change requires the _id"},
+		{stored, &Edit{ID: "e", Changes: []Change{{Kind: Insert, Entry: Entry{Sig: "1"}}}}, message.InvalidArgument, "the edit is corrupt"},
+		{stored[:len(stored)-1], &Edit{ID: "e", Changes: one}, message.Corrupt, "a stored document is corrupt"},
 		{append([]byte{9}, stored...), &Edit{ID: "e", Changes: one}, message.Corrupt, "format 9"},
 	} {
 		next, report, err := Merge(x.stored, 3, AppendEdit(nil, x.edit))

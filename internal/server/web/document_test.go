@@ -206,7 +206,7 @@ func TestBadDocuments(t *testing.T) {
 		{"PUT", "/v1/documents/todo/a/b", "{}", 404, "not_found", "not found; GET /v1"},
 		{"POST", "/v1/documents/todo", `{"_id":"a"}`, 400, "invalid_argument", "PUT /v1/documents/todo/"},
 		{"PATCH", "/v1/documents/todo/a", `{"changes":[["?",0]]}`, 400, "invalid_argument", "unknown change type"},
-		{"PATCH", "/v1/documents/todo/a", `{"rev":"800","changes":[["-","x"]]}`, 404, "missing", "not there any more"},
+		{"PATCH", "/v1/documents/todo/a", `{"rev":"800","changes":[["-","x"]]}`, 404, "missing", "deleted after version 800"},
 		{"GET", "/v1/documents/todo?limit=0", "", 400, "invalid_argument", "from 1 to 1000"},
 		{"PUT", "/v1/namespaces/todo", `{"pager":1}`, 400, "invalid_argument", `"pager" must be a string`},
 	} {

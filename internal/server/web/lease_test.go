@@ -97,7 +97,7 @@ var badLeaseRequests = []badRequest{
 	{"POST", "/v1/leases", `{"address":"` + first + `","mode":"r","length":5}`, 400, "invalid_argument", "unknown field"},
 	{"POST", "/v1/leases", `{"address":12,"mode":"r"}`, 404, "not_allocated", ""},
 	{"DELETE", "/v1/leases/" + first, "", 409, "fenced", "no lease"},
-	{"DELETE", "/v1/leases/x", "", 400, "invalid_argument", "not an address"},
+	{"DELETE", "/v1/leases/x", "", 400, "invalid_argument", "invalid address"},
 	{"DELETE", "/v1/leases/" + first, "now", 400, "invalid_argument", ""},
 	{"DELETE", "/v1/leases", "", 405, "method_not_allowed", "POST"},
 	{"PUT", "/v1/leases/" + first, "", 405, "method_not_allowed", "DELETE"},

@@ -81,7 +81,7 @@ func TestSnapshotFiles(t *testing.T) {
 		{"POST", "/v1/snapshots/file", snapshotFile[:len(snapshotFile)-5], "", 400, "truncated"},
 		{"POST", "/v1/snapshots/file", "\x1f\x8b", "", 400, "gzip"},
 		{"POST", "/v1/snapshots/file", snapshotFile, "Content-MD5: 1B2M2Y8AsgTpgAmY7PhCfg==", 400, "the body does not match the checksum"},
-		{"GET", "/v1/snapshots/last/file", "", "", 404, "there are no snapshots"},
+		{"GET", "/v1/snapshots/last/file", "", "", 404, "no snapshots exist"},
 	} {
 		var headers []string
 		if row.header != "" {

@@ -31,7 +31,7 @@ var goodSnapshotRequests = []goodRequest{
 func TestBadSnapshotRequests(t *testing.T) {
 	s, heap := newServer(t, nil)
 	for _, row := range []badRequest{
-		{"GET", "/v1/snapshots/last", "", 404, "missing", "there are no snapshots"},
+		{"GET", "/v1/snapshots/last", "", 404, "missing", "no snapshots exist"},
 		{"GET", "/v1/snapshots/81bb", "", 404, "missing", "81bb"},
 		{"POST", "/v1/snapshots", `{"note":5}`, 400, "invalid_argument", "note"},
 		{"POST", "/v1/snapshots", `{"name":"x"}`, 400, "invalid_argument", "name"},
