@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -69,7 +70,7 @@ that are not installed are skipped and marked as such. All processes stop when t
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
 	fl.Var(&f.size, "size", "size of the file in the file transfer rows")
 	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
-	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file (docs/performance.md)")
+	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file; for docs/performance.md, micro-benchmarks go to docs/"+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	return cmd
@@ -162,13 +163,26 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
+// writePages writes a report as Markdown. The manual has it as two pages; any other file gets both.
+func writePages(file string, r *compare.Report) error {
+	details := filepath.Join(filepath.Dir(file), compare.DetailsFile)
+	if _, err := os.Stat(details); err == nil && filepath.Base(file) == "performance.md" {
+		return errors.Join(repl.ReplaceFile(file, r.Page), repl.ReplaceFile(details, r.Details))
+	}
+	return repl.ReplaceFile(file, func(w io.Writer) error {
+		pageErr := r.Page(w)
+		_, err := io.WriteString(w, "\n")
+		return errors.Join(pageErr, err, r.Details(w))
+	})
+}
+
 // say prints the report, and writes the page if one is wanted.
 func (f *compareFlags) say(r *compare.Report, out io.Writer) error {
 	if err := map[string]func(io.Writer) error{"table": r.Table, "csv": r.CSV, "json": r.JSON}[f.output](out); err != nil {
 		return exit{exitFailed, err}
 	}
 	if f.write != "" {
-		if err := repl.ReplaceFile(f.write, r.Page); err != nil {
+		if err := writePages(f.write, r); err != nil {
 			return exit{exitFailed, err}
 		}
 	}

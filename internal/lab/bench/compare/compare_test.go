@@ -62,7 +62,7 @@ func golden() *Report {
 // The page, the table and the rest are what the numbers say.
 func TestReport(t *testing.T) {
 	r := golden()
-	for name, write := range map[string]func(io.Writer) error{"page.md": r.Page, "table.txt": r.Table, "rows.csv": r.CSV, "rows.json": r.JSON} {
+	for name, write := range map[string]func(io.Writer) error{"page.md": r.Page, "details.md": r.Details, "table.txt": r.Table, "rows.csv": r.CSV, "rows.json": r.JSON} {
 		t.Run(name, func(t *testing.T) {
 			var got bytes.Buffer
 			if err := write(&got); err != nil {
@@ -181,7 +181,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	s := &script{give: map[string][]float64{peer.Heap: {1, 1}, peer.Etcd: {1, 1}}, cancel: cancel}
 	got, err := Run(ctx, s, some(t, "writes-etcd", "writes-raw"), 5, func(*Outcome, int) {})
-	if !errors.Is(err, context.Canceled) || len(got[0].Us) != 1 || got[1].Verdict() != "not measured: it was not reached" {
+	if !errors.Is(err, context.Canceled) || len(got[0].Us) != 1 || got[1].Verdict() != "not measured: the run ended before this row" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if want := "open dmalloc open etcd dmalloc etcd close etcd close dmalloc"; strings.Join(s.said, " ") != want {
@@ -221,7 +221,7 @@ func TestBusy(t *testing.T) {
 	if m := (Machine{Cores: 2, Others: 0.1}); m.Busy() != "" {
 		t.Error(m.Busy())
 	}
-	if m := (Machine{Others: 0.5}); !strings.Contains(m.Busy(), "other programs used 50 % of") {
+	if m := (Machine{Others: 0.5}); !strings.Contains(m.Busy(), "other programs used 50% of") {
 		t.Error(m.Busy())
 	}
 }

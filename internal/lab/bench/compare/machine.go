@@ -33,7 +33,7 @@ func (m *Machine) Busy() string {
 	if m.Others <= quiet {
 		return ""
 	}
-	return fmt.Sprintf("other programs used %.0f %% of the processors in the second before: these numbers are noise", 100*m.Others)
+	return fmt.Sprintf("other programs used %.0f%% of the CPUs just before the run, so these results are unreliable", 100*m.Others)
 }
 
 func (m *Machine) String() string {
@@ -42,8 +42,8 @@ func (m *Machine) String() string {
 
 // Rows begins a page's table of what was measured on.
 func (m *Machine) Rows(w io.Writer) {
-	fmt.Fprintf(w, "| machine | %s, %d cores, %.0f GiB of memory |\n| --- | --- |\n", m.CPU, m.Cores, float64(m.Memory)/(1<<30))
-	fmt.Fprintf(w, "| system | %s, files on %s |\n| disk | fsync of 4 KiB takes %.0f µs at the median |\n", m.Kernel, m.Files, m.Sync)
+	fmt.Fprintf(w, "| item | value |\n| --- | --- |\n| machine | %s, %d cores, %.0f GiB of memory |\n", m.CPU, m.Cores, float64(m.Memory)/(1<<30))
+	fmt.Fprintf(w, "| system | %s, %s file system |\n| disk | median fsync latency of %.0f µs for 4 KiB |\n", m.Kernel, m.Files, m.Sync)
 }
 
 // Look looks at the machine, and writes into dir to see how long a sync takes.

@@ -3,6 +3,7 @@ package compare
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Ratio is that of several rounds: ours by theirs.
@@ -68,6 +69,18 @@ func (o *Outcome) Verdict() string {
 		text += fmt.Sprintf("; ended after %s: %s", Plural(len(o.Us), "round"), o.Skipped)
 	}
 	return text
+}
+
+// result is the verdict as tables and pages show it. Scripts depend on the wording of Verdict, in JSON and CSV.
+func (o *Outcome) result() string {
+	verdict := o.Verdict()
+	for _, w := range [][2]string{{"no aim", "no target"}, {"met, not in every round", "met (missed in some rounds)"},
+		{"not met, but in some rounds", "missed (met in some rounds)"}, {"not met", "missed"}} {
+		if rest, ok := strings.CutPrefix(verdict, w[0]); ok {
+			return w[1] + rest
+		}
+	}
+	return verdict
 }
 
 func (o *Outcome) meets(ratio float64) bool {

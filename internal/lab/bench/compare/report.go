@@ -78,7 +78,7 @@ func (r *Report) CSV(w io.Writer) error {
 	return c.Error()
 }
 
-var columns = []string{"work", "against", "aim", "ratio", "spread", "dmalloc", "peer", "verdict"}
+var columns = []string{"workload", "compared with", "target", "ratio", "range", "dmalloc", "baseline", "result"}
 
 // cells are a row as people read it.
 func (o *Outcome) cells() []string {
@@ -87,10 +87,10 @@ func (o *Outcome) cells() []string {
 		against += " (" + o.Version + ")"
 	}
 	if len(o.Us) == 0 {
-		return []string{o.Work, against, o.aim(), "-", "-", "-", "-", o.Verdict()}
+		return []string{o.Work, against, o.aim(), "-", "-", "-", "-", o.result()}
 	}
 	x := o.Ratio()
-	return []string{o.Work, against, o.aim(), Number(x.Median), x.spread(), value(medianOf(o.Us), o.Unit), value(medianOf(o.Them), o.Unit), o.Verdict()}
+	return []string{o.Work, against, o.aim(), Number(x.Median), x.spread(), value(medianOf(o.Us), o.Unit), value(medianOf(o.Them), o.Unit), o.result()}
 }
 
 // Table writes a table for a terminal.
@@ -128,7 +128,7 @@ func (r *Report) head() []string {
 	head := []string{
 		m.String(),
 		fmt.Sprintf("dmalloc %s, %s, %s", r.Version, m.Go, r.Date.UTC().Format(time.DateOnly)),
-		fmt.Sprintf("%d replicas of everything, %s, %v a measurement after %v of warm-up", r.Replicas, Plural(r.Rounds, "round"), r.Length, r.Warmup),
+		Plural(r.Replicas, "replica") + " per system, " + Schedule(r.Rounds, r.Length, r.Warmup),
 	}
 	if busy := m.Busy(); busy != "" {
 		head = append(head, busy)

@@ -97,22 +97,22 @@ func Rows(bulk, held uint64) []Row {
 			in(heap, "read", word, 8, 256), in(peer.Etcd, "read", word, 8, 256)),
 		rate("pages-etcd", "durable 4 KiB writes, 64 in flight", "etcd put", "etcd", peer.Etcd, 4,
 			in(heap, "write", 4096, 8, 64), in(peer.Etcd, "write", 4096, 8, 64)),
-		rate("writes-etcd-one", "durable 16 B writes, 256 in flight, all in one company", "etcd put", "etcd", peer.Etcd, 8,
+		rate("writes-etcd-one", "durable 16 B writes, 256 in flight, one company", "etcd put", "etcd", peer.Etcd, 8,
 			in(peer.HeapOne, "write", word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
-		rate("pairs-etcd-one", "malloc+free pairs, 256 in flight, all in one company", "etcd put+delete", "etcd", peer.Etcd, 8,
+		rate("pairs-etcd-one", "malloc+free pairs, 256 in flight, one company", "etcd put+delete", "etcd", peer.Etcd, 8,
 			in(peer.HeapOne, "pair", word, 8, 256), in(peer.Etcd, "pair", word, 8, 256)),
-		rate("reads-etcd-one", "linearizable 16 B reads, 256 in flight, all from one company", "etcd get, linearizable", "etcd", peer.Etcd, 10,
+		rate("reads-etcd-one", "linearizable 16 B reads, 256 in flight, one company", "etcd get, linearizable", "etcd", peer.Etcd, 10,
 			in(peer.HeapOne, "read", word, 8, 256), in(peer.Etcd, "read", word, 8, 256)),
-		rate("pages-etcd-one", "durable 4 KiB writes, 64 in flight, all in one company", "etcd put", "etcd", peer.Etcd, 4,
+		rate("pages-etcd-one", "durable 4 KiB writes, 64 in flight, one company", "etcd put", "etcd", peer.Etcd, 4,
 			in(peer.HeapOne, "write", 4096, 8, 64), in(peer.Etcd, "write", 4096, 8, 64)),
 
-		rate("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal each", "raw", peer.Raw, 1.3,
+		rate("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
 			in(heap, "write", word, 8, 256), in(peer.Raw, "write", word, 8, 256)),
 		{Name: "latency-raw", Work: "durable 16 B write, 1 in flight", Against: "raw Dragonboat", Group: "raw", Server: peer.Raw,
 			Unit: Microseconds, Aim: 1.25, Most: true, Ours: in(heap, "write", word, 1, 1), Theirs: in(peer.Raw, "write", word, 1, 1)},
-		rate("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, as many groups as the heap has companies", "raw", peer.RawGroups, 1.3,
+		rate("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, one group per company", "raw", peer.RawGroups, 1.3,
 			in(heap, "write", word, 8, 256), in(peer.RawGroups, "write", word, 8, 256)),
-		rate("writes-raw-one", "durable 16 B writes, 256 in flight, all in one company", "raw Dragonboat, one proposal each", "raw", peer.Raw, 1.3,
+		rate("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
 			in(peer.HeapOne, "write", word, 8, 256), in(peer.Raw, "write", word, 8, 256)),
 		rate("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", "raw", "", 0,
 			in(heap, "write", word, 8, 256), in(peer.RawInside, "write", word, 1, 256)),
@@ -123,51 +123,51 @@ func Rows(bulk, held uint64) []Row {
 			in(heap, "write", word, 8, 256), in(peer.Redis, "write", word, 256, 256)),
 		rate("reads-redis", "linearizable 16 B reads, 64 connections, 1 in flight each", "Redis GET, volatile", "redis", peer.RedisVolatile, 0.7,
 			in(heap, "read", word, 64, 64), in(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("leased-remote-redis", "16 B reads under a shared lease of the node asked, 64 connections, 1 in flight each", "Redis GET, volatile", "redis", peer.RedisVolatile, 0,
+		rate("leased-remote-redis", "16 B reads from a node that holds a read lease, 64 connections, 1 in flight each", "Redis GET, volatile", "redis", peer.RedisVolatile, 0,
 			in(heap, peer.LeasedRead, word, 64, 64), in(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, all from one company", "Redis GET, volatile", "redis", peer.RedisVolatile, 0.7,
+		rate("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, one company", "Redis GET, volatile", "redis", peer.RedisVolatile, 0.7,
 			in(peer.HeapOne, "read", word, 64, 64), in(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("leased-redis", "16 B reads under a shared lease, by a program with a node in it", "Redis GET, volatile, 64 connections", "redis", peer.RedisVolatile, 20,
+		rate("leased-redis", "16 B reads under a read lease, from an embedded node", "Redis GET, volatile, 64 connections", "redis", peer.RedisVolatile, 20,
 			in(heap, Inside, word, 1, 0), in(peer.RedisVolatile, "read", word, 64, 64)),
 
-		rate("register-reads", "register reads, 16 B, 256 in flight", "the same through Raft", "dmalloc", "", 1.5,
+		rate("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", "dmalloc", "", 1.5,
 			in(heap, "regread", word, 8, 256), in(heap, "read", word, 8, 256)),
-		rate("register-reads-quorum", "register reads, 16 B, 256 in flight", "the same through Raft, each confirmed by a majority", "dmalloc", "", 0,
+		rate("register-reads-quorum", "register reads, 16 B, 256 in flight", "heap reads confirmed by a majority", "dmalloc", "", 0,
 			in(heap, "regread", word, 8, 256), in(heap, peer.ConfirmedRead, word, 8, 256)),
-		rate("register-writes", "register writes, 16 B, 256 in flight", "the same through Raft", "dmalloc", "", 0,
+		rate("register-writes", "register writes, 16 B, 256 in flight", "heap writes (Raft)", "dmalloc", "", 0,
 			in(heap, "regwrite", word, 8, 256), in(heap, "write", word, 8, 256)),
 		signedRow("signed-reads", "signed register reads, 16 B, 4 replicas, 64 in flight", "regread", PerSecond, 64),
 		signedRow("signed-writes", "signed register writes, 16 B, 4 replicas, 64 in flight", "regwrite", PerSecond, 64),
 		signedRow("signed-read-latency", "signed register read, 16 B, 4 replicas, 1 in flight", "regread", Microseconds, 1),
 		signedRow("signed-write-latency", "signed register write, 16 B, 4 replicas, 1 in flight", "regwrite", Microseconds, 1),
 
-		rate("change-etcd", "16 B read, and written if nobody has since, 256 in flight", "etcd get, and Txn that compares the revision", "etcd", peer.Etcd, 3,
+		rate("change-etcd", "optimistic 16 B read-modify-write, 256 in flight", "etcd get, then Txn on the revision", "etcd", peer.Etcd, 3,
 			in(heap, peer.Change, word, 8, 256), in(peer.Etcd, peer.Change, word, 8, 256)),
-		{Name: "change-two", Work: "16 B written in two companies at one instant, 1 in flight", Against: "a write", Group: "dmalloc",
+		{Name: "change-two", Work: "atomic 16 B write across two companies, 1 in flight", Against: "a single write", Group: "dmalloc",
 			Unit: Microseconds, Aim: 2.5, Most: true, Ours: in(heap, peer.ChangeTwo, word, 1, 1), Theirs: in(heap, "write", word, 1, 1)},
-		rate("table-put-etcd", "16 B values put into a table, 256 in flight", "etcd put", "etcd", peer.Etcd, 3,
+		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 3,
 			in(heap, peer.TablePut, word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
-		rate("table-get-etcd", "16 B values read from a table, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
+		rate("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
 			in(heap, peer.TableGet, word, 8, 256), in(peer.Etcd, "read", word, 8, 256)),
-		rate("document-edit", "edits of one entry, documents of 10 entries, 256 in flight", "durable 16 B writes", "dmalloc", "", 0.6,
+		rate("document-edit", "single-entry edits of 10-entry documents, 256 in flight", "durable 16 B writes", "dmalloc", "", 0.6,
 			in(heap, peer.DocumentEdit, word, 8, 256), in(heap, "write", word, 8, 256)),
-		rate("document-edit-etcd", "edits of one entry, documents of 10 entries, 256 in flight", "etcd put", "etcd", peer.Etcd, 2.5,
+		rate("document-edit-etcd", "single-entry edits of 10-entry documents, 256 in flight", "etcd put", "etcd", peer.Etcd, 2.5,
 			in(heap, peer.DocumentEdit, word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
-		{Name: "document-event-etcd", Work: "edit of a document to its event at another client, 1000 edits a second", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
+		{Name: "document-event-etcd", Work: "time from an edit to its notification, 1000 edits/s", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
 			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(heap, peer.Event, word, 2, 256), Theirs: in(peer.Etcd, peer.Event, word, 2, 256)},
-		{Name: "document-crowd-etcd", Work: "edit of a document to the last of 4000 watchers at one node", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
+		{Name: "document-crowd-etcd", Work: "time to notify 4000 watchers on one node of an edit", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
 			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(heap, peer.Crowd, word, 1, crowd), Theirs: in(peer.Etcd, peer.Crowd, word, 1, crowd)},
-		rate("document-edit-large", "edits of one entry, documents of 1000 entries, 64 in flight", "durable 16 B writes", "dmalloc", "", 0,
+		rate("document-edit-large", "single-entry edits of 1000-entry documents, 64 in flight", "durable 16 B writes", "dmalloc", "", 0,
 			in(heap, peer.DocumentEditLarge, word, 8, 64), in(heap, "write", word, 8, 64)),
 
-		{Name: "file-write", Work: size + " file written through the shell", Against: "dd conv=fsync of as many copies", Group: "machine",
+		{Name: "file-write", Work: "writing a " + size + " file with the shell", Against: "dd conv=fsync, one copy per replica", Group: "machine",
 			Unit: Seconds, Aim: 2, Most: true, Rounds: fewRounds, Ours: in(heap, Upload, bulk, 1, 1), Theirs: in(peer.Disk, Upload, bulk, 1, 1)},
-		{Name: "file-read", Work: "the same read back, into a file", Against: "one loopback TCP connection, into a file", Group: "machine",
+		{Name: "file-read", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, into a file", Group: "machine",
 			Unit: Seconds, Aim: 2, Most: true, Rounds: fewRounds, Ours: in(heap, Download, bulk, 1, 1), Theirs: in(peer.TCP, Download, bulk, 1, 1)},
-		{Name: "file-read-discard", Work: "the same read back, into a file", Against: "one loopback TCP connection, thrown away", Group: "machine",
+		{Name: "file-read-discard", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, data discarded", Group: "machine",
 			Unit: Seconds, Most: true, Rounds: fewRounds, Ours: in(heap, Download, bulk, 1, 1), Theirs: in(peer.TCP, Receive, bulk, 1, 1)},
 
-		{Name: "snap-wait", Work: "wait of writers for a snapshot, five companies, 64 writes in flight", Against: "a write without snapshots, at the same load", Group: "dmalloc",
+		{Name: "snap-wait", Work: "write stall during a snapshot, five companies, 64 writes in flight", Against: "write latency at the same load, without snapshots", Group: "dmalloc",
 			Unit: Microseconds, Aim: 2.5, Most: true, Ours: in(peer.HeapFive, SnapWait, word, 8, 64), Theirs: in(peer.HeapFive, "write", word, 8, 64)},
 	}
 	rows = append(rows, featureRows()...)
@@ -175,12 +175,12 @@ func Rows(bulk, held uint64) []Row {
 	rows = append(rows, snapRows(held, peer.Borg, "borg create", "borg delete, compact")...)
 	rows = append(rows,
 		// Last, for it leaves other leaders behind than the rest was measured with.
-		Row{Name: "failover-etcd", Work: "SIGKILL of a leader to the next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
+		Row{Name: "failover-etcd", Work: "failover: leader killed to next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
 			Unit: Seconds, Aim: 0.5, Most: true, Ours: in(heap, Failover, word, 1, 1), Theirs: in(peer.Etcd, Failover, word, 1, 1)},
-		Row{Name: "event-failover-etcd", Work: "SIGKILL of a leader to the next event of a document, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
+		Row{Name: "event-failover-etcd", Work: "failover: leader killed to next notification, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
 			Unit: Seconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(peer.HeapOne, EventFailover, word, 2, 1), Theirs: in(peer.Etcd, EventFailover, word, 2, 1)},
 	)
-	rows = append(rows, syncRow("documents-first", "first sync of 10,000 documents of 3 KB into a file", peer.SyncFirst), syncRow("documents-next", "the same again, with nothing new", peer.SyncNext))
+	rows = append(rows, syncRow("documents-first", "initial sync of 10,000 documents of 3 KB to a file", peer.SyncFirst), syncRow("documents-next", "second sync of the 10,000 documents, no changes", peer.SyncNext))
 	for i := range rows {
 		if rows[i].Ours.Work != Inside { // which has a cluster of its own
 			rows[i].Heap = rows[i].Ours.Peer
@@ -199,7 +199,7 @@ func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 // syncRow compares how documents come to a device.
 func syncRow(name, text, work string) Row {
 	const size = peer.SyncedSize
-	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB, from its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: 0.05, Most: true,
+	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: 0.05, Most: true,
 		Rounds: fewRounds, Asked: true, Ours: in(peer.Heap, work, size, 1, 1), Theirs: in(peer.PouchDB, work, size, 1, 1)}
 }
 
@@ -211,9 +211,9 @@ func snapRows(held uint64, program, backup, remove string) []Row {
 	}
 	size := message.SizeText(held)
 	return []Row{
-		row("snap-first", SnapFirst, "first snapshot of a heap of "+size, backup+" of as many copies", 0.5, fewRounds),
-		row("snap-next", SnapNext, "next snapshot, 1 % changed", backup+" of as many copies", 0.05, fewRounds),
-		row("snap-rm", SnapRemove, fmt.Sprintf("removing the oldest of %d snapshots", SnapsKept), remove+" in as many copies", 0.1, 1), // 20 backups take long
+		row("snap-first", SnapFirst, "first snapshot of a "+size+" heap", backup, 0.5, fewRounds),
+		row("snap-next", SnapNext, "incremental snapshot, 1% changed", backup, 0.05, fewRounds),
+		row("snap-rm", SnapRemove, fmt.Sprintf("removing the oldest of %d snapshots", SnapsKept), remove, 0.1, 1), // 20 backups take long
 	}
 }
 
@@ -229,7 +229,7 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 	}{{"row", names, known}, {"peer", groups, Groups}} {
 		for _, a := range c.asked {
 			if !slices.Contains(c.have, a) {
-				return nil, message.Errorf(message.InvalidArgument, "%s is not a %s; use some of %s", message.Quote(a), c.what, strings.Join(c.have, ", "))
+				return nil, message.Errorf(message.InvalidArgument, "unknown %s %s; choose from %s", c.what, message.Quote(a), strings.Join(c.have, ", "))
 			}
 		}
 	}
@@ -237,7 +237,7 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 		return r.Asked && len(names)+len(groups) == 0 || len(names) > 0 && !slices.Contains(names, r.Name) || len(groups) > 0 && !slices.Contains(groups, r.Group)
 	})
 	if len(kept) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "none of the rows %s compares with %s", strings.Join(names, ", "), strings.Join(groups, ", "))
+		return nil, message.Errorf(message.InvalidArgument, "none of the rows %s uses the peers %s", strings.Join(names, ", "), strings.Join(groups, ", "))
 	}
 	return kept, nil
 }

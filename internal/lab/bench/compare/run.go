@@ -52,7 +52,7 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 		if err := runServers(ctx, b, heap, server, of, rounds, progress); err != nil {
 			for j := range all {
 				if len(all[j].Us) == 0 && all[j].Skipped == "" {
-					all[j].Skipped = "it was not reached"
+					all[j].Skipped = "the run ended before this row"
 				}
 			}
 			return all, err
@@ -65,7 +65,7 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 func Plan(rows []Row) []Outcome {
 	all := make([]Outcome, len(rows))
 	for i, r := range rows {
-		all[i] = Outcome{Row: r, Skipped: "this is the plan"}
+		all[i] = Outcome{Row: r, Skipped: "--plan was given"}
 	}
 	return all
 }

@@ -73,7 +73,7 @@ func (row *Row) remark() string {
 }
 
 // columns of a sweep's table, behind its value.
-var columns = []string{"work", "per second", "spread", "p50 µs", "p99 µs", "node CPU µs", "frames", "per entry", "remarks"}
+var columns = []string{"workload", "ops/s", "range", "p50 µs", "p99 µs", "CPU µs/op", "frames/op", "ops/entry", "notes"}
 
 func (row *Row) cells() []string {
 	if len(row.Many) == 0 {
@@ -116,13 +116,13 @@ func rest(s *Sweep, results []Result) [][]string {
 		switch {
 		case r.Rest != nil:
 			if rows == nil {
-				rows = [][]string{{s.Axis, "start s", "CPU % of a core", "frames/s", "KiB/s", "MiB a node", "MiB of disk"}}
+				rows = [][]string{{s.Axis, "startup (s)", "CPU (% of a core)", "frames/s", "network (KiB/s)", "memory per node (MiB)", "disk (MiB)"}}
 			}
 			rows = append(rows, []string{value, compare.Number(r.Start.Seconds()), compare.Number(r.Rest.CPU), compare.Number(r.Rest.Frames),
 				compare.Number(r.Rest.Bytes / (1 << 10)), compare.Number(r.Rest.Resident / (1 << 20)), compare.Number(r.Rest.Disk / (1 << 20))})
 		case r.Memory != nil:
 			if rows == nil {
-				rows = [][]string{{s.Axis, "bytes counted", "bytes resident"}}
+				rows = [][]string{{s.Axis, "tables and pages (bytes)", "resident (bytes)"}}
 			}
 			rows = append(rows, []string{value, compare.Number(r.Memory.Counted), compare.Number(r.Memory.Resident)})
 		}
@@ -134,10 +134,10 @@ func rest(s *Sweep, results []Result) [][]string {
 func restTitle(results []Result) string {
 	for i := range results {
 		if results[i].Memory != nil {
-			return "What an allocation takes in each replica"
+			return "Memory per allocation on each replica"
 		}
 	}
-	return "All nodes together while no client uses them"
+	return "Cost of the idle cluster (totals for all nodes, except memory)"
 }
 
 // sweeps gives the results of each sweep.
@@ -170,7 +170,7 @@ func (r *Report) Table(w io.Writer) error {
 }
 
 func (r *Report) how() string {
-	return fmt.Sprintf("%s, %v a measurement after %v of warm-up", compare.Plural(r.Rounds, "round"), r.Length, r.Warmup)
+	return compare.Schedule(r.Rounds, r.Length, r.Warmup)
 }
 
 // align writes rows with columns below each other.

@@ -79,7 +79,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 	var all []Result
 	for i := range sweeps {
 		for _, p := range sweeps[i].Points {
-			all = append(all, Result{Sweep: &sweeps[i], Point: p, Failed: "it was not reached"})
+			all = append(all, Result{Sweep: &sweeps[i], Point: p, Failed: "not reached before the run ended"})
 		}
 	}
 	open := false
@@ -94,7 +94,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 		r := &all[i]
 		r.Failed = ""
 		if !plan.Until.IsZero() && time.Now().After(plan.Until) {
-			r.Failed = "not begun: the time limit was reached"
+			r.Failed = "skipped: the time limit was reached"
 			plan.Told(r)
 			continue
 		}
@@ -123,7 +123,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	if r.Sweep.Rest {
 		rest, err := b.Rest(ctx)
 		if err != nil {
-			r.Failed = "at rest: " + words(err)
+			r.Failed = "idle measurement: " + words(err)
 			return
 		}
 		r.Rest = &rest
@@ -131,7 +131,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	if r.Point.Live > 0 {
 		m, err := b.Fill(ctx, r.Point.Live)
 		if err != nil {
-			r.Failed = fmt.Sprintf("make %d allocations: %s", r.Point.Live, words(err))
+			r.Failed = fmt.Sprintf("create %d allocations: %s", r.Point.Live, words(err))
 			return
 		}
 		r.Memory = &m

@@ -112,10 +112,10 @@ func TestRunOpensClusters(t *testing.T) {
 func TestRunGoesOn(t *testing.T) {
 	for broken, want := range map[string]string{
 		"{3 2 3} open":      "companies 2: it broke",
-		"{3 2 3} rest":      "companies 2: at rest: it broke",
+		"{3 2 3} rest":      "companies 2: idle measurement: it broke",
 		"{3 2 3} read 256":  "companies 2, read: round 1: it broke",
 		"{3 2 3} read 1":    "companies 2, read: round 1: it broke",
-		"{3 0 3} fill 1000": "allocations 1000: make 1000 allocations: it broke",
+		"{3 0 3} fill 1000": "allocations 1000: create 1000 allocations: it broke",
 		"{3 0 3} write 4":   "clients 4, write: round 1: it broke",
 	} {
 		p := &play{broken: broken}

@@ -81,14 +81,14 @@ func Sweeps() []Sweep {
 		sweep("companies", "companies on 3 nodes", "companies", true, []int{1, 2, 4, 8, 16, 32, 64}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: three, Companies: v, Replicas: three}, Loads: both(many, true)}
 		}),
-		sweep("nodes", "nodes on one machine, a company for each up to 64", "nodes", true, []int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(v int) Point {
+		sweep("nodes", "nodes on one machine, one company per node (at most 64)", "nodes", true, []int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: v, Replicas: three}, Loads: both(many, true)}
 		}),
 		sweep("allocations", "live allocations of 16 B, 3 nodes", "live allocations", false, []int{1e3, 1e4, 1e5, 1e6}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: three, Replicas: three}, Live: v,
 				Loads: []Load{{"malloc and free", Task{Pair, word, many}, Task{Pair, word, 1}}}}
 		}),
-		sweep("replicas", "replicas of each company, 5 nodes", "replicas", true, []int{1, 3, 5}, func(v int) Point {
+		sweep("replicas", "replicas per company, 5 nodes", "replicas", true, []int{1, 3, 5}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: 5, Replicas: v}, Loads: both(many, true)}
 		}),
 	}
@@ -103,7 +103,7 @@ func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 	wanted := map[string]bool{}
 	for _, n := range names {
 		if !known[n] {
-			return nil, message.Errorf(message.InvalidArgument, "%s is not a row; use some of %s", message.Quote(n), strings.Join(Names(), ", "))
+			return nil, message.Errorf(message.InvalidArgument, "unknown row %s; choose from %s", message.Quote(n), strings.Join(Names(), ", "))
 		}
 		wanted[n] = true
 	}
@@ -123,7 +123,7 @@ func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 		}
 	}
 	if len(some) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "no row has a point up to %d", most)
+		return nil, message.Errorf(message.InvalidArgument, "--most %d excludes every point of the selected rows", most)
 	}
 	return some, nil
 }

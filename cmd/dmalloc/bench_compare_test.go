@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/lab/bench/compare"
+)
+
+// Only the manual's page is split in two. Any other file gets the whole report, and no second file is replaced.
+func TestWritePages(t *testing.T) {
+	dir := t.TempDir()
+	details := filepath.Join(dir, compare.DetailsFile)
+	if err := os.Mkdir(filepath.Dir(details), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(details, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	hasDetails := func(file string) bool {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Contains(string(text), "| `writes-raw` |")
+	}
+	r := &compare.Report{Outcomes: compare.Plan(compare.Rows(1<<20, 1<<20))}
+	for _, name := range []string{"other.md", "performance.md"} {
+		file, split := filepath.Join(dir, name), name == "performance.md"
+		if err := writePages(file, r); err != nil {
+			t.Fatal(err)
+		}
+		if hasDetails(file) == split || hasDetails(details) != split {
+			t.Errorf("%s: the micro-benchmarks are in the wrong file", name)
+		}
+	}
+}

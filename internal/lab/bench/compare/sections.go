@@ -1,0 +1,148 @@
+package compare
+
+// section is a table of results on one of the two pages. Every row is in exactly one section, or in headline.
+type section struct {
+	title string
+	rows  string // names, separated by spaces
+	intro string // Markdown
+}
+
+// headline lists the rows of the summary.
+const headline = "writes-etcd reads-etcd pairs-etcd failover-etcd writes-redis reads-redis"
+
+var userSections = []section{
+	{"More comparisons with etcd",
+		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one name-etcd idle-etcd start-etcd",
+		`By default, a cluster has one company (a shard, replicated by one Raft group) per node. etcd has a single Raft group, so
+the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` + "`companies`" + ` benchmark under
+[optional features](#optional-features) compares the two configurations directly.`},
+	{"More comparisons with Redis",
+		"reads-redis-one leased-remote-redis leased-redis",
+		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client is itself a node of a separate
+cluster, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
+	{"Tables and transactions",
+		"table-put-etcd table-get-etcd change-etcd change-two",
+		`These benchmarks measure [key-value tables](tables.md) and [transactions](transactions.md).`},
+	{"Documents",
+		"document-edit-etcd document-edit document-edit-large pager-live pager-mirror document-event-etcd document-crowd-etcd event-failover-etcd documents-first-pouchdb documents-next-pouchdb",
+		`These benchmarks measure edits of [documents](documents.md), their change feeds, and synchronization to a local copy.`},
+	{"Registers",
+		"register-reads register-reads-quorum register-writes signed-reads signed-writes signed-read-latency signed-write-latency",
+		`Registers use quorum reads and writes instead of Raft, and do not depend on clocks. Heap reads rely on the leader's
+lease, which assumes that clocks run at nearly the same rate. ` + "`register-reads-quorum`" + ` removes that difference: the
+leader confirms reads with a majority, in batches. [Signed registers](signed.md) also tolerate Byzantine replicas.`},
+	{"Files",
+		"file-write file-read",
+		`These benchmarks copy a file into the heap with ` + "`dmalloc shell -c 'm SIZE; w _ FILE'`" + `, and back with ` + "`r ADDRESS FILE`" + `.`},
+	{"Snapshots",
+		"snap-first-restic snap-first-borg snap-next-restic snap-next-borg snap-rm-restic snap-rm-borg snap-wait snap-read",
+		`[Heap snapshots](snapshots.md) are compared with restic and borg, which back up the same data to one repository per
+replica.`},
+	{"Programs and shared memory",
+		"malloc-redis malloc-python fork-redis count-redis scan takeover",
+		`These benchmarks measure [programs](programs.md) that use cluster memory. The cost of individual loads and page faults
+is in the [micro-benchmarks](design/benchmarks.md#shared-memory).`},
+	{"Optional features",
+		"companies acks-all receipt-writes receipt job runs spill",
+		`Each benchmark compares dmalloc with a feature enabled to dmalloc without it.`},
+}
+
+var microSections = []section{
+	{"Raft overhead",
+		"writes-raw writes-raw-groups writes-raw-one writes-raw-in-process latency-raw latency-raw-in-process",
+		`Dragonboat is the Raft library that dmalloc uses. The "raw Dragonboat" baseline runs it with dmalloc's log, engine and
+election settings, and with the same framing and connections as a node. Each operation is a separate proposal, which the
+state machine only counts. The in-process variants have no client connections or framing.
+
+Raw Dragonboat writes its log through the page cache, which a node bypasses (see [group commit](group-commit.md)). It
+also has a single Raft group, so one leader receives all operations and syncs them together, whereas dmalloc has one
+company per node, each led by a different node. Two benchmarks remove this difference: ` + "`writes-raw-groups`" + ` gives
+Dragonboat the same number of groups and the same leaders, and ` + "`writes-raw-one`" + ` gives dmalloc a single company.`},
+	{"Shared memory",
+		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire",
+		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
+of each shared memory region is node 0. See [mapped memory](mapped-memory.md) for the protocol.`},
+	{"Other operations",
+		"file-read-discard picture",
+		"`file-read-discard`" + ` repeats ` + "`file-read`" + ` with a baseline that does not write a file. ` + "`picture`" + ` measures the query behind
+the web page and ` + "`dmalloc top`" + `.`},
+}
+
+const pageIntro = `# Performance
+
+This page compares dmalloc with etcd, Redis and other systems, and shows what its optional features cost. See
+[scaling](scaling.md) for larger clusters and [micro-benchmarks](design/benchmarks.md) for lower-level measurements.
+
+The page is generated by ` + "`dmalloc bench compare --write docs/performance.md`" + `, which starts every system that it
+measures. To repeat one benchmark, pass its name to ` + "`--rows`" + `.
+`
+
+const legend = `
+The baseline is the system in the "compared with" column, and "in flight" is the number of concurrent operations.
+
+The ratio is dmalloc's result divided by the baseline's. **For throughput (ops/s), a higher ratio is better. For times
+and CPU use, a lower ratio is better.** The ratio is calculated for each round, and the tables show its median and
+range. The two results are also medians, so their quotient can differ from the ratio. A target applies to the median
+ratio.
+`
+
+const method = `
+## Method
+
+All servers and clients run on one machine and communicate over loopback. They compete for the same CPUs, so a system's
+CPU use affects its results. Each replica is a separate process, and all files are on one file system.
+
+Only the two systems being compared are running, and one is idle while the other is measured (` + "`idle-etcd`" + ` shows the cost
+of that). The two measurements of a round run back to back, and their order alternates between rounds. Slow benchmarks,
+such as file transfers, run at most %d rounds.
+
+Each measurement uses a new client process limited to one CPU. All clients are written in Go and driven by the same
+code. [Workload parameters](design/benchmarks.md#workload-parameters) lists the connections and concurrency of each.
+
+### Configuration of the other systems
+
+* **etcd** runs with its default settings, which include fsync. The client uses gRPC (google.golang.org/grpc) with
+  hand-encoded messages. Like dmalloc and raw Dragonboat, it multiplexes concurrent operations over 8 connections.
+* **Durable Redis** uses ` + "`appendfsync always`" + ` on every replica. Its guarantee differs from the others': WAIT returns
+  when all replicas have received a write, before they sync it, while the other systems wait for a majority to sync it.
+  Each concurrent operation has its own connection, because WAIT blocks later commands on the same connection.
+* **Volatile Redis** has no persistence and no replicas. In the read comparisons, neither system uses pipelining.
+* **restic and borg** back up a file with the same contents as the heap, to all repositories in parallel. restic always
+  encrypts; borg runs without encryption.
+* **PouchDB** is installed with npm, and is measured only on request (` + "`--peers pouchdb`" + `).
+
+### What is timed
+
+* **Failover** is the time from sending SIGKILL to the leader until a client that knows all members gets a write
+  acknowledged.
+* **Change notifications** are timed from when a client sends an edit or put, or from the SIGKILL in the failover
+  benchmark, until a watcher on a separate connection receives that change or a later one. etcd reports every put, while
+  dmalloc may combine several edits in one event. With 4000 watchers, dmalloc uses one HTTP connection per watcher, and
+  etcd uses one gRPC stream per watcher and 100 streams per connection.
+* **Document synchronization** starts with a new file or database. The second sync includes the time to reopen it.
+* **File transfers** are timed from process start to exit, on both sides. A completed dmalloc write is durable on a
+  majority of the replicas, and the baseline syncs every copy. A file that is read back is not synced.
+* **Snapshots** are also timed as whole processes, such as ` + "`dmalloc shell -c snap`" + `. The heap holds one allocation of
+  incompressible data. Between snapshots, one contiguous 1%% of it changes, which is the best case for restic and borg.
+  A removal is complete when no node has the snapshot.
+* **The write stall during a snapshot** lasts from when the first company blocks writes until the last one resumes. Each
+  round reports the median of its snapshots.
+* **Programs** get a new shared memory region for each measurement, with node 0 as its home. Stores to it are not
+  replicated, so the baselines are volatile too. Debian's Redis uses jemalloc by default. No process is pinned to a CPU.
+`
+
+const detailsIntro = `# Micro-benchmarks
+
+This page is for contributors. It has the low-level results of ` + "`dmalloc bench compare`" + `, and the parameters of every
+benchmark. It is generated in the same run as [Performance](../performance.md), which describes the test environment,
+the method and the table columns.
+
+To change the text of either page, edit ` + "`internal/lab/bench/compare`" + `, and make the same change in the page.
+`
+
+const parametersIntro = `
+## Workload parameters
+
+Each entry gives the system, the operation, its size, and the number of connections × the operations in flight on each
+connection. A single client process generates the load unless the entry says otherwise.
+`
