@@ -149,7 +149,7 @@ func TestFileCauses(t *testing.T) {
 		{"its first bytes", "it is only 9 bytes", message.Corrupt, good[:9]},
 		{"half", "is truncated: it ends unexpectedly after", message.Corrupt, good[:len(good)/2]},
 		{"without its last frame", "is truncated", message.Corrupt, good[:len(good)-8]},
-		{"a flipped bit", "is damaged: its checksum is wrong", message.Corrupt, flipped},
+		{"a flipped bit", "is corrupt: checksum mismatch", message.Corrupt, flipped},
 		{"two files", "unexpected data after the end", message.Corrupt, append(bytes.Clone(good), good...)},
 		{"gzip", "compressed with gzip; unpack it first", message.InvalidArgument, zipped.Bytes()},
 		{"zstd", "compressed with zstd", message.InvalidArgument, []byte("\x28\xb5\x2f\xfd\x04\x58rest of it")},
