@@ -17,7 +17,7 @@ func TestPortableBuildRefusesMappedMemory(t *testing.T) {
 	for _, args := range [][]string{
 		{"run", "--", "true"},
 		{"preload"},
-		{"up", "-n", "3", "-c", "m 4k; drill 1s --workload mapped"},
+		{"up", "-n", "3", "-c", "m 4k; drill --for 1s --mapped 1"},
 	} {
 		if said, status := command(t, args...); status == 0 || !strings.Contains(said, "require Linux") {
 			t.Errorf("%v: exit status %d\n%s", args, status, said)
