@@ -154,7 +154,7 @@ var runDependent = []struct {
 	pattern *regexp.Regexp
 	mask    string
 }{
-	{regexp.MustCompile(`(?m)^note: .*$`), ""},                        // a command is slow
+	{regexp.MustCompile(`(?m)^(note|revive): .*$`), ""},               // a command is slow
 	{regexp.MustCompile(`(?m)^[a-z]+: .*, \d+s$`), ""},                // the progress of a slow command
 	{regexp.MustCompile(`(?m)^.* took over as leader after .*$`), ""}, // the winner of an election
 	{regexp.MustCompile(`(?m)  +\d+  +\d+$`), " <elected>"},           // the leader and the term at the end of a row

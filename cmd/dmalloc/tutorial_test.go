@@ -57,7 +57,7 @@ func openTerminal(t *testing.T) *shellTerminal {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "XDG_CONFIG_HOME="+dir, "DMALLOC_HISTORY="+dir+"/history",
 		"TERM=xterm", "NO_COLOR=1", "PAGER=echo this output needs the pager")
-	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 24, Cols: 120})
+	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 24, Cols: 500}) // wide, so that a masked note is one line
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,12 +127,15 @@ func (term *shellTerminal) enter(line string) (output string, asked bool) {
 
 func isPrompt(line string) bool { return line != "" && promptPattern.FindString(line) == line }
 
-// overdrawn matches what does not remain on the screen: text before a carriage return, and control sequences.
-var overdrawn = regexp.MustCompile(`.*\r|\x1b\[[0-9;?]*[A-Za-z]`)
+var (
+	lineEnd = regexp.MustCompile(`\r+\n`)
+	// overdrawn matches what does not remain on the screen: text before a carriage return, and control sequences.
+	overdrawn = regexp.MustCompile(`.*\r|\x1b\[[0-9;?]*[A-Za-z]`)
+)
 
 // readUntil reads from the terminal until done accepts the new lines on the screen. The last of them holds the cursor.
 func (term *shellTerminal) readUntil(done func(lines []string) bool) {
-	deadline := time.After(3 * time.Minute)
+	deadline := time.After(2 * time.Minute)
 	for raw := ""; ; {
 		select {
 		case more, ok := <-term.output:
@@ -143,7 +146,7 @@ func (term *shellTerminal) readUntil(done func(lines []string) bool) {
 		case <-deadline:
 			term.t.Fatalf("no prompt after %q", raw)
 		}
-		if done(strings.Split(overdrawn.ReplaceAllString(strings.ReplaceAll(raw, "\r\n", "\n"), ""), "\n")) {
+		if done(strings.Split(overdrawn.ReplaceAllString(lineEnd.ReplaceAllString(raw, "\n"), ""), "\n")) {
 			return
 		}
 	}
