@@ -16,7 +16,7 @@ func TestAgain(t *testing.T) {
 		return status, o.String(), e.String()
 	}
 	for _, line := range []string{"m 100", "again"} {
-		if status, _, errs := run(line); status != ExitFailed || !strings.Contains(errs, "`again` asks for the same request") {
+		if status, _, errs := run(line); status != ExitFailed || !strings.Contains(errs, "run `again` to retry") {
 			t.Errorf("%s: %d %s", line, status, errs)
 		}
 	}

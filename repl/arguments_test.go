@@ -56,7 +56,7 @@ func TestTableArguments(t *testing.T) {
 		{`kv table x text int # a comment`, `table|x|text|"int"`, ""},
 		{`kv table x text {"a": "int"}; kv put x k 1`, `table|x|text|{"a": "int"} put|x|k|1`, ""},
 		{`kv table x text ref files`, `table|x|text|"ref files"`, ""},
-		{`kv table x text {"a":int}`, "", "the type: invalid JSON"},
+		{`kv table x text {"a":int}`, "", "invalid type: invalid JSON"},
 
 		// Options.
 		{`kv put files --if 0 plain.json`, "", "`kv put TABLE JSON` does not take --if"},

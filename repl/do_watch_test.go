@@ -16,7 +16,7 @@ func TestWatchInScript(t *testing.T) {
 		{"watch --times 1 f 1", "table", "", "error: ", ExitFailed},
 		{"watch nodes", "table", "", "requires --times", ExitFailed},
 		{"watch --times 1", "table", "", "watch requires a command", ExitFailed},
-		{"watch 1ms --times 1 nodes", "table", "", "use 100ms to 24h", ExitFailed},
+		{"watch 1ms --times 1 nodes", "table", "", "expected 100ms to 24h", ExitFailed},
 		{"watch --times 0 nodes", "table", "", "invalid count", ExitFailed},
 		{"watch --times 1 watch --times 1 nodes", "table", "", "cannot be nested", ExitFailed},
 		{"watch", "json", `{"cmd":"watch","ok":false`, "", ExitFailed},

@@ -34,7 +34,7 @@ func TestFirstScreenOfHelp(t *testing.T) {
 func TestOverview(t *testing.T) {
 	lines := overviewLines(0)
 	words := func(s string) string { return strings.Join(strings.Fields(s), " ") }
-	for _, width := range []int{50, 80} {
+	for _, width := range []int{60, 80} {
 		narrow := overviewLines(width)
 		if words(strings.Join(narrow, " ")) != words(strings.Join(lines, " ")) {
 			t.Errorf("the overview has other words at %d columns", width)

@@ -63,7 +63,7 @@ func TestParse(t *testing.T) {
 		{line: "lead 1 2", verb: "lead", args: "1|2"}, // leaders begins with it, too
 		{line: "re 1", fail: "resume, revive"},
 		{line: "kil1 1", fail: "`h` lists the commands"},
-		{line: "stauts", fail: "did you mean status?"},
+		{line: "stauts", fail: "did you mean `status`"},
 		{line: "xyzzyplugh", fail: "`h` lists the commands"},
 		{line: `w 1 "open`, fail: "missing closing quote"},
 		{line: `w 1 "a"b`, fail: "missing space"},

@@ -23,7 +23,7 @@ func (f *fake) FailPowerAll(_ context.Context, off time.Duration) error {
 func TestKillByPower(t *testing.T) {
 	for line, want := range map[string]string{
 		"kill 2 --power":                 "node 2 lost power",
-		"kill 2 --power --for 5s":        "node 2 lost power, for 5s",
+		"kill 2 --power --for 5s":        "node 2 lost power for 5s",
 		"kill all --power":               "all nodes lost power, restarted and caught up",
 		"kill all --power --for 2m":      "off for 2m0s",
 		"kill 2; kill all --power":       "node 2 was already dead; run `revive 2` to start it",

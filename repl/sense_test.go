@@ -150,7 +150,7 @@ func TestAliases(t *testing.T) {
 		{"alias xy t", "", "alias WORD = LINE"},
 		{"alias xy=t", "", "alias WORD = LINE"},
 		{"alias xy =", "", "requires a command"},
-		{"unalias xy", "", "alias xy does not exist"},
+		{"unalias xy", "", `alias "xy" does not exist`},
 	} {
 		t.Run(c.in, func(t *testing.T) {
 			_, out, err := runOn(t, newFake(), Options{In: strings.NewReader(c.in)})

@@ -44,9 +44,9 @@ func TestExitStatus(t *testing.T) {
 		{name: "stop inside a script", o: Options{Commands: []string{"set errors stop", "m 0", "echo done"}}, want: ExitFailed, no: "done"},
 		{name: "a warning counts", o: Options{Commands: []string{"m 1; f _; f _"}}, want: ExitFailed, err: "warning: 0x500000001000 is already free"},
 		{name: "exit leaves", o: Options{Commands: []string{"exit; m 0"}}, want: ExitOK},
-		{name: "wrong output", o: Options{Output: "xml"}, want: ExitUsage, err: "use table, json, csv"},
+		{name: "wrong output", o: Options{Output: "xml"}, want: ExitUsage, err: "one of table, json, csv"},
 		{name: "wrong timeout", o: Options{Timeout: -1}, want: ExitUsage, err: "timeout"},
-		{name: "wrong colour", o: Options{Color: "red"}, want: ExitUsage, err: "use auto, on, off"},
+		{name: "wrong colour", o: Options{Color: "red"}, want: ExitUsage, err: "one of auto, on, off"},
 		{name: "no terminal", o: Options{Interactive: true}, want: ExitUsage, err: "terminal"},
 		{name: "no script", o: Options{Script: "/does/not/exist"}, want: ExitUsage, err: "cannot read"},
 		{name: "script is a directory", o: Options{Script: "/"}, want: ExitUsage, err: "directory"},
@@ -134,7 +134,7 @@ func TestCancel(t *testing.T) {
 		s.interrupts.mu.Unlock()
 	}
 	<-done
-	if !strings.Contains(errs.String(), "\ncanceled; `again` asks for the same request") || s.interrupts.cancel != nil {
+	if !strings.Contains(errs.String(), "\ncanceled; run `again` to retry") || s.interrupts.cancel != nil {
 		t.Errorf("said %q", errs.String())
 	}
 }

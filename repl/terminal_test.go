@@ -243,7 +243,7 @@ func TestInteractive(t *testing.T) {
 	p.sees("canceled; nothing was changed")
 	p.sees(promptShown)
 	p.types("recover 2\r")
-	p.sees(`every\s+acknowledged operation after index 41 may be lost`)
+	p.sees(`Every\s+acknowledged\s+operation\s+after\s+index\s+41\s+may\s+then\s+be\s+lost`)
 	p.sees("Type yes to continue: ")
 	p.types("no\r")
 	p.sees("canceled; nothing was changed")
@@ -531,7 +531,7 @@ func TestStartUpFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := sitDown(t, os.DevNull, "NO_COLOR=1", "XDG_CONFIG_HOME="+config)
-	p.sees(`dmalloc/rc:4: color cannot be "blue"; use auto, on, off`)
+	p.sees(`dmalloc/rc:4: color cannot be "blue":\s+expected\s+one\s+of\s+auto,\s+on,\s+off`)
 	p.sees(`dmalloc/rc:5: kill is not allowed\s+in\s+a\s+startup\s+file`)
 	p.sees("dmalloc n0> ")
 	p.types("set output\r")
