@@ -84,8 +84,11 @@ func describeNode(n picture.Node) []string {
 
 // drawNetwork draws the direct links next to the table, with one rank for each distance from the first node.
 func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
-	g.Attr("ranksep", quote("0.12"))
+	g.Attr("ranksep", quote("0.15"))
+	g.Attr("pack", quote("16")) // lay the table and the network out separately, side by side
+	g.Attr("packmode", quote("array_t2"))
 	net := frame(g, "network", "network")
+	net.Attr("fontname", dot.Literal("Helvetica"))
 	net.Attr("color", quote(lineGrey))
 	nodes := map[message.NodeID]dot.Node{}
 	for _, n := range s.Nodes {

@@ -134,7 +134,7 @@ func used(c picture.Company) string {
 	if c.ID == 0 {
 		return ""
 	}
-	return plain(short(c.Used) + " of " + short(c.Capacity))
+	return plain("  " + short(c.Used) + " of " + short(c.Capacity))
 }
 
 // lacks says what is wrong with a company.

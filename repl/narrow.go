@@ -129,7 +129,7 @@ var (
 	narrowNodes = []func(*layout){
 		func(l *layout) {
 			l.edit("for", "for", func(_ int, cell string) string { // whole seconds, so that more nodes share a line
-				if d, err := time.ParseDuration(cell); err == nil && d > time.Second {
+				if d, err := time.ParseDuration(cell); err == nil {
 					return d.Round(time.Second).String()
 				}
 				return cell

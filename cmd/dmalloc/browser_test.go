@@ -303,6 +303,9 @@ func TestBrowserLooks(t *testing.T) {
 			b.click(words[1])
 			b.until("the value of "+words[1], fmt.Sprintf(`document.querySelector("#data pre")?.innerText.includes(%q)`, words[2]))
 		}
+		if got := eval[string](b, `[...document.querySelectorAll("#data .row button")].map((x) => x.innerText).join()`); got != "notes,todo" {
+			t.Errorf("%s: the tables and namespaces are %s", c.name, got)
+		}
 		if got := eval[string](b, `[...document.querySelectorAll("#links a")].map((a) => a.pathname).join()`); got != "/list,/openapi.json" {
 			t.Errorf("%s: the links lead to %s", c.name, got)
 		}

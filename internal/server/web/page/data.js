@@ -45,7 +45,9 @@ export class DataBrowser {
     try {
       const [{ tables }, { namespaces }] = await Promise.all(["v1/tables", "v1/namespaces"].map(async (path) => (await this.get(path)).json()));
       this.loaded = directory.applied;
-      this.list(...[tables, namespaces].map((all) => all.map((/** @type {{name: string}} */ x) => x.name)));
+      const names = (/** @type {{name: string}[]} */ all) => all.map((x) => x.name);
+      // A namespace is a table with a pager, so it is in both lists.
+      this.list(names(tables.filter((/** @type {{pager?: object}} */ t) => !t.pager)), names(namespaces));
     } catch (error) {
       this.listed = "";
       say(this.names, reason(error));

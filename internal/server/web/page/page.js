@@ -24,7 +24,7 @@ const dataBrowser = new DataBrowser(byId("data"), (path) => ask(token, "GET", pa
 /** @type {Rows<ClusterEvent, HTMLLIElement>} */
 const events = new Rows(byId("events"), (e) => make("li", {}, make("button", { type: "button", title: "Show the cluster at this moment", click: () => timeline.go(e.at_ms) }, clock(e.at_ms, true)), " ", make("span")), (li, e) => {
   attribute(li, "class", e.kind);
-  say(/** @type {Element} */ (li.lastChild), e.text);
+  li.lastElementChild?.replaceChildren(...prose(e.text));
 });
 
 let token = "";
