@@ -97,12 +97,12 @@ this shell         1       unknown
 	}
 	for line, says := range map[string]string{
 		"doc watch todo/a":           "requires --for in a script",
-		"doc watch --for 5s":         "doc watch needs DOCUMENT",
+		"doc watch --for 5s":         "doc watch requires DOCUMENT",
 		"doc watch todo/a --for":     "--for requires a value",
 		"doc watch none/a --for 5s":  "there is no namespace none",
 		"doc unwatch todo/a":         "is not watching",
 		"doc unwatch":                "no documents were being watched",
-		"doc watch todo/a --for 0s":  "use a number above 0",
+		"doc watch todo/a --for 0s":  "expected a positive number",
 		"doc watch todo/a --forever": message.InvalidArgument.String(),
 	} {
 		if got := transcript(t, f, "json", line) + transcript(t, f, "table", line); !strings.Contains(got, says) {
