@@ -88,7 +88,7 @@ func TestFits(t *testing.T) {
 			t.Errorf("%d bytes at %d: %v, want %s", c.n, c.at, err, c.want)
 		}
 	}
-	if err := Fits(x, "read", x.Address+90, 20); !strings.Contains(err.Error(), "a read of 20 bytes at "+(x.Address+90).String()+" ends past its allocation") {
+	if err := Fits(x, "read", x.Address+90, 20); !strings.Contains(err.Error(), "cannot read 20 bytes at "+(x.Address+90).String()+": the allocation of 100 bytes at "+x.Address.String()+" has only 10 bytes left") {
 		t.Error(err)
 	}
 }

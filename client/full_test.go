@@ -25,15 +25,15 @@ func TestFullSaysWhereThereIsRoom(t *testing.T) {
 			}
 		}
 	}
-	refused(10<<30, "no room for 10 GiB", "96 KiB are free in all", "the largest free piece is 32 KiB in company 1 (nodes 0)", "32 KiB in company 2 (nodes 0)", "free something with f", "node add")
+	refused(10<<30, "cannot allocate 10 GiB", "the total free space is only 96 KiB", "the largest free range is 32 KiB in company 1 (nodes 0)", "32 KiB in company 2 (nodes 0)", "free memory with `f`", "node add")
 	if _, err := h.Malloc(t.Context(), 6*page); err != nil {
 		t.Fatal(err)
 	}
-	refused(20*page, "72 KiB are free in all; the largest free piece is 32 KiB in company 2 (nodes 0), then 32 KiB in company 3 (nodes 0), then 8 KiB in company 1")
+	refused(20*page, "only 72 KiB; the largest free range is 32 KiB in company 2 (nodes 0), then 32 KiB in company 3 (nodes 0), then 8 KiB in company 1")
 	if _, err := h.Malloc(t.Context(), 18*page); err != nil {
 		t.Fatal(err)
 	}
-	refused(1, "there is no room for 1 byte: every company is full; free something with f, or add a node with node add")
+	refused(1, "cannot allocate 1 byte: every company is full; free memory with `f`, or add a node with `node add`")
 	other := c.heap(t) // believes that there is room until it asks
 	h = other
 	refused(page, "every company is full")
@@ -51,8 +51,8 @@ func TestFullNamesWhoWasNotAsked(t *testing.T) {
 	}
 	err := full(2<<20, all)
 	s := err.Error()
-	for _, want := range []string{"no room for 2 MiB: only 1048 KiB are free in all; ",
-		"the largest free piece is 1 MiB in company 1 (nodes 0,1,2), then 4 KiB in company 3", "; without a leader and not asked: company 2; ask for less"} {
+	for _, want := range []string{"cannot allocate 2 MiB: the total free space is only 1048 KiB; ",
+		"the largest free range is 1 MiB in company 1 (nodes 0,1,2), then 4 KiB in company 3", "; skipped for lack of a leader: company 2; request less"} {
 		if !strings.Contains(s, want) {
 			t.Errorf("%s; it does not say %q", s, want)
 		}

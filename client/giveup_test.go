@@ -30,16 +30,16 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 		code  message.Code
 		says  string
 	}{
-		"less time than an answer":  {scripted{0: silent}, 1, message.Timeout, "timed out while waiting for company 1; whether it happened cannot be known yet; allow more time"},
-		"redirected to the leader":  {scripted{0: leadBy(2), 2: silent}, 2, message.Timeout, "cannot be known yet"},
-		"one follower knows nobody": {scripted{0: leadBy(nobody), 1: silent}, 2, message.Timeout, "cannot be known yet"},
+		"less time than an answer":  {scripted{0: silent}, 1, message.Timeout, "timed out while waiting for company 1; the outcome is unknown; allow more time"},
+		"redirected to the leader":  {scripted{0: leadBy(2), 2: silent}, 2, message.Timeout, "the outcome is unknown"},
+		"one follower knows nobody": {scripted{0: leadBy(nobody), 1: silent}, 2, message.Timeout, "the outcome is unknown"},
 		"one follower is dead":      {scripted{1: silent}, 1, message.Timeout, "node 0 did not respond"},
 		"the queue is full":         {scripted{0: refusing(message.Busy, "the queue is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "could not serve the request (the queue is full)"},
-		"nobody leads":              {scripted{0: leadBy(nobody), 1: leadBy(nobody), 2: leadBy(nobody)}, rounds, message.Unavailable, "had no leader; nothing was changed"},
-		"they name each other":      {scripted{0: leadBy(1), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "had no leader"},
+		"nobody leads":              {scripted{0: leadBy(nobody), 1: leadBy(nobody), 2: leadBy(nobody)}, rounds, message.Unavailable, "has no leader; nothing was changed"},
+		"they name each other":      {scripted{0: leadBy(1), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "has no leader"},
 		"the leader is frozen":      {scripted{0: silent, 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "node 0 did not respond"},
 		"the leader has a reason":   {scripted{0: refusing(message.Unavailable, "the disk is full"), 1: leadBy(0), 2: leadBy(0)}, rounds, message.Unavailable, "the disk is full"},
-		"two are dead":              {scripted{0: leadBy(nobody)}, rounds, message.Unavailable, "has no majority"},
+		"two are dead":              {scripted{0: leadBy(nobody)}, rounds, message.Unavailable, "company 1 is unavailable: 2 of its 3 owners are unreachable (nodes 1 and 2); nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

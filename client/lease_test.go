@@ -345,7 +345,7 @@ func TestWaitsForALease(t *testing.T) {
 	}
 	n = 1 << 30
 	_, err := h.WriteAt(ending(t, 700*time.Millisecond), []byte("x"), leasedPage)
-	if message.CodeOf(err) != message.Leased || !strings.Contains(err.Error(), "node 1 holds 4 KiB at 0x500000001000 to write (token 17) for another 1.5s at most") ||
+	if message.CodeOf(err) != message.Leased || !strings.Contains(err.Error(), "node 1 holds 4 KiB at 0x500000001000 for writing (token 17, expires within 1.5s)") ||
 		!strings.Contains(err.Error(), "nothing was changed") {
 		t.Errorf("%v", err)
 	}
@@ -358,12 +358,12 @@ func TestWaitsForALease(t *testing.T) {
 	}
 	n = 1
 	_, err = h.WriteAt(ending(t, 500*time.Millisecond), []byte("x"), leasedPage)
-	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "cannot be known yet") {
+	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
 		t.Errorf("%v", err)
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, "node 1 holds a lease on 0x500000001000") }) {
+	if !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, "waiting for node 1 to release its lease on 0x500000001000") }) {
 		t.Errorf("said %q", said)
 	}
 }
@@ -401,7 +401,7 @@ func TestLeaseWaits(t *testing.T) {
 		code message.Code
 		says string
 	}{
-		{silent, message.Unavailable, "node 2, which would hold the lease, does not answer; whether it happened cannot be known yet"},
+		{silent, message.Unavailable, "node 2, the lease holder for this request, is unreachable; the outcome is unknown"},
 		{func(m *message.Message) *message.Message { return m.Answer(message.Busy, "8 leases are asked for") }, message.Unavailable, "node 2 refused the request: 8 leases are asked for; nothing was changed"},
 		{func(m *message.Message) *message.Message { return m.Answer(message.Leased, "") }, message.Leased, "0x500000001000 is leased"},
 		{func(m *message.Message) *message.Message {
@@ -427,12 +427,12 @@ func TestLeaseArguments(t *testing.T) {
 		code   message.Code
 		says   string
 	}{
-		{leasedPage, "", 0, message.InvalidArgument, "a lease has mode r"},
-		{leasedPage, "rw", 0, message.InvalidArgument, "a lease has mode r"},
+		{leasedPage, "", 0, message.InvalidArgument, "invalid lease mode"},
+		{leasedPage, "rw", 0, message.InvalidArgument, "invalid lease mode"},
 		{leasedPage, "r", -1, message.InvalidArgument, "1ms to 30s"},
 		{leasedPage, "r", time.Microsecond, message.InvalidArgument, "1ms to 30s"},
 		{leasedPage, "r", 30*time.Second + 1, message.InvalidArgument, "1ms to 30s"},
-		{12, "r", 0, message.NotAllocated, "not in the heap"},
+		{12, "r", 0, message.NotAllocated, "outside the heap"},
 	} {
 		if _, err := h.Lease(t.Context(), row.a, row.mode, row.length); message.CodeOf(err) != row.code || !strings.Contains(err.Error(), row.says) {
 			t.Errorf("%+v: %v", row, err)
@@ -527,7 +527,7 @@ func TestSync(t *testing.T) {
 		return a
 	}
 	n, err := h.Sync(ctx, 0)
-	if message.CodeOf(err) != message.Fenced || n != 8 || !strings.Contains(err.Error(), "8 bytes written back, but these are lost, because their lease had ended: 16 bytes at 0x500000001000") {
+	if message.CodeOf(err) != message.Fenced || n != 8 || !strings.Contains(err.Error(), "wrote back 8 bytes, but these writes are lost because their lease had ended: 16 bytes at 0x500000001000") {
 		t.Errorf("%d %v", n, err)
 	}
 }

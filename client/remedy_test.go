@@ -51,7 +51,7 @@ func TestGivingUpSaysWhatHelps(t *testing.T) {
 	}
 	mu.Unlock()
 	faults = []Fault{{ID: 2, Kind: "slow", Fault: "slow 7 8 1s"}} // of others
-	if text := try(func(ctx context.Context) error { return h.ReadAt(ctx, make([]byte, 1), a) }); !strings.HasSuffix(text, "; try again, or see `status`") {
+	if text := try(func(ctx context.Context) error { return h.ReadAt(ctx, make([]byte, 1), a) }); !strings.HasSuffix(text, "; try again, or run `status`") {
 		t.Error(text)
 	}
 }

@@ -165,7 +165,7 @@ func TestHonestAtTheEnd(t *testing.T) {
 		says  string
 	}{
 		"all dead: nothing was sent":        {nil, message.Unavailable, "nothing was changed"},
-		"leader died with it: cannot know":  {map[message.NodeID]func(m *message.Message) *message.Message{0: silent}, message.Unavailable, "cannot be known"},
+		"leader died with it: cannot know":  {map[message.NodeID]func(m *message.Message) *message.Message{0: silent}, message.Unavailable, "the outcome is unknown"},
 		"nobody leads: nothing was changed": {map[message.NodeID]func(m *message.Message) *message.Message{0: leadBy(message.NoNode), 1: leadBy(message.NoNode), 2: leadBy(message.NoNode)}, message.Unavailable, "nothing was changed"},
 	} {
 		t.Run(name, func(t *testing.T) {

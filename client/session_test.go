@@ -61,7 +61,7 @@ func TestTransactOnce(t *testing.T) {
 	}
 	_, _, err := c.Heap().Transact(ctx, list)
 	failed, ok := err.(*client.FailedCheck)
-	if !ok || failed.Check != 0 || message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "are 5, not 0") {
+	if !ok || failed.Check != 0 || message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "contains 5, not 0") {
 		t.Errorf("a check that does not hold: %v", err)
 	}
 	free := client.Transaction{Do: []client.TxChange{{Kind: client.TxFree, Address: at}}}
@@ -120,7 +120,7 @@ func TestSession(t *testing.T) {
 		if message.CodeOf(err) != want || want == message.Done && (done.Changes != 4 || len(done.Companies) != 2) {
 			t.Errorf("want %s: %+v, %v", want, done, err)
 		}
-		if want == message.Conflict && !strings.Contains(err.Error(), "were 10 when the transaction read them, and are 11 now") {
+		if want == message.Conflict && !strings.Contains(err.Error(), "contained 10 when the transaction read it, but now contains 11") {
 			t.Error(err)
 		}
 		if _, err := heap.Lookup(ctx, made.Address); (err == nil) != (want == message.Done) {

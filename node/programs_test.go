@@ -115,9 +115,9 @@ func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 			}
 		}
 	}
-	refused("node 3 runs a program that supports formats up to 5")
+	refused("node 3 runs a version that supports formats up to 5")
 	_ = old.Close()
-	refused("node 3 is unreachable and last ran a program that supports formats up to 5")
+	refused("node 3 is unreachable and last ran a version that supports formats up to 5")
 
 	if err := heap.Dismiss(ctx, old.me.ID); err != nil {
 		t.Fatal(err)

@@ -39,9 +39,9 @@ func (r Recovery) Loses() string {
 	for i, s := range r.Survivors {
 		have[i] = fmt.Sprintf("node %s up to index %s", s.Node, message.IndexText(s.Index))
 	}
-	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files (`revive ID`), nothing is lost. Otherwise, recovery restarts the company from node %s. "+
-		"Every acknowledged operation after index %s may then be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
-		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
+	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files (`revive %s`), nothing is lost. Otherwise, recovery restarts the company from node %s, "+
+		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
+		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), rpc.NodeList(r.Missing), r.Node, message.IndexText(r.Index))
 }
 
 const (

@@ -142,7 +142,7 @@ func TestLauncherUnreachable(t *testing.T) {
 		control, _ = newRelayed(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
-		if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "not known") {
+		if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
 			t.Error(err)
 		}
 	})

@@ -51,7 +51,7 @@ func TestValuesAreExactOrRefused(t *testing.T) {
 		{"any", `{"id":98765432109876543210}`, "", "id: 98765432109876543210 cannot be stored exactly: a 64-bit float would round it to 98765432109876540000; write"},
 		{"any", "-9223372036854775809", "", "store it as text"},
 		{"any", "1e-400", "", "round it to 0;"},
-		{"any", "1e400", "", "beyond the range"},
+		{"any", "1e400", "", "out of range"},
 		{"any", "1e-99999999999999999999", "", "round it to 0;"},
 		{"any", "1.00000000000000000001", "", "round it to 1;"},
 		{"float", "9007199254740993", "", "round it to 9007199254740992;"},
@@ -67,7 +67,7 @@ func TestValuesAreExactOrRefused(t *testing.T) {
 		{"ref x", `"` + digest + `f"`, "", "64 hexadecimal digits"},
 		{"ref x", `"` + digest + `zz"`, "", "64 hexadecimal digits"},
 		{"text", "hello", "", "text needs double quotes"},
-		{"null", "1", "", "the type any allows all"},
+		{"null", "1", "", "use the type any"},
 		{`{"*":["int"]}`, `{"\u001b[2J":[1,true]}`, "", `"\x1b[2J".1: true is not int`},
 	} {
 		got := roundTrip(t, mustType(t, x.typ), x.text)
@@ -162,7 +162,7 @@ func TestGoValuesAreExactOrRefused(t *testing.T) {
 			B *big.Rat `json:"-"`
 		}{A: 1}, `{"A":1}`},
 		{"int", instant, "Truncate"}, {"float", int64(1<<53 + 1), "round it to"}, {"int", uint64(1 << 63), "is not int"},
-		{"any", new(big.Int).Lsh(big.NewInt(1), 70), "1180591620717411303424 cannot be stored exactly"}, {"any", math.Inf(1), "no infinity"},
+		{"any", new(big.Int).Lsh(big.NewInt(1), 70), "1180591620717411303424 cannot be stored exactly"}, {"any", math.Inf(1), "NaN or infinity"},
 		{"text", "caf\xe9", "not valid UTF-8; use []byte"}, {"any", map[string]int{"\xed\xa0\x80": 1}, "not valid UTF-8"},
 		{"any", []any{big.NewRat(1, 3)}, "would be stored as {}"}, {"any", loop, "refers to itself"}, {"any", deep, "more than 64 deep"},
 	} {
@@ -193,7 +193,7 @@ func TestKeysAreExactOrRefused(t *testing.T) {
 	k := must(ParseKey("name:text,at:int"))
 	for text, want := range map[string]string{
 		`["\ud800",1]`: "surrogate", "[\"\xff\",1]": "UTF-8", "\xff,1": "UTF-8", `["a",1]]`: "after the value",
-		`["a",12345678901234567890]`: "not a whole number", `a,1e-400`: "not a whole number", `[]`: "0 of the key's 2",
+		`["a",12345678901234567890]`: "not an integer", `a,1e-400`: "not an integer", `[]`: "0 of the 2 key columns",
 	} {
 		if b, err := k.Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %x, %v", text, b, err)

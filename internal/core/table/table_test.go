@@ -66,8 +66,8 @@ func TestValues(t *testing.T) {
 		{`{}`, `{}`}, {` {"n" : null}`, `{}`}, {`{"t":"<é>","n":-9223372036854775808}`, `{"n":-9223372036854775808,"t":"<é>"}`},
 		{`{"f":1}`, `{"f":1}`}, {`{"f":-0.0}`, `{"f":0}`}, {`{"f":0.1}`, `{"f":0.1}`}, {`{"b":"aGVsbG8="}`, `{"b":"aGVsbG8="}`}, {`{"r":"` + digits + `"}`, `{"r":"` + digits + `"}`},
 		{`{"l":[1,2],"m":{"a":true}}`, `{"l":[1,2],"m":{"a":true}}`}, {`{"z":[1,1.5,"a",null,{"b":false}]}`, `{"z":[1,1.5,"a",null,{"b":false}]}`},
-		{`{"n":1.5}`, "n: 1.5 is not int"}, {`{"n":9223372036854775808}`, "is not int"}, {`{"f":1e999}`, "is not float"}, {`{"z":1e999}`, "beyond the range"}, {`{"l":[1,"a"]}`, `l.1: "a" is not int`},
-		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `no field "x"`}, {`[]`, "is not {"}, {`{"n":1}{}`, "after the value"}, {``, "empty"}, {"\xff", "UTF-8"},
+		{`{"n":1.5}`, "n: 1.5 is not int"}, {`{"n":9223372036854775808}`, "is not int"}, {`{"f":1e999}`, "is not float"}, {`{"z":1e999}`, "out of range"}, {`{"l":[1,"a"]}`, `l.1: "a" is not int`},
+		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `unknown field "x"`}, {`[]`, "is not {"}, {`{"n":1}{}`, "after the value"}, {``, "empty"}, {"\xff", "UTF-8"},
 		{`{"z":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`, "more than 64"},
 	} {
 		b, err := all.FromJSON([]byte(x.text))
@@ -158,7 +158,7 @@ func compare(a, b []any) int {
 func TestWrongKeys(t *testing.T) {
 	for _, x := range []struct{ kind, key, want string }{
 		{"float", "", "no kind of key"}, {"text,", "", "no kind of key"}, {strings.Repeat("int,", 8) + "int", "", "at most 8"},
-		{"int", "x", "not a whole number"}, {"bytes", "abc", "not a sequence of bytes"}, {"content", "12", "64 hexadecimal digits"}, {"a:text,b:int", "x", "1 of the key's 2"}, {"a:text,b:int", "[1,", "JSON list"},
+		{"int", "x", "not an integer"}, {"bytes", "abc", "not valid hexadecimal"}, {"content", "12", "64 hexadecimal digits"}, {"a:text,b:int", "x", "1 of the 2 key columns"}, {"a:text,b:int", "[1,", "JSON list"},
 		{"a:text,b:int", `["x",null]`, "column 2"},
 	} {
 		k, err := ParseKey(x.kind)

@@ -51,11 +51,11 @@ func TestSavedInEveryWay(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"UTF-32": {0xff, 0xfe, 0, 0, 't', 0, 0, 0},
-		"UTF-16": {0xff, 0xfe, 't', 0, 'm'},                   // half a unit
-		"half a": {0xff, 0xfe, 0x3d, 0xd8},                    // half a pair
-		"half":   {0xfe, 0xff, 0xdc, 0x18, 0, 't', 0, '\n'},   // the second half alone
-		"UTF-8":  {0xff, 0xfe, 0x3d, 0xd8, 't', 0, '\n', 0x0}, // the first half alone
+		"UTF-32":               {0xff, 0xfe, 0, 0, 't', 0, 0, 0},
+		"UTF-16":               {0xff, 0xfe, 't', 0, 'm'},                   // half a unit
+		"incomplete character": {0xff, 0xfe, 0x3d, 0xd8},                    // half a pair
+		"incomplete":           {0xfe, 0xff, 0xdc, 0x18, 0, 't', 0, '\n'},   // the second half alone
+		"UTF-8":                {0xff, 0xfe, 0x3d, 0xd8, 't', 0, '\n', 0x0}, // the first half alone
 	} {
 		if got, err := Decode(b); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%x became %q, %v", b, got, err)

@@ -17,8 +17,8 @@ ok 0x500000001070 size 1 index 3
 block 0x500000001070 size 1 in company 1 behind 0x500000001070
 changed 0x500000001070
 log 3: S1 allocate 0x500000001070 1
-invalid_argument: 0 bytes cannot be allocated; ask for at least 1 index 4
-out_of_memory: an allocation of 2 MiB was asked for, company 1 has room for 1012 KiB; free something, or ask a company with more room value 1036288 index 5
+invalid_argument: cannot allocate 0 bytes; the minimum size is 1 byte index 4
+out_of_memory: cannot allocate 2 MiB: the largest free range in company 1 is 1012 KiB; free some memory, or use another company value 1036288 index 5
 
 table
 ----
@@ -46,14 +46,14 @@ read addr=0x500000001000 size=1048577
 ----
 ok 0x500000001062 size 2 index 7
 log 7: S1 write 0x500000001062 2
-out_of_bounds: 2 bytes at 0x500000001063 were asked for; the allocation has 100 bytes at 0x500000001000, 1 byte from there on index 8
-not_allocated: 0x500000001064 is in no allocation; the allocation before it is 100 bytes at 0x500000001000 index 9
-not_allocated: 0x500000000000 is in no allocation: those of company 1 lie from 0x500000001000 to 0x500fffffffff; list them with t index 10
-not_allocated: 0x500000900000 is in no allocation; the allocation before it is 5000 bytes at 0x500000002000 index 11
-not_allocated: 0x501000001000 is in no allocation: those of company 1 lie from 0x500000001000 to 0x500fffffffff; list them with t index 12
-out_of_bounds: 101 bytes at 0x500000001000 were asked for; the allocation has 100 bytes at 0x500000001000, 100 bytes from there on index 12
-invalid_argument: a read of 0 bytes at 0x500000001000; read 1 to 1048576 at once index 0
-invalid_argument: a read of 1048577 bytes at 0x500000001000; read 1 to 1048576 at once index 0
+out_of_bounds: cannot access 2 bytes at 0x500000001063: the allocation of 100 bytes at 0x500000001000 has only 1 byte left from that address index 8
+not_allocated: 0x500000001064 is not allocated; the preceding allocation is 100 bytes at 0x500000001000 index 9
+not_allocated: 0x500000000000 is not allocated: company 1 has the addresses 0x500000001000 to 0x500fffffffff; run `t` to list the allocations index 10
+not_allocated: 0x500000900000 is not allocated; the preceding allocation is 5000 bytes at 0x500000002000 index 11
+not_allocated: 0x501000001000 is not allocated: company 1 has the addresses 0x500000001000 to 0x500fffffffff; run `t` to list the allocations index 12
+out_of_bounds: cannot access 101 bytes at 0x500000001000: the allocation of 100 bytes at 0x500000001000 has only 100 bytes left from that address index 12
+invalid_argument: cannot read 0 bytes at 0x500000001000: the size of one read must be between 1 and 1048576 index 0
+invalid_argument: cannot read 1048577 bytes at 0x500000001000: the size of one read must be between 1 and 1048576 index 0
 
 cas addr=0x500000002000 size=0 value=7
 cas addr=0x500000002000 size=0 value=8
@@ -72,15 +72,15 @@ ok 0x500000002000 size 1 value 12 index 16
 log 16: S1 add 0x500000002000 8
 ok 0x500000002000 size 8 index 16
 data "\v\x00\x00\x00\x00\x00\x00\x00"
-invalid_argument: CAS works on the 8 bytes at an address that is a multiple of 8; 0x500000002004 is none index 17
-out_of_bounds: 8 bytes at 0x500000001060 were asked for; the allocation has 100 bytes at 0x500000001000, 4 bytes from there on index 18
+invalid_argument: CAS requires an address that is a multiple of 8, not 0x500000002004 index 17
+out_of_bounds: cannot access 8 bytes at 0x500000001060: the allocation of 100 bytes at 0x500000001000 has only 4 bytes left from that address index 18
 
 dump addr=0x500000003000
 dump addr=0x500000004000
 ----
 ok 0x500000002000 size 5000 index 18
 block 0x500000002000 size 5000 in company 1 behind 0x500000002000
-not_allocated: 0x500000004000 is in no allocation; the allocation before it is 5000 bytes at 0x500000002000 index 18
+not_allocated: 0x500000004000 is not allocated; the preceding allocation is 5000 bytes at 0x500000002000 index 18
 
 # Free: the first address only; once; and what was never there.
 free addr=0x500000001001
@@ -92,16 +92,16 @@ free addr=0x500000000000
 free addr=0x500000100000
 free addr=0x501000001000
 ----
-invalid_argument: 0x500000001001 is inside the allocation of 100 bytes that starts at 0x500000001000; free that address index 19
-not_allocated: 0x500000001064 is in no allocation; the allocation before it is 100 bytes at 0x500000001000 index 20
+invalid_argument: 0x500000001001 is inside the allocation of 100 bytes that starts at 0x500000001000; free the start address instead index 19
+not_allocated: 0x500000001064 is not allocated; the preceding allocation is 100 bytes at 0x500000001000 index 20
 ok 0x500000001000 size 100 index 21
 changed 0x500000001000
 log 21: S1 free 0x500000001000 100
-already_free: 0x500000001000 is free already; nothing was done index 22
-already_free: 0x500000001008 is free already; nothing was done index 23
-not_allocated: 0x500000000000 is in no allocation: those of company 1 lie from 0x500000001000 to 0x500fffffffff; list them with t index 24
-not_allocated: 0x500000100000 was never allocated; list the allocations with t index 25
-not_allocated: 0x501000001000 is in no allocation: those of company 1 lie from 0x500000001000 to 0x500fffffffff; list them with t index 26
+already_free: 0x500000001000 is already free; nothing was changed index 22
+already_free: 0x500000001008 is already free; nothing was changed index 23
+not_allocated: 0x500000000000 is not allocated: company 1 has the addresses 0x500000001000 to 0x500fffffffff; run `t` to list the allocations index 24
+not_allocated: 0x500000100000 was never allocated; run `t` to list the allocations index 25
+not_allocated: 0x501000001000 is not allocated: company 1 has the addresses 0x500000001000 to 0x500fffffffff; run `t` to list the allocations index 26
 
 # Freed memory is zero for whom it is given next.
 malloc size=80
@@ -128,13 +128,13 @@ log 28: S1 lead 0x0 0
 ok value 3 index 29
 ok 0x500000002000 size 8 index 29
 data "\v\x00\x00\x00\x00\x00\x00\x00"
-invalid_argument: a lease at 0x0 for node client in session 0: only a node can hold one, in the session that it is in index 30
+invalid_argument: invalid lease at 0x0 for node client in session 0: the holder must be a node in its current session index 30
 
 precheck write addr=0x500000900000 data=a
 precheck free addr=0x501000001000
 ----
 may go on
-not_allocated: 0x501000001000 is in no allocation: those of company 1 lie from 0x500000001000 to 0x500fffffffff; list them with t index 0
+not_allocated: 0x501000001000 is not allocated: company 1 has the addresses 0x500000001000 to 0x500fffffffff; run `t` to list the allocations index 0
 
 reload
 print

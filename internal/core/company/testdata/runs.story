@@ -54,9 +54,9 @@ free addr=0x500000001e70
 ----
 ok 0x500000001070 size 5 index 3
 log 3: S1 write 0x500000001070 5
-not_allocated: 0x500000001e70 is in no allocation; allocate first, or list the allocations with t index 4
-not_allocated: 0x500000001e70 is in no allocation; allocate first, or list the allocations with t index 4
-already_free: 0x500000001e70 is free already; nothing was done index 5
+not_allocated: 0x500000001e70 is not allocated; run `t` to list the allocations index 4
+not_allocated: 0x500000001e70 is not allocated; run `t` to list the allocations index 4
+already_free: 0x500000001e70 is already free; nothing was changed index 5
 
 # Somebody else's FREE of what is open waits for the node's word, for a second.
 free addr=0x500000001070
@@ -66,18 +66,18 @@ free addr=0x5000000010e0
 free addr=0x5000000010e0 elapsed=1001
 free addr=0x5000000010e0
 ----
-busy: node 3 will say in a moment whether it has handed out 0x500000001070; nothing was done, try again index 6
+busy: node 3 has not yet reported whether it allocated 0x500000001070; nothing was changed; try again index 6
 ok 0x500000001070 size 100 index 7
 changed 0x500000001070
 changed 0x500000001070
 log 7: S1 claim 0x500000001070 100
 log 7: S1 free 0x500000001070 100
-already_free: 0x500000001070 is free already; nothing was done index 8
-busy: node 3 will say in a moment whether it has handed out 0x5000000010e0; nothing was done, try again index 9
+already_free: 0x500000001070 is already free; nothing was changed index 8
+busy: node 3 has not yet reported whether it allocated 0x5000000010e0; nothing was changed; try again index 9
 ok 0x5000000010e0 size 100 index 10
 changed 0x5000000010e0
 log 10: S1 free 0x5000000010e0 100
-already_free: 0x5000000010e0 is free already; nothing was done index 11
+already_free: 0x5000000010e0 is already free; nothing was changed index 11
 
 # A CLAIM passes what was freed; what is closed is zero and set aside again. Open are at most 32.
 write addr=0x500000001310 data=stray
@@ -159,8 +159,8 @@ changed 0x500000001e00
 changed 0x500000001e70
 changed 0x500000001ee0
 changed 0x500000001f50
-invalid_argument: node 3 claims 36 blocks of run 2, of which it could hand out 35 index 15
-fenced: CLAIM of node 3 in session 8 comes too late: its runs in company 1 are settled; nothing was done index 16
+invalid_argument: node 3 claims 36 blocks of run 2, but was allowed to allocate only 35 index 15
+fenced: CLAIM from node 3 in session 8 arrived too late: company 1 has already reclaimed its preallocated blocks; nothing was changed index 16
 ok size 36 value 4 token 2 length 6 index 17
 changed 0x5000000011c0
 changed 0x500000001310
@@ -239,8 +239,8 @@ changed 0x500000001ee0
 changed 0x500000001f50
 changed 0x500000001fc0
 log 19: S1 settle 0x500000001230 3200
-fenced: RUN of node 3 in session 7 comes too late: its runs in company 1 are settled; nothing was done index 20
-fenced: CLAIM of node 3 in session 7 comes too late: its runs in company 1 are settled; nothing was done index 21
+fenced: RUN from node 3 in session 7 arrived too late: company 1 has already reclaimed its preallocated blocks; nothing was changed index 20
+fenced: CLAIM from node 3 in session 7 arrived too late: company 1 has already reclaimed its preallocated blocks; nothing was changed index 21
 ok index 22
 ok size 3 index 22
 data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000001150\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001150\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x5000000011c0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000011c0\",\"size\":100,\"company\":1,\"nodes\":null}]}]"
@@ -270,14 +270,14 @@ changed 0x500000001080
 changed 0x500000001090
 changed 0x5000000010a0
 log 23: S1 set aside 0x500000001070 64
-fenced: CLAIM of node 3 in session 8 comes too late: its runs in company 1 are settled; nothing was done index 24
+fenced: CLAIM from node 3 in session 8 arrived too late: company 1 has already reclaimed its preallocated blocks; nothing was changed index 24
 ok index 25
 changed 0x500000001070
 changed 0x500000001080
 changed 0x500000001090
 changed 0x5000000010a0
 log 25: S1 claim 0x500000001070 64
-invalid_argument: RUN for node 3 in session 0: only a node has runs, in the session that it is in index 26
-invalid_argument: a run of 4 blocks of 513 bytes; 1 to 1024 blocks of 1 to 512 bytes are possible index 27
-invalid_argument: a run of 0 blocks of 16 bytes; 1 to 1024 blocks of 1 to 512 bytes are possible index 28
+invalid_argument: invalid RUN for node 3 in session 0: only a node in its current session can preallocate blocks index 26
+invalid_argument: cannot preallocate 4 blocks of 513 bytes: expected 1 to 1024 blocks of 1 to 512 bytes index 27
+invalid_argument: cannot preallocate 0 blocks of 16 bytes: expected 1 to 1024 blocks of 1 to 512 bytes index 28
 

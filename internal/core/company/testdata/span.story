@@ -9,7 +9,7 @@ ok 0x501000001000 size 4096 txn ab000000/9 index 1
 changed 0x501000001000
 log 1: S1 reserve 0x501000001000 4096
 ok 0x501000001000 size 4096 txn ab000000/9 index 2
-invalid_argument: transaction ab000000/9 has 4096 bytes of home 1 at 0x501000001000 already; it cannot reserve 8192 of home 1, a company holds one extent of a transaction index 3
+invalid_argument: transaction ab000000/9 has already reserved 4096 bytes for home company 1 at 0x501000001000, and cannot also reserve 8192 bytes for home company 1: the limit is one reservation per company index 3
 ok 0x502000001000 size 100 txn ab000000/9 index 1
 changed 0x502000001000
 log 1: S1 reserve 0x502000001000 100
@@ -41,11 +41,11 @@ commit txn=8 size=8192 value=4096 block=1:4096:0x501000001000
 commit txn=8 size=8192 value=4096
 commit in=2 txn=9 size=8192 value=4096 block=1:4096:0x501000001000
 ----
-invalid_argument: transaction ab000000/8 has a home block of 4095 bytes; it takes whole pages of 4096 index 3
+invalid_argument: transaction ab000000/8 has a home block of 4095 bytes: expected a whole number of 4096-byte pages index 3
 invalid_argument: transaction ab000000/8 allocates 8292 bytes but its blocks hold 8192 index 4
-invalid_argument: transaction ab000000/8 has block 1 in company 1; each block takes a company of its own, 1 to 64 index 5
-invalid_argument: transaction ab000000/8 names 0 blocks besides the home's; 1 to 255 are possible index 6
-invalid_argument: company 2 holds a part of transaction ab000000/9 and cannot be its home index 5
+invalid_argument: transaction ab000000/8 places block 1 in company 1, but each block must be in a different company, from 1 to 64 index 5
+invalid_argument: transaction ab000000/8 lists 0 blocks outside its home company: expected 1 to 255 index 6
+invalid_argument: company 2 is a participant in transaction ab000000/9 and cannot also be its home company index 5
 
 confirm in=2 txn=9 addr=0x500000001000
 confirm in=2 txn=9 addr=0x500000001000
@@ -61,7 +61,7 @@ ok 0x501000001000 size 4096 txn ab000000/9 index 7
 ok 0x502000001000 size 100 txn ab000000/9 index 2
 changed 0x502000001000
 log 2: S1 confirm 0x502000001000 100
-not_allocated: company 3 holds no reservation of transaction ab000000/8; it was given back or never made index 3
+not_allocated: company 3 has no reservation for transaction ab000000/8: it was released or never made index 3
 ok 0x500000001000 size 8292 value 1 txn ab000000/9 index 7
 block 0x500000001000 size 4096 in company 1 behind 0x500000001000
 block 0x500000002000 size 4096 in company 2 behind 0x501000001000
@@ -89,7 +89,7 @@ data "home"
 
 read addr=0x500000001fff size=2
 ----
-elsewhere: of the allocation at 0x500000001000 company 1 has the first 4096 bytes; 2 bytes at 0x500000001fff lie behind the other blocks 0x500000001000 size 8292 txn ab000000/9 index 9
+elsewhere: company 1 stores only the first 4096 bytes of the allocation at 0x500000001000; the 2 bytes at 0x500000001fff extend into other companies 0x500000001000 size 8292 txn ab000000/9 index 9
 block 0x500000001000 size 4096 in company 1 behind 0x500000001000
 block 0x500000002000 size 4096 in company 2 behind 0x501000001000
 block 0x500000003000 size 100 in company 3 behind 0x502000001000
@@ -101,13 +101,13 @@ write in=2 part=8 addr=0x501000001ffe data=ab
 write in=2 addr=0x501000001ffe data=ab
 free in=2 addr=0x501000001000
 ----
-out_of_bounds: 2 bytes at 0x500000003063 were asked for; the allocation has 8292 bytes at 0x500000001000, 1 byte from there on index 9
+out_of_bounds: cannot access 2 bytes at 0x500000003063: the allocation of 8292 bytes at 0x500000001000 has only 1 byte left from that address index 9
 ok 0x501000001ffe size 2 index 8
 log 8: S1 write 0x501000001ffe 2
-out_of_bounds: 2 bytes at 0x501000001fff were asked for; the allocation has 4 KiB at 0x501000001000, 1 byte from there on index 9
-not_allocated: 0x501000001ffe is not behind a part of transaction ab000000/8; ask the home again where the bytes are index 10
-not_allocated: 0x501000001ffe is in no allocation; allocate first, or list the allocations with t index 11
-not_allocated: 0x501000001000 is in no allocation; allocate first, or list the allocations with t index 12
+out_of_bounds: cannot access 2 bytes at 0x501000001fff: the allocation of 4 KiB at 0x501000001000 has only 1 byte left from that address index 9
+not_allocated: 0x501000001ffe is not in a block of transaction ab000000/8; look up the allocation in its home company again index 10
+not_allocated: 0x501000001ffe is not allocated; run `t` to list the allocations index 11
+not_allocated: 0x501000001000 is not allocated; run `t` to list the allocations index 12
 
 dump addr=0x500000003000
 ----
@@ -142,19 +142,19 @@ changed 0x501000002000
 log 13: S1 reserve 0x501000002000 4096
 ok txn ab000000/10 index 10
 log 10: S1 abort 0x0 0
-aborted: transaction ab000000/10 is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one index 11
+aborted: transaction ab000000/10 has ended: it was aborted, or its allocation was freed; nothing was changed; start a new transaction index 11
 ok 0x501000002000 size 4096 txn ab000000/10 index 14
 changed 0x501000002000
 log 14: S1 abort 0x501000002000 4096
 ok txn ab000000/10 index 15
-aborted: transaction ab000000/10 is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one index 16
-invalid_argument: transaction ab000000/9 is part here and cannot be aborted; free the allocation at 0x500000001000 index 17
+aborted: transaction ab000000/10 has ended: it was aborted, or its allocation was freed; nothing was changed; start a new transaction index 16
+invalid_argument: cannot abort transaction ab000000/9: its block in this company is in state part; free the allocation at 0x500000001000 instead index 17
 
 # Free: the home first, then the parts, then the addresses.
 finish txn=9 addr=0x500000001000
 free addr=0x500000001000
 ----
-invalid_argument: transaction ab000000/9 is allocated here for the allocation at 0x500000001000, not being freed at 0x500000001000; free it first index 12
+invalid_argument: cannot finish transaction ab000000/9: it is in state allocated for the allocation at 0x500000001000, and is not freeing 0x500000001000; free the allocation first index 12
 ok 0x500000001000 size 8292 txn ab000000/9 index 13
 block 0x500000001000 size 4096 in company 1 behind 0x500000001000
 block 0x500000002000 size 4096 in company 2 behind 0x501000001000
@@ -198,9 +198,9 @@ ok 0x500000001000 size 8292 txn ab000000/9 index 16
 changed 0x500000001000
 log 16: S1 finish 0x500000001000 8292
 ok txn ab000000/9 index 17
-already_free: 0x500000001000 is free already; nothing was done index 18
-aborted: transaction ab000000/9 is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one index 19
-aborted: transaction ab000000/9 is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one index 20
+already_free: 0x500000001000 is already free; nothing was changed index 18
+aborted: transaction ab000000/9 has ended: it was aborted, or its allocation was freed; nothing was changed; start a new transaction index 19
+aborted: transaction ab000000/9 has ended: it was aborted, or its allocation was freed; nothing was changed; start a new transaction index 20
 ok txn ab000000/9 index 20
 
 print
