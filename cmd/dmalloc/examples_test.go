@@ -128,6 +128,21 @@ func withChecks(body string) (string, error) {
 	return body, nil
 }
 
+// An error that an example ignores must fail its test, even if a later statement overwrites it.
+func TestPagesGoChecksErrors(t *testing.T) {
+	for body, want := range map[string]int{
+		"a, err := f()\nerr = g(a)\n":                 2,
+		"err = f()\nif err != nil {\n}\n":             0,
+		"err = f()\nif errors.Is(err, io.EOF) {\n}\n": 0,
+		"err = f()\nif err := g(); err != nil {\n}\n": 1,
+	} {
+		got, err := withChecks(body)
+		if err != nil || strings.Count(got, "return fmt.Errorf") != want || strings.Count(got, "\n") != strings.Count(body, "\n") {
+			t.Errorf("withChecks(%q) = %q, %v; want %d checks", body, got, err, want)
+		}
+	}
+}
+
 // printsPattern matches a comment that gives a line of a program's output.
 var printsPattern = regexp.MustCompile(`(?m)(?:#|//) prints (.*)$`)
 

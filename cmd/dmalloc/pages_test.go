@@ -141,7 +141,7 @@ func TestPagesFlags(t *testing.T) {
 			if !strings.HasPrefix(line, "dmalloc ") {
 				continue
 			}
-			cmd := exec.Command("sh", "-c", `dmalloc() { printf '%s\n' "$@"; }; `+line)
+			cmd := exec.Command("sh", "-c", `exec 3>&1; dmalloc() { printf '%s\n' "$@" >&3; }; `+line)
 			cmd.Dir = dir
 			out, err := cmd.Output()
 			if err != nil {
