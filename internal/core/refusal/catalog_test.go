@@ -28,7 +28,7 @@ var sources = []source{
 	{"../directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
 	{"../../../message", "", "ParseItems wrong", ""},
 	{"../chain", "", "parsePublic wrongKey", ""},
-	{"../document", "", "MergeTo ParseEdit tooManyChanges bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
+	{"../document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
 	{"../grant", "", "Step join", "Fenced Busy"},
 	{"../page", "", "WriteAt", ""},
 	{"../table", "", "ParseKey parseWord parseType extends", ""},
