@@ -15,7 +15,7 @@ const (
 	settled  = 20                    // times settling: a connection that is never empty for so long ends
 )
 
-var errStood = errors.New("this process stood still; dial again")
+var errStood = errors.New("this process was paused; reconnect")
 
 // asking enters a connection on which requests come, until the function that it returns is called.
 func (t *Transport) asking(c *conn) (ended func()) {

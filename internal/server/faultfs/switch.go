@@ -14,7 +14,7 @@ type Disk interface {
 }
 
 // ErrFull is what a disk says that is full by command.
-var ErrFull = fmt.Errorf("%w (by command: `heal` makes room)", syscall.ENOSPC)
+var ErrFull = fmt.Errorf("%w (injected fault; run `heal` to end it)", syscall.ENOSPC)
 
 // Switch breaks and heals a disk at run time. The zero value is a healthy disk; any goroutine may use it.
 type Switch struct {

@@ -33,7 +33,7 @@ type replayed struct {
 func (r *Replay) Record(record []byte) error {
 	pieces, ok := parsePieces(record)
 	if !ok {
-		return fmt.Errorf("%w: a record has no pieces of logs", ErrUnfit)
+		return fmt.Errorf("%w: a journal record is malformed", ErrUnfit)
 	}
 	for _, p := range pieces {
 		f, err := r.file(p.Name)
@@ -43,7 +43,7 @@ func (r *Replay) Record(record []byte) error {
 		case f == nil:
 			continue
 		case p.At > f.size:
-			return fmt.Errorf("%w: %s ends at offset %d, and the journal goes on from %d", ErrUnfit, p.Name, f.size, p.At)
+			return fmt.Errorf("%w: %s ends at offset %d, but the journal continues at offset %d", ErrUnfit, p.Name, f.size, p.At)
 		}
 		if _, err := f.WriteAt(p.Bytes, p.At); err != nil {
 			return err
@@ -60,7 +60,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	}
 	path := filepath.Join(r.Dir, name)
 	if !filepath.IsLocal(name) || !r.Log(path) {
-		return nil, fmt.Errorf("%w: %q is no log", ErrUnfit, name)
+		return nil, fmt.Errorf("%w: %q is not a log file", ErrUnfit, name)
 	}
 	if r.files == nil {
 		r.files = map[string]*replayed{}
