@@ -141,10 +141,10 @@ func TestPagesFlags(t *testing.T) {
 			if !strings.HasPrefix(line, "dmalloc ") {
 				continue
 			}
-			cmd := exec.Command("sh", "-c", `exec 3>&1; dmalloc() { printf '%s\n' "$@" >&3; }; `+line)
+			cmd := exec.Command("sh", "-c", `PATH=/nonexistent; exec 3>&1; dmalloc() { printf '%s\n' "$@" >&3; }; `+line)
 			cmd.Dir = dir
-			out, err := cmd.Output()
-			if err != nil {
+			out, err := cmd.Output() // fails if the line also runs another program, which need not be installed
+			if len(out) == 0 {
 				t.Errorf("%s: %s: %v", b.page, line, err)
 				continue
 			}
