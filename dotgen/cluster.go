@@ -16,7 +16,7 @@ const (
 	alive   = "alive"
 	unknown = "unknown"
 
-	// maxHops limits the height of a network that is drawn as a graph.
+	// maxHops limits the length of a network that is drawn as a graph.
 	maxHops = 12
 )
 
@@ -85,8 +85,7 @@ func describeNode(n picture.Node) []string {
 // drawNetwork draws the direct links next to the table, with one rank for each distance from the first node.
 func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
 	g.Attr("ranksep", quote("0.15"))
-	g.Attr("pack", quote("16")) // lay the table and the network out separately, side by side
-	g.Attr("packmode", quote("array_t2"))
+	g.Attr("rankdir", dot.Literal("LR"))
 	net := frame(g, "network", "network")
 	net.Attr("fontname", dot.Literal("Helvetica"))
 	net.Attr("color", quote(lineGrey))
@@ -100,6 +99,8 @@ func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
 		x.Attr("shape", dot.Literal("box")).Attr("style", quote("filled,rounded")).Attr("width", quote("0.4")).Attr("height", quote("0.3"))
 		nodes[n.ID] = x.Attr("fontname", dot.Literal("Helvetica")).Attr("fontsize", dot.Literal(pointSize))
 	}
+	// The table needs a rank of its own, or it would stretch the network. pack=true would do that too, but drops edge labels.
+	g.Edge(g.Node("cluster"), nodes[s.Nodes[0].ID]).Attr("style", dot.Literal("invis"))
 	for _, l := range tidyLinks(s.Links) {
 		if hops[l.A] > hops[l.B] {
 			l.A, l.B = l.B, l.A

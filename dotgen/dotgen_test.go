@@ -120,7 +120,7 @@ func TestClusterHasEdgesOnlyForASparseNetwork(t *testing.T) {
 		"dense": {network(20, 1, 2), 0, true}, "disconnected": {network(6, 2), 0, true}, "large": {network(30, 1), 0, true},
 	} {
 		text := DrawCluster(c.state)
-		if edges, rows := strings.Count(text, "->"), strings.Contains(text, "links of node 0"); edges != c.edges || rows != c.rows {
+		if edges, rows := strings.Count(text, "->")-strings.Count(text, "style=invis"), strings.Contains(text, "links of node 0"); edges != c.edges || rows != c.rows {
 			t.Errorf("%s: %d edges and rows %v, want %d and %v", name, edges, rows, c.edges, c.rows)
 		}
 	}
