@@ -274,12 +274,45 @@ func TestBrowserLooks(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v; run npm ci in internal/server/web/page/testdata", err)
 	}
-	for _, line := range []string{"m 100k", "kv table notes text any", `kv put notes a/b {"text":"<b>milk"}`, "ns add todo", `doc add todo/list {"text":"eggs"}`, "kill 4", "slow 0 1 50ms", "drop 1 2 10%", "partition 0|3"} {
-		if a := l.do("%s", line); !a.OK {
-			t.Fatal(line, a.Error)
+	b := openTab(t)
+	run := func(lines ...string) {
+		for _, line := range lines {
+			if a := l.do("%s", line); !a.OK {
+				t.Fatal(line, a.Error)
+			}
 		}
 	}
-	b := openTab(t)
+	accessible := func(name string) {
+		var found []struct {
+			ID, Impact, Help string
+			Nodes            []struct{ HTML string }
+		}
+		b.do("axe", js(string(axe)+"; 0"))
+		raw := eval[string](b, `(async () => JSON.stringify((await axe.run()).violations))()`)
+		if err := json.Unmarshal([]byte(raw), &found); err != nil {
+			t.Fatal(err)
+		}
+		for _, v := range found {
+			t.Errorf("%s: axe says %s: %s (%s): %.300s", name, v.Impact, v.Help, v.ID, v.Nodes[0].HTML)
+		}
+	}
+
+	// The page notices new tables and namespaces. Listing their keys needs every company, so this comes before the faults.
+	b.open(pages[0])
+	run("m 100k", "kv table notes text any", `kv put notes a/b {"text":"<b>milk"}`, "ns add todo", `doc add todo/list {"text":"eggs"}`)
+	b.until("the table and the namespace", `[...document.querySelectorAll("#data .row button")].map((x) => x.innerText).join() === "notes,todo"`)
+	for _, words := range [][3]string{{"notes", "a/b", "<b>milk"}, {"todo", "list", "eggs"}} {
+		b.click(words[0])
+		b.click(words[1])
+		b.until("the value of "+words[1], fmt.Sprintf(`document.querySelector("#data pre")?.innerText.includes(%q)`, words[2]))
+	}
+	if got := eval[string](b, `[...document.querySelectorAll("#links a")].map((a) => a.pathname).join()`); got != "/list,/openapi.json" {
+		t.Errorf("the links lead to %s", got)
+	}
+	accessible("documents")
+	b.do("leave", chromedp.Navigate("about:blank"))
+
+	run("kill 4", "slow 0 1 50ms", "drop 1 2 10%", "partition 0|3")
 	for _, c := range []struct {
 		name   string
 		width  int64
@@ -298,17 +331,6 @@ func TestBrowserLooks(t *testing.T) {
 		}
 		b.open(pages[0] + c.view)
 		b.until("faults", `document.querySelectorAll(".faults li").length > 2`)
-		for _, words := range [][3]string{{"notes", "a/b", "<b>milk"}, {"todo", "list", "eggs"}} {
-			b.click(words[0])
-			b.click(words[1])
-			b.until("the value of "+words[1], fmt.Sprintf(`document.querySelector("#data pre")?.innerText.includes(%q)`, words[2]))
-		}
-		if got := eval[string](b, `[...document.querySelectorAll("#data .row button")].map((x) => x.innerText).join()`); got != "notes,todo" {
-			t.Errorf("%s: the tables and namespaces are %s", c.name, got)
-		}
-		if got := eval[string](b, `[...document.querySelectorAll("#links a")].map((a) => a.pathname).join()`); got != "/list,/openapi.json" {
-			t.Errorf("%s: the links lead to %s", c.name, got)
-		}
 		const clipped = `{ const all = document.querySelector("#figure svg").getBoundingClientRect();
 			[...document.querySelectorAll("#figure tspan")].filter((x) => x.getBoundingClientRect().left < all.left || x.getBoundingClientRect().right > all.right).map((x) => x.textContent).join(); }`
 		if got := eval[string](b, clipped); got != "" {
@@ -317,18 +339,7 @@ func TestBrowserLooks(t *testing.T) {
 		if wide := eval[int64](b, "document.documentElement.scrollWidth"); wide > c.width {
 			t.Errorf("%s: the page is %d wide, and the window %d", c.name, wide, c.width)
 		}
-		var found []struct {
-			ID, Impact, Help string
-			Nodes            []struct{ HTML string }
-		}
-		b.do("axe", js(string(axe)+"; 0"))
-		raw := eval[string](b, `(async () => JSON.stringify((await axe.run()).violations))()`)
-		if err := json.Unmarshal([]byte(raw), &found); err != nil {
-			t.Fatal(err)
-		}
-		for _, v := range found {
-			t.Errorf("%s: axe says %s: %s (%s): %.300s", c.name, v.Impact, v.Help, v.ID, v.Nodes[0].HTML)
-		}
+		accessible(c.name)
 		if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
 			png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 			if err != nil {
