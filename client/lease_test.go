@@ -491,7 +491,7 @@ func TestRelease(t *testing.T) {
 		return a
 	}
 	_, err := h.Release(ctx, leasedPage)
-	if message.CodeOf(err) != message.Fenced || !strings.Contains(err.Error(), "node 2 has no lease on the page at 0x500000001000; it has r on 4 KiB at 0x500000009000 (token 21)") {
+	if message.CodeOf(err) != message.Fenced || !strings.Contains(err.Error(), "node 2 has no lease on the page at 0x500000001000; it holds 4 KiB at 0x500000009000 (mode r, token 21)") {
 		t.Errorf("%v", err)
 	}
 }

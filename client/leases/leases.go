@@ -325,7 +325,7 @@ func formatLeases(all []message.Lease) string {
 			words = append(words, fmt.Sprintf("%d more", len(all)-most))
 			break
 		}
-		words = append(words, fmt.Sprintf("%s on %s at %s (token %d)", l.Mode, message.SizeText(l.Size), l.Address, l.Token))
+		words = append(words, fmt.Sprintf("%s at %s (mode %s, token %d)", message.SizeText(l.Size), l.Address, l.Mode, l.Token))
 	}
 	return strings.Join(words, ", ")
 }

@@ -48,7 +48,7 @@ func TestValuesAreExactOrRefused(t *testing.T) {
 		{"any", "0." + strings.Repeat("0", 20000) + "15e20001", "1.5", ""},
 		{"any", `"\ud83d\ude00 \\ud800 \ufffd"`, `"😀 \\ud800 �"`, ""},
 		{"float", "0.30000000000000004", "0.30000000000000004", ""},
-		{"any", `{"id":98765432109876543210}`, "", "id: 98765432109876543210 cannot be stored exactly: a 64-bit float would round it to 98765432109876540000; write"},
+		{"any", `{"id":98765432109876543210}`, "", "id: 98765432109876543210 cannot be stored exactly: a 64-bit float would round it to 98765432109876540000; use that number"},
 		{"any", "-9223372036854775809", "", "store it as text"},
 		{"any", "1e-400", "", "round it to 0;"},
 		{"any", "1e400", "", "out of range"},
