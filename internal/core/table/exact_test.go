@@ -49,7 +49,7 @@ func TestValuesAreExactOrRefused(t *testing.T) {
 		{"any", `"\ud83d\ude00 \\ud800 \ufffd"`, `"😀 \\ud800 �"`, ""},
 		{"float", "0.30000000000000004", "0.30000000000000004", ""},
 		{"any", `{"id":98765432109876543210}`, "", "id: 98765432109876543210 cannot be stored exactly: a 64-bit float would round it to 98765432109876540000; use that number"},
-		{"any", "-9223372036854775809", "", "store it as text"},
+		{"any", "-9223372036854775809", "", "store it as a quoted string"},
 		{"any", "1e-400", "", "round it to 0;"},
 		{"any", "1e400", "", "out of range"},
 		{"any", "1e-99999999999999999999", "", "round it to 0;"},
