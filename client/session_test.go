@@ -171,7 +171,7 @@ func TestTransactTables(t *testing.T) {
 			}
 		}
 	}
-	if _, _, err := heap.Transact(ctx, list); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "if[0]: accounts/bob is at ") {
+	if _, _, err := heap.Transact(ctx, list); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "if[0]: accounts/bob already exists, with version ") {
 		t.Error(err)
 	}
 	s := testcluster.Must[*client.Session](t)(heap.Begin(ctx))
@@ -183,7 +183,7 @@ func TestTransactTables(t *testing.T) {
 		testcluster.Must[client.TableRow](t)(heap.TablePut(tx, "accounts", "alice", []byte(`{"balance":7}`), client.AnyVersion))
 	}
 	testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte(`{"balance":1}`), client.AnyVersion))
-	if _, err := s.Commit(ctx); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "accounts/alice has changed") {
+	if _, err := s.Commit(ctx); message.CodeOf(err) != message.Conflict || !strings.Contains(err.Error(), "accounts/alice was modified") {
 		t.Error(err)
 	}
 }

@@ -292,6 +292,9 @@ func (tx *Tx) removeKey(name, key string) error {
 func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
 	if c.Table != "" {
 		row, err := tx.h.TableGet(ctx, c.Table, c.Key)
+		if err == nil && c.Version == 0 {
+			return message.Errorf(message.Conflict, "%s/%s already exists, with version %s; nothing was changed", c.Table, c.Key, message.IndexText(row.Version))
+		}
 		is := "has version " + message.IndexText(row.Version)
 		if err != nil {
 			is = "does not exist"
