@@ -15,7 +15,7 @@ import (
 func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 	kind := unix.MAP_SHARED
 	if r.faults, err = uffd.New(ctlsock.DeviceOf(ctx, r.socket)); err != nil {
-		r.explicit = message.Errorf(message.Unsupported, "transparent access to shared memory is not available on this host: %v; access it between Acquire and Release", err)
+		r.explicit = message.Errorf(message.Unsupported, "shared memory cannot be paged in on demand: %v; access it between Acquire and Release", err)
 		kind = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS
 	}
 	p, err := unix.MmapPtr(r.file, 0, pointer(r.address), uintptr(size), unix.PROT_NONE, kind|unix.MAP_FIXED_NOREPLACE)
