@@ -250,7 +250,7 @@ func noTopic(subject string) error {
 	}
 	advice := "`h` lists the commands, `h topics` the topics and `h errors` the error codes"
 	if len(near) > 0 {
-		advice = "did you mean `h " + strings.Join(near, "` or `h ") + "`?"
+		advice = "did you mean " + strings.Join(named(near, func(name string) string { return "`h " + name + "`" }), " or ") + "?"
 	}
 	return message.Errorf(message.InvalidArgument, "no help for %s; %s", message.Quote(subject), advice)
 }

@@ -42,7 +42,7 @@ var groups = []topic{
 		"`cas` and `add` update a 64-bit word atomically. They are not idempotent, so if the outcome of one is unknown, retry it with `again`.",
 		"retries.md", []string{"cas", "add", "again"}},
 	{"transactions", []string{"transaction", "tx", "txn"},
-		"A transaction applies all the changes between `begin` and `commit` atomically, across any number of companies. Transactions are optimistic: `commit` fails with `conflict` if another client changed data that the transaction read.",
+		"A transaction applies all the changes between `begin` and `commit` atomically, across any number of companies. Transactions are optimistic: `commit` fails with a conflict if another client changed data that the transaction read.",
 		"transactions.md", []string{"begin", "commit", "abort"}},
 	{"snapshots", []string{"snapshot", "backup", "backups"},
 		"A snapshot is a consistent, point-in-time copy of the heap. You can read it, compare it with another, restore it, or save it to a file as a backup.",
@@ -112,7 +112,7 @@ var terms = []topic{
 		"A drill is a chaos test: it injects a seeded series of faults while clients use the cluster, checks the results, and reports PASS or FAIL.",
 		"drills.md", []string{"drill"}},
 	{"pager", []string{"pagers"},
-		"A pager is the storage backend of a document namespace. It determines where edits are stored and when they are acknowledged. The shell setting `pager` is unrelated: it controls the paging of long output.",
+		"A pager is the storage backend of a document namespace. It determines where edits are stored and when they are acknowledged. `set pager` is unrelated: it controls the paging of long output.",
 		"documents.md", []string{"ns"}},
 }
 
