@@ -106,7 +106,7 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 	if out, err := run("m 100 as config"); err == nil || !strings.Contains(out, "upgrade") {
 		t.Fatalf("before the upgrade: %v\n%s", err, out)
 	}
-	if out, err := run("ns add todo"); err == nil || !strings.Contains(out, "has no documents") || !strings.Contains(out, "upgrade") {
+	if out, err := run("ns add todo"); err == nil || !strings.Contains(out, "does not support documents") || !strings.Contains(out, "upgrade") {
 		t.Fatalf("documents before the upgrade: %v\n%s", err, out)
 	}
 	// The allocation that is freed fills company 2, and a document lies in any of the three.

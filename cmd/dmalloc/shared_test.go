@@ -225,7 +225,7 @@ func TestWithoutUserfaultfd(t *testing.T) {
 		}
 		p.complains("/dev/userfaultfd", "dm_get")
 	}
-	if out, _ := exec.Command(confined, binary, "doctor").Output(); !strings.Contains(string(out), "WARN  programs   /dev/userfaultfd") {
+	if out, _ := exec.Command(confined, binary, "doctor").Output(); !strings.Contains(string(out), "WARN  programs   cannot create a userfaultfd through /dev/userfaultfd") {
 		t.Errorf("doctor says:\n%s", out)
 	}
 	private := h.begin(0, confined, binary, "run", compiled(t, "heap"))
