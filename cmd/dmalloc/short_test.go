@@ -13,7 +13,7 @@ import (
 var quickTests = []string{
 	"TestArchitectureListsEveryPackage", "TestLinks", "TestProtocolNumbers",
 	"TestCommandsDocument", "TestDrawings", "TestErrorsDocument", "TestHostsAtStake", "TestMessagesNameRealCommands",
-	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPath", "TestVersionIsOneOfPackages", "TestWitnessRemembers",
+	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPagesKinds", "TestPath", "TestVersionIsOneOfPackages", "TestWitnessRemembers",
 }
 
 // selectQuickTests restricts a run with -short to quickTests, and reports whether it did. An explicit -run has priority.
