@@ -68,7 +68,7 @@ func TestValuesAreExactOrRefused(t *testing.T) {
 		{"ref x", `"` + digest + `zz"`, "", "64 hexadecimal digits"},
 		{"text", "hello", "", "text needs double quotes"},
 		{"null", "1", "", "use the type any"},
-		{`{"*":["int"]}`, `{"\u001b[2J":[1,true]}`, "", `"\x1b[2J".1: true is not int`},
+		{`{"*":["int"]}`, `{"\u001b[2J":[1,true]}`, "", `field "\x1b[2J".1 must be an integer, not true`},
 	} {
 		got := roundTrip(t, mustType(t, x.typ), x.text)
 		if x.refusal == "" && got != x.want || x.refusal != "" && !(strings.HasPrefix(got, "refused: ") && strings.Contains(got, x.refusal)) {
@@ -161,7 +161,7 @@ func TestGoValuesAreExactOrRefused(t *testing.T) {
 			A int
 			B *big.Rat `json:"-"`
 		}{A: 1}, `{"A":1}`},
-		{"int", instant, "Truncate"}, {"float", int64(1<<53 + 1), "round it to"}, {"int", uint64(1 << 63), "is not int"},
+		{"int", instant, "Truncate"}, {"float", int64(1<<53 + 1), "round it to"}, {"int", uint64(1 << 63), "the value must be an integer"},
 		{"any", new(big.Int).Lsh(big.NewInt(1), 70), "1180591620717411303424 cannot be stored exactly"}, {"any", math.Inf(1), "NaN or infinity"},
 		{"text", "caf\xe9", "not valid UTF-8; use []byte"}, {"any", map[string]int{"\xed\xa0\x80": 1}, "not valid UTF-8"},
 		{"any", []any{big.NewRat(1, 3)}, "would be stored as {}"}, {"any", loop, "refers to itself"}, {"any", deep, "more than 64 deep"},

@@ -21,13 +21,44 @@ import (
 type mismatch struct {
 	reason string
 	path   []string // innermost first
+	must   bool     // reason is a predicate, "must be ...", whose subject is the part at path
+	named  bool     // path includes a field, and not only list indexes
 }
 
 func mismatchf(format string, args ...any) *mismatch {
 	return &mismatch{reason: fmt.Sprintf(format, args...)}
 }
 
+// wrongType reports that v is not of this type. hint is empty, or says what to do.
+func (t *Type) wrongType(v any, hint string) *mismatch {
+	want := t.name()
+	switch t.kind {
+	case "int":
+		want = "an integer"
+	case "float":
+		want = "a number"
+	case "text":
+		want = "a string"
+	case "bool":
+		want = "true or false"
+	case "list":
+		want = "a list of type " + want
+	case "map", "object":
+		want = "an object of type " + want
+	}
+	if hint != "" {
+		hint = ": " + hint
+	}
+	return &mismatch{reason: fmt.Sprintf("must be %s, not %s%s", want, shown(v), hint), must: true}
+}
+
+func (m *mismatch) underIndex(i int) *mismatch {
+	m.path = append(m.path, strconv.Itoa(i))
+	return m
+}
+
 func (m *mismatch) under(name string) *mismatch {
+	m.named = true
 	if quoted := message.Quote(name); quoted != `"`+name+`"` || name == "" { // long, or with control characters
 		name = quoted
 	}
@@ -36,11 +67,21 @@ func (m *mismatch) under(name string) *mismatch {
 }
 
 func (m *mismatch) refusal() error {
-	if len(m.path) == 0 {
-		return invalid("%s", m.reason)
-	}
 	slices.Reverse(m.path)
-	return invalid("%s: %s", strings.Join(m.path, "."), m.reason)
+	path := strings.Join(m.path, ".")
+	switch {
+	case !m.must && path == "":
+		return invalid("%s", m.reason)
+	case !m.must:
+		return invalid("%s: %s", path, m.reason)
+	case path == "":
+		return invalid("the value %s", m.reason)
+	case !m.named:
+		return invalid("element %s %s", path, m.reason)
+	case !strings.Contains(path, `"`): // otherwise under has quoted a part of it
+		path = `"` + path + `"`
+	}
+	return invalid("field %s %s", path, m.reason)
 }
 
 // shown abbreviates a value for an error message.
@@ -109,10 +150,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 	case "any":
 		return fitScalar(v)
 	}
-	if why != "" {
-		why = ": " + why
-	}
-	return nil, mismatchf("%s is not %s%s", shown(v), t.name(), why)
+	return nil, t.wrongType(v, why)
 }
 
 func fitScalar(v any) (any, *mismatch) {
@@ -166,7 +204,7 @@ func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
 	for i, x := range list {
 		var m *mismatch
 		if list[i], m = of.fit(x, depth-1); m != nil {
-			return nil, m.under(strconv.Itoa(i))
+			return nil, m.underIndex(i)
 		}
 	}
 	return list, nil

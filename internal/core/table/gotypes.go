@@ -112,7 +112,7 @@ func (t *Type) fitTime(v time.Time) (any, *mismatch) {
 	case t.kind == "text", t.kind == "any" && !exact:
 		return v.Format(time.RFC3339Nano), nil
 	case t.kind != "int" && t.kind != "float" && t.kind != "any":
-		return nil, mismatchf("%s is not %s", shown(v), t.name())
+		return nil, t.wrongType(v, "")
 	case !exact:
 		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; call Truncate(time.Second), or use the type text", t.kind, shown(v))
 	}

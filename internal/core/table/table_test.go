@@ -66,8 +66,8 @@ func TestValues(t *testing.T) {
 		{`{}`, `{}`}, {` {"n" : null}`, `{}`}, {`{"t":"<é>","n":-9223372036854775808}`, `{"n":-9223372036854775808,"t":"<é>"}`},
 		{`{"f":1}`, `{"f":1}`}, {`{"f":-0.0}`, `{"f":0}`}, {`{"f":0.1}`, `{"f":0.1}`}, {`{"b":"aGVsbG8="}`, `{"b":"aGVsbG8="}`}, {`{"r":"` + digits + `"}`, `{"r":"` + digits + `"}`},
 		{`{"l":[1,2],"m":{"a":true}}`, `{"l":[1,2],"m":{"a":true}}`}, {`{"z":[1,1.5,"a",null,{"b":false}]}`, `{"z":[1,1.5,"a",null,{"b":false}]}`},
-		{`{"n":1.5}`, "n: 1.5 is not int"}, {`{"n":9223372036854775808}`, "is not int"}, {`{"f":1e999}`, "is not float"}, {`{"z":1e999}`, "out of range"}, {`{"l":[1,"a"]}`, `l.1: "a" is not int`},
-		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `unknown field "x"`}, {`[]`, "is not {"}, {`{"n":1}{}`, "after the value"}, {``, "empty"}, {"\xff", "UTF-8"},
+		{`{"n":1.5}`, `field "n" must be an integer, not 1.5`}, {`{"n":9223372036854775808}`, "must be an integer"}, {`{"f":1e999}`, "must be a number"}, {`{"z":1e999}`, "out of range"}, {`{"l":[1,"a"]}`, `field "l.1" must be an integer, not "a"`},
+		{`{"b":"%"}`, "base64"}, {`{"r":"00"}`, "64 hexadecimal digits"}, {`{"x":1}`, `unknown field "x"`}, {`[]`, "must be an object of type {"}, {`{"n":1}{}`, "after the value"}, {``, "empty"}, {"\xff", "UTF-8"},
 		{`{"z":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`, "more than 64"},
 	} {
 		b, err := all.FromJSON([]byte(x.text))
