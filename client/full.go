@@ -38,35 +38,27 @@ func sortSpaces(all []space) {
 	slices.SortStableFunc(all, func(a, b space) int { return cmp.Compare(b.bytes, a.bytes) })
 }
 
-// placesTold is how many companies a refusal names; `companies` has them all.
-const placesTold = 4
-
 // full refuses a size, and says where there is room and what would make some.
 func full(size uint64, all []space) error {
 	var sum uint64
-	var places []string
+	var largest space
 	var away []string
 	for _, s := range all {
-		switch {
-		case s.away:
+		if s.away {
 			away = append(away, s.id.String())
-			continue
-		case s.bytes == 0:
 			continue
 		}
 		sum += s.bytes
-		switch n := len(places); {
-		case n == 0:
-			places = append(places, fmt.Sprintf("the largest free range is %s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
-		case n < placesTold:
-			places = append(places, fmt.Sprintf("%s in company %s (nodes %s)", message.SizeText(s.bytes), s.id, rpc.NodeList(s.nodes)))
+		if s.bytes > largest.bytes {
+			largest = s
 		}
 	}
 	text := "cannot allocate " + message.SizeText(size)
-	if len(places) == 0 {
+	if sum == 0 {
 		text += ": every company is full"
 	} else {
-		text += fmt.Sprintf(": the total free space is only %s; %s", message.SizeText(sum), strings.Join(places, ", then "))
+		text += fmt.Sprintf(": only %s is free; the largest free range is %s in company %s (nodes %s)",
+			message.RoughSize(sum), message.RoughSize(largest.bytes), largest.id, rpc.NodeList(largest.nodes))
 	}
 	if len(away) > 0 {
 		text += "; skipped for lack of a leader: company " + strings.Join(away, ", company ")

@@ -25,11 +25,11 @@ func TestFullSaysWhereThereIsRoom(t *testing.T) {
 			}
 		}
 	}
-	refused(10<<30, "cannot allocate 10 GiB", "the total free space is only 96 KiB", "the largest free range is 32 KiB in company 1 (nodes 0)", "32 KiB in company 2 (nodes 0)", "free memory with `f`", "node add")
+	refused(10<<30, "cannot allocate 10 GiB", "only 96 KiB is free", "the largest free range is 32 KiB in company 1 (nodes 0)", "free memory with `f`", "node add")
 	if _, err := h.Malloc(t.Context(), 6*page); err != nil {
 		t.Fatal(err)
 	}
-	refused(20*page, "only 72 KiB; the largest free range is 32 KiB in company 2 (nodes 0), then 32 KiB in company 3 (nodes 0), then 8 KiB in company 1")
+	refused(20*page, "only 72 KiB is free; the largest free range is 32 KiB in company 2 (nodes 0); request less")
 	if _, err := h.Malloc(t.Context(), 18*page); err != nil {
 		t.Fatal(err)
 	}
@@ -51,14 +51,15 @@ func TestFullNamesWhoWasNotAsked(t *testing.T) {
 	}
 	err := full(2<<20, all)
 	s := err.Error()
-	for _, want := range []string{"cannot allocate 2 MiB: the total free space is only 1048 KiB; ",
-		"the largest free range is 1 MiB in company 1 (nodes 0,1,2), then 4 KiB in company 3", "; skipped for lack of a leader: company 2; request less"} {
+	for _, want := range []string{"cannot allocate 2 MiB: only 1048 KiB is free; ",
+		"the largest free range is 1 MiB in company 1 (nodes 0,1,2);", "; skipped for lack of a leader: company 2; request less"} {
 		if !strings.Contains(s, want) {
 			t.Errorf("%s; it does not say %q", s, want)
 		}
 	}
-	if strings.Count(s, " 4 KiB") != placesTold-1 {
-		t.Error(s)
+	const rounded = "only 1706 MiB is free; the largest free range is 1706 MiB in"
+	if err := full(100<<30, []space{{id: 1, bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
+		t.Errorf("%v; want %q", err, rounded)
 	}
 	h := &Heap{rooms: map[message.CompanyID]room{1: {bytes: 5}, 2: {bytes: 7, avoid: time.Now().Add(time.Hour)}}}
 	h.dir.Store(&message.Directory{Companies: make([]message.Company, 3)})
