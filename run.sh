@@ -11,7 +11,7 @@ if [[ "${1:-}" =~ ^-?[0-9]+$ ]]; then
 elif [[ -n "${1:-}" && "${1:0:1}" != - ]]; then
 	nodes=()
 	if [[ ! -e "$1" ]]; then
-		echo "run.sh: $1 is neither a number of nodes nor a DOT file; usage: ./run.sh [N] [DOTFILE]" >&2
+		echo "run.sh: $1 is not a number of nodes or an existing DOT file; usage: ./run.sh [N] [DOTFILE]" >&2
 		exit 2
 	fi
 fi

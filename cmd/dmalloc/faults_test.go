@@ -135,7 +135,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	_ = l.in.Close()
 	_ = l.cmd.Wait()
-	if n := strings.Count(l.err.String(), "node 2"); !strings.Contains(l.err.String(), "is dead: the disk of node 2") || strings.Contains(l.err.String(), "panic") || n == 0 {
+	if n := strings.Count(l.err.String(), "node 2"); !strings.Contains(l.err.String(), "died: the disk of node 2") || strings.Contains(l.err.String(), "panic") || n == 0 {
 		t.Errorf("it said %s", l.err)
 	}
 }

@@ -51,7 +51,7 @@ func TestTablesKeepValuesExactly(t *testing.T) {
 	for way, put := range ways {
 		for value, refusal := range map[string]string{
 			`{"id":12345678901234567890}`: "", `[0.1,9007199254740993,"😀"]`: "", `[98765432109876543210]`: "would round it", `1e-400`: "would round it to 0",
-			`1e400`: "out of range", `["\ud800"]`: "surrogate pair", "[\"\xff\"]": "UTF-8", `{"a":1,"a":2}`: "twice",
+			`1e400`: "out of range", `["\ud800"]`: "surrogate", "[\"\xff\"]": "UTF-8", `{"a":1,"a":2}`: "twice",
 		} {
 			a.must("PUT", "/v1/tables/t/k", "0")
 			said, want := put(value), value
@@ -67,7 +67,7 @@ func TestTablesKeepValuesExactly(t *testing.T) {
 	l.do("kv table pairs a:text,b:int int")
 	for _, x := range [][4]string{
 		{"PUT", "/v1/tables/t/%ff", "1", "UTF-8"}, {"PUT", "/v1/tables/pairs/%5B%22%5Cud800%22,1%5D", "1", "surrogate pair"},
-		{"PUT", "/v1/tables/pairs/a,12345678901234567890", "1", "not a whole number"},
+		{"PUT", "/v1/tables/pairs/a,12345678901234567890", "1", "is not an integer"},
 		{"POST", "/write", `{"addr":1,"value":"\ud800"}`, "unpaired surrogate"}, {"POST", "/write", `{"addr":1,"value":"a","value":"b"}`, "duplicate field"},
 		{"POST", "/write", `{"addr":98765432109876543210,"value":"a"}`, "must be an integer"},
 		{"PUT", "/v1/tables/u", `{"keys":"text","type":{"a??":"int"}}`, "cannot end in ?"},

@@ -163,7 +163,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	_, err = l.RemoveNode(ctx, 9, nil)
 	refused(t, err, message.NoSuchNode, "node 9")
 	refused(t, l.Kill(ctx, 1), message.NoSuchNode, "node 1 has left")
-	refused(t, l.Kill(ctx, 9), message.NoSuchNode, "0 to 3 without 1")
+	refused(t, l.Kill(ctx, 9), message.NoSuchNode, "0 to 3 except 1")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -102,7 +102,7 @@ func (s *sentinel) explain(op, path string, cause error) error {
 		for _, c := range r.causes {
 			if c == nil || errors.Is(cause, c) {
 				return &message.Error{Code: message.Unavailable, Err: plain(cause), Text: fmt.Sprintf(
-					"the disk of node %s (directory %s) %s: cannot %s %s; "+r.do, s.node, s.dir, r.is, op, path, s.node)}
+					"the disk of node %s (directory %s) %s; "+r.do+"; failed to %s %s", s.node, s.dir, r.is, s.node, op, path)}
 			}
 		}
 	}

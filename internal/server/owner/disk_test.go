@@ -77,7 +77,7 @@ func checkDiskError(t *testing.T, err error, dir string, cause error, what strin
 
 func checkDiskLine(t *testing.T, text, dir, what string) {
 	t.Helper()
-	if strings.ContainsAny(text, "\n") || !strings.Contains(text, "the disk of node 0 (directory "+dir+") "+what+": cannot ") || !strings.Contains(text, "run `revive 0`") {
+	if strings.ContainsAny(text, "\n") || !strings.Contains(text, "the disk of node 0 (directory "+dir+") "+what+"; ") || !strings.Contains(text, "run `revive 0`") {
 		t.Errorf("the error does not name the disk, what is wrong and what to do: %+q", text)
 	}
 }
@@ -131,7 +131,7 @@ func TestReadOnlyDirectoryIsNamedAtTheStart(t *testing.T) {
 		t.Fatal("it starts")
 	}
 	checkDiskError(t, err, "/node", syscall.EROFS, "is not writable")
-	if !strings.Contains(err.Error(), "cannot create probe") {
+	if !strings.Contains(err.Error(), "failed to create probe") {
 		t.Error(err)
 	}
 }
@@ -260,7 +260,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 			continue // it came to its end before
 		}
 		checkDiskLine(t, l.end, l.dir, diskCauses[which].is)
-		_, what, _ := strings.Cut(l.end, "cannot ")
+		_, what, _ := strings.Cut(l.end, "failed to ")
 		said[strings.Fields(what + " ")[0]]++
 	}
 	t.Logf("the disk failed at %d of %d writes and syncs: %v", tried, total, said)
