@@ -93,6 +93,12 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
+func TestParseRequestAcceptsGenerations(t *testing.T) {
+	if e, err := ParseRequest([]byte(`{"rev":"2:11","changes":[]}`)); err != nil || e.Rev != 2199023255563 {
+		t.Errorf("%+v, %v", e, err)
+	}
+}
+
 func TestParseRequest(t *testing.T) {
 	after := ""
 	want := &Edit{ID: "g1", Rev: 18446744073709551615, Changes: []Change{

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+	"strings"
 
 	"dmalloc/message"
 )
@@ -298,7 +299,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 	return e, w.err
 }
 
-// rev reads a version: digits, with quotes or without.
+// rev reads a version: digits, with quotes or without, or "GENERATION:NUMBER".
 func (w *walker) rev() uint64 {
 	w.peek()
 	from := w.at
@@ -307,6 +308,9 @@ func (w *walker) rev() uint64 {
 		s = s[1 : len(s)-1]
 	}
 	v, err := strconv.ParseUint(s, 10, 64)
+	if strings.Contains(s, ":") {
+		v, err = message.ParseIndex(s)
+	}
 	if err != nil && s != "null" {
 		w.at = from
 		w.fail("rev must be a document version (a string of digits), not %s", message.Quote(s))

@@ -92,7 +92,7 @@ func documentRoutes() []route {
 		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
 			body: documentFields, status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).putDocument},
 		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
-			body: []field{{"changes", anything, must, "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", word, may, "the version of the document that the changes are based on"},
+			body: []field{{"changes", anything, must, "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", revision, may, "the version of the document that the changes are based on"},
 				{"changes_id", text, may, "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
 			status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).patchDocument},
 		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "delete a document", versioned: true, keyed: true,

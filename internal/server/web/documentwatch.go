@@ -142,7 +142,7 @@ func parseRev(s string) (uint64, error) {
 	if s == "" {
 		return 0, nil
 	}
-	rev, err := strconv.ParseUint(s, 10, 64)
+	rev, err := strconv.ParseUint(plainVersion(s), 10, 64)
 	if err != nil {
 		return 0, message.Errorf(message.InvalidArgument, "invalid rev %s: expected a string of digits, as in an event or the %s header", message.Quote(s), revHeader)
 	}

@@ -19,6 +19,7 @@ const (
 	count     kind = iota // a whole JSON number from 0 on, of 64 bits
 	word                  // the same, or a string with it in decimal or in hexadecimal with 0x
 	delta                 // a word that may be negative; it wraps around
+	revision              // a word, or a string with GENERATION:NUMBER
 	flag                  // true or false
 	text                  // a string
 	coded                 // a string with bytes in base64
@@ -38,6 +39,7 @@ var kinds = [...]struct {
 	count:     {object{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
 	word:      {object{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from 0 to 18446744073709551615", "100"},
 	delta:     {object{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from -9223372036854775808 to 18446744073709551615", "100"},
+	revision:  {object{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+(:[0-9]+)?|0[xX][0-9a-fA-F]+)$"}, `a version, such as 812 or "1:17"`, "100"},
 	flag:      {object{"type": "boolean"}, "true or false", "true"},
 	text:      {object{"type": "string"}, "a string", `"text"`},
 	coded:     {object{"type": "string", "contentEncoding": "base64"}, "a base64 string", `"Ynl0ZXM="`},
@@ -111,7 +113,7 @@ func parseObject(b []byte, fields []field) (map[string]uint64, error) {
 	return out, nil
 }
 
-// bits is the value of a count, a word or a delta.
+// bits is the value of a count, a word, a delta or a revision.
 func (f *field) bits(got members) (uint64, error) {
 	v := got[f.name]
 	s := string(v)
@@ -129,6 +131,9 @@ func (f *field) number(s string) (uint64, bool) {
 	if f.kind == delta && strings.HasPrefix(s, "-") {
 		n, err := strconv.ParseInt(s, 10, 64)
 		return uint64(n), err == nil
+	}
+	if f.kind == revision {
+		s = plainVersion(s)
 	}
 	base := 10
 	if f.kind != count && len(s) > 2 && (s[:2] == "0x" || s[:2] == "0X") {

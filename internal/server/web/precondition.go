@@ -74,8 +74,13 @@ type preconditions struct{ match, noneMatch tagList }
 func parsePreconditions(h http.Header) preconditions {
 	p := preconditions{parseTagList(h["If-Match"]), parseTagList(h["If-None-Match"])}
 	if p.match.unusable() { // a shell removes the quotes from -H "If-Match: "812""
-		if _, err := digits(p.match.text); err == nil {
+		if _, err := digits(plainVersion(p.match.text)); err == nil {
 			p.match.tags = []string{`"` + p.match.text + `"`}
+		}
+	}
+	for _, tags := range [][]string{p.match.tags, p.noneMatch.tags} {
+		for i, tag := range tags {
+			tags[i] = plainTag(tag)
 		}
 	}
 	return p

@@ -19,7 +19,7 @@ var (
 	bytesOf = []field{{"value", text, may, "the bytes as UTF-8 text"}, {"data", coded, may, "the bytes as base64; use this instead of value for binary data"}}
 	entry   = []field{{"table", text, must, "the name of a table"}, {"key", text, must, "the key in text form"}}
 	number  = field{"word", word, may, "a 64-bit little-endian integer; use this instead of value"}
-	version = field{"version", word, may, "the expected version of the key, or 0 if the key must not exist"}
+	version = field{"version", revision, may, "the expected version of the key, or 0 if the key must not exist"}
 )
 
 // parts are the fields of the objects in a transaction, by the name of the field that holds them.
