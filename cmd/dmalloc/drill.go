@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
@@ -119,11 +120,22 @@ later.`,
 	}
 	up.add(cmd)
 	for _, o := range repl.DrillOptions() {
-		values[o.Name] = cmd.Flags().String(o.Name, "", o.Does)
+		placeholder, does, _ := strings.Cut(o.Does, ": ")
+		values[o.Name] = cmd.Flags().String(o.Name, "", does)
+		f := cmd.Flags().Lookup(o.Name)
+		f.Value = namedValue{f.Value, placeholder}
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table, json or csv")
 	return cmd
 }
+
+// namedValue is a flag whose help shows a placeholder, such as FILE, instead of its Go type.
+type namedValue struct {
+	pflag.Value
+	placeholder string
+}
+
+func (v namedValue) Type() string { return v.placeholder }
 
 // soonReplaced is --replace-after, in milliseconds, of a drill that replaces nodes and is not given one.
 const soonReplaced = 1000

@@ -164,7 +164,7 @@ func (p *patience) Set(text string) error {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < minPatience || d > maxPatience {
-		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never", message.Quote(text), minPatience, maxPatience)
+		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s", message.Quote(text), minPatience, maxPatience)
 	}
 	*p = patience(d.Milliseconds())
 	return nil

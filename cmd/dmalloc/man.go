@@ -202,7 +202,10 @@ func (r *roff) option(f *pflag.Flag) {
 	case "int", "uint":
 		name += " N"
 	default:
-		name += " " + strings.ToUpper(value)
+		if !strings.Contains(value, "|") { // a choice such as on|off is typed as it is shown
+			value = strings.ToUpper(value)
+		}
+		name += " " + value
 	}
 	r.term(name)
 	if f.Value.Type() != "bool" && f.DefValue != "" && f.DefValue != "0" && f.DefValue != "[]" {

@@ -30,11 +30,23 @@ func (n number) Set(text string) error {
 	return nil
 }
 
-// readNumbers has all flags of a command, and of those below it, read numbers so.
+// duration is a duration flag whose error shows what to type.
+type duration struct{ pflag.Value }
+
+func (d duration) Set(text string) error {
+	if d.Value.Set(text) != nil {
+		return errors.New("expected a number with a unit, such as 5s, 500ms or 2m")
+	}
+	return nil
+}
+
+// readNumbers wraps the integer and duration flags of a command and its subcommands.
 func readNumbers(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if t := f.Value.Type(); t == "int" || t == "uint64" {
 			f.Value = number{f.Value}
+		} else if _, own := f.Value.(*patience); t == "duration" && !own {
+			f.Value = duration{f.Value}
 		}
 	})
 	for _, c := range cmd.Commands() {

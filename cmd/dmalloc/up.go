@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -272,6 +273,11 @@ func (e topologyError) Unwrap() error { return e.error }
 
 // network reads the links from a DOT file, and the number of nodes, where nothing else says it.
 func (f *upFlags) network(cfg *cluster.Config, dot string) error {
+	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
+		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
+			return message.Errorf(message.InvalidArgument, "topology file %s does not exist; to set the number of nodes, use `-n %d`", message.Quote(dot), count)
+		}
+	}
 	n := f.nodes
 	if n == 0 && f.data != "" {
 		if kept, ok, err := cluster.Kept(f.data); err == nil && ok {
