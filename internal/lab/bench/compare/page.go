@@ -24,7 +24,7 @@ func (r *Report) Page(w io.Writer) error {
 	}
 	met, missed, rest := r.count()
 	fmt.Fprintf(b, "\n## Summary\n\nReplicated systems ran with %s on one machine with %s. The project has set performance targets for many of\n"+
-		"the benchmarks. Including the micro-benchmarks, dmalloc met %d and missed %d", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"), met, missed)
+		"the benchmarks. Including the micro-benchmarks, dmalloc met %s and missed %d", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"), Plural(met, "target"), missed)
 	if rest > 0 {
 		fmt.Fprintf(b, "; %d were not measured", rest)
 	}
