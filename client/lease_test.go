@@ -363,7 +363,9 @@ func TestWaitsForALease(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, "waiting for node 1 to release its lease on 0x500000001000") }) {
+	if !slices.ContainsFunc(said, func(s string) bool {
+		return strings.Contains(s, "waiting for node 1 to release its lease on 0x500000001000")
+	}) {
 		t.Errorf("said %q", said)
 	}
 }
