@@ -131,7 +131,7 @@ func TestUpgradeOfAKeptCluster(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	if out, err := run("f config; r config 5"); err == nil || !strings.Contains(out, "not the name of an allocation") {
+	if out, err := run("f config; r config 5"); err == nil || !strings.Contains(out, "no allocation is named") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
