@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -272,6 +273,10 @@ func (c *command) optionMismatch(matches []form) error {
 // argumentMismatch names the first argument that no form takes, or else the one that is missing.
 func (c *command) argumentMismatch() error {
 	forms, name := c.candidates(), c.fullName()
+	if len(forms) == 0 && len(c.verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
+		advice := cmp.Or(c.slip(), "; expected one of "+strings.Join(c.verb.subcommandNames(), ", "))
+		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.args[0].text), advice)
+	}
 	if len(forms) == 0 {
 		return c.usage("%s does not take %s%s", name, message.Quote(c.args[0].text), c.slip())
 	}

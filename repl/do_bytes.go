@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/hexdump"
 )
 
 func writeVerb() verb {
@@ -229,10 +230,10 @@ func (s *Shell) read(c *call) (result, error) {
 	case s.output != "table":
 		return s.readEncoded(c, a, size)
 	case size > piece:
-		h := newHexdump(s.con, a)
+		h := hexdump.New(s.con, a)
 		err := s.pieces(c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
 		if err == nil {
-			err = h.end()
+			err = h.End()
 		}
 		return result{printed: true}, err
 	}
@@ -248,9 +249,9 @@ func (s *Shell) read(c *call) (result, error) {
 		}
 		return result{text: text}, nil
 	}
-	h := newHexdump(s.con, a)
+	h := hexdump.New(s.con, a)
 	_, _ = h.Write(p)
-	return result{printed: true}, h.end()
+	return result{printed: true}, h.End()
 }
 
 // readEncoded reads for JSON and CSV: the bytes as base64.

@@ -37,7 +37,7 @@ func clusterVerbs() []verb {
 			examples: []string{"resume 1"}},
 		{name: "nodes", forms: []string{""}, run: (*Shell).nodes, effects: []effect{noChange},
 			does:     "list the nodes and their states",
-			more:     "Each row shows a node's process ID, addresses and memory use. The column leads lists the companies that the node leads, and owns lists those of which it stores a replica. The columns detector and for show the state that the other nodes' failure detectors report for it, and for how long. In a narrow terminal they appear below the table, and http may show only the port.",
+			more:     "Each row shows a node's process ID, addresses and memory use. The column \"leads\" lists the companies that the node leads, and \"owns\" lists those of which it stores a replica. The columns \"detector\" and \"for\" show the state that the other nodes' failure detectors report for it, and for how long. In a narrow terminal they appear below the table, and \"http\" may show only the port.",
 			examples: []string{"nodes"}},
 		memoryVerb(),
 		statusVerb(),

@@ -159,7 +159,7 @@ func allDrillOptions() []drillOption {
 			q.cfg.FullHeap = v == "full"
 			return oneOf("--heap", v, heapStates)
 		}},
-		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for 4s longer than this", func(q *drillRequest, v string) (err error) {
+		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for up to TIME plus 4s", func(q *drillRequest, v string) (err error) {
 			if q.cfg.Stuck, err = time.ParseDuration(v); err != nil || q.cfg.Stuck <= 0 {
 				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
 			}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"dmalloc/message"
+	"dmalloc/repl/hexdump"
 )
 
 func dumpVerb() verb {
@@ -115,11 +116,11 @@ func (s *Shell) dumpText(c *call, w io.Writer, x message.Allocation) error {
 	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), blocksText(x.Blocks)); err != nil {
 		return err
 	}
-	h := newHexdump(w, x.Address)
+	h := hexdump.New(w, x.Address)
 	if err := s.pieces(c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.explain(c.ctx, err))
 	}
-	return h.end()
+	return h.End()
 }
 
 // dumpData writes an allocation's bytes as a JSON string of base64.
@@ -145,7 +146,7 @@ func (s *Shell) dumpCSV(c *call, x message.Allocation) error {
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
 	err := s.pieces(c, x.Address, x.Size, func(p []byte) error { // pieces are multiples of a row, but for the last
 		for len(p) > 0 {
-			part := p[:min(perLine, len(p))]
+			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]
 			row[2], row[3], row[4] = strconv.Itoa(offset), hex.EncodeToString(part), ""
 			if text := string(part); printable(text, false) {

@@ -180,6 +180,23 @@ func faultTable(name string, all []client.Fault) result {
 	return r
 }
 
+// checkDown fails if the node is known to be running, so that the user is not asked to confirm a command that the launcher
+// would refuse. If nobody would be asked, it leaves the check to the launcher.
+func (s *Shell) checkDown(c *call, id message.NodeID) error {
+	if s.ask == nil || s.yes || c.flag("--yes") {
+		return nil
+	}
+	ctx, cancel := c.once()
+	defer cancel()
+	nodes, _ := s.heap.Nodes(ctx)
+	for _, n := range nodes {
+		if n.ID == id && n.State != "dead" && n.State != "unknown" {
+			return message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, n.State, id)
+		}
+	}
+	return nil
+}
+
 func (s *Shell) corrupt(c *call) (result, error) {
 	id, err := parseID(c.args[0].text)
 	if err != nil {
@@ -193,6 +210,9 @@ func (s *Shell) corrupt(c *call) (result, error) {
 	}
 	if s.opt.Control == nil {
 		return result{}, noControl("corrupt the files of")
+	}
+	if err := s.checkDown(c, id); err != nil {
+		return result{}, err
 	}
 	if err := s.confirm(c, "This will corrupt the files of node "+id.String()+"."); err != nil {
 		return result{}, err

@@ -3,6 +3,7 @@ package repl
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -43,7 +44,7 @@ func (s *Shell) graph(c *call) (result, error) {
 		if err := WriteFile(name, []byte(dot)); err != nil {
 			return result{}, err
 		}
-		return result{text: fmt.Sprintf("wrote the %s graph to %s\n", what, escape(name, false)), fields: append(fields, field{"size", len(dot)})}, nil
+		return result{text: fmt.Sprintf("wrote the %s graph to %s\n", what, escape(name, false)), note: renderHint(name), fields: append(fields, field{"size", len(dot)})}, nil
 	}
 	if len(s.followed) == maxFollowed {
 		return result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
@@ -53,7 +54,16 @@ func (s *Shell) graph(c *call) (result, error) {
 		return result{}, err
 	}
 	s.followed[name] = stop
-	return result{text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, escape(name, false)), fields: append(fields, field{"follow", true})}, nil
+	return result{text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, escape(name, false)), note: renderHint(name), fields: append(fields, field{"follow", true})}, nil
+}
+
+// renderHint returns a note for a file name that suggests an image, and "" for any other name.
+func renderHint(name string) string {
+	switch format := strings.ToLower(strings.TrimPrefix(filepath.Ext(name), ".")); format {
+	case "png", "svg", "jpg", "jpeg", "gif", "webp", "bmp", "pdf":
+		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s", format, quoted(name))
+	}
+	return ""
 }
 
 // unfollow ends what --follow and `doc watch` began.

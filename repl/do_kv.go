@@ -10,6 +10,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/hexdump"
 )
 
 // Keys is the part of a Heap that is about tables of keys with values.
@@ -48,8 +49,8 @@ func kvVerb() verb {
 	return verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
 		does: "store and read values in key-value tables",
 		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. " +
-			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of any size.\n" +
-			"A value in double quotes is a JSON string, unless it names an existing file and either contains spaces or the table's type cannot be a string. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
+			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
+			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
 			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
@@ -68,8 +69,11 @@ func (s *Shell) makeTable(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	last := t.Types[len(t.Types)-1]
-	return result{text: fmt.Sprintf("table %s, keys %s, type %d %s\n", t.Name, t.Key, len(t.Types), last),
+	last, version := t.Types[len(t.Types)-1], ""
+	if len(t.Types) > 1 {
+		version = fmt.Sprintf(" (type version %d)", len(t.Types))
+	}
+	return result{text: fmt.Sprintf("table %s is ready, with key type %s and value type %s%s\n", t.Name, t.Key, last, version),
 		fields: []field{{"table", t}}, columns: []string{"table", "keys", "type"}, rows: [][]string{{t.Name, t.Key, string(last)}}}, nil
 }
 
@@ -148,10 +152,10 @@ func (s *Shell) getKey(c *call) (result, error) {
 	case printable(string(row.Bytes), true):
 		r.text = strings.TrimSuffix(string(row.Bytes), "\n") + "\n"
 	default:
-		h := newOffsetDump(s.con)
+		h := hexdump.NewOffsets(s.con)
 		_, _ = h.Write(row.Bytes)
 		r.printed = true
-		return r, h.end()
+		return r, h.End()
 	}
 	return r, nil
 }

@@ -10,7 +10,7 @@ import (
 func memoryVerb() verb {
 	return verb{name: "memory", forms: []string{""}, run: (*Shell).memory, effects: []effect{noChange},
 		does:     "show a breakdown of each node's memory use",
-		more:     "The column resident is the resident set size of the node's process, which should stay below limit. The column pages counts heap pages, up to heap_limit, and cache counts pages cached under leases, up to cache_limit. The column other covers the executable, buffers and uncollected garbage. While programs run on cluster memory, mapped shows the memory that their pages use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the table.",
+		more:     "The column \"resident\" is the resident set size of the node's process, which should stay below \"limit\". The column \"pages\" counts heap pages, up to \"heap_limit\", and \"cache\" counts pages cached under leases, up to \"cache_limit\". The column \"other\" covers the executable, buffers and uncollected garbage. While programs run on cluster memory, \"mapped\" shows the memory that their pages use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the table.",
 		examples: []string{"memory"}}
 }
 

@@ -27,13 +27,13 @@ func upgradeVerb() verb {
 		examples: []string{"upgrade"}}
 }
 
-// named is the address of a name. What is none, and no address either, is refused for that.
-func (s *Shell) named(c *call, name string, notAddress error) (message.Addr, error) {
+// named returns the address of the allocation that has this name.
+func (s *Shell) named(c *call, name string) (message.Addr, error) {
 	ctx, cancel := c.once()
 	defer cancel()
 	a, err := s.heap.Named(ctx, name)
 	if message.CodeOf(err) == message.NotAllocated {
-		return 0, message.Errorf(message.CodeOf(notAddress), "%v; it is not the name of an allocation either (`name ls` lists the names)", notAddress)
+		return 0, message.Errorf(message.InvalidArgument, "no allocation is named %s; run `name ls` to list the names, or give an address such as 0x500000001000", message.Quote(name))
 	}
 	return a, err
 }

@@ -64,7 +64,7 @@ func (s *Shell) makeNamespace(c *call) (result, error) {
 		return result{}, err
 	}
 	n := namespaceOf(t)
-	return result{text: fmt.Sprintf("namespace %s, pager %s\n", n.Name, n.Pager), fields: []field{{"namespace", n}}, columns: []string{"namespace", "pager", "options"},
+	return result{text: fmt.Sprintf("namespace %s is ready and uses the %s pager\n", n.Name, n.Pager), fields: []field{{"namespace", n}}, columns: []string{"namespace", "pager", "options"},
 		rows: [][]string{{n.Name, n.Pager, string(n.Options)}}}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/hexdump"
 )
 
 func registerForms() []subcommand {
@@ -19,7 +20,7 @@ func registerForms() []subcommand {
 		{"r REGISTER [FILE]", "print a register's value or save it to a file", noChange, (*Shell).readRegister},
 		{"w REGISTER TEXT", "write the rest of the line to a register", unprovable, (*Shell).writeRegister},
 		{"load REGISTER FILE", "write a file's contents to a register", unprovable, (*Shell).loadRegister},
-		{"ls [NODE]", "list the registers stored on a node (default: the current node)", noChange, (*Shell).listRegisters},
+		{"ls [NODE]", "list the registers stored on this node, or on NODE", noChange, (*Shell).listRegisters},
 		{"at NODE REGISTER", "print one node's copy of a register, which may be stale", noChange, (*Shell).registerAt},
 		{"who REGISTER", "show a register's shard, epoch and replicas, its next replicas during a move and, if it is signed, the replicas caught lying", noChange, (*Shell).registerPlace},
 		{"members", "list the nodes that store registers", noChange, (*Shell).registerMembers},
@@ -131,10 +132,10 @@ func (s *Shell) showRegister(number uint64, x client.Register, more field) (resu
 	case data == "":
 		r.text = strings.TrimSuffix(text, "\n") + "\n"
 	default:
-		h := newOffsetDump(s.con)
+		h := hexdump.NewOffsets(s.con)
 		_, _ = h.Write(x.Value)
 		r.printed = true
-		return r, h.end()
+		return r, h.End()
 	}
 	return r, nil
 }

@@ -43,8 +43,8 @@ func snapForms() []subcommand {
 		{"every off", "stop taking scheduled snapshots", noChange, (*Shell).scheduleSnapshots},
 		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", noChange, (*Shell).checkSnapshots},
 		{"rm SNAPSHOT...", "remove snapshots", noChange, (*Shell).dropSnapshots},
-		{"save SNAPSHOT FILE [--since SNAPSHOT]", "export a snapshot to a file (- for standard output); --since makes the file incremental", noChange, (*Shell).saveSnapshot},
-		{"load FILE", "import a snapshot file from any cluster (- for standard input)", noChange, (*Shell).loadSnapshot},
+		{"save SNAPSHOT FILE [--since SNAPSHOT]", "export a snapshot to a file (- for standard output)", noChange, (*Shell).saveSnapshot},
+		{"load FILE", "import a snapshot file (- for standard input)", noChange, (*Shell).loadSnapshot},
 	}
 }
 
@@ -52,8 +52,8 @@ func snapVerb() verb {
 	return verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
 		does: "take, compare and restore snapshots of the heap",
 		more: "A snapshot captures the whole heap at one instant. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
-			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys and documents. In `snap ls`, copies is the replica count of the least replicated company, and alone is the space that `snap rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations, but does not affect registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation.",
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys and documents. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
+			"`snap restore` ends all leases and discards later allocations, but does not affect registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster.",
 		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.with(snapForms())
 }
 
@@ -135,7 +135,7 @@ func (s *Shell) listSnapshots(c *call) (result, error) {
 	}
 	r := result{fields: []field{{"snapshots", some(all)}, {"schedule", planned}}, empty: "no snapshots; run `snap` to take one",
 		columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, right: []bool{false, false, true, true, true},
-		show: s.toPerson(sizes(message.RoughSize, "size", "alone"))}
+		narrow: narrowSnapshots, show: s.toPerson(sizes(message.RoughSize, "size", "alone"))}
 	if planned != nil {
 		r.note = "the cluster takes a snapshot " + schedule(*planned)
 	}

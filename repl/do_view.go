@@ -40,6 +40,9 @@ func (s *Shell) sql(c *call) (result, error) {
 		return result{}, c.usage("missing QUERY for `sql`")
 	}
 	found, err := s.heap.SQL(c.ctx, c.tail)
+	if err != nil && strings.Contains(err.Error(), "no such table") { // SQLite has no separate code for this
+		err = message.Errorf(message.CodeOf(err), "%v; `sql` reads only the page table (see `h sql`); to read a key-value table, use `kv ls TABLE`", err)
+	}
 	if err != nil {
 		return result{}, err
 	}

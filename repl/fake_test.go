@@ -360,6 +360,9 @@ func (f *fake) SQL(ctx context.Context, query string) (message.Rows, error) {
 	if !strings.HasPrefix(strings.ToLower(query), "select") {
 		return message.Rows{}, message.Errorf(message.InvalidArgument, "only a SELECT is allowed here")
 	}
+	if strings.HasSuffix(query, "from accounts") {
+		return message.Rows{}, message.Errorf(message.InvalidArgument, "the query was refused: no such table: accounts")
+	}
 	return message.Rows{Columns: []string{"id", "address", "what"}, More: true, Rows: [][]any{{1.0, float64(0x500000001000), "a<b>\x1b[31m"}, {2.5, nil, "日本語, \"so\""}}}, nil
 }
 

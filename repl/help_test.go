@@ -33,6 +33,11 @@ func TestFirstScreenOfHelp(t *testing.T) {
 // The overview names every command and subcommand. It and the pages lose no words in a narrow terminal.
 func TestOverview(t *testing.T) {
 	lines := overviewLines(0)
+	for _, line := range lines {
+		if len(line) > 80 && !strings.Contains(line, "  also: ") {
+			t.Errorf("this summary needs two lines at 80 columns: %s", line)
+		}
+	}
 	words := func(s string) string { return strings.Join(strings.Fields(s), " ") }
 	for _, width := range []int{60, 80} {
 		narrow := overviewLines(width)
@@ -143,6 +148,9 @@ func TestHelpLookup(t *testing.T) {
 		{"h job sum", "job JOB INPUT", ""},
 		{"h FAULT INJECTION", "\npartition GROUPS ", ""},
 		{"h company", "A company is a shard", ""},
+		{"h term", "GENERATION:NUMBER", ""},
+		{"h version", "GENERATION:NUMBER", ""},
+		{"h generation", "GENERATION:NUMBER", ""},
 		{"h compan", "companies\n\n", ""},
 		{"h lease", "A lease is a node's", ""},
 		{"h monkey", "`h chaos testing`", ""},

@@ -88,6 +88,12 @@ func (l *layout) toFooter(separator string, columns ...string) {
 			}
 		}
 	}
+	l.groupNodes("%s: %s", named(values, func(v string) string { return strings.TrimPrefix(v, separator) }))
+}
+
+// groupNodes adds a footer line for each distinct value. values has an element for each row, and format receives the
+// nodes and their value.
+func (l *layout) groupNodes(format string, values []string) {
 	for first, v := range values {
 		if v == "" || slices.Index(values, v) < first {
 			continue
@@ -104,7 +110,7 @@ func (l *layout) toFooter(separator string, columns ...string) {
 		} else if len(ids) == len(l.rows) {
 			nodes = "each node"
 		}
-		l.footer = append(l.footer, nodes+": "+v[len(separator):])
+		l.footer = append(l.footer, fmt.Sprintf(format, nodes, v))
 	}
 }
 
@@ -128,13 +134,13 @@ var (
 
 	narrowNodes = []func(*layout){
 		func(l *layout) {
-			l.edit("for", "for", func(_ int, cell string) string { // whole seconds, so that more nodes share a line
+			reports := l.remove("detector")
+			for i, cell := range l.remove("for") {
 				if d, err := time.ParseDuration(cell); err == nil {
-					return d.Round(time.Second).String()
+					reports[i] += " for " + d.Round(time.Second).String() // whole seconds, so that more nodes share a line
 				}
-				return cell
-			})
-			l.toFooter(" ", "detector", "for")
+			}
+			l.groupNodes("the failure detectors have reported %s as %s", reports)
 			if l.uniform("cache") {
 				l.toFooter(" ", "cache")
 			}
@@ -170,6 +176,27 @@ var (
 		(*layout).shorten,
 		func(l *layout) {
 			l.toFooter(", ", slices.DeleteFunc(slices.Clone(l.columns[2:]), func(c string) bool { return !l.uniform(c) })...)
+		},
+	}
+
+	narrowSnapshots = []func(*layout){
+		func(l *layout) {
+			l.edit("allocations", "allocs", func(_ int, cell string) string { return cell })
+			for _, column := range []string{"size", "alone"} { // not shorten, which would also change the notes
+				l.edit(column, column, func(_ int, cell string) string { return shortUnits.Replace(cell) })
+			}
+		},
+		func(l *layout) {
+			day, _, _ := strings.Cut(l.rows[0][1], " ")
+			if !slices.ContainsFunc(l.rows, func(row []string) bool { return !strings.HasPrefix(row[1], day) }) {
+				l.edit("taken", "taken", func(_ int, cell string) string { return cell[len(day)+1:] })
+				l.footer = append(l.footer, "each snapshot was taken on "+day)
+			}
+		},
+		func(l *layout) {
+			if l.uniform("copies") {
+				l.footer = append(l.footer, "each snapshot has "+l.remove("copies")[0]+" copies")
+			}
 		},
 	}
 

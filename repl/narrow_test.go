@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -84,7 +85,7 @@ func TestTablesFit80Columns(t *testing.T) {
 			facts  []string
 		}{
 			"who _":     {"term", []string{"1:12", "in the allocation of 100 bytes at 0x5000"}},
-			"nodes":     {"owns", []string{"4100004", "127.0.0.1:40004", ":50004", "node 3: detector suspect for 3s", "detector alive for 12m34s"}},
+			"nodes":     {"owns", []string{"4100004", "127.0.0.1:40004", ":50004", "the failure detectors have reported node 3 as suspect for 3s", "alive for 12m34s"}},
 			"companies": {"allocs", []string{"0x504000000000", "1:12", "300M/341M", "123456", "64 GiB of addresses"}},
 			"memory":    {"other", []string{"904", "each node: limit 1280 MiB, heap_limit 1 GiB, cache_limit 64 MiB"}},
 			"stats":     {"max_us", []string{"1600000.0", "register_reads_one_round_percent", "87.5"}},
@@ -99,6 +100,55 @@ func TestTablesFit80Columns(t *testing.T) {
 				if !strings.Contains(got, fact) {
 					t.Errorf("%s at %d nodes lacks %q", command, size[0], fact)
 				}
+			}
+		}
+	}
+}
+
+// notedSnapshots has a snapshot with a note, and the one that a restore of it took some time later.
+type notedSnapshots struct {
+	*fake
+	later time.Duration
+}
+
+func (f notedSnapshots) KeptSnapshots(context.Context) ([]client.KeptSnapshot, error) {
+	all := make([]client.KeptSnapshot, 2)
+	for i := range all {
+		x := &all[i]
+		x.ID, x.Size, x.Alone, x.Copies, x.Wanted = strings.Repeat("7c", 32), 100, 900<<10, 3, 3
+		x.TakenMS = time.Date(2026, 1, 2, 12, 0, 0, 0, time.Local).Add(time.Duration(i) * f.later).UnixMilli()
+	}
+	all[0].Note, all[1].Undoes = "before the 2 KiB mistake", all[0].ID
+	return all, nil
+}
+
+func TestSnapshotsFit80Columns(t *testing.T) {
+	for _, later := range []time.Duration{time.Minute, 48 * time.Hour} {
+		got := printedAt(t, notedSnapshots{newFake(), later}, 80, "snap ls")
+		t.Log("\n" + got)
+		lines := strings.Split(got, "\n")
+		if !strings.HasSuffix(lines[0], "note") || !strings.HasSuffix(lines[1], "before the 2 KiB mistake") || !strings.Contains(lines[2], "snap restore") ||
+			!strings.Contains(got, "2026-01-02") || !strings.Contains(got, "3 of 3") || slices.ContainsFunc(lines, func(l string) bool { return len(l) > 80 }) {
+			t.Errorf("snapshots that are %v apart do not fit, or lack a fact", later)
+		}
+	}
+}
+
+func TestGenerationsAreExplained(t *testing.T) {
+	for _, output := range outputs {
+		for _, restored := range []bool{false, true} {
+			var heap Heap = newFake()
+			if restored {
+				heap = restoredCluster{newFake(), 5, 3}
+			}
+			var out, errs bytes.Buffer
+			o, err := Options{Heap: heap, Out: &out, Err: &errs, Output: output}.WithDefaults()
+			if err != nil {
+				t.Fatal(err)
+			}
+			newShell(o, newConsole(&out, &errs, nil, nil)).runLine(t.Context(), "companies")
+			if strings.Contains(errs.String(), "1:12 means term 12 of generation 1") != (restored && output == "table") {
+				t.Errorf("as %s, restored %v: said %q", output, restored, &errs)
 			}
 		}
 	}

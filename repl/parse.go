@@ -252,7 +252,7 @@ func (s *Shell) parseAddress(c *call, w word) (message.Addr, error) {
 	} else {
 		var err error
 		if a, err = message.ParseAddr(base); err != nil && message.IsName(base) {
-			a, err = s.named(c, base, err)
+			a, err = s.named(c, base)
 		}
 		if err != nil {
 			return 0, err

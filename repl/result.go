@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,6 +61,20 @@ func (r result) shownCell(column, cell string) string {
 		return r.show(column, cell)
 	}
 	return cell
+}
+
+// termLegend explains the first term in the table that is shown with a generation. It returns "" if there is none.
+func (r result) termLegend() string {
+	j := slices.Index(r.columns, "term")
+	if j < 0 || r.literal || r.text != "" {
+		return ""
+	}
+	for _, row := range r.rows {
+		if generation, term, ok := strings.Cut(r.shownCell("term", row[j]), ":"); ok {
+			return fmt.Sprintf("%[1]s:%[2]s means term %[2]s of generation %[1]s; see `h generation`", generation, term)
+		}
+	}
+	return ""
 }
 
 // Escape makes text harmless to a terminal, as the shell does with its own messages (REPL4). Newlines and tabs stay.

@@ -63,9 +63,16 @@ func suggestion(name string) string {
 	return "`" + name + "` (" + does + ")"
 }
 
-// slip suggests the subcommand that the first argument may be a misspelling of; "" if none is close.
+// subcommandSynonyms maps words that other tools use to the subcommands that do the same here.
+var subcommandSynonyms = map[string]string{"del": "rm", "delete": "rm", "remove": "rm", "list": "ls", "set": "put"}
+
+// slip suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
 func (c *command) slip() string {
-	if near := Nearest(strings.ToLower(c.args[0].text), c.verb.subcommandNames()); near != "" {
+	typed, names := strings.ToLower(c.args[0].text), c.verb.subcommandNames()
+	if slices.Contains(names, subcommandSynonyms[typed]) {
+		typed = subcommandSynonyms[typed]
+	}
+	if near := Nearest(typed, names); near != "" {
 		return "; did you mean `" + c.verb.name + " " + near + "`?"
 	}
 	return ""

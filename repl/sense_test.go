@@ -53,7 +53,8 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"kil 2 --yes", true, true, ""},
 		{"kil 2", false, true, ""},
 		{"rev 2 --wipe", true, false, "deletes all data"},
-		{"corr 2", true, false, "will corrupt the files"},
+		{"kill 2; corr 2", true, true, "will corrupt the files"},
+		{"corrupt 2", true, false, ""}, // refused without a question, because the node is alive
 		{"di full 2", true, false, "di is short for disk"},
 		{"sta", true, false, ""},
 	} {

@@ -378,8 +378,12 @@ func (s *Shell) print(cmd string, r result, took time.Duration) error {
 			}
 		}
 	default:
+		legend := r.termLegend() // before printTable, which formats the cells in place
 		if err := s.printTable(r); err != nil {
 			return err
+		}
+		if legend != "" {
+			s.con.say("", legend)
 		}
 	}
 	if r.note != "" {

@@ -12,21 +12,22 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/message"
+	"dmalloc/repl/hexdump"
 )
 
 // A hex dump can be read back, whatever pieces it was written in.
 func TestHexdumpRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		lines := rapid.SliceOfN(rapid.SliceOfN(rapid.ByteRange(0, 2), perLine, perLine), 0, 8).Draw(t, "lines")
-		data := append(bytes.Join(lines, nil), rapid.SliceOfN(rapid.Byte(), 0, perLine).Draw(t, "rest")...)
+		lines := rapid.SliceOfN(rapid.SliceOfN(rapid.ByteRange(0, 2), hexdump.PerLine, hexdump.PerLine), 0, 8).Draw(t, "lines")
+		data := append(bytes.Join(lines, nil), rapid.SliceOfN(rapid.Byte(), 0, hexdump.PerLine).Draw(t, "rest")...)
 		var b bytes.Buffer
-		h := newHexdump(&b, 0x500000001000)
+		h := hexdump.New(&b, 0x500000001000)
 		for rest := data; len(rest) > 0; {
 			n := rapid.IntRange(1, len(rest)).Draw(t, "piece")
 			_, _ = h.Write(rest[:n])
 			rest = rest[n:]
 		}
-		if err := h.end(); err != nil {
+		if err := h.End(); err != nil {
 			t.Fatal(err)
 		}
 		if got := undump(t, b.String(), 0x500000001000); !bytes.Equal(got, data) {

@@ -1,4 +1,4 @@
-package repl
+package hexdump
 
 import (
 	"bytes"
@@ -8,15 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// perLine is how many bytes a line of a hex dump shows.
-const perLine = 16
+// PerLine is how many bytes a line of a hex dump shows.
+const PerLine = 16
 
 // dumpBuffer is how many bytes of text a dump gathers before it writes them.
 const dumpBuffer = 64 << 10
 
-// hexdump writes bytes as `hexdump -C` does, with heap addresses (or offsets): hexadecimal, then text; lines that repeat
+// Writer writes bytes as `hexdump -C` does, with heap addresses (or offsets): hexadecimal, then text; lines that repeat
 // the one before become a single *, and the end address closes the dump. Write writes all full lines before it returns.
-type hexdump struct {
+type Writer struct {
 	w       io.Writer
 	at      message.Addr
 	offsets bool   // at counts from the beginning of what is dumped, and is no address
@@ -27,13 +27,14 @@ type hexdump struct {
 	err     error
 }
 
-func newHexdump(w io.Writer, at message.Addr) *hexdump { return &hexdump{w: w, at: at} }
+// New returns a Writer for bytes that start at a heap address.
+func New(w io.Writer, at message.Addr) *Writer { return &Writer{w: w, at: at} }
 
-// newOffsetDump dumps what lies nowhere in the heap.
-func newOffsetDump(w io.Writer) *hexdump { return &hexdump{w: w, offsets: true} }
+// NewOffsets returns a Writer for bytes that have no heap address. Its lines begin with offsets.
+func NewOffsets(w io.Writer) *Writer { return &Writer{w: w, offsets: true} }
 
 // where begins a line with its address, as the address prints itself.
-func (h *hexdump) where() {
+func (h *Writer) where() {
 	if !h.offsets {
 		h.out = strconv.AppendUint(append(h.out, "0x"...), uint64(h.at), 16)
 		return
@@ -45,28 +46,28 @@ func (h *hexdump) where() {
 }
 
 // Write adds the next bytes of the dump.
-func (h *hexdump) Write(p []byte) (int, error) {
+func (h *Writer) Write(p []byte) (int, error) {
 	n := len(p)
 	if len(h.pending) > 0 {
-		k := min(perLine-len(h.pending), len(p))
+		k := min(PerLine-len(h.pending), len(p))
 		h.pending = append(h.pending, p[:k]...)
 		p = p[k:]
-		if len(h.pending) < perLine {
+		if len(h.pending) < PerLine {
 			return n, h.err
 		}
 		h.line(h.pending)
 		h.pending = h.pending[:0]
 	}
-	for ; len(p) >= perLine; p = p[perLine:] {
-		h.line(p[:perLine])
+	for ; len(p) >= PerLine; p = p[PerLine:] {
+		h.line(p[:PerLine])
 	}
 	h.pending = append(h.pending, p...)
 	h.flush()
 	return n, h.err
 }
 
-// end prints what is left, and where the dump ends.
-func (h *hexdump) end() error {
+// End prints what is left, and where the dump ends.
+func (h *Writer) End() error {
 	if len(h.pending) > 0 {
 		h.show(h.pending)
 		h.at += message.Addr(len(h.pending))
@@ -78,7 +79,7 @@ func (h *hexdump) end() error {
 	return h.err
 }
 
-func (h *hexdump) line(p []byte) {
+func (h *Writer) line(p []byte) {
 	switch {
 	case !bytes.Equal(p, h.before):
 		h.show(p)
@@ -88,14 +89,14 @@ func (h *hexdump) line(p []byte) {
 		h.out = append(h.out, "*\n"...)
 		h.starred = true
 	}
-	h.at += perLine
+	h.at += PerLine
 }
 
-func (h *hexdump) show(p []byte) {
+func (h *Writer) show(p []byte) {
 	const digits = "0123456789abcdef"
 	h.where()
 	b := append(h.out, ' ')
-	for i := range perLine {
+	for i := range PerLine {
 		if i%8 == 0 {
 			b = append(b, ' ')
 		}
@@ -119,7 +120,7 @@ func (h *hexdump) show(p []byte) {
 }
 
 // flush writes the lines that were gathered.
-func (h *hexdump) flush() {
+func (h *Writer) flush() {
 	if h.err == nil && len(h.out) > 0 {
 		_, h.err = h.w.Write(h.out)
 	}
