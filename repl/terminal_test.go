@@ -243,7 +243,7 @@ func TestInteractive(t *testing.T) {
 	p.sees("canceled; nothing was changed")
 	p.sees(promptShown)
 	p.types("recover 2\r")
-	p.sees(`Every\s+acknowledged\s+operation\s+after\s+index\s+41\s+may\s+then\s+be\s+lost`)
+	p.sees(`every\s+acknowledged\s+operation\s+after\s+index\s+41\s+may\s+be\s+lost`)
 	p.sees("Type yes to continue: ")
 	p.types("no\r")
 	p.sees("canceled; nothing was changed")
