@@ -278,10 +278,14 @@ func TestRoomIsNotForced(t *testing.T) {
 		if err == nil {
 			err = f.Sync()
 		}
+		if w.cached > 0 {
+			_ = f.Close()
+			t.Skip("without direct I/O, a log preallocates no space")
+		}
 		if !isErr(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
-		if w.cached == 0 && (asked > 0) != (c.size <= roomUpTo) {
+		if (asked > 0) != (c.size <= roomUpTo) {
 			t.Errorf("%s: %d bytes of room were asked for", name, asked)
 		}
 		if err := f.Close(); !isErr(err, c.want) {

@@ -6,7 +6,7 @@
 //	unix.go        shared by Linux and macOS
 //	native.go      Linux
 //	fallback.go    macOS, and Linux with the tag "portable"
-//	os_linux.go    what even the fallbacks cannot share: constants, and the call that makes a file durable
+//	os_linux.go    what even the fallbacks cannot share: constants, the boot ID, and the call that makes a file durable
 //	os_darwin.go
 //	os_windows.go  the few functions that the client needs
 //

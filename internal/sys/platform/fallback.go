@@ -27,9 +27,6 @@ func Uptime() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// BootID returns "", so callers must assume that the machine has restarted.
-func BootID() string { return "" }
-
 // Readable waits until a read from one of the descriptors would not block, and returns the index of the first such
 // descriptor. It returns -1 after the timeout, and EINTR if a signal interrupts it.
 //

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 	"unsafe"
@@ -24,12 +23,6 @@ func Uptime() time.Duration {
 	// The call never blocks, so it can bypass the scheduler. It cannot fail: every kernel that Go supports has the clock.
 	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uptimeClock, uintptr(unsafe.Pointer(&ts)), 0)
 	return time.Duration(ts.Nano())
-}
-
-// BootID returns a string that changes whenever the machine restarts, or "" if there is none.
-func BootID() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(b))
 }
 
 // Readable waits until a read from one of the descriptors would not block, and returns the index of the first such

@@ -19,3 +19,9 @@ func Datasync(fd uintptr) error {
 		return err
 	})
 }
+
+// BootID returns a string that changes whenever the machine restarts, or "" if there is none.
+func BootID() string {
+	id, _ := unix.Sysctl("kern.bootsessionuuid")
+	return id
+}

@@ -1,6 +1,11 @@
 package platform
 
-import "golang.org/x/sys/unix"
+import (
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
 
 const (
 	unreadRequest  = unix.TIOCINQ
@@ -12,4 +17,10 @@ const (
 // Datasync makes a file's contents durable, together with the metadata that is needed to read them.
 func Datasync(fd uintptr) error {
 	return uninterrupted(func() error { return unix.Fdatasync(int(fd)) })
+}
+
+// BootID returns a string that changes whenever the machine restarts, or "" if there is none.
+func BootID() string {
+	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(b))
 }
