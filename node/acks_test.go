@@ -169,18 +169,22 @@ func TestAcksOfReplaced(t *testing.T) {
 				t.Fatalf("company %s: %v %v", c.ID, a, err)
 			}
 		}
-		for _, n := range h.Nodes {
-			r := n.Owners().Replica(c.ID)
-			if r == nil || !r.Leads() {
-				continue
+		// Leadership moves while owners are replaced, and a leader drops the query when it steps down.
+		for answered := false; !answered; time.Sleep(10 * time.Millisecond) {
+			if ctx.Err() != nil {
+				t.Fatalf("no leader of company %s listed its members", c.ID)
 			}
-			members, _, err := r.Members(ctx, d)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, node := range members.Voting {
-				if node == away {
-					t.Errorf("company %s acknowledges without node %s, which is still its owner", c.ID, away)
+			for _, n := range h.Nodes {
+				r := n.Owners().Replica(c.ID)
+				if r == nil || !r.Leads() {
+					continue
+				}
+				members, _, err := r.Members(ctx, d)
+				answered = answered || err == nil
+				for _, node := range members.Voting {
+					if node == away {
+						t.Errorf("company %s acknowledges without node %s, which is still its owner", c.ID, away)
+					}
 				}
 			}
 		}
