@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/sys/platform"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
