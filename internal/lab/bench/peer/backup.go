@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"dmalloc/internal/sys/platform"
 )
 
 const backupGrace = 2 * time.Second // for a program that was told to end
@@ -101,7 +103,7 @@ func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 	}
 	cmd := exec.CommandContext(ctx, s.kind.program, args...)
 	var said bytes.Buffer
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &said, &said, Bound(), backupGrace
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &said, &said, platform.ChildAttr(), backupGrace
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "BORG_BASE_DIR=" + dir, "BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes"}
 	if err := cmd.Run(); err != nil {
 		if cause := context.Cause(ctx); cause != nil {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+
+	"dmalloc/internal/sys/platform"
 )
 
 // process is one that a peer is made of. It can be started again after it was killed.
@@ -37,7 +39,7 @@ func (p *process) start() error {
 	}
 	defer log.Close()
 	cmd := exec.Command(p.program, p.args...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, Bound()
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, platform.ChildAttr()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", p.name, err)
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"dmalloc/internal/sys/platform"
 )
 
 // Works of unmodified programs, which time themselves.
@@ -74,7 +76,7 @@ func RunProgram(ctx context.Context, work string, cfg Config, size uint64, lengt
 // figure runs a command, and finds a number in what it prints.
 func figure(ctx context.Context, pattern string, words ...string) (float64, error) {
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.SysProcAttr = Bound()
+	cmd.SysProcAttr = platform.ChildAttr()
 	out, err := cmd.CombinedOutput()
 	found := regexp.MustCompile(pattern).FindSubmatch(out)
 	if err != nil || found == nil {

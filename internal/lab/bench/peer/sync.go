@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -54,7 +55,7 @@ func launchPouch(s *Server, _ Config) error {
 		}
 	}
 	cmd := exec.Command("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
-	cmd.Dir, cmd.SysProcAttr = s.dir, Bound()
+	cmd.Dir, cmd.SysProcAttr = s.dir, platform.ChildAttr()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("npm ci: %w: %s", err, out[max(0, len(out)-500):])
 	}
@@ -91,7 +92,7 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 	defer os.RemoveAll(dir)
 	cmd := exec.CommandContext(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir)
 	var said strings.Builder
-	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, Bound(), &said
+	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, platform.ChildAttr(), &said
 	out, err := cmd.Output()
 	if err != nil {
 		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w: %.500s", err, said.String())

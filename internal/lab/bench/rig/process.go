@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -61,7 +62,7 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, string(p), args...)
 	var out, said bytes.Buffer
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &said, peer.Bound(), clientGrace
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &said, platform.ChildAttr(), clientGrace
 	if err := cmd.Run(); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause // that it was killed is only how it ended
