@@ -21,7 +21,7 @@ import (
 // how long after its acknowledgement an edit is seen, what thousands of streams of one document cost, and what they cost its writers.
 func TestWatchSpeed(t *testing.T) {
 	if os.Getenv("DMALLOC_MEASURE") == "" {
-		t.Skip("it measures, and judges nothing: set DMALLOC_MEASURE=1")
+		t.Skip("this is a benchmark without assertions; set DMALLOC_MEASURE=1 to run it")
 	}
 	l := start(t, "-n", "3")
 	l.must("ns add todo")

@@ -18,7 +18,7 @@ import (
 func TestLongOutside(t *testing.T) {
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		t.Skip("this is no git checkout, so there is no repository to serve")
+		t.Skip("not a git checkout, so there is no repository to serve")
 	}
 	source, err := os.ReadFile("testdata/outside/main.go")
 	if err != nil {
