@@ -41,3 +41,21 @@ func TestParseIndexRejects(t *testing.T) {
 		}
 	}
 }
+
+func FuzzParseIndex(f *testing.F) {
+	for _, s := range []string{"812", "1:17", "0:0", "1:", ":1", "1:2:3", "18446744073709551615", "16777216:1", "1:1099511627776"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		n, err := ParseIndex(s)
+		if err != nil {
+			if !errors.Is(err, strconv.ErrSyntax) && !errors.Is(err, strconv.ErrRange) {
+				t.Errorf("ParseIndex(%q) returned %v", s, err)
+			}
+			return
+		}
+		if back, err := ParseIndex(IndexText(n)); back != n || err != nil {
+			t.Errorf("%q is %d, which prints as %q and parses as %d, %v", s, n, IndexText(n), back, err)
+		}
+	})
+}

@@ -154,3 +154,21 @@ func TestArgumentsSurvive(t *testing.T) {
 		}
 	})
 }
+
+// Stored texts contain users' text, so Reword must handle any input (REFUSAL3).
+func FuzzReword(f *testing.F) {
+	for code, rules := range catalog {
+		for _, r := range rules {
+			f.Add(uint8(code), strings.Join(r.stored.text, "1"))
+		}
+	}
+	f.Fuzz(func(t *testing.T, code uint8, text string) {
+		shown := Reword(message.Code(code), text)
+		if shown != text && len(shown) > message.MaxText {
+			t.Errorf("%q became %d bytes, which do not fit in a reply", text, len(shown))
+		}
+		if again := Reword(message.Code(code), shown); again != shown {
+			t.Errorf("%q became %q, and then %q", text, shown, again)
+		}
+	})
+}
