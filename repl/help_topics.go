@@ -103,7 +103,7 @@ var terms = []topic{
 		"A version identifies the last change to a key. `kv put` prints it, and --if makes a change conditional on it. After a restore or a recovery, new versions are shown as GENERATION:NUMBER, such as 1:17 (see `h generation`).",
 		"tables.md", []string{"kv"}},
 	{"generation", []string{"generations"},
-		"A generation is one lifetime of a company's Raft group and log. `snap restore` starts a new generation of every company, and `recover` of one company. Terms, log indexes, key versions and document revisions are then shown as GENERATION:NUMBER, such as 2:3; generation 0 is omitted. JSON and CSV combine both parts into one number.",
+		"A generation is one lifetime of a company's Raft group and log. `snap restore` starts a new generation for every company; `recover` starts one for a single company. Terms, log indexes, key versions and document revisions are then shown as GENERATION:NUMBER, such as 2:3. In generation 0, only the number is shown. JSON and CSV combine both parts into one number.",
 		"watching.md", []string{"snap", "recover", "leaders"}},
 	{"directory", nil,
 		"The directory is company 0. It stores the cluster's metadata, such as the list of nodes and the owners of every company.",
