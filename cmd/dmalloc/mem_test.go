@@ -27,7 +27,7 @@ func TestSharedMemoryFromGo(t *testing.T) {
 	touching := h.begin(1, "env", counterVariable+"=go", binary, "run", self)
 	copying := h.begin(2, "env", counterVariable+"=go", compiled(t, "confined"), self)
 	touching.says("<nil>")
-	copying.says("transparent access to shared memory is not available on this host:")
+	copying.says("shared memory cannot be paged in on demand:")
 	c.want("store 8 1", "1")
 	c.want("wake 8 1", "0")
 	touching.finishes()
