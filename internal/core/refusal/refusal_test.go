@@ -161,6 +161,9 @@ func FuzzReword(f *testing.F) {
 		for _, r := range rules {
 			f.Add(uint8(code), strings.Join(r.stored.text, "1"))
 		}
+		if len(rules) > 0 { // a short run never grows an input to the limit
+			f.Add(uint8(code), strings.Join(rules[0].stored.text, strings.Repeat("1", message.MaxText)))
+		}
 	}
 	f.Fuzz(func(t *testing.T, code uint8, text string) {
 		shown := Reword(message.Code(code), text)
