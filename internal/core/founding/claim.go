@@ -1,0 +1,46 @@
+package founding
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Claim decides as which node an empty data directory joins, after [Next] has returned [Join]. d is the cluster's
+// current directory, and record is nil if the cluster's nodes have none.
+//
+// It returns the member that last had this node's address: that member has lost its disk, and returns as a new
+// incarnation. If there is no such member, it returns [message.NoNode], and the node joins under a new ID. If wait is not
+// empty, it says why the node cannot decide yet.
+func Claim(self Report, address string, now Survey, record *Record, d *message.Directory) (id message.NodeID, wait string) {
+	addressOf := func(n message.Node) string {
+		if n.Address == "" && record != nil && int(n.ID) < len(record.Founders) { // it has never started
+			return record.Founders[n.ID].Address
+		}
+		return n.Address
+	}
+	answers := func(id message.NodeID) bool {
+		return slices.ContainsFunc(now, func(a Answer) bool { return a.Report != nil && a.Report.Cluster != "" && a.Report.Node.ID == id })
+	}
+	members := d.Present()
+	id = message.NoNode
+	for _, n := range members {
+		if n.Key == self.Nonce && n.Boot == 0 && n.Incarnation == 0 {
+			return message.NoNode, "" // this directory was admitted, and was interrupted before it stored its ID
+		}
+		if addressOf(n) == address && !answers(n.ID) { // FOUNDING4
+			id = n.ID // the latest, if several have had the address
+		}
+	}
+	if id == message.NoNode {
+		return id, ""
+	}
+	// Retiring a member invalidates its files, so it must not be one that has moved and is merely down.
+	unknown := slices.DeleteFunc(slices.Clone(now), func(a Answer) bool {
+		return a.Report != nil || slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return addressOf(n) == a.Address })
+	})
+	if len(unknown) > 0 {
+		return message.NoNode, "this node has the last known address of node " + id.String() + ", which may have moved: " + unanswered(unknown) + "; start that node, or remove it from --peers"
+	}
+	return id, ""
+}

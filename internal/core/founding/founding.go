@@ -1,0 +1,217 @@
+package founding
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// Record says how a cluster was created. Every node computes the first directory from Settings and Hosts.
+type Record struct {
+	Settings message.Settings `json:"settings"`
+	Hosts    []string         `json:"hosts"`              // of the founders, by node ID
+	Founders []Founder        `json:"founders,omitempty"` // by node ID; empty if a launcher created the cluster
+}
+
+// Founder is a node as it was when the cluster was created.
+type Founder struct {
+	Address string `json:"address"`
+	Nonce   uint64 `json:"nonce"`
+}
+
+// Report is what a node says about itself in reply to PEER.
+type Report struct {
+	// A node that has no cluster yet sends these.
+	Nonce    uint64           `json:"nonce,omitempty"`
+	Peers    []string         `json:"peers,omitempty"`
+	Settings message.Settings `json:"settings,omitzero"` // of the cluster that it would create
+	Seen     []uint64         `json:"seen,omitempty"`    // from its last Step
+
+	// A member of a cluster sends these. An older binary has no Record and no Known.
+	Cluster string         `json:"cluster,omitempty"`
+	Node    message.Node   `json:"node,omitzero"`
+	Record  *Record        `json:"record,omitempty"`
+	Known   []message.Node `json:"known,omitempty"` // the other members, with their addresses
+}
+
+// Answer is the outcome of asking one address.
+type Answer struct {
+	Address string
+	Report  *Report // nil if there was no reply
+	Failure string  // why there was none
+}
+
+// Survey has an answer for each listed peer, including the node that asks, in the order of the sorted list.
+type Survey []Answer
+
+// Action is what a node does next.
+type Action int
+
+// The actions. The package comment says when each applies.
+const (
+	Wait Action = iota
+	Found
+	Adopt
+	Join
+)
+
+// Step is an action with its arguments.
+type Step struct {
+	Action   Action
+	Why      string         // Wait: what the node is waiting for
+	Conflict bool           // Wait: the configuration is wrong, so waiting will not help
+	Seen     []uint64       // Wait: the nonces of all nodes, if all are new and agree; the next report must have them
+	Record   Record         // Found, Adopt: to be stored before the node starts or answers again
+	ID       message.NodeID // Found, Adopt
+	Via      Answer         // Join: a member of the cluster
+}
+
+// Next decides from a survey. self is this node's report, and address its entry in self.Peers. The caller must carry out
+// the step before it starts the next survey.
+func Next(self Report, address string, now Survey) Step {
+	var members, silent []Answer
+	for _, a := range now {
+		switch {
+		case a.Address == address && a.Report == nil: // FOUNDING4
+			return Step{Why: fmt.Sprintf("this node cannot reach itself at %s (%s); check --advertise and --listen", address, a.Failure)}
+		case a.Address == address && (a.Report.Cluster != "" || a.Report.Nonce != self.Nonce):
+			return conflict("this node's address %s leads to another node; give each node its own entry in --peers", address)
+		case a.Report == nil:
+			silent = append(silent, a)
+		case a.Report.Cluster != "":
+			members = append(members, a)
+		}
+	}
+	if len(members) > 0 {
+		return enter(self, members)
+	}
+	seen, nonces := map[uint64]string{}, []uint64{}
+	for _, a := range now {
+		if a.Report == nil {
+			continue
+		}
+		if other, twice := seen[a.Report.Nonce]; twice {
+			return conflict("%s and %s lead to the same node, or to copies of one data directory; list each node once, and start each with an empty directory", other, a.Address)
+		}
+		seen[a.Report.Nonce], nonces = a.Address, append(nonces, a.Report.Nonce)
+		if what, theirs, ours := difference(*a.Report, self); what != "" {
+			return conflict("the node at %s has %s %s, but this node has %s; start all nodes with the same settings", a.Address, what, theirs, ours)
+		}
+	}
+	switch {
+	case len(silent) > 0:
+		return Step{Why: "a new cluster needs all of its nodes, but " + unanswered(silent)}
+	case address != now[0].Address: // FOUNDING2
+		return Step{Why: fmt.Sprintf("all nodes are up, and the node at %s has yet to create the cluster", now[0].Address), Seen: nonces}
+	}
+	for _, a := range now[1:] {
+		if !slices.Equal(a.Report.Seen, nonces) { // FOUNDING1
+			return Step{Why: fmt.Sprintf("all nodes are up, but the node at %s has not reached all of them yet", a.Address), Seen: nonces}
+		}
+	}
+	return Step{Action: Found, Record: newRecord(self.Settings, now)}
+}
+
+func conflict(format string, args ...any) Step {
+	return Step{Why: fmt.Sprintf(format, args...), Conflict: true}
+}
+
+func unanswered(silent []Answer) string {
+	parts := make([]string, len(silent))
+	for i, a := range silent {
+		parts[i] = fmt.Sprintf("%s (%s)", a.Address, a.Failure)
+	}
+	return "there is no reply from " + strings.Join(parts, ", ")
+}
+
+// enter decides how to enter the cluster that members belong to.
+func enter(self Report, members []Answer) Step {
+	via := members[0]
+	for _, a := range members {
+		if a.Report.Cluster != via.Report.Cluster {
+			return conflict("the node at %s belongs to cluster %s, but the node at %s belongs to cluster %s; list the nodes of one cluster in --peers", via.Address, via.Report.Cluster, a.Address, a.Report.Cluster)
+		}
+		if r := a.Report.Record; r != nil && (via.Report.Record == nil || len(r.Founders) > len(via.Report.Record.Founders)) {
+			via = a
+		}
+	}
+	if r := via.Report.Record; r != nil {
+		id := slices.IndexFunc(r.Founders, func(f Founder) bool { return f.Nonce == self.Nonce })
+		if id >= 0 && !hasRun(message.NodeID(id), members) { // FOUNDING3
+			return Step{Action: Adopt, Record: *r, ID: message.NodeID(id)}
+		}
+	}
+	return Step{Action: Join, Via: via}
+}
+
+// hasRun reports whether any member knows of a start of the node. An empty directory that has the node's nonce is then
+// an old copy.
+func hasRun(id message.NodeID, members []Answer) bool {
+	started := func(n message.Node) bool { return n.ID == id && (n.Boot > 0 || n.Incarnation > 0 || n.Gone) }
+	return slices.ContainsFunc(members, func(a Answer) bool {
+		return started(a.Report.Node) || slices.ContainsFunc(a.Report.Known, started)
+	})
+}
+
+func newRecord(settings message.Settings, all Survey) Record {
+	r, sum := Record{Settings: settings}, sha256.New()
+	for _, a := range all {
+		r.Founders = append(r.Founders, Founder{a.Address, a.Report.Nonce})
+		r.Hosts = append(r.Hosts, HostOf(a.Address))
+		sum.Write(binary.LittleEndian.AppendUint64(nil, a.Report.Nonce))
+	}
+	r.Settings.Cluster = hex.EncodeToString(sum.Sum(nil)[:8])
+	return r
+}
+
+// HostOf returns the host part of HOST:PORT.
+func HostOf(address string) string {
+	return strings.Trim(address[:max(strings.LastIndexByte(address, ':'), 0)], "[]")
+}
+
+// difference names the first setting in which two new nodes disagree, with the value of each.
+func difference(a, b Report) (what, first, second string) {
+	x, y := describe(a), describe(b)
+	for i := range x {
+		if x[i] != y[i] {
+			return x[i].name, x[i].value, y[i].value
+		}
+	}
+	return "", "", ""
+}
+
+type setting struct{ name, value string }
+
+func describe(r Report) []setting {
+	s := r.Settings
+	registers, replaceAfter := "plain", "never"
+	if s.Signed {
+		registers = "signed"
+	}
+	if ms, ever := s.Patience(); ever {
+		replaceAfter = fmt.Sprintf("%gs", float64(ms)/1000)
+	}
+	cache := s.Cache
+	if cache == 0 {
+		cache = message.DefaultCache
+	}
+	return []setting{
+		{"--peers", strings.Join(r.Peers, ",")},
+		{"a binary for data format", fmt.Sprint(s.Version)},
+		{"--replicas", fmt.Sprint(s.Replicas)},
+		{"--memory", message.FormatSize(s.Memory)},
+		{"--companies", fmt.Sprint(s.Companies)},
+		{"--registers", registers},
+		{"--register-replicas", fmt.Sprint(s.RegisterReplicas)},
+		{"--acks", s.Acks},
+		{"--replace-after", replaceAfter},
+		{"--cache", message.FormatSize(cache)},
+		{"--write-back", fmt.Sprint(s.WriteBack)},
+		{"--runs", fmt.Sprint(s.Runs)},
+	}
+}
