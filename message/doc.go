@@ -436,6 +436,9 @@
 //	125 FORMAT           value                     value 0, to any node: the answer's value is the newest format that its
 //	                                               program supports. Otherwise, to company 0: Unsupported if a member's
 //	                                               program may not support format value. It changes nothing
+//	126 PEER             data                      to any node, also one that has no cluster yet: the answer's data is a
+//	                                               report (package founding) as JSON. A node sends the addresses that it
+//	                                               knows as data, a JSON array of Node; a client's data is ignored
 //
 // The sections before have the others:
 //

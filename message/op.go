@@ -167,6 +167,8 @@ const (
 
 	FORMAT // value 0: the newest format that the node's program supports; otherwise: whether all members support format Value
 
+	PEER // who this node is, and where it knows the others to be, as JSON; a node sends its own table in Data
+
 	opEnd
 )
 
@@ -307,6 +309,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	TERM:    logged("TERM", ToOwnLog, FromNobody, "lead", noReceipt, noDoubt, anyFormat),
 	GOSSIP:  unlogged("GOSSIP", ToNode, FromNodes, sendOnce, allowLate),
 	MEMBER:  unlogged("MEMBER", ToNode, FromNodes, sendOnce, allowLate),
+	PEER:    unlogged("PEER", ToNode, FromJoinersOrNodes, repeatable, allowLate),
 	APPLIED: unlogged("APPLIED", ToNode, FromNodes, sendOnce, allowLate),
 
 	// Membership and placement. Anyone may ask for a change; only nodes plan one or report its progress.

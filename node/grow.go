@@ -257,10 +257,8 @@ func (n *Node) spreadNews(again bool) {
 			n.leaving.Do(func() { close(n.left) })
 		}
 	}
-	if told := n.told.Load(); told != nil {
-		for _, x := range *told {
-			put(x)
-		}
+	for _, x := range n.overrides(d) {
+		put(x)
 	}
 	if again || !maps.Equal(peers, n.peers) {
 		n.peers = peers

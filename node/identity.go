@@ -111,6 +111,32 @@ func openIdentity(dir string, cfg Config, seats []kept) (*identity, error) {
 	return id, id.save(dir)
 }
 
+// Stored says whose files a data directory holds.
+type Stored struct {
+	ID          message.NodeID
+	Incarnation uint64
+	Format      int // of the cluster, as far as the node has heard
+}
+
+// ReadStored reads the identity in a data directory. It returns nil if dir has no node's files.
+func ReadStored(dir string) (*Stored, error) {
+	b, err := os.ReadFile(filepath.Join(dir, identityFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		if entries, err := os.ReadDir(filepath.Join(dir, "raft")); err == nil && len(entries) > 0 {
+			return nil, message.Errorf(message.Corrupt, "%s contains a Raft log but no %s, so some of the node's files are missing; run `revive ID --wipe`", dir, identityFile)
+		}
+		return nil, nil
+	}
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "cannot read the node's identity file: %v", err)
+	}
+	found, err := decodeIdentity(b)
+	if err != nil {
+		return nil, message.Errorf(message.Corrupt, "%s in %s is corrupt (%v); run `revive ID --wipe`", identityFile, dir, err)
+	}
+	return &Stored{found.Node, found.Incarnation, found.Version}, nil
+}
+
 // matches refuses the files of another cluster, node, version or incarnation.
 func (id *identity) matches(dir string, want *identity) error {
 	switch {

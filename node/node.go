@@ -24,7 +24,9 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/founding"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/discovery"
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/member"
@@ -49,7 +51,7 @@ type Config struct {
 	ID          message.NodeID
 	Settings    message.Settings
 	Hosts       []string // of the nodes that the cluster was made with, by id
-	Host        string   // this node's own, if it came later
+	Host        string   // this node's own, if it came later or may have moved
 	Dir         string   // the node's own, kept between its starts
 	Listener    net.Listener
 	HTTP        net.Listener
@@ -57,7 +59,12 @@ type Config struct {
 	Join        bool // the node came later or lost its disk: take up the replicas that the directory gives this incarnation
 	// Found is the directory of the cluster that a node joins by itself. Nobody tells it where the others are: it goes
 	// by the directory alone. nil: the launcher tells.
-	Found   *message.Directory
+	Found *message.Directory
+	// Discovery has the node find the others itself. nil: the launcher tells, or only the directory does.
+	Discovery *discovery.Peers
+	Founders  []founding.Founder // of a cluster that was created without a launcher
+	Drills    bool               // a node without a launcher accepts injected faults
+
 	Control string // where the launcher listens; empty if there is none
 	Peers   []message.Node
 	Faults  fault.View // what is wrong on purpose from the start
@@ -117,6 +124,7 @@ type Node struct {
 	learnt    atomic.Pointer[message.Directory] // what directory was made of
 	encoded   atomic.Pointer[encoded]
 	told      atomic.Pointer[[]message.Node] // where the launcher says that nodes are
+	found     atomic.Pointer[[]message.Node] // where package discovery has found them
 
 	electMu  sync.Mutex
 	election *election.History
@@ -363,42 +371,6 @@ func (n *Node) begun(id message.CompanyID, replica uint64) error {
 		k.Started = false // to be kept at the next tick
 	}
 	return err
-}
-
-// SetPeers takes in where the other nodes listen now, and which are dead.
-func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
-	down := map[message.NodeID]bool{}
-	for _, id := range dead {
-		down[id] = true
-	}
-	n.transport.SetDown(down)
-	if len(peers) == 0 {
-		return
-	}
-	n.told.Store(&peers)
-	for {
-		old := n.directory.Load()
-		d := old.Clone()
-		n.address(d)
-		if n.directory.CompareAndSwap(old, d) {
-			break
-		}
-	}
-	n.spreadNews(true)
-}
-
-// address puts into a directory where the launcher says that nodes are. The log may still have the
-// addresses of an earlier start, under which nobody would be found.
-func (n *Node) address(d *message.Directory) {
-	told := n.told.Load()
-	if told == nil {
-		return
-	}
-	for _, p := range *told {
-		if have := d.Node(p.ID); have != nil && p.Address != "" && p.Incarnation >= have.Incarnation {
-			have.Address, have.HTTP = p.Address, p.HTTP
-		}
-	}
 }
 
 // spawn starts a task that Close waits for; false once Close has begun.

@@ -43,6 +43,7 @@ func (n *Node) openServices() (err error) {
 		n.names.Service(n.documents.Change),
 		jobs.Service(),
 		n.statusWatch.Service(),
+		n.newDiscovery().Service(),
 		n.coreService(),
 	)
 	return err

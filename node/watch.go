@@ -24,14 +24,8 @@ const (
 
 // announce tells the directory that the node has started, and ends the node when its files are too old.
 func (n *Node) announce() {
-	me := message.Node{ID: n.cfg.ID, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation, Signs: n.receipts.Key().Public()}
-	me.Host = n.cfg.Host
-	if int(n.cfg.ID) < len(n.cfg.Hosts) {
-		me.Host = n.cfg.Hosts[n.cfg.ID]
-	}
-	if n.cfg.HTTP != nil {
-		me.HTTP = n.cfg.HTTP.Addr().String()
-	}
+	me := n.self()
+	me.Signs = n.receipts.Key().Public()
 	for n.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
 		err := n.heap.Change(ctx, message.BOOT, me)

@@ -1,0 +1,40 @@
+package discovery
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// table has the latest known start of each node.
+type table map[message.NodeID]message.Node
+
+// Compare orders two descriptions of one node by the start that they describe.
+func Compare(a, b message.Node) int {
+	return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Boot, b.Boot))
+}
+
+// merge takes the entries that describe later starts, and reports whether there were any. With seen, it also takes
+// those that describe the same start, because this node has just reached them at that address.
+func (t table) merge(nodes []message.Node, seen bool) (changed bool) {
+	for _, n := range nodes {
+		if n.ID >= message.MaxNodes || n.Address == "" && n.Incarnation == 0 && !n.Gone {
+			continue
+		}
+		old, known := t[n.ID]
+		entry := message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP, Boot: n.Boot, Incarnation: n.Incarnation, Gone: n.Gone || old.Gone}
+		if order := Compare(entry, old); known && (order < 0 || order == 0 && !seen) {
+			entry, entry.Gone = old, n.Gone || old.Gone
+		}
+		if !known || entry != old {
+			t[n.ID], changed = entry, true
+		}
+	}
+	return changed
+}
+
+func (t table) list() []message.Node {
+	return slices.SortedFunc(maps.Values(t), func(a, b message.Node) int { return cmp.Compare(a.ID, b.ID) })
+}

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"dmalloc/client"
+	"dmalloc/internal/core/founding"
+	"dmalloc/internal/server/discovery"
+	"dmalloc/message"
+)
+
+// The log may have the addresses of an earlier start, at which nobody listens. So a node puts what the launcher says, and
+// what it has discovered, on top of each directory that it takes in.
+
+// SetPeers takes in where the launcher says that the other nodes listen, and which are dead.
+func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
+	down := map[message.NodeID]bool{}
+	for _, id := range dead {
+		down[id] = true
+	}
+	n.transport.SetDown(down)
+	if len(peers) == 0 {
+		return
+	}
+	n.told.Store(&peers)
+	n.readdress()
+}
+
+// readdress applies changed addresses to the current directory and to the transport.
+func (n *Node) readdress() {
+	for {
+		old := n.directory.Load()
+		d := old.Clone()
+		n.address(d)
+		if n.directory.CompareAndSwap(old, d) {
+			break
+		}
+	}
+	n.spreadNews(true)
+}
+
+// overrides returns the addresses that take precedence over those in d. A later element wins.
+func (n *Node) overrides(d *message.Directory) (all []message.Node) {
+	if found := n.found.Load(); found != nil {
+		for _, p := range *found {
+			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 {
+				all = append(all, p)
+			}
+		}
+	}
+	if told := n.told.Load(); told != nil {
+		all = append(all, *told...)
+	}
+	return all
+}
+
+// address puts the overrides into a directory.
+func (n *Node) address(d *message.Directory) {
+	for _, p := range n.overrides(d) {
+		if have := d.Node(p.ID); have != nil && p.Address != "" && p.Incarnation >= have.Incarnation {
+			have.Address, have.HTTP = p.Address, p.HTTP
+		}
+	}
+}
+
+// self describes this start of the node.
+func (n *Node) self() message.Node {
+	me := message.Node{ID: n.cfg.ID, Host: n.cfg.Host, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation}
+	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) {
+		me.Host = n.cfg.Hosts[n.cfg.ID]
+	}
+	if n.cfg.HTTP != nil {
+		me.HTTP = n.cfg.HTTP.Addr().String()
+	}
+	return me
+}
+
+func (n *Node) newDiscovery() *discovery.Service {
+	return discovery.New(host{n}, discovery.Config{
+		Peers:  n.cfg.Discovery,
+		Record: founding.Record{Settings: n.cfg.Settings, Hosts: n.cfg.Hosts, Founders: n.cfg.Founders},
+		Prober: discovery.Prober{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard},
+		Self:   n.self(), Admitted: n.admitted, Away: n.away, Learn: n.learn,
+		Apply: func(found []message.Node) {
+			n.found.Store(&found)
+			n.readdress()
+		},
+	})
+}
