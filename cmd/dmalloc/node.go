@@ -4,293 +4,196 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
-	"net"
 	"os"
 	"os/signal"
-	"runtime"
-	"runtime/debug"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/certs"
 	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/server/web"
-	"dmalloc/internal/transport/auth"
+	"dmalloc/internal/daemon"
 	"dmalloc/message"
-	"dmalloc/node"
 )
 
-// nodeCommand runs one node. The launcher hands it its configuration as a line on standard input and
-// then, whenever they change, the addresses of its peers; the node answers with events on standard output.
+// nodeFlags are those of a single node.
+type nodeFlags struct {
+	settingsFlags
+	peers, join                   string
+	listen, advertise, http, host string
+	data, spill, config           string
+	certs, tokens                 string
+	origins, public, pagers       []string
+	insecure, debug, drills       bool
+}
+
+func (f *nodeFlags) add(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.peers, "peers", "", "message addresses of all nodes of the cluster, including this one, as HOST:PORT,HOST:PORT,…")
+	fl.StringVar(&f.join, "join", "", "join a running cluster as an additional node, through any of these HOST:PORT,HOST:PORT,…")
+	pathVar(fl, &f.data, "data", "", "data directory; required with --peers (default with --join: a temporary directory, so that every start joins as a new node)")
+	fl.StringVar(&f.listen, "listen", "", "HOST:PORT of the message port (default: this node's entry in --peers; with --join, a free port)")
+	fl.StringVar(&f.advertise, "advertise", "", "HOST:PORT at which other nodes and clients reach the message port (default: this node's entry in --peers, or --listen)")
+	fl.StringVar(&f.http, "http", "", "HTTP address, as HOST:PORT (default: 127.0.0.1 and the message port plus 1000; with --join, a free port)")
+	fl.StringVar(&f.host, "host", "", "name of this host; a company's replicas are placed on different hosts where possible")
+	f.settingsFlags.add(fl)
+	pathVar(fl, &f.spill, "spill", "", spillUsage)
+	pathVar(fl, &f.config, "config", "", "read the configuration from this file instead of standard input")
+	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
+	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
+	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)
+	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)
+	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
+	fl.BoolVar(&f.drills, "drills", false, "allow injected faults on this node")
+	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/")
+}
+
+// standaloneOnly are the flags that a launcher's node gets from its configuration instead.
+var standaloneOnly = []string{"data", "listen", "advertise", "http", "host", "spill", "drills",
+	"memory", "replicas", "companies", "register-replicas", "registers", "replace-after", "cache", "write-back", "runs", "acks"}
+
+// nodeCommand runs one node, as a service or for a launcher.
 func nodeCommand() *cobra.Command {
-	var file, dir, tokens string
-	var sites, publicURLs, hosts []string
-	var join joinFlags
-	var debug, insecure bool
+	var f nodeFlags
 	cmd := &cobra.Command{
-		Use:   "node [--config FILE] | node --join HOST:PORT",
-		Short: "run a single node, or join one to a running cluster",
-		Long: `Run a single node.
+		Use:   "node --peers A,B,C --data DIR | node --join HOST:PORT",
+		Short: "run a single node as a service",
+		Long: `Run a single node until it receives SIGTERM. It needs no launcher, so systemd or a container can run it.
 
-With --join, the node needs no launcher, so systemd can run it. It joins the cluster through the node at HOST:PORT,
-prints its id and addresses, and serves until it receives SIGTERM. When restarted with the same --data, it keeps
-its id. If it is down for longer than the cluster's --replace-after, its replicas move to other nodes, but it
-remains a member and can return. To remove it permanently, run ` + "`node remove ID`" + ` in a shell.
+With --peers, run the same command on every host, in any order. Empty nodes wait until all listed nodes are up,
+and then create a cluster. A node with data starts immediately, and looks for the others at their last known
+addresses and at --peers. A node that has lost its data directory rejoins and copies its data from the others.
 
-Without --join, the node runs as the launcher (` + "`dmalloc up`" + `) starts it. It reads its configuration as one line of
-JSON from --config or standard input, followed by a {"peers":[…]} line on standard input whenever peer addresses
-change. It prints {"event":"listening",…}, {"event":"ready"} and {"event":"failed",…} on standard output.`,
+With --join, an empty node joins a running cluster under a new id, and never creates one.
+
+A node that is down for longer than --replace-after loses its replicas to other nodes, but can return. To remove
+a node permanently, run ` + "`node remove ID`" + ` in a shell.
+
+Without --peers and --join, the node runs as the launcher (` + "`dmalloc up`" + `) starts it. It reads its configuration as one
+line of JSON from --config or standard input, followed by a {"peers":[…]} line on standard input whenever peer
+addresses change. It prints {"event":"listening",…}, {"event":"ready"} and {"event":"failed",…} on standard output.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
-			origins, err := readOrigins("allow-origin", sites)
-			if err != nil {
-				return err
+			f.given(cmd)
+			if f.peers != "" || f.join != "" {
+				return f.runStandalone(cmd.Context())
 			}
-			public, err := readOrigins("public-url", publicURLs)
-			if err != nil {
-				return err
-			}
-			pagers, err := readPagerHosts(hosts)
-			if err != nil {
-				return err
-			}
-			if join.address != "" {
-				if file != "" {
-					return usage("--join cannot be combined with --config: a joining node gets its configuration from the cluster")
-				}
-				join.certs, join.insecure, join.debug, join.origins, join.pagers = dir, insecure, debug, origins, pagers
-				join.public = public
-				if tokens != "" {
-					if join.tokens, join.token, err = readTokens(tokens); err != nil {
-						return err
-					}
-				}
-				return runJoin(cmd.Context(), join, os.Stdout)
-			}
-			if cmd.Flags().Changed("join") {
-				return usage("--join is empty; specify the HOST:PORT of any node in the cluster (run `nodes` to list the addresses)")
-			}
-			for _, name := range []string{"data", "listen", "http", "host", "memory", "spill"} {
+			for _, name := range []string{"join", "peers"} {
 				if cmd.Flags().Changed(name) {
-					return usage("--%s requires --join", name)
+					return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
 				}
 			}
-			lines := bufio.NewReaderSize(os.Stdin, 1<<20)
-			var first []byte
-			if file != "" {
-				first, err = os.ReadFile(file)
-			} else {
-				first, err = lines.ReadBytes('\n')
-			}
-			if err != nil && len(first) == 0 {
-				return usage("read node configuration: %v", err)
-			}
-			var cfg cluster.NodeConfig
-			if err := text.UnmarshalJSON(first, &cfg); err != nil {
-				return usage("invalid node configuration in %s: %v", cmp.Or(file, "standard input"), err)
-			}
-			cfg.Debug, cfg.Insecure = cfg.Debug || debug, cfg.Insecure || insecure
-			if dir != "" {
-				cfg.Certs = dir
-			}
-			if tokens != "" {
-				if cfg.Tokens, err = web.ReadTokens(tokens); err != nil {
-					return exit{exitUsage, err}
+			for _, name := range standaloneOnly {
+				if cmd.Flags().Changed(name) {
+					return usage("--%s requires --join or --peers", name)
 				}
 			}
-			cfg.Origins = append(cfg.Origins, origins...)
-			cfg.PublicURLs = append(cfg.PublicURLs, public...)
-			cfg.Pagers = append(cfg.Pagers, pagers...)
-			return runNode(cmd.Context(), cfg, lines, os.Stdout)
+			return f.runLaunched(cmd.Context())
 		},
 	}
-	pathVar(cmd.Flags(), &file, "config", "", "read the configuration from this file instead of standard input")
-	fl := cmd.Flags()
-	fl.StringVar(&join.address, "join", "", "join the cluster through the node at this HOST:PORT")
-	pathVar(fl, &join.data, "data", "", "with --join: data directory (default: a temporary directory, so that every start joins as a new node)")
-	fl.StringVar(&join.listen, "listen", "", "with --join: HOST:PORT at which other nodes reach this node (default: a free port)")
-	fl.StringVar(&join.http, "http", "", "with --join: HTTP address, as HOST:PORT (default: a free port on loopback)")
-	fl.StringVar(&join.host, "host", "", "with --join: name of this host; a company's replicas are placed on different hosts where possible")
-	fl.Var(&join.memory, "memory", "with --join: heap memory that this node contributes (default: the cluster's --memory)")
-	pathVar(fl, &join.spill, "spill", "", "with --join: "+spillUsage)
-	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
-	pathVar(cmd.Flags(), &tokens, "token-file", "", tokensUsage)
-	cmd.Flags().StringArrayVar(&sites, "allow-origin", nil, originsUsage)
-	cmd.Flags().StringArrayVar(&publicURLs, "public-url", nil, publicUsage)
-	cmd.Flags().StringSliceVar(&hosts, "pager-hosts", nil, pagersUsage)
-	cmd.Flags().BoolVar(&insecure, "insecure", false, insecureUsage)
-	cmd.Flags().BoolVar(&debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/")
+	f.add(cmd)
 	return cmd
 }
 
-// threads is how many threads of a node run Go code at once. One that waits for a page from the disk of --spill counts, too.
-func threads(spill string) int {
-	if spill != "" {
-		return 8
+// apply adds the flags that every node takes to its configuration, and returns the token that the node presents.
+func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
+	origins, err := readOrigins("allow-origin", f.origins)
+	if err != nil {
+		return "", err
 	}
-	return max(2, min(4, runtime.NumCPU()))
+	public, err := readOrigins("public-url", f.public)
+	if err != nil {
+		return "", err
+	}
+	pagers, err := readPagerHosts(f.pagers)
+	if err != nil {
+		return "", err
+	}
+	cfg.Origins, cfg.PublicURLs, cfg.Pagers = append(cfg.Origins, origins...), append(cfg.PublicURLs, public...), append(cfg.Pagers, pagers...)
+	cfg.Debug, cfg.Insecure, cfg.Certs = cfg.Debug || f.debug, cfg.Insecure || f.insecure, cmp.Or(f.certs, cfg.Certs)
+	if f.tokens != "" {
+		cfg.Tokens, token, err = readTokens(f.tokens)
+	}
+	return cmp.Or(token, environmentToken()), err
 }
 
-func runNode(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out io.Writer) error {
-	runtime.GOMAXPROCS(threads(cfg.Spill))
+func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
+	cfg := daemon.Config{Join: daemon.SplitList(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
+		Node: cluster.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout, Status: func(string, bool) {}}
+	switch {
+	case f.peers != "" && f.join != "":
+		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
+	case f.config != "":
+		return usage("--config cannot be combined with --join or --peers")
+	case f.peers != "" && f.data == "":
+		return usage("--peers requires --data DIR, because a node stores its identity there")
+	case f.peers != "":
+		if cfg.Peers, err = daemon.ParsePeers(f.peers); err != nil {
+			return usage("--peers: %v", err)
+		}
+		cfg.Out = io.Discard // the log has the same facts
+	case len(cfg.Join) == 0:
+		return usage("--join is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)")
+	}
+	if err := f.settingsFlags.apply(&cfg.Settings); err != nil {
+		return err
+	}
+	if cfg.Token, err = f.apply(&cfg.Node); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
+	defer stop()
+	err = daemon.NewProcess(version(), os.Stderr, slog.LevelInfo).Standalone(ctx, cfg)
+	if needsToken(err) {
+		err = fmt.Errorf("%w; to give a joining node a token, pass a copy of the cluster's token file with --token-file", err)
+	}
+	return nodeExit(err, f.certs)
+}
+
+func (f *nodeFlags) runLaunched(ctx context.Context) error {
+	var cfg cluster.NodeConfig
+	if _, err := f.apply(&cfg); err != nil { // before it waits for standard input
+		return err
+	}
+	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
+	read := func() ([]byte, error) { return lines.ReadBytes('\n') }
+	if f.config != "" {
+		read = func() ([]byte, error) { return os.ReadFile(f.config) }
+	}
+	first, err := read()
+	if err != nil && len(first) == 0 {
+		return usage("read node configuration: %v", err)
+	}
+	cfg = cluster.NodeConfig{}
+	if err := text.UnmarshalJSON(first, &cfg); err != nil {
+		return usage("invalid node configuration in %s: %v", cmp.Or(f.config, "standard input"), err)
+	}
+	if _, err := f.apply(&cfg); err != nil {
+		return err
+	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGINT) // the terminal's Ctrl-C is the shell's
-	tell := func(e cluster.Event) { _ = json.NewEncoder(out).Encode(e) }
-	fail := func(err error) error {
-		tell(cluster.Event{Event: "failed", Code: message.CodeOf(err).String(), Message: err.Error()})
+	return nodeExit(daemon.NewProcess(version(), os.Stderr, slog.LevelWarn).Launched(ctx, cfg, lines, os.Stdout), f.certs)
+}
+
+// nodeExit maps a node's error to its exit status.
+func nodeExit(err error, certs string) error {
+	_, failed := errors.AsType[daemon.Failure](err)
+	_, open := errors.AsType[*cluster.OpenError](err)
+	switch {
+	case err == nil:
+		return nil
+	case failed || message.CodeOf(err) == message.Corrupt:
 		return exit{exitFailed, err}
-	}
-	if err := cfg.Guarded(); err != nil {
-		_ = fail(err)
+	case open:
 		return exit{exitUsage, err}
 	}
-	own, err := as(cfg.Certs, certs.Node(cfg.ID))
-	if err != nil {
-		return fail(err)
-	}
-	listen := func(what, address string) (net.Listener, error) {
-		l, err := net.Listen("tcp", address)
-		if err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "node %s cannot listen on %s for %s: %v", cfg.ID, address, what, unwrapped(err))
-		}
-		return reachedAs(l, cfg.Called), nil
-	}
-	messages, err := listen("messages", cfg.Listen)
-	if err != nil {
-		return fail(err)
-	}
-	pages, err := listen("HTTP", cfg.HTTPListen)
-	if err != nil {
-		return fail(err)
-	}
-	tell(cluster.Event{Event: "listening", Address: messages.Addr().String(), HTTP: pages.Addr().String()})
-	failPower := node.WatchPower(cfg.Dir)
-	// next reads the next line that is not a power failure.
-	next := func() (cluster.Told, error) {
-		line, err := readTold(in)
-		if err == nil && line.PowerFails {
-			if err := failPower(); err != nil {
-				_ = fail(err)
-			}
-			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			select {}
-		}
-		return line, err
-	}
-	first, err := next()
-	if err != nil {
-		return fail(fmt.Errorf("wait for peer addresses: %w", err))
-	}
-	kept, guard := &journal{}, auth.NewGuard(cfg.Tokens)
-	n, err := node.Start(node.Config{
-		ID: cfg.ID, Settings: cfg.Settings, Hosts: cfg.Hosts, Dir: cfg.Dir, Listener: messages, HTTP: pages, Incarnation: cfg.Incarnation,
-		Join: cfg.Join, Control: cfg.Control, Peers: first.Peers.Peers, Faults: wrong(first.Peers), Version: version(), Debug: cfg.Debug, Certs: own.Certs, Tokens: cfg.Tokens, Guard: guard, Origins: cfg.Origins, Pagers: cfg.Pagers,
-		PublicURLs: cfg.PublicURLs, Collect: collectWithin, OnGrid: true, Spill: cfg.Spill,
-		Journal: kept.Last, Log: slog.New(slog.NewTextHandler(io.MultiWriter(os.Stderr, kept), &slog.HandlerOptions{Level: slog.LevelWarn})),
-	})
-	if err != nil {
-		return fail(err)
-	}
-	defer n.Close()
-	var pipe *cluster.Pipe
-	if cfg.Orders {
-		pipe = cluster.NewPipe()
-		n.SetLauncher(pipe.Call)
-		go func() { // ends with the process: nothing else can end a write that the launcher does not read
-			for e := range pipe.Events() {
-				tell(e)
-			}
-		}()
-	} else {
-		n.SetLauncher(nil)
-	}
-	if cfg.Control == "" && !cfg.Orders {
-		defer openDoor(cfg.Settings.Cluster, cfg.ID, messages, cfg.Certs, guard).Close()
-	}
-	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, Turn: p.Turn}) }
-	took(first.Peers)
-	ended := make(chan error, 1)
-	go func() { // ends with standard input, which ends with the process or its launcher
-		for {
-			line, err := next()
-			if err != nil {
-				ended <- err
-				return
-			}
-			if line.Answer != nil && pipe != nil {
-				pipe.Answered(*line.Answer)
-				continue
-			}
-			n.SetPeers(line.Peers.Peers, line.Down)
-			n.SetFaults(wrong(line.Peers))
-			took(line.Peers)
-		}
-	}()
-	ready := make(chan error, 1)
-	go func() { ready <- n.Ready(ctx) }()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case err := <-n.Failed():
-			return fail(err)
-		case err := <-ready:
-			if err == nil {
-				tell(cluster.Event{Event: "ready"})
-			}
-		case err := <-ended:
-			if errors.Is(err, io.EOF) && cfg.Control == "" && !cfg.Orders {
-				ended = nil // started by hand or by systemd: nobody talks to it
-				continue
-			}
-			return nil // the launcher is gone
-		}
-	}
-}
-
-// wrong is what a line of peers says to be wrong with this node on purpose.
-func wrong(p cluster.Peers) fault.View {
-	if p.Faults == nil {
-		return fault.View{}
-	}
-	return *p.Faults
-}
-
-// readTold takes the next line of what this node is told.
-func readTold(in *bufio.Reader) (p cluster.Told, err error) {
-	line, err := in.ReadBytes('\n')
-	if err != nil && len(line) == 0 {
-		return p, err
-	}
-	if err := json.Unmarshal(line, &p); err != nil {
-		return p, fmt.Errorf("read message from launcher: %w", err)
-	}
-	return p, nil
-}
-
-// unwrapped drops what a network error repeats: operation and address.
-func unwrapped(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) {
-		return op.Err
-	}
-	return err
-}
-
-// collectWithin has the collector work harder when the process nears so many bytes, and when the heap has grown by so
-// many percent.
-func collectWithin(limit uint64, growth int) {
-	debug.SetMemoryLimit(int64(min(limit, math.MaxInt64)))
-	debug.SetGCPercent(growth)
+	return unreached(err, certs)
 }

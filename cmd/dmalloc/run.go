@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -14,13 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/preload"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/uffd"
-	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -235,16 +232,4 @@ func mapdCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&worker, "worker", false, "run as the worker process of a mapd supervisor")
 	return cmd
-}
-
-// openDoor lets programs in at a node that no warden has started. A node without a door, which is nil, serves all but programs.
-func openDoor(id string, node message.NodeID, messages net.Listener, certs string, guard *auth.Guard) *ctlsock.Porter {
-	address := messages.Addr().String()
-	b := ctlsock.Brief{Cluster: id, Node: node, Listen: address, Certs: certs, Tokens: guard.Tokens(), Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: node, Address: address}}}))}
-	if n, ok := messages.(named); ok {
-		b.Listen = n.Listener.Addr().String()
-		b.Called, _, _ = net.SplitHostPort(address)
-	}
-	p, _ := ctlsock.Listen(b) // `dmalloc run` says what is wrong
-	return p
 }

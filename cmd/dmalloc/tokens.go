@@ -1,19 +1,14 @@
 package main
 
 import (
-	"context"
 	"crypto/rand"
 	"errors"
 	"os"
-	"slices"
 	"strings"
 
-	"dmalloc/client"
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
-	"dmalloc/message"
 )
 
 // tokenVariable holds the caller's token. It is not a flag, because every user can see a command line.
@@ -45,39 +40,4 @@ func ensureFullToken(cfg *cluster.Config) {
 		key := auth.KeyOf(cfg.Token)
 		cfg.Tokens = append(cfg.Tokens, key[:])
 	}
-}
-
-// followGuard protects a joining node as the node at address is protected. An open node would be a way around the
-// cluster's tokens, and a guarded node in an open cluster would refuse its own peers.
-func (f *joinFlags) followGuard(ctx context.Context, address string, own client.Options) error {
-	if own.Certs != nil {
-		return nil
-	}
-	var keys []auth.Key
-	if own.Token != "" {
-		keys = append(keys, auth.KeyOf(own.Token))
-	}
-	t, err := transport.New(transport.Config{Self: message.NoNode, Keys: keys})
-	if err != nil {
-		return err
-	}
-	defer t.Close()
-	peer, err := t.Identify(ctx, address)
-	if err != nil {
-		return err
-	}
-	if !peer.Guarded {
-		if f.tokens != nil {
-			tell("dmalloc: warning: the cluster has no tokens, so --token-file protects only this node's HTTP port; start the cluster with --token-file to protect the message ports")
-		}
-		return nil
-	}
-	if peer.Guard == nil && f.token == "" {
-		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token without scopes)", address)
-	}
-	f.guard = auth.NewGuard(slices.Concat(f.tokens, peer.Guard.Tokens()))
-	if f.tokens == nil {
-		f.tokens = peer.Guard.Tokens()
-	}
-	return nil
 }

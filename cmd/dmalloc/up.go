@@ -29,63 +29,41 @@ import (
 
 // upFlags are those of a cluster.
 type upFlags struct {
-	nodes     int
-	hostfile  string
-	replicas  int
-	companies int
-	keepers   int
-	registers string
-	memory    size
-	data      string
-	spill     string
-	http      string
-	port      int
-	agent     string
-	binary    string
-	certs     string
-	tokens    string
-	origins   []string
-	public    []string
-	pagers    []string
-	insecure  bool
-	debug     bool
-	patience  patience
-	cache     size
-	back      bool
-	runs      int
-	acks      string
-	drills    bool
-	quiet     bool
-	upgrade   bool
-	restore   string
+	settingsFlags
+	nodes    int
+	hostfile string
+	data     string
+	spill    string
+	http     string
+	port     int
+	agent    string
+	binary   string
+	certs    string
+	tokens   string
+	origins  []string
+	public   []string
+	pagers   []string
+	insecure bool
+	debug    bool
+	drills   bool
+	quiet    bool
+	upgrade  bool
+	restore  string
 
-	backGiven, cacheGiven, runsGiven                                     bool
-	nodesGiven, replicasGiven, companiesGiven, keepersGiven, memoryGiven bool // zero was not the default, but asked for
+	nodesGiven bool // zero was not the default, but asked for
 }
 
 // given notes which of the flags were on the command line.
 func (f *upFlags) given(cmd *cobra.Command) {
-	f.backGiven, f.cacheGiven = cmd.Flags().Changed("write-back"), cmd.Flags().Changed("cache")
-	f.runsGiven = cmd.Flags().Changed("runs")
-	f.companiesGiven = cmd.Flags().Changed("companies")
-	f.keepersGiven = cmd.Flags().Changed("register-replicas")
-	f.nodesGiven, f.replicasGiven, f.memoryGiven = cmd.Flags().Changed("nodes"), cmd.Flags().Changed("replicas"), cmd.Flags().Changed("memory")
+	f.settingsFlags.given(cmd)
+	f.nodesGiven = cmd.Flags().Changed("nodes")
 }
 
 func (f *upFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.IntVarP(&f.nodes, "nodes", "n", 0, "number of nodes (default: the number in --data or DOTFILE, otherwise 20)")
 	pathVar(fl, &f.hostfile, "hostfile", "", "file that lists the hosts to run on, in Open MPI format (default: this machine)")
-	fl.IntVar(&f.replicas, "replicas", 0, "number of owners (replicas) of each company (default 3)")
-	fl.IntVar(&f.companies, "companies", 0, "number of companies (shards); when nodes share CPUs, fewer companies make small writes faster (default: one per node)")
-	fl.IntVar(&f.keepers, "register-replicas", 0, "number of replicas of each register; with 2, a register is unavailable while either node is down (default 3)")
-	fl.StringVar(&f.registers, "registers", "", "register protocol: plain or signed; signed registers tolerate Byzantine replicas: 1 of 4, or 2 of 7 with at least 7 nodes (default plain)")
-	fl.Var(&f.memory, "memory", "heap memory that each node contributes (default 1GiB)")
-	fl.Var(&f.patience, "replace-after", "how long a node may be down before its replicas move to other nodes: a duration, or never (default 1m)")
-	fl.Var(&f.cache, "cache", "size of each node's cache of leased pages (default 64MiB)")
-	fl.BoolVar(&f.back, "write-back", false, "buffer writes under an exclusive lease until the lease is synced, released or ended; faster, but buffered writes are lost if the node fails")
-	fl.IntVar(&f.runs, "runs", 0, "number of small blocks that a node preallocates at a time, so that most small allocations need no log entry; try 64 (default 0: disabled)")
-	fl.StringVar(&f.acks, "acks", "", "owners that must store a change before it is acknowledged: majority or all; with all, changes block while an owner is down (default majority)")
+	f.settingsFlags.add(fl)
 	pathVar(fl, &f.data, "data", "", "data directory of a persistent cluster (default: a temporary directory, deleted on exit)")
 	pathVar(fl, &f.spill, "spill", "", spillUsage)
 	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i (default: 127.0.0.1:8000 if interactive, otherwise free ports)")
@@ -171,50 +149,13 @@ graph of node ids. Messages between nodes without a direct link are relayed alon
 
 // config turns flags into what the launcher needs. What is wrong here is the command line's fault.
 func (f *upFlags) config(dot string) (cluster.Config, error) {
-	cfg := cluster.Config{Nodes: f.nodes, Replicas: f.replicas, Companies: f.companies, RegisterReplicas: f.keepers, Memory: uint64(f.memory), Data: f.data, Port: f.port, HTTP: f.http,
-		Agent: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills,
-		ReplaceAfter: int(f.patience), Cache: uint64(f.cache), Acks: f.acks, Spill: f.spill}
-	if f.backGiven {
-		cfg.WriteBack = &f.back
-	}
-	switch f.registers {
-	case "":
-	case "plain", "signed":
-		cfg.Signed = new(f.registers == "signed")
-	default:
-		return cfg, usage("invalid --registers %s: expected plain or signed", message.Quote(f.registers))
-	}
-	if f.runsGiven {
-		cfg.Runs = &f.runs
-	}
-	if f.runs < 0 || f.runs > message.MaxRun {
-		return cfg, usage("invalid --runs %d: expected 1 to %d blocks, or 0 to disable preallocation", f.runs, message.MaxRun)
-	}
-	if f.acks != "" {
-		if _, err := message.ParseAcks(f.acks); err != nil {
-			return cfg, usage("invalid --acks %s: expected majority or all", f.acks)
-		}
-		if message.AcksAsSet.All(f.acks) && f.runs > 0 {
-			return cfg, usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
-		}
-	}
-	if f.cacheGiven && f.cache == 0 {
-		return cfg, usage("invalid --cache 0: leases require a cache; omit the option, or specify a size such as 4MiB")
+	cfg := cluster.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
+		Agent: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill}
+	if err := f.settingsFlags.apply(&cfg); err != nil {
+		return cfg, err
 	}
 	if f.nodesGiven && f.nodes < 1 {
 		return cfg, usage("invalid -n %d: a cluster needs at least one node", f.nodes)
-	}
-	if f.replicasGiven && f.replicas < 1 {
-		return cfg, usage("invalid --replicas %d: a company needs at least one owner", f.replicas)
-	}
-	if f.companiesGiven && (f.companies < 1 || f.companies > message.MaxCompany) {
-		return cfg, usage("invalid --companies %d: a heap has 1 to %d companies", f.companies, message.MaxCompany)
-	}
-	if f.keepersGiven && f.keepers < 1 {
-		return cfg, usage("invalid --register-replicas %d: a register needs at least one replica", f.keepers)
-	}
-	if f.memoryGiven && f.memory == 0 {
-		return cfg, usage("invalid --memory 0: specify a positive size, such as 64MiB")
 	}
 	if f.port < 0 || f.port > 65535 {
 		return cfg, usage("invalid --port %d: expected 1 to 65535", f.port)

@@ -31,10 +31,11 @@ var groups = []group{
 	{"launcher", []string{"internal/cluster"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"node", []string{"node"}, []string{"message", "core", "tools", "wire", "client", "server"}},
+	{"daemon", []string{"internal/daemon"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node"}},
 	{"testcluster", []string{"internal/testing/testcluster"}, []string{"message", "core", "tools", "wire", "client", "server", "node"}},
 	{"lab", []string{"internal/lab"}, []string{"message", "core", "tools", "wire", "client", "server"}},
 	{"shell", []string{"repl"}, []string{"message", "core", "tools", "client", "lab"}},
-	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "lab", "shell"}},
+	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "daemon", "lab", "shell"}},
 }
 
 // pureGroups hold the pure core.

@@ -1,0 +1,20 @@
+// Package daemon is the process around one node: it opens the ports, finds out which node this is, starts it, and stops
+// it. A node gets its identity in one of three ways, and the rest of the start is the same code (process.go):
+//
+//	Launched    a launcher sends the configuration and the peers' addresses on standard input (launched.go)
+//	Standalone  --peers: an empty node waits for the listed nodes, then creates or joins their cluster (enter.go)
+//	            --join:  an empty node asks a member for a new ID (join.go)
+//
+// A standalone node stores the outcome in join.json (membership.go). With that file, it starts immediately, and package
+// discovery looks for the others.
+//
+//	DAEMON1  The nonce is synced before the node answers anybody, and its ID and incarnation before it creates a log.
+//	DAEMON2  A node whose join.json says that it has run does not start without its other files. It would vote again
+//	    without its log.
+//	DAEMON3  A node with data never exits because its peers are away.
+//	DAEMON4  A node that joined a cluster with tokens does not start without tokens.
+//
+// While an empty node waits, a lobby (lobby.go) serves its two ports; closing the lobby waits for its goroutines.
+//
+// Next: package founding, which has the rules for empty nodes; package node.
+package daemon

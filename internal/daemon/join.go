@@ -1,0 +1,188 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/founding"
+	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+const (
+	joinTime  = 30 * time.Second // for a cluster to answer and to admit a new node
+	checkTime = 2 * time.Second  // for a cluster to answer a node that has joined it before
+)
+
+// join handles --join. A new node must be admitted. A member only checks that the cluster is still its own and takes over
+// its settings, and starts without that if no node answers (DAEMON3).
+func (s *standalone) join(ctx context.Context) error {
+	member, limit, preferred := s.me.ID != message.NoNode, joinTime, message.NodeID(0)
+	if member {
+		limit, preferred = checkTime, s.me.ID
+	}
+	own, _, err := s.provisional(preferred)
+	if err != nil {
+		return err
+	}
+	short, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	c, at, err := s.connect(short, own)
+	if err != nil {
+		if !member || message.CodeOf(err) == message.Forbidden {
+			return err
+		}
+		s.Log.Info("no node of the cluster answers; starting with the stored settings", "error", err)
+		if s.me.Guarded && s.guard == nil {
+			return s.awaitGuard(ctx)
+		}
+		return nil
+	}
+	defer c.Close()
+	if err := s.followGuard(short, at, own); err != nil {
+		return err
+	}
+	d, err := c.Directory(short)
+	if !member {
+		if err != nil {
+			return err
+		}
+		var record *founding.Record
+		if r := (discovery.Prober{TLS: own.TLS(), Keys: s.keys()}).Probe(short, at).Report; r != nil {
+			record = r.Record
+		}
+		if err := s.admit(short, c, d, record); err != nil {
+			return fmt.Errorf("join the cluster at %s: %w", at, err)
+		}
+		return nil
+	}
+	if s.me.Settings.Cluster != d.Settings.Cluster {
+		return message.Errorf(message.InvalidArgument, "%s belongs to node %s of cluster %s, but the node at %s is in cluster %s; choose another directory, or join through a node of the original cluster",
+			s.Node.Dir, s.me.ID, s.me.Settings.Cluster, at, d.Settings.Cluster)
+	}
+	if n := d.Node(s.me.ID); n != nil && n.Gone {
+		return s.removedError()
+	}
+	s.me.follow(d)
+	s.found = d
+	return nil
+}
+
+// connect tries the addresses of --join, and then those that were known at the last start.
+func (s *standalone) connect(ctx context.Context, own client.Options) (c *client.Conn, at string, first error) {
+	for _, address := range slices.Concat(s.Join, s.me.Known) {
+		c, at, err := s.Connect(ctx, address, own)
+		if err == nil {
+			return c, at, nil
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return nil, "", first
+}
+
+// admit has the directory give this node a new ID.
+func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Directory, record *founding.Record) (err error) {
+	me := s.me
+	me.ID, me.Memory = message.NodeID(len(d.Nodes)), s.Settings.Memory
+	if i := slices.IndexFunc(d.Nodes, func(n message.Node) bool { return n.Key == me.Key }); i >= 0 {
+		me.ID = d.Nodes[i].ID
+	}
+	me.adopt(d, record)
+	// IDs are never reused, so refuse what is known to fail before taking one.
+	if _, err := s.settingsFor(me); err != nil {
+		return err
+	}
+	if _, err := s.certificate(me.ID); err != nil {
+		return err
+	}
+	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
+		return err
+	}
+	if me.ID, err = c.Admit(ctx, message.Node{ID: message.NoNode, Host: s.Host, Memory: me.Memory, Key: me.Key}); err != nil {
+		return err
+	}
+	if s.found, err = c.Directory(ctx); err != nil {
+		return err
+	}
+	s.me = me
+	s.Log.Info("joined the cluster as a new node", "cluster", me.Settings.Cluster, "node", me.ID)
+	return s.me.save(s.Node.Dir)
+}
+
+// adopt takes over how a cluster was created. Older binaries send no record; the directory then stands in for it.
+func (m *membership) adopt(d *message.Directory, record *founding.Record) {
+	if record != nil {
+		m.Record = *record
+	} else {
+		m.Record = founding.Record{Settings: d.Settings}
+		for _, n := range d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))] {
+			m.Hosts = append(m.Hosts, n.Host)
+		}
+	}
+	m.follow(d)
+}
+
+// follow takes over the settings that may change at each start, as a member of the cluster has them.
+func (m *membership) follow(d *message.Directory) {
+	to, from := &m.Settings, d.Settings
+	to.ReplaceAfter, to.Cache, to.WriteBack, to.Runs, to.Acks = from.ReplaceAfter, from.Cache, from.WriteBack, from.Runs, from.Acks
+	m.format = d.Format()
+}
+
+// followGuard protects this node as the node at address is protected. An open node would be a way around the cluster's
+// tokens, and a guarded node in an open cluster would refuse its own peers.
+func (s *standalone) followGuard(ctx context.Context, address string, own client.Options) error {
+	if own.Certs != nil {
+		return nil
+	}
+	t, err := transport.New(transport.Config{Self: message.NoNode, Keys: s.keys()})
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	peer, err := t.Identify(ctx, address)
+	switch {
+	case err != nil:
+		return err
+	case !peer.Guarded:
+		if s.guard != nil {
+			s.Log.Warn("the cluster has no tokens, so --token-file protects only this node's HTTP port; start the cluster with --token-file to protect the message ports")
+		}
+		s.guard, s.me.Guarded = nil, false
+		return nil
+	case peer.Guard == nil && len(s.guard.Keys()) == 0:
+		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token without scopes)", address)
+	}
+	s.guard, s.me.Guarded = auth.NewGuard(slices.Concat(s.Node.Tokens, peer.Guard.Tokens())), true
+	if s.Node.Tokens == nil {
+		s.Node.Tokens = peer.Guard.Tokens()
+	}
+	return nil
+}
+
+// awaitGuard waits for a peer from which to take the tokens again (DAEMON4).
+func (s *standalone) awaitGuard(ctx context.Context) error {
+	for waiting := (progress{s: s}); s.Node.Certs == ""; {
+		for _, address := range slices.Concat(s.seeds(), s.me.Known) {
+			if address == s.ports.messages.Addr().String() {
+				continue
+			}
+			if err := s.followGuard(ctx, address, client.Options{}); message.CodeOf(err) != message.Unavailable {
+				return err
+			}
+		}
+		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", false)
+		if !wait.Sleep(ctx, longestPause) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package daemon
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/fault"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// Launched runs a node for a launcher until ctx ends or the launcher exits. It reads the peers' addresses and the injected
+// faults from in, and writes events to out. It reports an error as an event, and also returns it.
+func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out io.Writer) error {
+	limitThreads(cfg.Spill)
+	tell := func(e cluster.Event) { _ = json.NewEncoder(out).Encode(e) }
+	fail := func(err error) error {
+		tell(cluster.Event{Event: cluster.Failed, Code: message.CodeOf(err).String(), Message: err.Error()})
+		return Failure{err}
+	}
+	if err := cfg.Guarded(); err != nil {
+		_ = fail(err)
+		return err
+	}
+	own, err := loadCertificate(cfg.Certs, cfg.ID)
+	if err != nil {
+		return fail(fmt.Errorf("--certs: %w", err))
+	}
+	at, err := openPorts("node "+cfg.ID.String(), cfg.Listen, cfg.HTTPListen, cfg.Called)
+	if err != nil {
+		return fail(err)
+	}
+	tell(cluster.Event{Event: cluster.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
+	failPower := node.WatchPower(cfg.Dir)
+	// next reads the next line that is not a power failure.
+	next := func() (cluster.Told, error) {
+		line, err := readTold(in)
+		if err == nil && line.PowerFails {
+			if err := failPower(); err != nil {
+				_ = fail(err)
+			}
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+			select {}
+		}
+		return line, err
+	}
+	first, err := next()
+	if err != nil {
+		return fail(fmt.Errorf("wait for peer addresses: %w", err))
+	}
+	guard := auth.NewGuard(cfg.Tokens)
+	c := p.nodeConfig(cfg, at, own, guard)
+	c.Peers, c.Faults = first.Peers.Peers, injected(first.Peers)
+	n, err := node.Start(c)
+	if err != nil {
+		return fail(err)
+	}
+	defer n.Close()
+	var pipe *cluster.Pipe
+	if cfg.Orders {
+		pipe = cluster.NewPipe()
+		n.SetLauncher(pipe.Call)
+		go func() { // ends with the process: nothing else can end a write that the launcher does not read
+			for e := range pipe.Events() {
+				tell(e)
+			}
+		}()
+	} else {
+		n.SetLauncher(nil)
+	}
+	byHand := cfg.Control == "" && !cfg.Orders
+	if byHand {
+		defer openControlSocket(cfg, at, guard).Close()
+	}
+	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, Turn: p.Turn}) }
+	took(first.Peers)
+	ended := make(chan error, 1)
+	go func() { // ends with standard input, which ends with the process or its launcher
+		for {
+			line, err := next()
+			if err != nil {
+				ended <- err
+				return
+			}
+			if line.Answer != nil && pipe != nil {
+				pipe.Answered(*line.Answer)
+				continue
+			}
+			n.SetPeers(line.Peers.Peers, line.Down)
+			n.SetFaults(injected(line.Peers))
+			took(line.Peers)
+		}
+	}()
+	ready := make(chan error, 1)
+	go func() { ready <- n.Ready(ctx) }() // ends with ctx
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-n.Failed():
+			return fail(err)
+		case err := <-ready:
+			if err == nil {
+				tell(cluster.Event{Event: cluster.Ready})
+			}
+		case err := <-ended:
+			if errors.Is(err, io.EOF) && byHand {
+				ended = nil
+				continue
+			}
+			return nil // the launcher is gone
+		}
+	}
+}
+
+// injected returns the faults that a line of peers has for this node.
+func injected(p cluster.Peers) fault.View {
+	if p.Faults == nil {
+		return fault.View{}
+	}
+	return *p.Faults
+}
+
+// readTold reads the launcher's next line.
+func readTold(in *bufio.Reader) (p cluster.Told, err error) {
+	line, err := in.ReadBytes('\n')
+	if err != nil && len(line) == 0 {
+		return p, err
+	}
+	if err := json.Unmarshal(line, &p); err != nil {
+		return p, fmt.Errorf("read message from launcher: %w", err)
+	}
+	return p, nil
+}

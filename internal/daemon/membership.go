@@ -1,0 +1,125 @@
+package daemon
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/gofrs/flock"
+
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+const membershipFile = "join.json"
+
+// membership is the content of join.json: which node of which cluster a data directory belongs to. Older binaries read the
+// members that they know, and drop the others when they write the file.
+type membership struct {
+	Key uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
+	ID  message.NodeID `json:"id"`  // message.NoNode until the node has a cluster
+	founding.Record
+	Memory uint64   `json:"memory,omitempty"` // of a node that joined; 0 means the cluster's setting
+	Known  []string `json:"known,omitempty"`  // the addresses of Nodes, for older binaries
+
+	Incarnation uint64         `json:"incarnation,omitempty"`
+	Nodes       []message.Node `json:"nodes,omitempty"`   // the table of package discovery
+	Started     bool           `json:"started,omitempty"` // the node's other files exist (DAEMON2)
+	Guarded     bool           `json:"guarded,omitempty"` // the cluster that it joined has tokens (DAEMON4)
+	Removed     bool           `json:"removed,omitempty"` // it has left the cluster
+
+	format int // the cluster's current data format, if it is known; Settings has the one that it was created with
+}
+
+// readMembership reads a data directory. For an empty one, it returns a new nonce and no ID.
+func readMembership(dir string) (membership, error) {
+	var nonce [8]byte
+	_, _ = rand.Read(nonce[:]) // it never fails
+	m := membership{Key: binary.LittleEndian.Uint64(nonce[:]) | 1, ID: message.NoNode}
+	if cluster.IsLauncherDirectory(dir) {
+		return m, message.Errorf(message.InvalidArgument, "%s holds a whole cluster of `dmalloc up`; pass the directory of one node, such as %s", dir, filepath.Join(dir, "node-0"))
+	}
+	stored, err := node.ReadStored(dir)
+	hasFiles := stored != nil
+	if err != nil {
+		return m, err
+	}
+	path := filepath.Join(dir, membershipFile)
+	b, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return m, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
+	default:
+		m = membership{}
+		if err := text.UnmarshalJSON(b, &m); err != nil || m.Key == 0 {
+			return m, message.Errorf(message.InvalidArgument, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
+		}
+	}
+	switch {
+	case m.Started && !hasFiles: // DAEMON2
+		return m, message.Errorf(message.Corrupt, "the files of node %s in %s are missing, except for %s; restore them, or run `revive %[1]s --wipe`", m.ID, dir, membershipFile)
+	case m.ID == message.NoNode && hasFiles: // a launcher has run this node
+		var ok bool
+		if m.Settings, m.Hosts, ok, err = cluster.Origin(dir); err == nil && !ok {
+			err = message.Errorf(message.Corrupt, "%s has the files of node %s, but neither %s nor cluster.json; restore that file, or run `revive %[2]s --wipe`", dir, stored.ID, membershipFile)
+		}
+		m.ID = stored.ID
+	}
+	if hasFiles {
+		m.Incarnation, m.format = stored.Incarnation, stored.Format
+	}
+	return m, err
+}
+
+func (m membership) save(dir string) error {
+	if len(m.Nodes) > 0 {
+		m.Known = nil
+		for _, n := range m.Nodes {
+			if n.ID != m.ID && n.Address != "" && !n.Gone {
+				m.Known = append(m.Known, n.Address)
+			}
+		}
+	}
+	path := filepath.Join(dir, membershipFile)
+	b, err := json.MarshalIndent(m, "", "  ")
+	if err == nil {
+		err = cluster.ReplaceFile(path, append(b, '\n'))
+	}
+	if err != nil {
+		return message.Errorf(message.InvalidArgument, "cannot write %s: %v", path, err)
+	}
+	return nil
+}
+
+// lockDirectory creates and locks a data directory, and returns its absolute path. For "", it creates a temporary one,
+// which release deletes.
+func lockDirectory(dir string) (path string, release func(), err error) {
+	if dir == "" {
+		if path, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
+			return "", nil, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
+		}
+		return path, func() { _ = os.RemoveAll(path) }, nil
+	}
+	if path, err = filepath.Abs(dir); err == nil {
+		err = os.MkdirAll(path, 0o700)
+	}
+	lock, got := flock.New(filepath.Join(path, "join.lock")), false
+	if err == nil {
+		got, err = lock.TryLock()
+	}
+	if err != nil {
+		return "", nil, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", err)
+	}
+	if !got {
+		return "", nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; stop that node or choose another directory", path)
+	}
+	return path, func() { _ = lock.Unlock() }, nil
+}

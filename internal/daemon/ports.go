@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"net"
+
+	"dmalloc/message"
+)
+
+// port is a listener that reports the address at which others reach it.
+type port struct {
+	*net.TCPListener
+	advertised string
+}
+
+type address string
+
+func (a address) Network() string { return "tcp" }
+func (a address) String() string  { return string(a) }
+
+// Addr returns the advertised address.
+func (p port) Addr() net.Addr { return address(p.advertised) }
+
+// duplicate returns a second listener on the same socket. Closing it leaves p open, so no connection is refused between
+// the lobby and the node.
+func (p port) duplicate() (net.Listener, error) {
+	f, err := p.File()
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return net.FileListener(f)
+}
+
+// ports are the two ports of a node.
+type ports struct{ messages, http port }
+
+func (p ports) close() {
+	_ = p.messages.Close() // the node may have closed them
+	_ = p.http.Close()
+}
+
+// openPorts listens on both addresses. A port that listens on all interfaces advertises the host name called. who names
+// the node in errors.
+func openPorts(who, messages, http, called string) (p ports, err error) {
+	if p.messages, err = listen(who, "messages", messages, called); err != nil {
+		return p, err
+	}
+	if p.http, err = listen(who, "HTTP", http, called); err != nil {
+		_ = p.messages.Close()
+	}
+	return p, err
+}
+
+func listen(who, what, on, called string) (port, error) {
+	l, err := net.Listen("tcp", on)
+	if err != nil {
+		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", who, on, what, cause(err))
+	}
+	p := port{l.(*net.TCPListener), l.Addr().String()}
+	if host, number, _ := net.SplitHostPort(p.advertised); called != "" && unspecified(host) {
+		p.advertised = net.JoinHostPort(called, number)
+	}
+	return p, nil
+}
+
+// advertise makes the port report another address. Port 0 stands for the port that it listens on.
+func (p *port) advertise(as string) {
+	host, number, _ := net.SplitHostPort(as)
+	if number == "0" {
+		_, number, _ = net.SplitHostPort(p.advertised)
+	}
+	p.advertised = net.JoinHostPort(host, number)
+}
+
+// unspecified reports whether a host stands for all interfaces.
+func unspecified(host string) bool {
+	return host == "" || net.ParseIP(host).IsUnspecified()
+}

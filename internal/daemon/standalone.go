@@ -1,0 +1,264 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"sync"
+
+	"dmalloc/certs"
+	"dmalloc/client"
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/core/founding"
+	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// Config describes a node that runs without a launcher. Exactly one of Peers and Join is set.
+type Config struct {
+	Peers []string // from ParsePeers: the nodes of the cluster, including this one
+	Join  []string // addresses of members of a running cluster
+
+	Listen    string // message port; "" derives it from the advertised address
+	Advertise string // where the others reach the message port; "" derives it from Listen or Peers
+	HTTP      string
+	Host      string // failure domain; "" derives it from the advertised address
+	Drills    bool
+
+	// Node has the directories, the certificates and the HTTP options. The daemon fills in the node's identity and addresses.
+	Node cluster.NodeConfig
+	// Settings has the cluster's settings that were asked for. Zero fields keep their stored or default values.
+	Settings cluster.Config
+	// Token is a token without scopes that this node presents to others, or "".
+	Token string
+
+	// Connect reaches a cluster through one of Join, and returns the message address of the node that answered.
+	Connect func(ctx context.Context, address string, o client.Options) (*client.Conn, string, error)
+	// Out receives a line when the node listens, is ready, and has left the cluster.
+	Out io.Writer
+	// Status is told what the node is doing, for a service manager. ready means that a start has finished, or that it
+	// depends on other hosts from now on.
+	Status func(text string, ready bool)
+}
+
+// standalone is a node on its way from a configuration to a running member.
+type standalone struct {
+	Process
+	Config
+	ports ports
+	guard *auth.Guard
+	found *message.Directory // as a member had it during this start; nil if none was asked
+
+	mu sync.Mutex // guards me once the node runs
+	me membership
+}
+
+// Standalone runs a node until ctx ends or the node has been removed from its cluster.
+func (p Process) Standalone(ctx context.Context, cfg Config) error {
+	limitThreads(cfg.Node.Spill)
+	s := &standalone{Process: p, Config: cfg, guard: auth.NewGuard(cfg.Node.Tokens)}
+	err := s.run(ctx)
+	if ctx.Err() != nil && !s.me.Started {
+		return nil // stopped while it waited
+	}
+	return withoutLauncher(err)
+}
+
+func (s *standalone) run(ctx context.Context) (err error) {
+	temporary := s.Node.Dir == ""
+	dir, release, err := lockDirectory(s.Node.Dir)
+	if err != nil {
+		return err
+	}
+	defer release()
+	s.Node.Dir = dir
+	if warning := cluster.VolatileWarning(dir); warning != "" && !temporary {
+		s.Log.Warn(warning)
+	}
+	if s.me, err = readMembership(dir); err != nil {
+		return err
+	}
+	if s.me.Removed {
+		return s.removedError()
+	}
+	if err := s.openPorts(ctx); err != nil {
+		return err
+	}
+	defer s.ports.close()
+	switch {
+	case len(s.Join) > 0:
+		err = s.join(ctx)
+	case s.me.ID == message.NoNode:
+		err = s.enter(ctx)
+	case s.me.Guarded && s.guard == nil:
+		err = s.awaitGuard(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if s.me.Settings, err = s.settingsFor(s.me); err != nil {
+		return err
+	}
+	return s.serve(ctx)
+}
+
+func (s *standalone) openPorts(ctx context.Context) error {
+	at, err := s.place(ctx)
+	if err != nil {
+		return err
+	}
+	s.Node.Listen, s.Node.HTTPListen = at.listen, at.http
+	if err := s.Node.Guarded(); err != nil {
+		return err
+	}
+	if s.ports, err = openPorts("the node", at.listen, at.http, founding.HostOf(at.advertise)); err != nil {
+		return err
+	}
+	s.ports.messages.advertise(at.advertise)
+	if !unspecified(founding.HostOf(at.http)) {
+		s.ports.http.advertise(at.http) // by its name, which is what a certificate lists
+	}
+	s.Host = cmp.Or(s.Host, at.host)
+	return nil
+}
+
+// settingsFor returns a member's settings with the changes that were asked for. It refuses changes to fixed settings.
+func (s *standalone) settingsFor(me membership) (message.Settings, error) {
+	asked := s.Settings
+	asked.Data = s.Node.Dir
+	if int(me.ID) >= me.Settings.Nodes { // a node that joined has its own --memory
+		if has := cmp.Or(me.Memory, me.Settings.Memory); asked.Memory != 0 && asked.Memory != has {
+			return me.Settings, message.Errorf(message.InvalidArgument, "node %s joined with --memory %s, which cannot be changed; omit the option", me.ID, message.FormatSize(has))
+		}
+		asked.Memory = 0
+	}
+	return asked.Resume(me.Settings, max(me.Settings.Version, me.format))
+}
+
+func (s *standalone) removedError() error {
+	return message.Errorf(message.InvalidArgument, "node %s has been removed from the cluster, so its files in %s cannot be reused; choose another directory to join as a new node", s.me.ID, s.Node.Dir)
+}
+
+// update changes join.json.
+func (s *standalone) update(change func(*membership)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(&s.me)
+	return s.me.save(s.Node.Dir)
+}
+
+// certificate loads the certificate of a node, or returns nil if the cluster has none.
+func (s *standalone) certificate(id message.NodeID) (*certs.Config, error) {
+	c, err := loadCertificate(s.Node.Certs, id)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "cannot load the certificate of node %s: %v; copy node-%[1]s.crt and node-%[1]s.key to this host, or create them with `dmalloc certs %[3]s --renew --nodes %[4]d`", id, err, s.Node.Certs, id+1)
+	}
+	return c, nil
+}
+
+// provisional returns the options with which the node introduces itself before it knows its ID. Any node's certificate will
+// do for that, so it takes the preferred one only if this host has it.
+func (s *standalone) provisional(preferred message.NodeID) (o client.Options, id message.NodeID, err error) {
+	if s.Node.Certs != "" {
+		if here := certs.NodesIn(s.Node.Certs); len(here) > 0 && !slices.Contains(here, preferred) {
+			preferred = here[0]
+		}
+	}
+	o.Token = s.Token
+	o.Certs, err = s.certificate(preferred)
+	return o, preferred, err
+}
+
+// serve runs the node until it is told to stop, fails, or has left the cluster.
+func (s *standalone) serve(ctx context.Context) error {
+	me := s.me
+	own, err := s.certificate(me.ID)
+	if err != nil {
+		return err
+	}
+	if err := me.save(s.Node.Dir); err != nil { // DAEMON1
+		return err
+	}
+	s.Node.ID, s.Node.Incarnation, s.Node.Settings, s.Node.Hosts = me.ID, me.Incarnation, me.Settings, me.Hosts
+	s.Node.Join = me.Incarnation > 0 || int(me.ID) >= me.Settings.Nodes
+	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
+	c.Host, c.Found, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills
+	c.Discovery = &discovery.Peers{Seeds: s.seeds(), Known: me.Nodes, Store: func(nodes []message.Node) error {
+		return s.update(func(m *membership) { m.Nodes = nodes })
+	}}
+	n, err := node.Start(c)
+	if err != nil {
+		return Failure{err}
+	}
+	defer n.Close()
+	if err := s.update(func(m *membership) { m.Started = true }); err != nil {
+		return Failure{err}
+	}
+	defer openControlSocket(s.Node, s.ports, s.guard).Close()
+	n.SetLauncher(nil)
+	scheme := "http"
+	if own != nil {
+		scheme = "https"
+	}
+	fmt.Fprintf(s.Out, "node %s of cluster %s: messages at %s, HTTP at %s://%s\n", me.ID, me.Settings.Cluster, s.ports.messages.Addr(), scheme, s.ports.http.Addr())
+	s.Status(fmt.Sprintf("node %s is catching up", me.ID), false)
+
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	tasks.Go(func() {
+		if n.Ready(ctx) == nil {
+			fmt.Fprintf(s.Out, "node %s is ready\n", me.ID)
+			s.Status(fmt.Sprintf("node %s of cluster %s is ready", me.ID, me.Settings.Cluster), true)
+		}
+	})
+	select {
+	case <-ctx.Done():
+		return nil
+	case err := <-n.Failed():
+		return Failure{err}
+	case <-n.Left():
+		fmt.Fprintf(s.Out, "node %s has left the cluster\n", me.ID)
+		return s.update(func(m *membership) { m.Removed = true })
+	}
+}
+
+// seeds returns the addresses at which the node looks for members.
+func (s *standalone) seeds() []string {
+	all := slices.Clone(s.Peers)
+	for _, address := range s.Join {
+		if plain, err := ParseAddress(address); err == nil { // it may also be a URL
+			all = append(all, plain)
+		}
+	}
+	if len(s.me.Nodes) == 0 { // an older binary wrote the file
+		all = append(all, s.me.Known...)
+	}
+	return all
+}
+
+var wipeCommand = regexp.MustCompile("`revive \\w+ --wipe`")
+
+// advised is an error with other advice than its cause.
+type advised struct {
+	error
+	text string
+}
+
+func (a advised) Error() string { return a.text }
+func (a advised) Unwrap() error { return a.error }
+
+// withoutLauncher replaces the advice for damaged files, which names a command of the launcher. Some of these texts come from
+// the replicated directory, which does not know how a node was started.
+func withoutLauncher(err error) error {
+	if err == nil || !wipeCommand.MatchString(err.Error()) {
+		return err
+	}
+	return Failure{advised{err, wipeCommand.ReplaceAllLiteralString(err.Error(), "`dmalloc node` on an empty data directory")}}
+}
