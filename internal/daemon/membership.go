@@ -52,8 +52,7 @@ func readMembership(dir string) (membership, error) {
 		return m, err
 	}
 	path := filepath.Join(dir, membershipFile)
-	b, err := os.ReadFile(path)
-	switch {
+	switch b, err := os.ReadFile(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return m, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
