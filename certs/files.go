@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"dmalloc/internal/sys/secretfile"
 	"dmalloc/message"
 )
 
@@ -21,7 +22,6 @@ const (
 	keyType         = "PRIVATE KEY"
 
 	maxFile = 1 << 20 // bytes of a file that is read: room for a thousand authorities
-	others  = 0o077   // who may not read a key
 )
 
 // fault is an error about a file: which, what is wrong with it, what to do.
@@ -85,10 +85,10 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 	return list, nil
 }
 
-// readKeyText reads a key's file, which nobody but its owner may read.
+// readKeyText reads the file of a private key, and refuses it if its permissions are too open.
 func readKeyText(path string) ([]byte, error) {
 	info, err := os.Stat(path)
-	if err == nil && info.Mode().Perm()&others != 0 {
+	if err == nil && !secretfile.Private(info) {
 		return nil, fault(message.Forbidden, path, "is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed", info.Mode().Perm(), path)
 	}
 	return readFile(path)
