@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -29,6 +31,26 @@ type nodeFlags struct {
 	certs, tokens                 string
 	origins, public, pagers       []string
 	insecure, debug, drills       bool
+	logLevel, logFormat           choice
+
+	sources *nodeConfig
+}
+
+// choice is a flag that takes one of a few words, in any case.
+type choice struct {
+	value string
+	words []string
+}
+
+func (c *choice) String() string { return c.value }
+func (c *choice) Type() string   { return "string" }
+func (c *choice) Set(text string) error {
+	if text = strings.ToLower(text); !slices.Contains(c.words, text) {
+		last := len(c.words) - 1
+		return fmt.Errorf("expected %s or %s", strings.Join(c.words[:last], ", "), c.words[last])
+	}
+	c.value = text
+	return nil
 }
 
 func (f *nodeFlags) add(cmd *cobra.Command) {
@@ -42,7 +64,7 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.host, "host", "", "name of this host; a company's replicas are placed on different hosts where possible")
 	f.settingsFlags.add(fl)
 	pathVar(fl, &f.spill, "spill", "", spillUsage)
-	pathVar(fl, &f.config, "config", "", "read the configuration from this file instead of standard input")
+	pathVar(fl, &f.config, "config", "", "configuration file, with lines such as DMALLOC_DATA=/var/lib/dmalloc")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
@@ -51,6 +73,9 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
 	fl.BoolVar(&f.drills, "drills", false, "allow injected faults on this node")
 	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/")
+	f.logLevel.words, f.logFormat.words = []string{"debug", "info", "warn", "error"}, []string{"text", "json"}
+	fl.Var(&f.logLevel, "log-level", "lowest level that is logged: debug, info, warn or error (default info)")
+	fl.Var(&f.logFormat, "log-format", "format of the log on standard error: text or json (default text)")
 }
 
 // standaloneOnly are the flags that a launcher's node gets from its configuration instead.
@@ -74,31 +99,76 @@ With --join, an empty node joins a running cluster under a new id, and never cre
 A node that is down for longer than --replace-after loses its replicas to other nodes, but can return. To remove
 a node permanently, run ` + "`node remove ID`" + ` in a shell.
 
+Every option can also be set in the environment or in the file of --config: --log-level is DMALLOC_LOG_LEVEL in both.
+Options take precedence over the environment, and the environment over the file.
+
 Without --peers and --join, the node runs as the launcher (` + "`dmalloc up`" + `) starts it. It reads its configuration as one
 line of JSON from --config or standard input, followed by a {"peers":[…]} line on standard input whenever peer
 addresses change. It prints {"event":"listening",…}, {"event":"ready"} and {"event":"failed",…} on standard output.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
-			f.given(cmd)
-			if f.peers != "" || f.join != "" {
-				return f.runStandalone(cmd.Context())
-			}
-			for _, name := range []string{"join", "peers"} {
-				if cmd.Flags().Changed(name) {
-					return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
-				}
-			}
-			for _, name := range standaloneOnly {
-				if cmd.Flags().Changed(name) {
-					return usage("--%s requires --join or --peers", name)
-				}
-			}
-			return f.runLaunched(cmd.Context())
-		},
+		Args: func(cmd *cobra.Command, args []string) error { return f.refuse(cmd, cobra.NoArgs(cmd, args)) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.report(f.run(cmd)) },
 	}
 	f.add(cmd)
+	cmd.SetFlagErrorFunc(f.refuse)
 	return cmd
+}
+
+func (f *nodeFlags) run(cmd *cobra.Command) error {
+	syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
+	f.sources = newNodeConfig(cmd.Flags(), os.Environ())
+	if err := f.sources.load(); err != nil {
+		return err
+	}
+	f.given(cmd)
+	if f.peers != "" || f.join != "" {
+		return f.runStandalone(cmd.Context())
+	}
+	for _, name := range []string{"join", "peers"} {
+		if cmd.Flags().Changed(name) {
+			return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
+		}
+	}
+	if !f.sources.launched {
+		return usage("%s names no cluster; set DMALLOC_PEERS to the addresses of all its nodes, or DMALLOC_JOIN to join a running cluster", f.config)
+	}
+	for _, name := range standaloneOnly {
+		if cmd.Flags().Changed(name) {
+			return usage("--%s requires --join or --peers", name)
+		}
+	}
+	return f.runLaunched(cmd.Context())
+}
+
+// logOptions returns the options of the log, with a level for the case that none was asked for.
+func (f *nodeFlags) logOptions(level slog.Level) daemon.LogOptions {
+	_ = level.UnmarshalText([]byte(f.logLevel.value)) // the empty text leaves it unchanged
+	return daemon.LogOptions{Level: level, JSON: f.logFormat.value == "json"}
+}
+
+// refuse reports a mistake on the command line, as JSON if that is the log's format.
+func (f *nodeFlags) refuse(cmd *cobra.Command, err error) error {
+	if err == nil {
+		return nil
+	}
+	f.sources = newNodeConfig(cmd.Flags(), os.Environ())
+	if _ = f.sources.load(); f.logFormat.value != "json" { // only the format matters here
+		return err
+	}
+	return f.report(usage("%v; see %s --help", err, cmd.CommandPath()))
+}
+
+// report completes the error that ends a node. If the log is JSON, it logs the error, so that main prints nothing.
+func (f *nodeFlags) report(err error) error {
+	e, ok := errors.AsType[exit](err)
+	if !ok || e.err == nil {
+		return err
+	}
+	e.err = f.sources.locate(e.err)
+	if o := f.logOptions(slog.LevelError); o.JSON {
+		daemon.NewLogger(os.Stderr, o).Error("node failed", "error", e.err, "exit_status", e.status)
+		e.err = nil
+	}
+	return e
 }
 
 // apply adds the flags that every node takes to its configuration, and returns the token that the node presents.
@@ -120,7 +190,7 @@ func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
 	if f.tokens != "" {
 		cfg.Tokens, token, err = readTokens(f.tokens)
 	}
-	return cmp.Or(token, environmentToken()), err
+	return cmp.Or(token, f.sources.token()), err
 }
 
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
@@ -129,8 +199,8 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	switch {
 	case f.peers != "" && f.join != "":
 		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
-	case f.config != "":
-		return usage("--config cannot be combined with --join or --peers")
+	case f.sources.launched:
+		return usage("--join and --peers cannot be combined with a launcher's JSON configuration; give --config a file with lines such as DMALLOC_DATA=/var/lib/dmalloc")
 	case f.peers != "" && f.data == "":
 		return usage("--peers requires --data DIR, because a node stores its identity there")
 	case f.peers != "":
@@ -149,7 +219,13 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
 	defer stop()
-	err = daemon.NewProcess(version(), os.Stderr, slog.LevelInfo).Standalone(ctx, cfg)
+	o := f.logOptions(slog.LevelInfo)
+	if o.JSON {
+		cfg.Out = io.Discard // supervisors merge the two streams
+	}
+	p := daemon.NewProcess(version(), os.Stderr, o)
+	f.sources.warn(p.Log)
+	err = p.Standalone(ctx, cfg)
 	if needsToken(err) {
 		err = fmt.Errorf("%w; to give a joining node a token, pass a copy of the cluster's token file with --token-file", err)
 	}
@@ -162,17 +238,17 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 		return err
 	}
 	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
-	read := func() ([]byte, error) { return lines.ReadBytes('\n') }
-	if f.config != "" {
-		read = func() ([]byte, error) { return os.ReadFile(f.config) }
-	}
-	first, err := read()
-	if err != nil && len(first) == 0 {
-		return usage("read node configuration: %v", err)
+	first, from := f.sources.json, f.config
+	if first == nil {
+		var err error
+		from = "standard input"
+		if first, err = lines.ReadBytes('\n'); err != nil && len(first) == 0 {
+			return usage("read node configuration: %v; to run a node without a launcher, set --peers or --join", err)
+		}
 	}
 	cfg = cluster.NodeConfig{}
 	if err := text.UnmarshalJSON(first, &cfg); err != nil {
-		return usage("invalid node configuration in %s: %v", cmp.Or(f.config, "standard input"), err)
+		return usage("invalid node configuration in %s: %v", from, err)
 	}
 	if _, err := f.apply(&cfg); err != nil {
 		return err
@@ -180,7 +256,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGINT) // the terminal's Ctrl-C is the shell's
-	return nodeExit(daemon.NewProcess(version(), os.Stderr, slog.LevelWarn).Launched(ctx, cfg, lines, os.Stdout), f.certs)
+	return nodeExit(daemon.NewProcess(version(), os.Stderr, f.logOptions(slog.LevelWarn)).Launched(ctx, cfg, lines, os.Stdout), f.certs)
 }
 
 // nodeExit maps a node's error to its exit status.

@@ -41,6 +41,7 @@ func (w *warden) start(o order) (report, error) {
 	}
 	c := &child{node: o.Node, run: o.Run, last: &tail{}, ended: make(chan struct{}), gone: make(chan struct{})}
 	c.cmd = exec.Command(path, o.Args...)
+	c.cmd.Env = append(os.Environ(), "DMALLOC_CONFIG=-") // the node reads standard input, and ignores the other DMALLOC_* settings
 	if name, err := executable(); err == nil {
 		c.cmd.Args[0] = name // what ps shows
 	}

@@ -1,0 +1,229 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"dmalloc/internal/core/envfile"
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+const (
+	variablePrefix = "DMALLOC_"
+	configVariable = variablePrefix + "CONFIG"
+	maxConfig      = 16 << 20 // bytes
+)
+
+// variableOf returns the name of a flag in the environment and in a configuration file.
+func variableOf(flag string) string {
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// nodeConfig completes the flags of `dmalloc node` from the environment and from a file. The flag set is the only list of
+// settings, so a new flag needs no code here.
+type nodeConfig struct {
+	flags *pflag.FlagSet
+	named map[string]*pflag.Flag // by variable
+	env   map[string]string
+
+	launched bool              // a launcher's JSON configures the node
+	json     []byte            // that JSON if it is in a file; nil if it is on standard input
+	file     string            // the path of the configuration file
+	values   map[string]string // by variable
+	origins  map[string]string // by variable: where its value comes from, unless that is the command line
+}
+
+func newNodeConfig(flags *pflag.FlagSet, environ []string) *nodeConfig {
+	c := &nodeConfig{flags: flags, named: map[string]*pflag.Flag{}, env: map[string]string{}, values: map[string]string{}, origins: map[string]string{}}
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "help" {
+			c.named[variableOf(f.Name)] = f
+		}
+	})
+	for _, pair := range environ {
+		name, value, _ := strings.Cut(pair, "=")
+		c.env[name] = strings.TrimSpace(value)
+	}
+	if c.env["DMALLOC_NODES"] != "" && strings.Contains(c.env["DMALLOC_HTTP"], "://") {
+		delete(c.env, "DMALLOC_HTTP") // `dmalloc drill` uses this name for the URLs of its nodes
+	}
+	return c
+}
+
+// load sets the flags that the command line has left open. After an error it still sets as many as it can, so that the
+// error can be reported in the configured log format.
+func (c *nodeConfig) load() (err error) {
+	config := c.flags.Lookup("config")
+	if !config.Changed {
+		err = config.Value.Set(c.env[configVariable])
+	}
+	switch c.file = config.Value.String(); c.file {
+	case "-":
+		c.launched = true
+	case "":
+		c.launched = !c.flags.Changed("peers") && !c.flags.Changed("join") && c.env[variableOf("peers")] == "" && c.env[variableOf("join")] == ""
+	default:
+		err = c.readFile()
+	}
+	if c.launched {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.named)) {
+		// If both agree, the file is the origin: the systemd unit also loads it into the environment.
+		if value := c.env[name]; value != "" && value != c.values[name] {
+			c.values[name], c.origins[name] = value, "the environment"
+		}
+		f, value := c.named[name], c.values[name]
+		if f.Changed || value == "" {
+			delete(c.origins, name)
+		} else if bad := c.set(f, value); bad != nil && err == nil {
+			err = usage("%s: invalid value %s for %s: %v", c.origins[name], message.Quote(value), name, bad)
+		}
+	}
+	return err
+}
+
+func (c *nodeConfig) set(f *pflag.Flag, value string) (err error) {
+	f.Changed = true
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		var items []string
+		for item := range strings.SplitSeq(value, ",") {
+			if item = strings.TrimSpace(item); item != "" {
+				items = append(items, item)
+			}
+		}
+		return list.Replace(items)
+	}
+	if err = f.Value.Set(value); err != nil && f.Value.Type() == "bool" {
+		return errors.New("expected true or false")
+	}
+	return err
+}
+
+// readFile reads a launcher's JSON, or lines of NAME=value.
+func (c *nodeConfig) readFile() error {
+	b, err := readAtMost(c.file, maxConfig)
+	if err != nil {
+		return usage("cannot read the configuration file %s: %v", c.file, err)
+	}
+	if plain, err := text.Decode(b); err == nil && bytes.HasPrefix(bytes.TrimSpace(plain), []byte("{")) {
+		c.launched, c.json = true, b
+		return nil
+	}
+	entries, err := envfile.Parse(b)
+	if syntax, ok := errors.AsType[*envfile.Error](err); ok {
+		err = usage("%s:%d: %s", c.file, syntax.Line, syntax.Reason)
+	} else if err != nil {
+		err = usage("%s: %v", c.file, err)
+	}
+	var first error
+	for _, e := range entries {
+		first = cmp.Or(first, c.take(e))
+	}
+	return cmp.Or(first, err)
+}
+
+func readAtMost(path string, limit int64) (b []byte, err error) {
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+		b, err = io.ReadAll(io.LimitReader(f, limit+1))
+	}
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, failed.Err // the caller names the file
+	}
+	if int64(len(b)) > limit {
+		return nil, fmt.Errorf("it is larger than %s", message.FormatSize(uint64(limit)))
+	}
+	return b, err
+}
+
+// take records one line of the file.
+func (c *nodeConfig) take(e envfile.Entry) error {
+	name, at := e.Name, fmt.Sprintf("%s:%d", c.file, e.Line)
+	_, inherited := c.env[name]
+	switch {
+	case name == "JOIN": // the node.conf of earlier packages, in which the last line wins
+		name = variableOf("join")
+	case name == configVariable:
+		return usage("%s: %s cannot be set in a configuration file; remove the line", at, name)
+	case c.named[name] != nil || name == tokenVariable:
+		if earlier := c.origins[name]; earlier != "" {
+			return usage("%s: %s is already set at %s; remove one line, or separate the items of a list with commas", at, name, earlier)
+		}
+	case c.suggest(name) != "":
+		return usage("%s: unknown setting %s; did you mean %s?", at, message.Quote(name), c.suggest(name))
+	case inherited && (!strings.HasPrefix(name, variablePrefix) || name == "DMALLOC_CONNECT"):
+		return nil // systemd has loaded the line as an ordinary variable, such as OPTIONS or GOGC
+	case name == "OPTIONS" && e.Value == "":
+		return nil
+	case name == "OPTIONS":
+		return usage("%s: only the systemd unit reads OPTIONS; write each option on a line of its own, such as DMALLOC_LISTEN=10.0.0.2:7000", at)
+	default:
+		return usage("%s: unknown setting %s; `dmalloc node --help` lists the options, and --log-level is written DMALLOC_LOG_LEVEL", at, message.Quote(name))
+	}
+	c.values[name], c.origins[name] = strings.TrimSpace(e.Value), at
+	return nil
+}
+
+// suggest returns the setting that an unknown name probably stands for, or "".
+func (c *nodeConfig) suggest(name string) string {
+	bare := func(name string) string {
+		return strings.TrimPrefix(strings.TrimPrefix(variableOf(strings.TrimLeft(name, "-")), variablePrefix), variablePrefix)
+	}
+	known := []string{bare(tokenVariable)}
+	for _, name := range slices.Sorted(maps.Keys(c.named)) {
+		known = append(known, bare(name))
+	}
+	if near := repl.Nearest(bare(name), known); near != "" {
+		return variablePrefix + near
+	}
+	return ""
+}
+
+// warn logs the variables that look like misspelled settings. They are not an error, because other programs define variables
+// with the same prefix: Kubernetes does so for a service named dmalloc.
+func (c *nodeConfig) warn(log *slog.Logger) {
+	for _, name := range slices.Sorted(maps.Keys(c.env)) {
+		if !strings.HasPrefix(name, variablePrefix) || c.named[name] != nil {
+			continue
+		}
+		if near := c.suggest(name); near != "" && near != name {
+			log.Warn("ignoring an unknown environment variable", "name", name, "did_you_mean", near)
+		}
+	}
+}
+
+// token returns the token that the node presents if it has no token file.
+func (c *nodeConfig) token() string { return cmp.Or(c.env[tokenVariable], c.values[tokenVariable]) }
+
+var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*`)
+
+// locate adds to an error where the flags that it names were set, unless that was the command line.
+func (c *nodeConfig) locate(err error) error {
+	var notes []string
+	for _, flag := range flagPattern.FindAllString(err.Error(), -1) {
+		name := variableOf(flag[2:])
+		if note := fmt.Sprintf("%s is %s in %s", flag, name, c.origins[name]); c.origins[name] != "" && !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	if len(notes) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w (%s)", err, strings.Join(notes, ", "))
+}
