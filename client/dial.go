@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/registers"
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
 
@@ -25,6 +26,7 @@ type Conn struct {
 
 // Close ends the connections.
 func (c *Conn) Close() error {
+	c.carrier.seeker.close()
 	registers.Close(c.RegisterClient)
 	c.after.all.Wait() // two seconds at most
 	if c.Control != nil {
@@ -33,7 +35,9 @@ func (c *Conn) Close() error {
 	return c.carrier.Transport.Close()
 }
 
-// Dial connects to a cluster. The address is HOST:PORT of any of its nodes.
+// Dial connects to a cluster. The address is HOST:PORT of any of its nodes, or a comma-separated list, of which the first
+// node that answers is used. The Conn learns the addresses of the other nodes and follows their changes. If all of them
+// stop answering, it resolves and dials the given addresses again.
 func Dial(ctx context.Context, address string) (*Conn, error) {
 	return DialWith(ctx, address, Options{})
 }
@@ -43,6 +47,19 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+	addresses, err := seeds.Split(address)
+	if err != nil {
+		return nil, err
+	}
+	c, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (*Conn, error) { return dialOne(ctx, address, o) })
+	if err != nil {
+		return nil, err
+	}
+	c.carrier.seeker = newSeeker(c, addresses)
+	return c, nil
+}
+
+func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys()})
 	if err != nil {
 		return nil, err
@@ -154,6 +171,8 @@ type wire struct {
 	entry atomic.Int64 // moves on from home when the entry node does not answer
 	quiet atomic.Int64 // when the entry node was asked for a sign of life that has not come, in nanoseconds; 0: it was not
 	dir   atomic.Pointer[message.Directory]
+
+	seeker *seeker // nil unless Dial made the Conn
 }
 
 // SetDirectory takes addresses from a directory; with a topology, those of the entry node alone.

@@ -394,6 +394,9 @@ func (h *Heap) refresh(ctx context.Context) {
 			return
 		}
 	}
+	if w, ok := h.cfg.Carrier.(*wire); ok {
+		w.seeker.start()
+	}
 }
 
 // startNode is the node that is asked first where any may answer.

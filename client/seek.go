@@ -1,0 +1,86 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/internal/transport/seeds"
+	"dmalloc/message"
+)
+
+const (
+	seekTimeout = 5 * time.Second
+	seekPause   = 250 * time.Millisecond // between two searches
+)
+
+// seeker finds the cluster again when no node answers at its known address. It dials the addresses that were given to Dial,
+// whose names may lead to other machines by now.
+type seeker struct {
+	addresses []string
+	options   Options
+	heap      *Heap
+
+	ctx     context.Context // ends with the Conn
+	cancel  context.CancelFunc
+	mu      sync.Mutex
+	running bool
+	task    sync.WaitGroup
+}
+
+func newSeeker(c *Conn, addresses []string) *seeker {
+	s := &seeker{addresses: addresses, options: c.options, heap: c.Heap}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// start begins a search unless one is running. It does not wait, so that the caller keeps retrying the known addresses.
+func (s *seeker) start() {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running || s.ctx.Err() != nil {
+		return
+	}
+	s.running = true
+	s.task.Go(func() {
+		s.search()
+		select {
+		case <-time.After(seekPause):
+		case <-s.ctx.Done():
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running = false
+	})
+}
+
+func (s *seeker) search() {
+	ctx, cancel := context.WithTimeout(s.ctx, seekTimeout)
+	defer cancel()
+	cluster := s.heap.directory().Settings.Cluster
+	c, err := seeds.First(ctx, s.addresses, func(ctx context.Context, address string) (*Conn, error) {
+		c, err := dialOne(ctx, address, s.options)
+		if err == nil && c.directory().Settings.Cluster != cluster {
+			_ = c.Close()
+			return nil, message.Errorf(message.Unavailable, "the node at %s belongs to another cluster", address)
+		}
+		return c, err
+	})
+	if err == nil { // otherwise the next request that finds no node starts another search
+		s.heap.setDirectory(c.directory())
+		_ = c.Close()
+	}
+}
+
+func (s *seeker) close() {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.task.Wait()
+}

@@ -1,0 +1,99 @@
+package seeds
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"dmalloc/message"
+)
+
+const (
+	headStart = 250 * time.Millisecond // of one attempt before the next
+	allStart  = time.Second            // a long list shortens the head start, so that every attempt starts within this time
+)
+
+// Split returns the distinct addresses of a list that is separated by commas or white space.
+func Split(list string) ([]string, error) {
+	var all []string
+	for address := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+		if slices.Contains(all, address) {
+			continue
+		}
+		if all = append(all, address); len(all) > message.MaxNodes {
+			return nil, message.Errorf(message.InvalidArgument, "too many node addresses: the limit is %d", message.MaxNodes)
+		}
+	}
+	if len(all) == 0 {
+		return nil, message.Errorf(message.InvalidArgument, "no node address in %s: expected HOST:PORT, or several separated by commas", message.Quote(list))
+	}
+	return all, nil
+}
+
+// First returns the first connection that succeeds, and closes any others. connect must return soon after its context
+// ends, and its errors should name the address. addresses must not be empty.
+func First[C io.Closer](ctx context.Context, addresses []string, connect func(ctx context.Context, address string) (C, error)) (C, error) {
+	if len(addresses) == 1 {
+		return connect(ctx, addresses[0])
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		conns    = make([]C, len(addresses))
+		errs     = make(failures, len(addresses))
+		finished = make(chan int)
+		winner   = -1
+		delay    = min(headStart, allStart/time.Duration(len(addresses)))
+	)
+	for started, running := 0, 0; ; {
+		var next <-chan time.Time
+		if i := started; winner < 0 && i < len(addresses) {
+			started, running, next = started+1, running+1, time.After(delay)
+			go func() {
+				conns[i], errs[i] = connect(ctx, addresses[i])
+				finished <- i
+			}()
+		}
+		if running == 0 {
+			break
+		}
+		select {
+		case <-next:
+		case i := <-finished:
+			running--
+			switch {
+			case errs[i] != nil:
+			case winner < 0:
+				winner = i
+				cancel()
+			default:
+				_ = conns[i].Close()
+			}
+		}
+	}
+	if winner < 0 {
+		var none C
+		return none, errs
+	}
+	return conns[winner], nil
+}
+
+// failures holds the error of each address.
+type failures []error
+
+func (f failures) Error() string {
+	texts := make([]string, len(f))
+	for i, err := range f {
+		texts[i] = fmt.Sprintf("(%d) %v", i+1, err)
+	}
+	return fmt.Sprintf("all %d addresses failed: %s", len(f), strings.Join(texts, "; "))
+}
+
+// Unwrap returns the error that decides the code. A refusal says more about the cluster than a node that is down.
+func (f failures) Unwrap() error {
+	return f[max(0, slices.IndexFunc(f, func(err error) bool { return message.CodeOf(err) != message.Unavailable }))]
+}
