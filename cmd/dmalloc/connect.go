@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
 
@@ -27,9 +28,45 @@ func connect(ctx context.Context, address string, own client.Options) (*client.C
 	return c, err
 }
 
-// find reaches a cluster by any of its nodes, and says where that node takes messages. People also know a node by the
-// address that their browser shows: then the node is asked.
-func find(ctx context.Context, address string, own client.Options) (c *client.Conn, at string, err error) {
+// find connects to the first node in a list that answers, and returns that node's message address.
+func find(ctx context.Context, list string, own client.Options) (c *client.Conn, at string, err error) {
+	addresses, err := seeds.Split(list)
+	if err != nil {
+		return nil, "", err
+	}
+	type found struct {
+		*client.Conn
+		at string
+	}
+	first, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (f found, err error) {
+		f.Conn, f.at, err = findOne(ctx, address, own)
+		return f, err
+	})
+	if err != nil || len(addresses) == 1 {
+		return first.Conn, first.at, err
+	}
+	// Dial again with the whole list, so that the client can fall back on it later.
+	_ = first.Close()
+	all := []string{first.at}
+	for _, address := range addresses {
+		if !strings.Contains(address, "://") && len(all) < message.MaxNodes {
+			all = append(all, withUsualPort(address))
+		}
+	}
+	c, err = client.DialWith(ctx, strings.Join(all, ","), own)
+	return c, first.at, err
+}
+
+// withUsualPort completes an address that has no port.
+func withUsualPort(address string) string {
+	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
+		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.UsualPort))
+	}
+	return address
+}
+
+// findOne connects to one node. It also accepts the node's HTTP address, and then asks the node for its message address.
+func findOne(ctx context.Context, address string, own client.Options) (c *client.Conn, at string, err error) {
 	if strings.Contains(address, "://") {
 		u, err := url.Parse(address)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -40,9 +77,7 @@ func find(ctx context.Context, address string, own client.Options) (c *client.Co
 		}
 		return c, at, err
 	}
-	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
-		address = net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.UsualPort))
-	}
+	address = withUsualPort(address)
 	if c, err = client.DialWith(ctx, address, own); err == nil || needsToken(err) {
 		return c, address, err
 	}

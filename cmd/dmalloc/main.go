@@ -23,6 +23,9 @@ const (
 	exitFailed = 1 // a command of the script failed
 	exitUsage  = 2 // the command line was wrong
 	exitNone   = 3 // no cluster could be started or reached
+
+	exitDegraded    = 1 // `dmalloc status`: all data is available, but something needs attention
+	exitUnavailable = 4 // `dmalloc status`: some data is not
 )
 
 // exit carries a status through cobra.
@@ -96,7 +99,7 @@ func groups() []group {
 		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), nodeCommand(), certsCommand()}},
 		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand()}},
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
-		{"Monitor and troubleshoot", []*cobra.Command{topCommand(), doctorCommand(), sysdumpCommand()}},
+		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},
 		{"Test and benchmark", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
 		{manuals, []*cobra.Command{docs}},
 	}

@@ -3,23 +3,19 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
-	"os"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
 	"dmalloc/message"
 )
 
 // shellCommand opens a shell on a cluster that is up.
 func shellCommand() *cobra.Command {
 	var f sessionFlags
-	var address, dir string
+	var where target
 	cmd := &cobra.Command{
 		Use:   "shell [--connect HOST:PORT]",
 		Short: "open a shell on a running cluster",
@@ -28,13 +24,14 @@ func shellCommand() *cobra.Command {
 			if err := f.check(); err != nil {
 				return err
 			}
-			if address == "" && f.interactive() {
-				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.UsualPort))
+			fallback := ""
+			if f.interactive() {
+				fallback = usualAddress
 			}
-			if address == "" {
-				return usage("no cluster address: use --connect HOST:PORT or set DMALLOC_CONNECT (`nodes` lists the addresses)")
+			if err := where.check(cmd, fallback); err != nil {
+				return err
 			}
-			c, control, own, err := attach(cmd.Context(), address, dir, f.timeout)
+			c, control, own, err := where.attach(cmd.Context(), f.timeout)
 			if err != nil {
 				return err
 			}
@@ -44,8 +41,7 @@ func shellCommand() *cobra.Command {
 		},
 	}
 	f.add(cmd)
-	cmd.Flags().StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node (default: $DMALLOC_CONNECT, or 127.0.0.1:7000 in an interactive shell)")
-	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
+	where.add(cmd.Flags(), "$DMALLOC_CONNECT, or "+usualAddress+" in an interactive shell")
 	return cmd
 }
 

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/health"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
+
+const (
+	statusPause = 200 * time.Millisecond // between the checks of --wait
+	reportTime  = 5 * time.Second        // a report gives each node one second
+)
+
+// statusCommand reports a cluster's health in its exit status.
+func statusCommand() *cobra.Command {
+	var f sessionFlags
+	var where target
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "status [--connect A,B,C | --data DIR]",
+		Short: "report a cluster's health, with an exit status for scripts",
+		Long: `Print the report of the shell's ` + "`status`" + ` command. One reachable node is enough. The exit status is:
+
+  0  healthy: every replica is up to date, and every company has a leader
+  1  degraded: all data is available, but something needs attention, such as a missing replica
+  2  the command line is wrong
+  3  no node could be reached, or the credentials were refused
+  4  unavailable: some data has lost its majority
+
+Warnings, such as a nearly full disk, do not change the exit status.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.check(); err != nil {
+				return err
+			}
+			if wait < 0 {
+				return usage("invalid --wait %v: expected a positive duration, such as 2m", wait)
+			}
+			if err := where.check(cmd, usualAddress); err != nil {
+				return err
+			}
+			ctx := cmd.Context()
+			for end := time.Now().Add(wait); ; time.Sleep(statusPause) {
+				final := func() bool { return !time.Now().Before(end) }
+				c, report, err := examine(ctx, &where, f.timeout)
+				switch {
+				case err != nil && (final() || message.CodeOf(err) != message.Unavailable):
+					if f.output == "json" {
+						fmt.Printf("%s\n", message.JSON(map[string]any{"cmd": "status", "ok": false,
+							"error": map[string]string{"code": message.CodeOf(err).String(), "message": err.Error()}}))
+					}
+					return err
+				case err != nil:
+				case report.State == health.Healthy || final():
+					defer c.Close()
+					return f.printStatus(ctx, c.Heap, report)
+				default:
+					_ = c.Close()
+				}
+			}
+		},
+	}
+	fl := cmd.Flags()
+	where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
+	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting")
+	fl.DurationVar(&wait, "wait", 0, "repeat the check for up to this long, until the cluster is healthy")
+	return cmd
+}
+
+// examine connects to the cluster and judges it. The caller closes the connection.
+func examine(ctx context.Context, where *target, timeout time.Duration) (*client.Conn, health.Report, error) {
+	c, _, _, err := where.attach(ctx, timeout)
+	if err != nil {
+		return nil, health.Report{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	report, err := c.Status(ctx)
+	if err != nil {
+		_ = c.Close()
+		return nil, report, exit{exitNone, message.Errorf(message.Unavailable, "cannot collect the cluster's status: %v", err)}
+	}
+	return c, report, nil
+}
+
+// examined is a heap with a fixed report, so that the shell prints the one that decides the exit status.
+type examined struct {
+	*client.Heap
+	report health.Report
+}
+
+func (e examined) Status(context.Context) (health.Report, error) { return e.report, nil }
+
+func (f *sessionFlags) printStatus(ctx context.Context, heap *client.Heap, report health.Report) error {
+	status := repl.Run(ctx, repl.Options{Heap: examined{heap, report}, Commands: []string{"status"}, Out: os.Stdout, Output: f.output, Version: version()})
+	switch report.State {
+	case health.Degraded:
+		status = exitDegraded
+	case health.Unavailable:
+		status = exitUnavailable
+	}
+	return exit{status: status}
+}
