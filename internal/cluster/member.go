@@ -362,6 +362,9 @@ func (l *Launcher) member(id message.NodeID) (*member, error) {
 	if slices.Contains(l.kept.Gone, id) {
 		return nil, message.Errorf(message.NoSuchNode, "node %s has left the cluster", id)
 	}
+	if len(l.nodes) == 0 {
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which has no nodes left", id)
+	}
 	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.listed())
 }
 
@@ -376,7 +379,12 @@ func (l *Launcher) find(id message.NodeID) *member {
 }
 
 // span is one more than the greatest id. l.mu is held.
-func (l *Launcher) span() int { return int(l.nodes[len(l.nodes)-1].id) + 1 }
+func (l *Launcher) span() int {
+	if len(l.nodes) == 0 { // all have been removed, and nodes that joined by themselves carry the cluster
+		return int(slices.Max(l.kept.Gone)) + 1
+	}
+	return int(l.nodes[len(l.nodes)-1].id) + 1
+}
 
 // listed names the nodes for a person: 0 to 4, or 0 to 6 without 3. l.mu is held.
 func (l *Launcher) listed() string {

@@ -225,6 +225,9 @@ func decodeKept(dir, path string, b []byte) (*kept, error) {
 	if err := strictJSON(b, &k); err != nil {
 		return nil, damaged(path, err)
 	}
+	if len(k.Hosts) > 0 && len(k.ids()) == 0 {
+		return nil, message.Errorf(message.InvalidArgument, "all nodes in %s have been removed from their cluster; start the remaining nodes with `dmalloc node`, or choose another directory for a new cluster", dir)
+	}
 	if err := k.check(); err != nil {
 		return nil, damaged(path, err)
 	}
