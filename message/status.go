@@ -37,7 +37,8 @@ type NodeStatus struct {
 	MemoryUse   *MemoryUse      `json:"memory_use,omitempty"` // what it is taken by; nil from an older program
 	Cache       CacheStatus     `json:"cache"`                // what it keeps under leases
 	CaughtUp    bool            `json:"caught_up"`
-	Control     string          `json:"control,omitempty"` // where the launcher takes kill, revive, pause, resume
+	Stopping    bool            `json:"stopping,omitempty"` // it is handing over its work before a planned stop
+	Control     string          `json:"control,omitempty"`  // where the launcher takes kill, revive, pause, resume
 	Replicas    []ReplicaStatus `json:"replicas"`
 	// Detector is what the failure detector of this node believes of the others.
 	Detector []Belief `json:"detector,omitempty"`
@@ -51,6 +52,17 @@ type NodeStatus struct {
 	Delays []Delay `json:"delays,omitempty"`
 	// Certificates is nil without TLS, and from an older program.
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
+	// Backup is nil without a snapshot schedule, and from an older program.
+	Backup *BackupStatus `json:"backup,omitempty"`
+}
+
+// BackupStatus is how scheduled snapshots and their files fare on one node.
+type BackupStatus struct {
+	// LastMS is when the newest scheduled snapshot was taken, in Unix milliseconds, or 0 if there is none. If the schedule
+	// writes files, only a snapshot that this node has as a file counts.
+	LastMS int64  `json:"last_ms"`
+	File   string `json:"file,omitempty"`  // the path of that file on the node's host
+	Error  string `json:"error,omitempty"` // why the last attempt failed; empty after a success
 }
 
 // CertificateStatus says when the certificates that a node uses expire, in Unix milliseconds.
