@@ -21,7 +21,7 @@
 //
 // # Files
 //
-//	start and stop      node.go, wire.go, identity.go, ready.go
+//	start and stop      node.go, wire.go, identity.go, ready.go, stop.go
 //	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
 //	dispatch            handle.go, operations.go; the checks in senders.go, format.go, late.go and repeats.go
 //	applied entries     observe.go, which also takes in new directories
@@ -37,6 +37,8 @@
 // the registers and the replicas. Replicas replay their logs, and so call the Applied hooks, before the node is open.
 // Until then it replies Unavailable. HTTP and the background loops start last.
 //
+// Drain (stop.go) is optional. It transfers the node's leaderships and waits for requests, so that clients see no error.
+//
 // Close first flushes live documents and gives back leases and runs, while the node can still reach the others. Then it
 // cancels the context, waits for all goroutines, and closes the replicas, the services and the transport, in that order.
 //
@@ -49,6 +51,7 @@
 //	announce            Start        the directory's company    1
 //	watch               Start        a tick of half a second    1; runs Tick hooks, repairs replica sets, resolves transactions
 //	even                watch        one leader transfer        1, on the directory's leader
+//	handOver            LEADER       the successor              1 for each company; further ones end at once
 //	Service.Run         Start        see the service            1 for each service that has one
 //	Host.Go             a service    see the service            set by the service
 //	Host.Slow, queries  Handle       SQLite, the disk           queries; beyond them Busy

@@ -7,20 +7,25 @@ import (
 	"time"
 
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/owner"
 	"dmalloc/message"
 )
 
 const (
-	evenAfter = 6               // ticks of calm before leadership is spread: preferred owners come first
-	evenTime  = 5 * time.Second // for one hand-over
-	evenAgain = time.Second     // after one that failed
+	evenAfter    = 6               // ticks of calm before leadership is spread: preferred owners come first
+	evenTime     = 5 * time.Second // for one hand-over
+	handOverTime = 2 * time.Second // for one attempt at it
+	evenAgain    = time.Second     // after one that failed
+	restartAge   = time.Minute     // for which a restart is a reason to spread leadership, also for a later leader of the directory
 )
 
 // even is what the directory's leader knows of how leadership is spread. It is spread anew when owners have come or
-// gone, and only then: otherwise `lead` and elections have the last word.
+// gone, or a node without a launcher has restarted, and only then: otherwise `lead` and elections have the last word.
 type even struct {
-	nodes, companies int // that there were; 0 for a leader that is new
-	calm             int // ticks since anything was under way
+	nodes, companies int                       // that there were; 0 for a leader that is new
+	calm             int                       // ticks since anything was under way
+	boots            map[message.NodeID]uint64 // the last start in which each node was seen alive
+	restarted        time.Time                 // when a restart was seen that leadership has not been spread for; zero if none
 	due              atomic.Bool
 	running          atomic.Bool
 }
@@ -29,16 +34,18 @@ type even struct {
 // more. ring.Lead decides; one hand-over ends before the next is thought of.
 func (n *Node) evenLeaders() {
 	e := &n.even
-	r := n.host.Replica(0)
-	if r == nil || !r.Leads() {
+	r, d := n.host.Replica(0), n.directory.Load()
+	if r != nil && n.cfg.Discovery != nil {
+		n.noteRestarts(d)
+	}
+	if r == nil || !r.Leads() || n.stopping.Load() {
 		e.nodes, e.companies = 0, 0
 		e.due.Store(false)
 		return
 	}
-	d := n.directory.Load()
 	nodes, companies := len(d.Present()), len(d.Companies)
-	news := e.nodes > 0 && (nodes != e.nodes || companies != e.companies)
-	e.nodes, e.companies = nodes, companies
+	news := e.nodes > 0 && (nodes != e.nodes || companies != e.companies) || time.Since(e.restarted) < restartAge
+	e.nodes, e.companies, e.restarted = nodes, companies, time.Time{}
 	if news || slices.ContainsFunc(d.Companies, func(c message.Company) bool { return c.Changing() }) {
 		e.due.Store(true)
 		e.calm = 0
@@ -76,6 +83,28 @@ func (n *Node) evenLeaders() {
 	if !started {
 		e.running.Store(false)
 	}
+}
+
+// noteRestarts notices nodes that have restarted and are alive again. They lead nothing, because they handed it all over.
+func (n *Node) noteRestarts(d *message.Directory) {
+	e := &n.even
+	if e.boots == nil {
+		e.boots = map[message.NodeID]uint64{}
+	}
+	for _, x := range d.Nodes {
+		if x.Boot > max(1, e.boots[x.ID]) && !n.away(x.ID) {
+			e.boots[x.ID], e.restarted = x.Boot, time.Now()
+		}
+	}
+}
+
+// handOver transfers a company's leadership in the background, unless a transfer is in progress.
+func (n *Node) handOver(r *owner.Replica, to message.Owner) {
+	n.spawn(func() {
+		ctx, cancel := context.WithTimeout(n.ctx, handOverTime)
+		defer cancel()
+		_ = r.HandOver(ctx, to)
+	})
 }
 
 // leadership says who leads which company of the heap, and who may; false where one has no leader. The companies of a master are

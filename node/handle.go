@@ -39,6 +39,13 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was changed", n.cfg.ID)))
 		return
 	}
+	if m.Op == message.JOB || m.Op == message.JOBRUN {
+		counted := n.admitJob(m, answer)
+		if counted == nil {
+			return
+		}
+		answer = counted
+	}
 	if h := n.services.Handler(m.Op); h != nil {
 		h(m, answer)
 		return
@@ -144,7 +151,7 @@ func (n *Node) Status() message.NodeStatus {
 	if n.cfg.HTTP != nil {
 		s.HTTP = n.cfg.HTTP.Addr().String()
 	}
-	s.CaughtUp, s.Cache = n.missing() == nil, n.holder.Status()
+	s.CaughtUp, s.Stopping, s.Cache = n.missing() == nil && !n.starting.Load(), n.stopping.Load(), n.holder.Status()
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = diskSpace(n.cfg.Dir)
 	s.Detector, s.Jobs = n.beliefs(), n.jobs.Running()
@@ -230,10 +237,7 @@ func moveLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 				n.master.give(m.Company, term)
 			}
 			n.documents.HandOver(m.Company, func() {
-				if err := r.Transfer(o.Replica); err != nil {
-					reply(m.Fail(err))
-					return
-				}
+				n.handOver(r, o) // the client checks the outcome, and asks again
 				reply(m.Answer(message.Done, ""))
 			})
 			return

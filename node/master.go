@@ -72,7 +72,7 @@ func (m *master) gave(company message.CompanyID, leads bool, term uint64) bool {
 // takeLead asks for the companies that this node is to lead, if it is the master, and others lead.
 func (n *Node) takeLead() {
 	d := n.directory.Load()
-	if !n.chosen(d) || !n.admitted() {
+	if !n.chosen(d) || !n.admitted() || n.stopping.Load() {
 		clear(n.master.takes)
 		return
 	}

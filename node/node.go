@@ -143,6 +143,9 @@ type Node struct {
 	replyLoss atomic.Uint64 // the share of replies that the fault `drop replies` takes, as the bits of a float64
 
 	open      atomic.Bool   // the owners are there: requests can be answered
+	starting  atomic.Bool   // a node without a launcher has not caught up yet: see Rejoin
+	stopping  atomic.Bool   // Drain has begun
+	openJobs  atomic.Int64  // requests for jobs that are not answered yet
 	moving    atomic.Bool   // a task moves registers
 	planning  atomic.Bool   // a task plans for the directory
 	changes   changes       // only that task uses it
@@ -179,6 +182,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), queries: make(chan struct{}, queries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), prefer: map[message.CompanyID]bool{}, free: map[seatID]bool{}, failed: map[seatID]time.Time{}, sealing: map[seatID]bool{}, changes: changes{}, news: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.starting.Store(cfg.Discovery != nil)
 	defer func() {
 		if err != nil {
 			n.Close()

@@ -147,17 +147,17 @@ func (n *Node) survey(ctx context.Context, r *owner.Replica, m *message.Message)
 // objection says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
 // last BOOT, or 0 if that is not known.
 func (n *Node) objection(ctx context.Context, id message.NodeID, announced, format int) string {
-	supported, runs := announced, "is unreachable and last ran"
+	var supported int
 	switch a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT)); {
 	case a != nil && a.Status == message.Done:
-		supported, runs = int(a.Value), "runs"
+		supported = int(a.Value)
 	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT
-		supported, runs = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced), "runs"
-	case announced == 0:
-		return fmt.Sprintf("node %s is unreachable, and its version is unknown", id)
+		supported = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced)
+	default: // it may return with any version, and would then be refused
+		return fmt.Sprintf("node %s is unreachable", id)
 	}
 	if supported >= format {
 		return ""
 	}
-	return fmt.Sprintf("node %s %s a version that supports formats up to %d", id, runs, supported)
+	return fmt.Sprintf("node %s runs a version that supports formats up to %d", id, supported)
 }

@@ -117,19 +117,22 @@ func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 	}
 	refused("node 3 runs a version that supports formats up to 5")
 	_ = old.Close()
-	refused("node 3 is unreachable and last ran a version that supports formats up to 5")
+	refused("node 3 is unreachable")
 
 	if err := heap.Dismiss(ctx, old.me.ID); err != nil {
 		t.Fatal(err)
 	}
 	h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
-	h.Stop(2) // a dead member that last ran this program is no obstacle
+	h.Stop(2) // although it last ran this program
+	refused("node 2 is unreachable")
+	h.Ready(h.Start(2))
 	if format, err := heap.Raise(ctx); err != nil || format != directory.Latest {
 		t.Fatalf("upgrade: format %d, %v", format, err)
 	}
 
-	back := startReleased(h, 2, "key") // it missed the upgrade, and comes back with the older program
-	back.me.Boot = 1
+	h.Stop(2)
+	back := startReleased(h, 2, "key") // it comes back with the older program
+	back.me.Boot = 2
 	if a := back.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 5") {
 		t.Errorf("BOOT of format 5 after the upgrade: %v", a)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
@@ -43,6 +45,38 @@ func (n *Node) Ready(ctx context.Context) error {
 		n.balance(ctx)
 	}
 	return nil
+}
+
+// Rejoin waits until another node can be stopped safely: this one votes in all its companies, has caught up in each, and
+// is reachable for clients that had found it down. Unlike Ready, it waits for companies without a majority. A node without
+// a launcher is not ready until Rejoin has returned nil.
+func (n *Node) Rejoin(ctx context.Context) error {
+	if n.awaitSight(ctx); n.identity.Boot > 1 || n.cfg.Incarnation > 0 {
+		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started))
+	}
+	for _, r := range n.host.Replicas() {
+		// A replica that was replaced while the node was down never catches up, but is deleted.
+		for ctx.Err() == nil && n.host.Replica(r.ID) == r && r.CatchUp(ctx) != nil {
+			wait.Sleep(ctx, watchBusy)
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	n.starting.Store(false)
+	return nil
+}
+
+// unready returns the reason for which /readyz fails, or nil.
+func (n *Node) unready() error {
+	if n.stopping.Load() {
+		return message.Errorf(message.Unavailable, "the node is shutting down")
+	}
+	err := n.missing()
+	if err == nil && n.starting.Load() {
+		return message.Errorf(message.Unavailable, "the node is catching up with the cluster")
+	}
+	return err
 }
 
 // joining says whether a node that lost its disk is not yet what it was: a voting owner, and a replica of

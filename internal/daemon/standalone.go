@@ -5,9 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os/signal"
 	"regexp"
 	"slices"
 	"sync"
+	"syscall"
+	"time"
 
 	"dmalloc/certs"
 	"dmalloc/client"
@@ -212,20 +215,61 @@ func (s *standalone) serve(ctx context.Context) error {
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	tasks.Go(func() {
-		if n.Ready(ctx) == nil {
-			fmt.Fprintf(s.Out, "node %s is ready\n", me.ID)
-			s.Status(fmt.Sprintf("node %s of cluster %s is ready", me.ID, me.Settings.Cluster), true)
-		}
-	})
+	tasks.Go(func() { s.awaitReady(ctx, n, me) })
 	select {
 	case <-ctx.Done():
+		tasks.Wait()
+		s.drain(n, me.ID)
 		return nil
 	case err := <-n.Failed():
 		return Failure{err}
 	case <-n.Left():
 		fmt.Fprintf(s.Out, "node %s has left the cluster\n", me.ID)
 		return s.update(func(m *membership) { m.Removed = true })
+	}
+}
+
+// rejoinPatience is how long a service manager waits for a node that may depend on other hosts to catch up.
+const rejoinPatience = 2 * time.Second
+
+// awaitReady reports when the node has caught up.
+func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership) {
+	if n.Ready(ctx) != nil {
+		return
+	}
+	short, cancel := context.WithTimeout(ctx, rejoinPatience)
+	defer cancel()
+	if n.Rejoin(short) != nil {
+		if ctx.Err() != nil {
+			return
+		}
+		s.Log.Info("waiting for a majority of the nodes")
+		s.Status(fmt.Sprintf("node %s is waiting for a majority of the other nodes", me.ID), true)
+		if n.Rejoin(ctx) != nil {
+			return
+		}
+	}
+	s.Log.Info("node is ready", "node", me.ID)
+	fmt.Fprintf(s.Out, "node %s is ready\n", me.ID)
+	s.Status(fmt.Sprintf("node %s of cluster %s is ready", me.ID, me.Settings.Cluster), true)
+}
+
+// drain hands over the node's work before it stops. A second signal cuts that short.
+func (s *standalone) drain(n *node.Node, id message.NodeID) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	begin := time.Now()
+	s.Log.Info("draining before shutdown")
+	s.Status(fmt.Sprintf("node %s is shutting down", id), false)
+	err := n.Drain(ctx)
+	took := time.Since(begin).Round(time.Millisecond)
+	switch {
+	case ctx.Err() != nil:
+		s.Log.Warn("draining interrupted by a second signal", "took", took)
+	case err != nil:
+		s.Log.Warn("draining incomplete", "took", took, "reason", err)
+	default:
+		s.Log.Info("drained", "took", took)
 	}
 }
 

@@ -19,6 +19,9 @@ const (
 	mostPause  = 500 * time.Millisecond // between redials
 )
 
+// RedialWithin is the time within which clients and nodes dial an address again that has refused their connections.
+const RedialWithin = mostPause
+
 // outlet is the kept connection of one class to a neighbour. It dials when something is to be sent; after
 // a failure it refuses at once until a pause is over, so that nobody waits for the dead.
 type outlet struct {

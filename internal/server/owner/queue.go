@@ -37,6 +37,7 @@ type queue struct {
 	gather gather      // knows of no crowd where rest is nil
 	rest   *time.Timer // since nothing is under way; nil where nobody is waited for
 	rested bool        // it has fired
+	paused bool        // lanes take nothing: see Replica.HandOver
 	closed bool
 	all    *atomic.Int64 // bytes in all queues of the node
 }
@@ -86,6 +87,9 @@ func (q *queue) put(r request) bool {
 
 // due says whether a lane may take what waits.
 func (q *queue) due() bool {
+	if q.paused {
+		return false
+	}
 	if len(q.items) > 0 && (q.first || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages) {
 		return true
 	}
@@ -110,6 +114,22 @@ func (q *queue) done(n int, took time.Duration) {
 		q.rest.Reset(q.gather.lag())
 	}
 	q.tell()
+}
+
+// pause stops or resumes the lanes. Requests are still accepted.
+func (q *queue) pause(on bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.paused = on
+	q.first = q.first || !on && len(q.items) > 0 // they have waited long enough
+	q.tell()
+}
+
+// idle reports whether all requests that lanes have taken are answered.
+func (q *queue) idle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.under == 0
 }
 
 // putFirst goes before all others and always has room: a new leader's first entry.

@@ -55,6 +55,7 @@ type Replica struct {
 	notices notices
 	owing   atomic.Bool                           // the last entry had changes that every owner must have
 	known   atomic.Pointer[dragonboat.Membership] // as a majority said last
+	handing atomic.Bool                           // HandOver is running
 	lanes   sync.WaitGroup
 	ended   chan struct{} // closed by stop
 
@@ -429,7 +430,7 @@ func (r *Replica) View(f func(Machine)) {
 	f(r.machine.state)
 }
 
-// Transfer asks the leader's role to go to another replica.
+// Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver.
 func (r *Replica) Transfer(to uint64) error {
 	r.stir()
 	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {

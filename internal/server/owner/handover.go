@@ -1,0 +1,99 @@
+package owner
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Dragonboat ignores a leadership transfer to a follower that has committed entries left to apply, which is the normal
+// state under load. The leader then drops all proposals for an election timeout. HandOver avoids that:
+//
+//	successor catches up ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
+//	                     ─▶ transfer ─▶ the new leader is known ─▶ resume: the queued requests are redirected to it
+
+// handOverPoll is how often HandOver checks a condition while writes are paused.
+const handOverPoll = 500 * time.Microsecond
+
+// HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
+// this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
+// than two election timeouts.
+func (r *Replica) HandOver(ctx context.Context, to message.Owner) error {
+	if !r.handing.CompareAndSwap(false, true) {
+		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
+	}
+	defer r.handing.Store(false)
+	l := r.lead.Load()
+	if !l.mine {
+		return nil
+	}
+	if err := r.awaitApplied(ctx, to); err != nil {
+		return err
+	}
+	r.writes.pause(true)
+	defer r.writes.pause(false)
+	election := time.Duration(r.host.cfg.Settings.Election*r.host.cfg.Settings.Tick) * time.Millisecond
+
+	quiet, cancel := context.WithTimeout(ctx, election)
+	defer cancel()
+	if poll(quiet, r.writes.idle) {
+		r.expect(false)               // no entry follows that would carry the commit index
+		_ = r.awaitApplied(quiet, to) // on a slow link, the transfer is worth trying anyway
+	}
+	if r.lead.Load() != l {
+		return nil
+	}
+	if err := r.Transfer(to.Replica); err != nil {
+		return err
+	}
+	vote, cancel := context.WithTimeout(ctx, election)
+	defer cancel()
+	poll(vote, func() bool { now := r.lead.Load(); return now != l && now.known })
+	if r.Leads() {
+		return message.Errorf(message.Timeout, "node %s did not take over the leadership of company %s", to.Node, r.ID)
+	}
+	return nil
+}
+
+// awaitApplied waits until another owner has applied all that this one has applied now.
+func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
+	r.stir()
+	index := indexIn(r.Generation, r.machine.applied.Load())
+	for {
+		m := message.New(message.APPLIED)
+		m.Company, m.Value, m.Index = r.ID, o.Replica, index
+		var reached uint64
+		done := make(chan error, 1)
+		forget := r.host.cfg.Ask(o.Node, m, func(a *message.Message, err error) {
+			if err == nil {
+				reached, err = a.Index, a.Err()
+			}
+			done <- err
+		})
+		select {
+		case err := <-done:
+			if err != nil || reached >= index {
+				return err
+			}
+			// A question for `--acks all` has displaced this one: an owner keeps one open for each node.
+			wait.Sleep(ctx, handOverPoll)
+		case <-time.After(acksAgain): // the question or its reply may be lost
+			forget()
+		case <-ctx.Done():
+			forget()
+			return message.Errorf(message.Timeout, "node %s has not caught up with company %s", o.Node, r.ID)
+		}
+	}
+}
+
+// poll reports whether the condition became true before ctx ended.
+func poll(ctx context.Context, condition func() bool) bool {
+	for !condition() {
+		if wait.Sleep(ctx, handOverPoll); ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,210 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/server/owner"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	resignTime   = 3 * time.Second // for transferring all leaderships
+	requestsTime = 5 * time.Second // for the requests in progress
+	hopelessTime = time.Second     // without a leader, after which those requests are not expected to finish
+	answerTime   = time.Second     // for another node to report its status, or to take over one company
+	drainPoll    = 10 * time.Millisecond
+)
+
+// Drain prepares a planned stop; the caller calls Close afterward. The node reports that it is not ready, releases its
+// leases, transfers the leadership of its companies, and waits for the requests in progress. Every step has a time
+// limit. The error says what was left undone, and does not prevent Close.
+func (n *Node) Drain(ctx context.Context) error {
+	n.stopping.Store(true)
+	var leases sync.WaitGroup
+	defer leases.Wait()
+	leases.Go(func() { // first, because the other nodes may be about to stop too
+		ctx, cancel := context.WithTimeout(ctx, releaseTime)
+		defer cancel()
+		n.holder.ReleaseAll(ctx)
+	})
+	if err := n.resign(ctx); err != nil {
+		return err // Close must write back live documents while the companies still have a majority
+	}
+	unfinished := n.finishRequests(ctx)
+	return cmp.Or(n.resign(ctx), unfinished) // it may have won an election in the meantime
+}
+
+// resign transfers the leadership of every company that this node leads and that has other owners.
+func (n *Node) resign(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, resignTime)
+	defer cancel()
+	for {
+		d := n.directory.Load()
+		var led []*owner.Replica
+		var ids []message.CompanyID
+		var others []message.NodeID
+		for _, r := range n.host.Replicas() {
+			if owners := n.otherVoters(d.Company(r.ID)); r.Leads() && len(owners) > 0 {
+				led, ids = append(led, r), append(ids, r.ID)
+				for _, o := range owners {
+					others = append(others, o.Node)
+				}
+			}
+		}
+		if len(led) == 0 {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("the leadership of companies %v was not transferred in time", ids)
+		}
+		slices.Sort(others)
+		peers := n.candidates(ctx, d, slices.Compact(others))
+		possible := false
+		var transfers sync.WaitGroup
+		for _, r := range led {
+			to, found, later := successor(n.otherVoters(d.Company(r.ID)), r.Status(), peers)
+			possible = possible || found || later
+			if found {
+				peers[to.Node].leads++
+				transfers.Go(func() {
+					ctx, cancel := context.WithTimeout(ctx, answerTime)
+					defer cancel()
+					n.documents.Flush(ctx, r.ID)
+					_ = r.HandOver(ctx, to) // the next round tries again
+				})
+			}
+		}
+		transfers.Wait()
+		if !possible {
+			return fmt.Errorf("the other owners of companies %v are down or stopping", ids)
+		}
+		if slices.ContainsFunc(led, (*owner.Replica).Leads) {
+			wait.Sleep(ctx, drainPoll)
+		}
+	}
+}
+
+// otherVoters returns the voting owners of a company on other nodes.
+func (n *Node) otherVoters(c *message.Company) []message.Owner {
+	if c == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool { return o.Node == n.cfg.ID || o.Joining })
+}
+
+// candidate is a node that may take over a leadership.
+type candidate struct {
+	message.NodeStatus      // empty if it did not answer in time
+	master             bool // it would take the leadership anyway
+	leads              int  // companies, including those that it is about to get
+}
+
+// candidates asks the given nodes for their status. It leaves out those that are down or stopping.
+func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []message.NodeID) map[message.NodeID]*candidate {
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	all := map[message.NodeID]*candidate{}
+	master, mastered := d.MasterNow()
+	for _, id := range nodes {
+		asked.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, answerTime)
+			defer cancel()
+			c := &candidate{master: mastered && id == master}
+			a, err := n.askOnce(ctx, id, message.New(message.STATUS))
+			if err == nil && a.Status == message.Done {
+				err = json.Unmarshal(a.Data, &c.NodeStatus)
+			}
+			if slow := errors.Is(err, context.DeadlineExceeded) && !n.down(id); err != nil && !slow || c.Stopping {
+				return
+			}
+			for _, r := range c.Replicas {
+				if r.Leader != nil && *r.Leader == id {
+					c.leads++
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all[id] = c
+		})
+	}
+	asked.Wait()
+	return all
+}
+
+// successor chooses the next leader among the owners that have caught up: one that stays and has finished its start,
+// then the master, then the one that leads the fewest companies. later reports that some owner may qualify soon.
+func successor(owners []message.Owner, own message.ReplicaStatus, peers map[message.NodeID]*candidate) (to message.Owner, found, later bool) {
+	var best []int
+	for _, o := range owners {
+		c := peers[o.Node]
+		if c == nil {
+			continue
+		}
+		at := slices.IndexFunc(c.Replicas, func(r message.ReplicaStatus) bool { return r.Company == own.Company && r.Replica == o.Replica })
+		if at < 0 || !readyToLead(c.Replicas[at], own.Applied, 0) {
+			later = true
+			continue
+		}
+		rank := []int{lastIf(o.Leaving), lastIf(!c.CaughtUp), lastIf(!c.master), c.leads}
+		if !found || slices.Compare(rank, best) < 0 {
+			to, found, best = o, true, rank
+		}
+	}
+	return to, found, later
+}
+
+func lastIf(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// finishRequests waits for HTTP requests, queries and jobs. Clients resend all other requests to another node.
+func (n *Node) finishRequests(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestsTime)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	watcher.Go(func() {
+		defer cancel()
+		for served := time.Now(); ctx.Err() == nil && time.Since(served) < hopelessTime; wait.Sleep(ctx, drainPoll) {
+			if n.missing() == nil {
+				served = time.Now()
+			}
+		}
+	})
+	if n.web != nil && n.web.Drain(ctx) != nil {
+		return errors.New("some HTTP requests did not finish in time")
+	}
+	for len(n.queries) > 0 || n.openJobs.Load() > 0 || n.jobs.Running() > 0 {
+		if wait.Sleep(ctx, drainPoll); ctx.Err() != nil {
+			return errors.New("some jobs or queries did not finish in time")
+		}
+	}
+	return nil
+}
+
+// admitJob counts a job's request until it is answered. A stopping node sends new jobs to other nodes, and returns nil.
+func (n *Node) admitJob(m *message.Message, reply func(*message.Message)) func(*message.Message) {
+	n.openJobs.Add(1)
+	answer := func(a *message.Message) {
+		reply(a)
+		n.openJobs.Add(-1)
+	}
+	if !n.stopping.Load() || m.Token != 0 { // a token resumes a job that has started
+		return answer
+	}
+	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s is shutting down; nothing was changed", n.cfg.ID))
+	a.Value = message.JobLeft
+	answer(a)
+	return nil
+}
