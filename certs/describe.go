@@ -31,6 +31,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 	pool := x509.NewCertPool()
 	for _, a := range authorities {
 		pool.AddCert(a)
+		pool.AddCert(limitedIssuer(a))
 		remark := span(a, now)
 		if exists(filepath.Join(dir, authorityKey)) {
 			remark += "; ca.key is also in this directory (nodes do not need it)"
@@ -39,13 +40,25 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 	}
 	for _, r := range roles(int(message.MaxNodes)) {
 		if exists(filepath.Join(dir, r.certificate())) {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", r.certificate(), r, describeRole(dir, r, pool, now))
+			fmt.Fprintf(w, "%s\t%s\t%s\n", r.certificate(), holderIn(dir, r), describeRole(dir, r, pool, now))
 		}
+	}
+	for _, access := range issued(dir) {
+		sub := clientDir(dir, access)
+		fmt.Fprintf(w, "%s\t%s\t%s\n", filepath.Join(access.String(), Client.certificate()), holderIn(sub, Client), describeRole(sub, Client, pool, now))
 	}
 	if err := w.Flush(); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "cannot list the certificates", Err: err}
 	}
 	return strings.Split(strings.TrimRight(out.String(), "\n"), "\n"), nil
+}
+
+// holderIn names the holder of a role's certificate, with its access if that is limited.
+func holderIn(dir string, r Role) string {
+	if access := accessIn(dir, r); access != message.Admin {
+		return access.String() + " client"
+	}
+	return r.String()
 }
 
 // describeRole is the remark about a role's certificate.

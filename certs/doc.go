@@ -20,6 +20,9 @@
 // A host needs ca.crt and the two files of each role that runs there. Certificates last a year, and the authority ten. Renew
 // makes new certificates for the same keys; running processes take them up at their next connections.
 //
+// MakeClient writes a subdirectory for clients with the access read-only, read-write or admin. Load reads it with the role Client,
+// and AccessOf tells a listener what such a certificate permits. A listener that uses Server must check that itself.
+//
 // The URI in a certificate says whose it is. It names no cluster, because certificates are made before the cluster draws its
 // number: what ties them to one heap is the authority. Certificates of nodes and of the launcher also name hosts, as browsers and
 // curl expect, and serve both ends of a connection. A client's certificate serves only the end that connects.
@@ -38,6 +41,8 @@
 //	CERTS4  A Config takes changed files at the next connection. While they do not fit, it keeps those that it has, and
 //	    Problem says why.
 //	CERTS5  A certificate has one URI, and its holder has that role and no other: Whose never guesses.
+//	CERTS6  A certificate with limited access names an issuer that only programs which know such certificates trust. Older
+//	    programs refuse it in the handshake, on every port.
 //
 // # What it protects, and what not
 //
@@ -45,7 +50,8 @@
 //	A node's key lets its holder be that node and no other, and also a client, which may ask to join. What a node passes on for
 //	others is as true as that node.
 //	The launcher's key lets its holder change the directory: give up disks and let nodes go.
-//	A client's key lets its holder do to the heap whatever users can, but not be a node, listen as one, or say which nodes own a company.
+//	A client's key lets its holder do to the heap whatever its access permits, but not be a node, listen as one, or say which nodes
+//	own a company.
 //	The authority's key lets its holder be anybody. Certificates cannot be revoked: after a theft make a new authority, or wait until
 //	the year is over.
 //	Not protected are bytes on disks, who talks to whom and how much, a host against its own root, and the network against

@@ -26,9 +26,10 @@ type Config struct {
 
 // material is what the files of a role hold. It never changes.
 type material struct {
-	cert   tls.Certificate
-	pool   *x509.CertPool
-	server *tls.Config
+	cert    tls.Certificate
+	pool    *x509.CertPool // the issuers of listeners
+	clients *x509.CertPool // and those of peers that connect, which may have limited access
+	server  *tls.Config
 
 	authorityEnd time.Time
 }
@@ -151,23 +152,25 @@ func read(dir string, r Role, now time.Time) (*material, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &material{pool: x509.NewCertPool()}
+	m := &material{pool: x509.NewCertPool(), clients: x509.NewCertPool()}
 	if m.cert, err = tls.X509KeyPair(text, secret); err != nil {
 		return nil, fault(message.Corrupt, at(r.key()), "does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
 	}
 	m.cert.Leaf = list[0]
 	for _, a := range authorities {
 		m.pool.AddCert(a)
+		m.clients.AddCert(a)
+		m.clients.AddCert(limitedIssuer(a))
 	}
 	if m.authorityEnd = authorityEnd(list, authorities); !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
 		return nil, fault(message.Forbidden, at(authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", day(m.authorityEnd))
 	}
-	if err := fits(at(r.certificate()), r, list, m.pool, now); err != nil {
+	if err := fits(at(r.certificate()), r, list, m.clients, now); err != nil {
 		return nil, err
 	}
 	m.server = base()
 	m.server.Certificates = []tls.Certificate{m.cert}
-	m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, m.pool
+	m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, m.clients
 	return m, nil
 }
 

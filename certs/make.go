@@ -86,7 +86,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	}
 	for _, r := range all {
 		written = append(written, r.key(), r.certificate())
-		if err := a.issue(dir, r, names, now); err != nil {
+		if err := a.issue(dir, r, message.Admin, names, now); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 
 // Renew makes new certificates for the keys in a directory, good for another year. It needs the authority's key there. It also
 // makes what is missing for nodes 0 to nodes-1. Without hosts each certificate keeps its own, and 0 nodes means those that are
-// there. Running processes take the new certificates at their next connections.
+// there. It also renews what MakeClient has written. Running processes take the new certificates at their next connections.
 func Renew(dir string, hosts []string, nodes int) error {
 	return RenewAt(dir, hosts, nodes, time.Now())
 }
@@ -134,7 +134,12 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 				return err
 			}
 		}
-		if err := a.issue(dir, r, named, now); err != nil {
+		if err := a.issue(dir, r, accessIn(dir, r), named, now); err != nil {
+			return err
+		}
+	}
+	for _, access := range issued(dir) {
+		if err := a.issueClient(dir, access, now); err != nil {
 			return err
 		}
 	}
@@ -217,7 +222,7 @@ func readAuthority(dir string, now time.Time) (*authority, error) {
 }
 
 // issue writes a role's certificate, and its key if there is none.
-func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
+func (a *authority) issue(dir string, r Role, access message.Access, n names, now time.Time) error {
 	path := filepath.Join(dir, r.key())
 	var key crypto.Signer
 	var err error
@@ -229,7 +234,11 @@ func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	uri, err := url.Parse(r.uri())
+	name, text, issuer := r.String(), r.uri(), a
+	if access != message.Admin {
+		name, text, issuer = access.String()+" client", limitedURI(access), &authority{cert: limitedIssuer(a.cert), key: a.key}
+	}
+	uri, err := url.Parse(text)
 	if err != nil {
 		return &message.Error{Code: message.Internal, Text: "cannot build the URI for the role", Err: err}
 	}
@@ -238,7 +247,7 @@ func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
 		end = a.cert.NotAfter
 	}
 	c := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "dmalloc " + r.String()},
+		Subject:   pkix.Name{CommonName: "dmalloc " + name},
 		NotBefore: now.Add(-skew), NotAfter: end,
 		URIs:                  []*url.URL{uri},
 		KeyUsage:              x509.KeyUsageDigitalSignature,
@@ -249,7 +258,7 @@ func (a *authority) issue(dir string, r Role, n names, now time.Time) error {
 		c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		c.DNSNames, c.IPAddresses = n.dns, n.ips
 	}
-	der, err := a.sign(c, key.Public())
+	der, err := issuer.sign(c, key.Public())
 	if err != nil {
 		return err
 	}

@@ -65,11 +65,14 @@ func (r Role) uri() string {
 }
 
 // RoleOf returns the role that a certificate is for. It does not check who signed it. Forbidden means that the certificate is for
-// no role of a heap (CERTS5).
+// no role of a heap (CERTS5). A client with limited access is a Client too: see AccessOf.
 func RoleOf(c *x509.Certificate) (Role, error) {
 	if len(c.URIs) != 1 {
 		return "", message.Errorf(message.Forbidden, "the certificate of %q has %d URIs, but needs exactly one that identifies its role, such as %s",
 			c.Subject.CommonName, len(c.URIs), Node(0).uri())
+	}
+	if AccessOf(c) != message.Admin {
+		return Client, nil
 	}
 	text := c.URIs[0].String()
 	rest, ok := strings.CutPrefix(text, uriPrefix)

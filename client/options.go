@@ -20,7 +20,7 @@ type Options struct {
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]Happening, error)
 	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user
-	// needs none to dial a node on the same machine.
+	// needs none to dial a node on the same machine. If the token has a role, the connection is limited to it.
 	Token string
 
 	learned []auth.Key // from a node of the same Unix user; see Conn.Options
@@ -43,7 +43,7 @@ func (o Options) TLS() *transport.TLS {
 	if o.Certs == nil {
 		return nil
 	}
-	return &transport.TLS{Server: o.Certs.Server(), Client: o.Certs.Client, Whose: certs.Whose, Launches: certs.Launches}
+	return &transport.TLS{Server: o.Certs.Server(), Client: o.Certs.Client, Whose: certs.Whose, Launches: certs.Launches, Access: certs.AccessOf}
 }
 
 // LauncherTLS returns the settings for connections to the launcher. There LauncherID means the launcher and no node.

@@ -6,6 +6,8 @@ type Spec struct {
 	Name   string // as printed, such as "CHANGE"
 	Target Target
 	From   Sender
+	// Access is the role that a client needs. Use Message.Needs, which also looks at the message.
+	Access Access
 
 	// Logged is set if the operation changes replicated state, and therefore goes through a Raft log.
 	Logged bool
@@ -112,17 +114,17 @@ var (
 
 // logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not
 // Repeatable either, because the log deduplicates it.
-func logged(name string, to Target, from Sender, logText string, receipt receiptRule, doubt doubtRule, f formatRule) Spec {
-	return Spec{Name: name, Target: to, From: from, Logged: true, LogText: logText, Format: f.format, Lacks: f.lacks,
+func logged(name string, to Target, from Sender, role Access, logText string, receipt receiptRule, doubt doubtRule, f formatRule) Spec {
+	return Spec{Name: name, Target: to, From: from, Access: role, Logged: true, LogText: logText, Format: f.format, Lacks: f.lacks,
 		Receipt: bool(receipt), InDoubt: bool(doubt), NotLate: true, decided: true}
 }
 
 // unlogged builds the row of a request that goes through no log.
-func unlogged(name string, to Target, from Sender, repeat repeatRule, late lateRule) Spec {
-	return Spec{Name: name, Target: to, From: from, Repeatable: bool(repeat), NotLate: bool(late), decided: true}
+func unlogged(name string, to Target, from Sender, role Access, repeat repeatRule, late lateRule) Spec {
+	return Spec{Name: name, Target: to, From: from, Access: role, Repeatable: bool(repeat), NotLate: bool(late), decided: true}
 }
 
 // reply builds the row of an operation that only appears in replies.
 func reply(name string) Spec {
-	return Spec{Name: name, Target: NotARequest, From: FromNobody, decided: true}
+	return Spec{Name: name, Target: NotARequest, From: FromNobody, Access: Admin, decided: true}
 }

@@ -18,6 +18,12 @@ func (s *Spec) problem() string {
 		return "no senders"
 	case (s.From == FromNobody) != (s.Target == ToOwnLog || s.Target == NotARequest):
 		return "FromNobody belongs with ToOwnLog and NotARequest, and only with them"
+	case s.Access < ReadOnly || s.Access > Admin:
+		return "no role"
+	case s.From != FromAnyone && s.Access != Admin:
+		return "clients may not send it, so its role must be Admin"
+	case s.Logged && s.Access == ReadOnly:
+		return "logged, but open to the role read-only"
 	case !s.Logged && (s.Target == ToDirectory || s.Target == ToOwnLog):
 		return "its target is a log, but it is not logged"
 	case !s.Logged:
@@ -76,16 +82,19 @@ func TestIncompleteSpecsAreFound(t *testing.T) {
 		"missing":               {},
 		"a literal":             {Name: "X", Target: ToNode, From: FromAnyone},
 		"no name":               reply(""),
-		"no target":             unlogged("X", 0, FromAnyone, sendOnce, allowLate),
-		"no senders":            unlogged("X", ToNode, 0, sendOnce, allowLate),
-		"a request from nobody": unlogged("X", ToNode, FromNobody, sendOnce, allowLate),
-		"unlogged for a log":    unlogged("X", ToDirectory, FromAnyone, sendOnce, allowLate),
-		"logged without a log":  logged("X", ToNode, FromAnyone, "x", noReceipt, noDoubt, anyFormat),
-		"no log text":           logged("X", ToCompany, FromAnyone, "", noReceipt, noDoubt, anyFormat),
-		"no format":             logged("X", ToCompany, FromAnyone, "x", noReceipt, noDoubt, formatRule{}),
-		"no refusal":            logged("X", ToCompany, FromAnyone, "x", noReceipt, noDoubt, since(6, "")),
-		"a directory's receipt": logged("X", ToDirectory, FromAnyone, "x", withReceipt, noDoubt, anyFormat),
-		"a node's receipt":      logged("X", ToCompany, FromNodes, "x", withReceipt, noDoubt, anyFormat),
+		"no target":             unlogged("X", 0, FromAnyone, Admin, sendOnce, allowLate),
+		"no role":               unlogged("X", ToNode, FromAnyone, 0, sendOnce, allowLate),
+		"a node's for a role":   unlogged("X", ToNode, FromNodes, ReadWrite, sendOnce, allowLate),
+		"a reader's change":     logged("X", ToCompany, FromAnyone, ReadOnly, "x", noReceipt, noDoubt, anyFormat),
+		"no senders":            unlogged("X", ToNode, 0, Admin, sendOnce, allowLate),
+		"a request from nobody": unlogged("X", ToNode, FromNobody, Admin, sendOnce, allowLate),
+		"unlogged for a log":    unlogged("X", ToDirectory, FromAnyone, Admin, sendOnce, allowLate),
+		"logged without a log":  logged("X", ToNode, FromAnyone, Admin, "x", noReceipt, noDoubt, anyFormat),
+		"no log text":           logged("X", ToCompany, FromAnyone, Admin, "", noReceipt, noDoubt, anyFormat),
+		"no format":             logged("X", ToCompany, FromAnyone, Admin, "x", noReceipt, noDoubt, formatRule{}),
+		"no refusal":            logged("X", ToCompany, FromAnyone, Admin, "x", noReceipt, noDoubt, since(6, "")),
+		"a directory's receipt": logged("X", ToDirectory, FromAnyone, Admin, "x", withReceipt, noDoubt, anyFormat),
+		"a node's receipt":      logged("X", ToCompany, FromNodes, Admin, "x", withReceipt, noDoubt, anyFormat),
 	} {
 		if s.problem() == "" {
 			t.Errorf("%s: the row is accepted", why)

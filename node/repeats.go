@@ -19,6 +19,7 @@ type inflight struct {
 type requestID struct {
 	client message.ClientID
 	seq    uint64
+	op     message.Op // a caller must not share the reply to an operation that its role forbids
 }
 
 // handle passes m to do, unless m is a copy of a running request: then it shares that request's reply.
@@ -27,7 +28,7 @@ func (r *inflight) handle(m *message.Message, reply func(*message.Message), do f
 		do(m, reply)
 		return
 	}
-	id := requestID{m.Client, m.Seq}
+	id := requestID{m.Client, m.Seq, m.Op}
 	r.mu.Lock()
 	_, isCopy := r.copies[id]
 	full := len(r.copies) >= mostRunning

@@ -18,7 +18,7 @@ func allows(s message.Sender, r transport.Role, certificates bool) bool {
 	case message.FromLauncherOrNodes:
 		return r == transport.RoleNode || r == transport.RoleLauncher
 	case message.FromJoinersOrNodes:
-		return r != transport.RoleClient || !certificates
+		return r.Access() == message.Admin && (r != transport.RoleClient || !certificates)
 	}
 	return false
 }
@@ -69,6 +69,10 @@ func (n *Node) take(from transport.Role, m *message.Message, reply func(*message
 			reply(m.Answer(message.Forbidden, why))
 			return
 		}
+	}
+	if from == transport.RoleReader {
+		n.inflight.handle(m, reply, n.handleReadOnly)
+		return
 	}
 	n.inflight.handle(m, reply, n.Handle)
 }

@@ -95,6 +95,9 @@ func (r *coordinator) run(ctx context.Context, op *register.Operation) error {
 			return r.contextError(ctx)
 		}
 		if got, ok := r.nextReply(); ok {
+			if got.err == nil && (got.a.Status == message.Forbidden || got.a.Status == message.Conflict) {
+				return got.a.Err() // resending cannot help; see Read for Conflict
+			}
 			r.handleReply(got)
 			continue
 		}

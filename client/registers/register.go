@@ -83,6 +83,15 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
+	for {
+		// Conflict: a read-only client has seen an unfinished write whose replica has failed since, so it cannot be written back.
+		if got, err := rc.readOnce(ctx, id); message.CodeOf(err) != message.Conflict {
+			return got, err
+		}
+	}
+}
+
+func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (Register, error) {
 	run := rc.newCoordinator(id)
 	defer run.close()
 	c := run.call()
@@ -111,7 +120,7 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 // WriteRegister writes a value to a register and returns the value's tag. The limit is message.MaxData bytes, or
 // message.MaxSigned if registers are signed. The caller must not modify value during the call.
 //
-// InvalidArgument means that the value is too long, and Forbidden that this client's key is shut out. The text of any other
+// InvalidArgument means that the value is too long, and Forbidden that this client is read-only or its key is shut out. The text of any other
 // error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}

@@ -16,6 +16,7 @@ import (
 func certsCommand() *cobra.Command {
 	var hosts []string
 	var nodes int
+	var role string
 	var renew, show, browser bool
 	cmd := &cobra.Command{
 		Use:   "certs DIR",
@@ -29,12 +30,19 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 
   dmalloc certs DIR                         create certificates for nodes on this machine
   dmalloc certs DIR --hosts alpha,10.0.0.2  create certificates for nodes on these hosts
+  dmalloc certs DIR --role read-only        create DIR/read-only, which clients with that role pass to --certs
   dmalloc certs DIR --renew                 renew for one year; running nodes reload the files automatically
   dmalloc certs DIR --show                  list the certificates and their expiry dates
   dmalloc certs DIR --browser               write browser.p12, which a browser needs to open the web page`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given := cmd.Flags().Changed
+			if given("role") {
+				if show || browser || renew || given("hosts") || given("nodes") {
+					return usage("--role cannot be combined with other options: it only issues a client certificate from the existing CA")
+				}
+				return forRole(args[0], role)
+			}
 			if show && (renew || given("hosts") || given("nodes")) {
 				return usage("--show cannot be combined with --renew, --hosts or --nodes")
 			}
@@ -71,10 +79,25 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 	fl := cmd.Flags()
 	fl.StringSliceVar(&hosts, "hosts", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
 	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", cluster.DefaultNodes))
+	fl.StringVar(&role, "role", "", "issue a client certificate with this role into DIR/ROLE: read-only, read-write or admin")
 	fl.BoolVar(&renew, "renew", false, "renew the certificates for one year, and create any that are missing")
 	fl.BoolVar(&show, "show", false, "list the certificates and their expiry dates")
 	fl.BoolVar(&browser, "browser", false, "export the client certificate and key to browser.p12, for use in a browser")
 	return cmd
+}
+
+// forRole issues a client certificate with a role, and says how to use it.
+func forRole(dir, role string) error {
+	access, err := message.ParseAccess(role)
+	if err != nil {
+		return usage("--role: %v", err)
+	}
+	path, err := certs.MakeClient(dir, access)
+	if err != nil {
+		return certsExit(err)
+	}
+	fmt.Printf("Wrote a client certificate with the role %s to %s. Copy that directory to the client, and pass it to --certs.\n", access, path)
+	return nil
 }
 
 // forBrowser writes what a browser imports, and says how.

@@ -22,7 +22,7 @@ func needsToken(err error) bool {
 	return ok
 }
 
-// readTokens reads the file of --token-file. full is its first token without scopes, or "" if it has none.
+// readTokens reads the file of --token-file. full is its first token with full access, or "" if it has none.
 func readTokens(path string) (tokens [][]byte, full string, err error) {
 	if tokens, err = web.ReadTokens(path); err == nil {
 		full, err = web.UnscopedToken(path)
@@ -33,7 +33,7 @@ func readTokens(path string) (tokens [][]byte, full string, err error) {
 	return tokens, full, nil
 }
 
-// ensureFullToken adds a random token if all tokens have scopes, so that hosts can still authenticate each other.
+// ensureFullToken adds a random token if all tokens have a limited role or scopes, so that hosts can still authenticate each other.
 func ensureFullToken(cfg *cluster.Config) {
 	if cfg.Token == "" {
 		cfg.Token = rand.Text()

@@ -49,7 +49,7 @@ func (t *Transport) receive(raw net.Conn) {
 		return
 	}
 	defer t.open.Add(-1)
-	c := &conn{t: t, nc: nc, node: h.from, role: t.role(nc, h), incarnation: h.incarnation, class: h.class,
+	c := &conn{t: t, nc: nc, node: h.from, role: h.role, incarnation: h.incarnation, class: h.class,
 		queue: newQueue(t.cfg.Limits.queue(h.class)), address: nc.RemoteAddr().String()}
 	c.since.Store(int64(since))
 	if isNode(h.from) {
@@ -69,9 +69,15 @@ func (t *Transport) receive(raw net.Conn) {
 	_ = c.run(t.ctx) // nobody waits for this connection in particular: why it ended is the other side's to know
 }
 
+// caller is the hello of an accepted connection, and the role in which its sender acts.
+type caller struct {
+	hello
+	role Role
+}
+
 // greet reads the hello and answers it, within Limits.Hello, with TLS after the handshake. Of a stranger nothing
 // is kept but a few bytes, and what the handshake needs.
-func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
+func (t *Transport) greet(raw net.Conn) (net.Conn, caller, bool) {
 	defer t.strangers.Remove(raw)
 	closed := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() { defer close(closed); _ = raw.Close() })
@@ -82,29 +88,32 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	}()
 	keep(raw)
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello)); err != nil {
-		return nil, hello{}, false
+		return nil, caller{}, false
 	}
 	nc, ok := t.shake(raw)
 	if !ok {
-		return nil, hello{}, false
+		return nil, caller{}, false
 	}
 	h, err := readHello(nc)
 	var why *message.Error
 	var bad *FrameError
-	sameUser := false
+	var who credentials
 	switch {
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
 	case err != nil: // gone, silent, or a refusal: there is nobody to talk to
 		t.count(hellosRefused)
-		return nil, hello{}, false
+		return nil, caller{}, false
 	default:
-		if sameUser, err = t.authenticate(nc, h); err != nil { // the peer has been told why
+		if who, err = t.authenticate(nc, h); err != nil { // the peer has been told why
 			t.count(hellosRefused)
-			return nil, hello{}, false
+			return nil, caller{}, false
 		}
 		if why = t.judge(h); why == nil {
 			why = t.entitled(nc, h)
+		}
+		if why == nil && who.access != message.Admin && h.from != message.NoNode {
+			why = message.Errorf(message.Forbidden, "the token has the role %s, but a node requires admin; use a token without a role", who.access)
 		}
 	}
 	if why == nil && int(t.open.Add(1)) > t.cfg.Limits.Connections {
@@ -114,11 +123,11 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	if why != nil {
 		t.count(hellosRefused)
 		refuse(nc, refusalFrame(t.cfg.Self, why))
-		return nil, hello{}, false
+		return nil, caller{}, false
 	}
 	own := hello{from: t.cfg.Self, to: h.from, version: Version, class: h.class, cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation}
 	var tokens []byte
-	if sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
+	if who.sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
 		own.class |= tokensFollow
 		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
 	}
@@ -128,9 +137,9 @@ func (t *Transport) greet(raw net.Conn) (net.Conn, hello, bool) {
 	}
 	if err != nil {
 		t.open.Add(-1)
-		return nil, hello{}, false
+		return nil, caller{}, false
 	}
-	return nc, h, true
+	return nc, caller{h, t.role(nc, h, who.access)}, true
 }
 
 // refuse says why.

@@ -108,6 +108,10 @@ func (c *conn) request(f *frame, from message.NodeID, role Role, payload []byte)
 		x.path = f.path()
 	}
 	m.Path = x.path
+	if err := t.authorize(role, m); err != nil {
+		x.reply(m.Fail(err))
+		return nil
+	}
 	if t.cfg.Handle == nil {
 		x.reply(m.Answer(message.Unsupported, "this endpoint does not serve requests"))
 		return nil

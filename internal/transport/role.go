@@ -15,24 +15,30 @@ import (
 type Role uint8
 
 const (
-	RoleClient    Role = iota // whoever may connect
+	RoleClient    Role = iota // whoever may connect, with full access
 	RoleCandidate             // a client with a node's certificate: it may be about to become that node
 	RoleLauncher              // who starts the processes of nodes
 	RoleNode
+	RoleReader // a client whose token or certificate has the role read-only
+	RoleWriter // the same for read-write
 
 	roles
 )
 
 func (r Role) String() string {
 	if r < roles {
-		return [...]string{"a client", "a client with a node's certificate", "the launcher", "a node"}[r]
+		return [...]string{"a client", "a client with a node's certificate", "the launcher", "a node", "a read-only client", "a read-write client"}[r]
 	}
 	return fmt.Sprintf("role_%d", uint8(r))
 }
 
 // role says as whom the other side of a connection acts, whose hello was found in order.
-func (t *Transport) role(nc net.Conn, h hello) Role {
+func (t *Transport) role(nc net.Conn, h hello, access message.Access) Role {
 	switch {
+	case access == message.ReadWrite:
+		return RoleWriter
+	case access != message.Admin:
+		return RoleReader
 	case isNode(h.from):
 		return RoleNode
 	case t.cfg.TLS == nil && h.cluster != 0:
@@ -52,7 +58,7 @@ func (t *Transport) role(nc net.Conn, h hello) Role {
 
 // guest takes apart the request of a client that a node passes on: as whom the client acts, and the request.
 func guest(f *frame) (Role, []byte, error) {
-	if len(f.payload) == 0 || Role(f.payload[0]) >= RoleNode {
+	if len(f.payload) == 0 || Role(f.payload[0]) == RoleNode || Role(f.payload[0]) >= roles {
 		return RoleClient, nil, malformed("a relayed client request has no valid role")
 	}
 	return Role(f.payload[0]), f.payload[1:], nil

@@ -21,6 +21,8 @@ type TLS struct {
 	Whose func(*x509.Certificate) (message.NodeID, error)
 	// Launches says whether a certificate that is no node's is the launcher's. nil: none is.
 	Launches func(*x509.Certificate) bool
+	// Access returns what a client's certificate permits. nil: everything.
+	Access func(*x509.Certificate) message.Access
 }
 
 func (s *TLS) check(listens bool) error {

@@ -3,6 +3,7 @@ package transport
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 
@@ -37,30 +38,62 @@ type welcome struct {
 // binding ties a proof to the hello, so that a process that has taken over a dead node's port cannot use it elsewhere.
 func (t *Transport) binding(h hello) []byte { return h.frame().append([]byte(t.cfg.Realm)) }
 
-// authenticate decides whether the sender of a hello may go on. sameUser is true if it was admitted for its Unix user.
-func (t *Transport) authenticate(nc net.Conn, h hello) (sameUser bool, err error) {
+// credentials is what the handshake showed about the sender of a hello.
+type credentials struct {
+	access   message.Access
+	sameUser bool // it has full access, because it runs as this Unix user
+}
+
+// authenticate decides whether the sender of a hello may go on, and with which access.
+func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 	if t.cfg.Guard == nil {
-		return false, nil
+		return credentials{access: t.certifiedAccess(nc)}, nil
 	}
-	if auth.SameUser(nc) {
-		return true, nil
+	own := credentials{access: message.Admin, sameUser: auth.SameUser(nc)}
+	if own.sameUser && !h.offersKeys() {
+		return own, nil
 	}
 	f := refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden, "%v", auth.ErrNoToken))
 	f.id = auth.NewChallenge()
 	if _, err := nc.Write(f.append(nil)); err != nil {
-		return false, err
+		return credentials{}, err
 	}
-	return false, t.cfg.Guard.Verify(nc, f.id, t.binding(h))
+	access, err := t.cfg.Guard.Admit(nc, f.id, t.binding(h))
+	if own.sameUser && (access == message.Admin || rejectedKeys(err)) { // a token can only limit this user
+		return own, nil
+	}
+	return credentials{access: access}, err
+}
+
+// keysOffered, as the incarnation in a client's hello, asks for a challenge even if the client runs as the listener's Unix
+// user. A token's role therefore applies on the cluster's own account, too. Older programs ignore it.
+const keysOffered = 1
+
+func (h hello) offersKeys() bool { return h.from == message.NoNode && h.incarnation == keysOffered }
+
+// offerKeys marks the hello of a client that has keys. A side with a Guard belongs to the cluster, and has no role.
+func (t *Transport) offerKeys(h hello) hello {
+	if h.from == message.NoNode && t.cfg.Guard == nil && len(t.cfg.Keys) > 0 {
+		h.incarnation = keysOffered
+	}
+	return h
+}
+
+func rejectedKeys(err error) bool {
+	return errors.Is(err, auth.ErrUnknownToken) || errors.Is(err, auth.ErrScopedToken)
 }
 
 // awaitHello reads the listener's hello, and first answers its challenge if it sends one.
 func (t *Transport) awaitHello(nc net.Conn, sent hello) (got welcome, err error) {
 	got.hello, err = readHello(nc)
 	if c, ok := err.(challenge); ok {
-		if err := auth.Prove(nc, t.Keys(), uint64(c), t.binding(sent)); err != nil {
-			return got, err
+		refusal := auth.Prove(nc, t.Keys(), uint64(c), t.binding(sent))
+		if refusal != nil && !(sent.offersKeys() && rejectedKeys(refusal)) { // the listener may still admit its own user
+			return got, refusal
 		}
-		got.hello, err = readHello(nc)
+		if got.hello, err = readHello(nc); err != nil && refusal != nil {
+			return got, refusal
+		}
 		got.guarded = true
 	} else if err == nil && t.cfg.Guard != nil && !auth.SameUser(nc) {
 		return got, auth.ErrImpostor

@@ -18,7 +18,9 @@
 //	    same for every cluster. It does not learn which other paths exist. With a Config.TLS that requires certificates, no
 //	    byte of HTTP is read from a client that has none.
 //	WEB9  A token with scopes may do what they say. Each route says which scope it takes, and without one it takes only
-//	    tokens that may do everything.
+//	    tokens without scopes.
+//	WEB13 A request needs the role that access.go lists for its route, in both its token and its certificate. A route that is
+//	    not listed needs admin, and fails a test.
 //	WEB8  What a request asks for in its headers, its query or its body is done or refused, and never passed over if
 //	    the result would differ.
 //	WEB10 A route that changes something takes an Idempotency-Key, or its row says why it cannot.

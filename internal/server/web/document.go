@@ -139,6 +139,9 @@ func (c *call) makeNamespace() error {
 		}
 		p.Kind = string(kind)
 	}
+	if err := c.requires(p.Needs(), "the pager "+p.Kind); err != nil {
+		return err
+	}
 	h, err := c.heap(p.Kind, string(p.Options))
 	if err != nil {
 		return err

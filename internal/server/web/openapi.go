@@ -57,6 +57,9 @@ func describeAPI(routes []route) ([]byte, error) {
 // operation describes one route.
 func operation(rt *route) object {
 	op := object{"operationId": rt.name, "summary": rt.about, "responses": responses(rt), "parameters": parameters(rt)}
+	if rt.needsToken() {
+		op["x-role"] = rt.access().String()
+	}
 	switch {
 	case rt.bytes:
 		op["requestBody"] = object{"required": true, "content": object{"application/octet-stream": object{}}}

@@ -14,7 +14,7 @@ type scope uint8
 
 const (
 	unsaid scope = iota
-	full         // a token that may do everything
+	full         // a token without scopes, whose role is at least that in routeAccess
 	editor       // one with documents:NS, where NS is {ns} of the path
 	reader       // one with documents:NS:read, too
 	bearer       // any token: the route tells nothing of the cluster, or its handler asks mayRead about what the body names
@@ -39,19 +39,20 @@ const (
 func parseScope(s string) error {
 	ns, ok := strings.CutPrefix(strings.TrimSuffix(s, readScope), documentScope)
 	if !ok || !message.IsName(ns) {
-		return message.Errorf(message.InvalidArgument, "invalid scope %s: expected documents:NAMESPACE or documents:NAMESPACE:read; a token without scopes has full access", message.Quote(s))
+		return message.Errorf(message.InvalidArgument, "invalid scope %s: expected documents:NAMESPACE, documents:NAMESPACE:read, or a role such as role:read-only; a token on its own has full access", message.Quote(s))
 	}
 	return nil
 }
 
-// holder is a token as a Server knows it: its SHA-256, and its scopes. Without scopes it may do everything.
+// holder is a token as a Server knows it: its SHA-256, and its role or scopes. With neither it may do everything.
 type holder struct {
 	digest []byte
+	access message.Access // Admin for a token with scopes, which limit it instead
 	scopes []string
 }
 
 // anybody is who asks a node that has no tokens.
-var anybody = &holder{}
+var anybody = &holder{access: message.Admin}
 
 // lacks is the scope that a holder would need to read or edit the documents of a namespace, "" if it may.
 func (h *holder) lacks(ns string, edit bool) string {

@@ -64,18 +64,19 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 	}
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
 		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: full, always: true, handle: (*call).profile}
-		if err := who.may(profile, nil); err != nil {
+		c := &call{s: s, route: profile, answer: a, r: r, holder: who}
+		if err := c.authorize(); err != nil {
 			return nil, err
 		}
-		return nil, s.run(&call{s: s, route: profile, answer: a, r: r, holder: who})
+		return nil, s.run(c)
 	}
 	if rt == nil {
 		return nil, missing(a, r, allowed)
 	}
-	if err := who.may(rt, vars); err != nil {
+	c := &call{s: s, route: rt, answer: a, r: r, vars: vars, holder: who}
+	if err := c.authorize(); err != nil {
 		return rt, err
 	}
-	c := &call{s: s, route: rt, answer: a, r: r, vars: vars, holder: who}
 	if err := c.parseQuery(); err != nil {
 		return rt, err
 	}

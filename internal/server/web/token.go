@@ -9,10 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
 	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/sys/secretfile"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -25,7 +27,7 @@ const (
 )
 
 // ReadTokens reads a token file, which other users must not be able to read. For each token it returns the SHA-256 digest,
-// followed by the token's scopes. The digests are secrets, too: see package auth.
+// followed by the token's role or scopes. The digests are secrets, too: see package auth.
 func ReadTokens(path string) ([][]byte, error) {
 	b, err := readTokenFile(path)
 	if err != nil {
@@ -34,7 +36,7 @@ func ReadTokens(path string) ([][]byte, error) {
 	return parseTokens(path, b)
 }
 
-// UnscopedToken returns the first token of a file that may do everything, or "" if all have scopes.
+// UnscopedToken returns the first token of a file that may do everything, or "" if all have a limited role or scopes.
 func UnscopedToken(path string) (string, error) {
 	b, err := readTokenFile(path)
 	for _, line := range splitLines(b) {
@@ -59,7 +61,7 @@ func readTokenFile(path string) ([]byte, error) {
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, message.Errorf(message.InvalidArgument, "token file %s is not a regular file (%v)", path, err)
 	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
+	if mode := info.Mode().Perm(); !secretfile.Private(info) {
 		return nil, message.Errorf(message.Forbidden, "token file %s is accessible to other users (mode %04o); run chmod 600 %s, and replace the tokens if anyone may have read them", path, mode, path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
@@ -96,7 +98,7 @@ func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
 		}
 		entry := append(digest(token), strings.Join(scopes, " ")...)
 		if earlier := seen[token]; earlier != nil && !bytes.Equal(entry, earlier) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token appears on an earlier line with different scopes; list all its scopes on one line", path, i+1)
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token appears on an earlier line with different scopes or a different role; keep one line, with all its scopes", path, i+1)
 		}
 		tokens, seen[token] = append(tokens, entry), entry
 	}
@@ -112,9 +114,11 @@ var (
 	commentStart = regexp.MustCompile(`(^|[ \t])#`)
 	// scopeLike matches the beginning of a scope, and its likely misspellings.
 	scopeLike = regexp.MustCompile(`(?i)(^|[^a-z0-9])doc[a-z]*:\S|[cu]ments?:\S`)
+	// roleLike matches a role that limits a token.
+	roleLike = regexp.MustCompile(`(?i)roles?[:=]read`)
 )
 
-// parseTokenLine parses a token, its scopes and a comment. The token is "" if the line has none. Because a word on its own
+// parseTokenLine parses a token, its role or scopes, and a comment. The token is "" if the line has none. Because a word on its own
 // grants full access, every line that was probably meant as something else is refused. Errors never quote the token.
 func parseTokenLine(line string) (token string, scopes []string, err error) {
 	refuse := func(why string) (string, []string, error) {
@@ -135,6 +139,12 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 		return refuse("this line looks like a comment, but comments begin with #; a token needs a letter or digit, and cannot begin with // or ;")
 	case scopeLike.MatchString(token):
 		return refuse("the first word looks like a scope, not a token; write the token, a space and its scopes on one line")
+	case roleLike.MatchString(token):
+		return refuse("the first word looks like a role, not a token; write the token, a space and its role on one line")
+	case len(scopes) == 0 && roleLike.MatchString(comment):
+		return refuse("the token's role is in a comment, so the token would have full access; remove the #, remove the comment, or begin the line with # to disable the token")
+	case slices.ContainsFunc(scopes, isRole):
+		return parseRole(token, scopes)
 	case len(scopes) == 0 && rest != "":
 		return refuse("the token is followed by a comma but no scope; add documents:NAMESPACE, or remove the comma to grant full access")
 	case len(scopes) == 0 && scopeLike.MatchString(comment):
@@ -146,6 +156,22 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 		}
 	}
 	return token, scopes, nil
+}
+
+func isRole(word string) bool { return strings.HasPrefix(word, auth.RolePrefix) }
+
+// parseRole checks the words after a token, of which one is a role. The role admin is the same as none.
+func parseRole(token string, words []string) (string, []string, error) {
+	access, err := message.ParseAccess(strings.TrimPrefix(words[slices.IndexFunc(words, isRole)], auth.RolePrefix))
+	switch {
+	case err != nil:
+		return "", nil, err
+	case len(words) > 1:
+		return "", nil, message.Errorf(message.InvalidArgument, "a token can have either one role or scopes; remove the other words, or begin a comment with #")
+	case access == message.Admin:
+		return token, nil, nil
+	}
+	return token, words, nil
 }
 
 func digest(token string) []byte {
@@ -160,7 +186,10 @@ func holders(tokens [][]byte) ([]holder, error) {
 		if len(t) < sha256.Size {
 			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
 		}
-		out[i] = holder{digest: t[:sha256.Size], scopes: strings.Fields(string(t[sha256.Size:]))}
+		out[i] = holder{digest: t[:sha256.Size], access: auth.RoleIn(t)}
+		if out[i].access == message.Admin {
+			out[i].scopes = strings.Fields(string(t[sha256.Size:]))
+		}
 		for _, s := range out[i].scopes {
 			if err := parseScope(s); err != nil {
 				return nil, err

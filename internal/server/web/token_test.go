@@ -153,6 +153,9 @@ func FuzzTokens(f *testing.F) {
 	f.Add([]byte("\xff\n"), "Bearer \xff")
 	f.Add([]byte("#one\ntwo # three"), "Bearer #one")
 	f.Add([]byte("#one\rtwo # three"), "Bearer two")
+	f.Add([]byte("one role:read-only\ntwo\trole:read-write # a\n"), "Bearer one")
+	f.Add([]byte("one ,role:read-write,\r\n"), "Bearer one")
+	f.Add([]byte("one role:admin\none"), "Bearer one")
 	s, _ := newServer(f, nil)
 	f.Fuzz(func(t *testing.T, file []byte, header string) {
 		tokens, err := parseTokens("tokens", file)
@@ -168,7 +171,7 @@ func FuzzTokens(f *testing.F) {
 		status := ask(s, "GET", "/v1/nodes", "", "Authorization: "+header).Code
 		scheme, token, _ := strings.Cut(header, " ")
 		token = strings.Trim(token, " ")
-		want := 401
+		want, admin := 401, false
 		for line := range strings.FieldsFuncSeq(string(file), func(r rune) bool { return r == '\n' || r == '\r' }) {
 			words := strings.FieldsFunc(strings.TrimPrefix(line, "\ufeff"), func(r rune) bool { return r == ' ' || r == '\t' })
 			if i := slices.IndexFunc(words, func(w string) bool { return w[0] == '#' }); i >= 0 {
@@ -177,9 +180,13 @@ func FuzzTokens(f *testing.F) {
 			if len(words) == 0 || words[0] != token || !strings.EqualFold(scheme, "bearer") {
 				continue
 			}
-			if want = 200; len(words) > 1 {
+			rest := strings.Trim(strings.Join(words[1:], ","), ",")
+			if want, admin = 200, rest == "" || rest == "role:admin"; !admin && rest != "role:read-only" && rest != "role:read-write" {
 				want = 403
 			}
+		}
+		if code := ask(s, "POST", "/v1/nodes", "{", "Authorization: "+header).Code; admin == (code == 401 || code == 403) {
+			t.Fatalf("with %q, %q gets %d on a route for admin", file, header, code)
 		}
 		if status != want {
 			t.Fatalf("with %q, %q gets %d, not %d", file, header, status, want)

@@ -40,10 +40,31 @@ func (r Refusal) Unwrap() error { return &message.Error{Code: message.Forbidden}
 type Guard struct {
 	tokens       [][]byte
 	full, scoped []Key
+	limited      []limitedKey
+}
+
+// limitedKey is the key of a token with the role read-only or read-write.
+type limitedKey struct {
+	key    Key
+	access message.Access
+}
+
+// RolePrefix begins a role, in a token file and after a key in a list of tokens. Programs that know no roles take it for
+// a scope, and refuse the token.
+const RolePrefix = "role:"
+
+// RoleIn returns the role that follows the key in an entry of a token list. It is Admin if there is none.
+func RoleIn(entry []byte) message.Access {
+	for _, access := range []message.Access{message.ReadOnly, message.ReadWrite} {
+		if len(entry) > sha256.Size && string(entry[sha256.Size:]) == RolePrefix+access.String() {
+			return access
+		}
+	}
+	return message.Admin
 }
 
 // NewGuard returns the guard for a list of tokens, or nil if the list is empty. Each entry is a key followed by the
-// token's scopes, if it has any, as web.ReadTokens returns them.
+// token's role or scopes, if it has any, as web.ReadTokens returns them.
 func NewGuard(tokens [][]byte) *Guard {
 	if len(tokens) == 0 {
 		return nil
@@ -51,6 +72,8 @@ func NewGuard(tokens [][]byte) *Guard {
 	g := &Guard{tokens: tokens}
 	for _, t := range tokens {
 		switch {
+		case RoleIn(t) != message.Admin:
+			g.limited = append(g.limited, limitedKey{Key(t), RoleIn(t)})
 		case len(t) > sha256.Size:
 			g.scoped = append(g.scoped, Key(t))
 		case len(t) == sha256.Size && !slices.Contains(g.full, Key(t)):
@@ -68,7 +91,7 @@ func (g *Guard) Tokens() [][]byte {
 	return g.tokens
 }
 
-// Keys returns the keys that the guard accepts. Nodes present them to each other.
+// Keys returns the keys that have full access. Nodes present them to each other.
 func (g *Guard) Keys() []Key {
 	if g == nil {
 		return nil
@@ -119,36 +142,45 @@ type reply struct {
 	Proof   proof
 }
 
-// Verify reads the peer's answer to a challenge, and tells the peer the verdict. It returns nil if the peer is admitted.
+// Verify reads the peer's answer to a challenge, and tells the peer the verdict. It returns nil if the peer has
+// proved a key with full access. Use it for a port that serves only nodes.
 func (g *Guard) Verify(peer io.ReadWriter, challenge uint64, binding []byte) error {
+	_, err := (&Guard{full: g.full, scoped: g.scoped}).Admit(peer, challenge, binding)
+	return err
+}
+
+// Admit is like Verify, but also accepts the keys of tokens with a role. The caller must enforce the role that it returns.
+func (g *Guard) Admit(peer io.ReadWriter, challenge uint64, binding []byte) (message.Access, error) {
 	var head proofHeader
 	if err := binary.Read(peer, binary.LittleEndian, &head); err != nil {
-		return err
+		return 0, err
 	}
 	if head.Count > maxKeys {
-		return ErrUnknownToken
+		return 0, ErrUnknownToken
 	}
 	// The timing of a lookup reveals nothing useful: the expected proofs differ with every challenge.
 	offered := map[proof]bool{}
 	for range head.Count {
 		var p proof
 		if _, err := io.ReadFull(peer, p[:]); err != nil {
-			return err
+			return 0, err
 		}
 		offered[p] = true
 	}
 	e := exchange{challenge, head.Nonce, binding}
 	matches := func(k Key) bool { return offered[e.sign(k, dialerSide)] }
-	r := reply{Verdict: verdictUnknown}
+	r, access := reply{Verdict: verdictUnknown}, message.Access(0)
 	if i := slices.IndexFunc(g.full, matches); i >= 0 {
-		r = reply{verdictAccepted, e.sign(g.full[i], listenerSide)}
+		r, access = reply{verdictAccepted, e.sign(g.full[i], listenerSide)}, message.Admin
+	} else if i := slices.IndexFunc(g.limited, func(l limitedKey) bool { return matches(l.key) }); i >= 0 {
+		r, access = reply{verdictAccepted, e.sign(g.limited[i].key, listenerSide)}, g.limited[i].access
 	} else if slices.ContainsFunc(g.scoped, matches) {
 		r.Verdict = verdictScoped
 	}
 	if err := binary.Write(peer, binary.LittleEndian, r); err != nil {
-		return err
+		return 0, err
 	}
-	return r.err()
+	return access, r.err()
 }
 
 func (r reply) err() error {

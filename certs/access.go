@@ -1,0 +1,97 @@
+package certs
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+// MakeClient issues a client certificate with the given access, and returns the subdirectory of dir that holds it. The
+// subdirectory is named after the access, and has all that a client needs: ca.crt, client.crt and client.key. If it exists,
+// its key is kept. dir must contain the authority's key.
+func MakeClient(dir string, access message.Access) (string, error) {
+	now := time.Now()
+	if _, err := message.ParseAccess(access.String()); err != nil {
+		return "", doing("certs.MakeClient", err)
+	}
+	a, err := readAuthority(dir, now)
+	if err == nil {
+		err = a.issueClient(dir, access, now)
+	}
+	if err != nil {
+		return "", doing("certs.MakeClient", err)
+	}
+	return clientDir(dir, access), nil
+}
+
+// AccessOf returns what a certificate permits a client. It does not check who signed it. Every certificate that does not
+// name a limit has full access.
+func AccessOf(c *x509.Certificate) message.Access {
+	for _, access := range []message.Access{message.ReadOnly, message.ReadWrite} {
+		for _, uri := range c.URIs {
+			if uri.String() == limitedURI(access) {
+				return access
+			}
+		}
+	}
+	return message.Admin
+}
+
+func limitedURI(access message.Access) string { return Client.uri() + "/" + access.String() }
+
+// limitedIssuer returns the authority under a second name, with which it signs certificates of limited access (CERTS6).
+// Older nodes would give full access over HTTP to any certificate that names the authority itself. The second name is
+// derived from ca.crt, so hosts need no further file.
+func limitedIssuer(authority *x509.Certificate) *x509.Certificate {
+	c := *authority
+	c.Subject = pkix.Name{CommonName: authority.Subject.CommonName + " for limited roles"}
+	c.RawSubject, _ = asn1.Marshal(c.Subject.ToRDNSequence()) // a parsed name can be encoded
+	c.Raw = slices.Concat(authority.Raw, c.RawSubject)        // a pool tells certificates apart by these bytes
+	return &c
+}
+
+func clientDir(dir string, access message.Access) string { return filepath.Join(dir, access.String()) }
+
+// issueClient writes the subdirectory for an access.
+func (a *authority) issueClient(dir string, access message.Access, now time.Time) error {
+	sub := clientDir(dir, access)
+	trusted, err := readFile(filepath.Join(dir, authorityCertificate))
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(sub, 0o700); err != nil {
+		return unwritten(sub, err)
+	}
+	if err := a.issue(sub, Client, access, names{}, now); err != nil {
+		return err
+	}
+	if err := write(filepath.Join(sub, authorityCertificate), trusted, 0o644); err != nil { // last (CERTS1)
+		return err
+	}
+	return keep(sub)
+}
+
+// issued lists the accesses for which MakeClient has written a subdirectory.
+func issued(dir string) (all []message.Access) {
+	for access := message.ReadOnly; access <= message.Admin; access++ {
+		if exists(filepath.Join(clientDir(dir, access), Client.certificate())) {
+			all = append(all, access)
+		}
+	}
+	return all
+}
+
+// accessIn returns the access of a role's certificate in a directory, so that a renewal never widens it.
+func accessIn(dir string, r Role) message.Access {
+	list, _, err := readCertificates(filepath.Join(dir, r.certificate()))
+	if err != nil || r != Client {
+		return message.Admin
+	}
+	return AccessOf(list[0])
+}

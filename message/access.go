@@ -1,0 +1,100 @@
+package message
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+)
+
+// Access is the role of a token or a client certificate. Each role includes those before it. The zero value is invalid.
+type Access uint8
+
+const (
+	ReadOnly  Access = iota + 1 // read data, status and metrics
+	ReadWrite                   // also change data
+	Admin                       // also change the cluster, take and restore snapshots, and read the nodes' logs
+)
+
+var accessNames = [...]string{ReadOnly: "read-only", ReadWrite: "read-write", Admin: "admin"}
+
+func (a Access) String() string {
+	if a < ReadOnly || a > Admin {
+		return fmt.Sprintf("role_%d", uint8(a))
+	}
+	return accessNames[a]
+}
+
+// ParseAccess parses the name of a role.
+func ParseAccess(name string) (Access, error) {
+	if i := slices.Index(accessNames[:], name); i > 0 {
+		return Access(i), nil
+	}
+	return 0, Errorf(InvalidArgument, "invalid role %s: expected read-only, read-write or admin", Quote(name))
+}
+
+// Permit returns nil if the role a includes need, and otherwise an error with the code Forbidden. credential is "token" or
+// "certificate", and what names the request.
+func (a Access) Permit(need Access, credential, what string) error {
+	if a >= need {
+		return nil
+	}
+	return Errorf(Forbidden, "this %s has the role %s, but %s requires %s; nothing was changed; ask an administrator for a %[1]s with the role %[4]s", credential, a, what, need)
+}
+
+// Needs returns the role that a client needs to send m. It is that of the operation's Spec, with the exceptions below.
+//
+// Some reads send logged operations or REGPUT. The result is ReadOnly for those, but a node must not take them as they are:
+// it confines a read-only client to transactions of its own, and writes back only register values that a replica holds.
+func (m *Message) Needs() Access {
+	need := specs[m.Op].Access
+	switch m.Op {
+	case CHANGE, PLEDGE: // a reader locks what keeps changing while it reads
+		items, err := ParseItems(m.Data)
+		if err == nil && m.Flags&Receipt == 0 && !slices.ContainsFunc(items, func(x Item) bool { return x.Changes() }) {
+			return ReadOnly
+		}
+	case FULFIL, ABORT, OUTCOME, FINISH: // and releases those locks
+		if m.Address == 0 && m.Flags&Receipt == 0 {
+			return ReadOnly
+		}
+	case REGPUT: // the second round of a read
+		return ReadOnly
+	case MONKEY:
+		if q := new(MonkeyRequest); json.Unmarshal(m.Data, q) == nil && q.Do == "" {
+			return ReadOnly
+		}
+	case MAPD:
+		if m.Value != 0 {
+			return ReadWrite
+		}
+	case MAP:
+		if m.Value >= MapJoin {
+			return Admin
+		}
+	case REGKEY:
+		if m.Value != KeyList && m.Value != KeyLeave {
+			return Admin
+		}
+	case REGLIARS:
+		if m.Value != LiarsList && m.Value != LiarsAccuse { // a node verifies an accusation
+			return Admin
+		}
+	case TABLEADD:
+		if t := new(Table); json.Unmarshal(m.Data, t) == nil {
+			return t.Pager.Needs()
+		}
+	}
+	if need == 0 {
+		return Admin
+	}
+	return need
+}
+
+// Needs returns the role that may create a namespace with the pager, or a table if p is nil. The pager remote makes nodes
+// call another cluster with their own credentials.
+func (p *Pager) Needs() Access {
+	if p != nil && p.Kind == "remote" {
+		return Admin
+	}
+	return ReadWrite
+}

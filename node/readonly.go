@@ -1,0 +1,86 @@
+package node
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+// writeBackTime is how long a node looks for the replica that holds a value which a read-only client wants written back.
+const writeBackTime = time.Second
+
+// handleReadOnly is Handle for a client with the role read-only. The transport has refused what needs another role. What
+// remains includes the steps of reads that could change data if the client forged them: see message.Message.Needs.
+func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) {
+	switch {
+	case !n.open.Load():
+		n.Handle(m, reply) // which refuses it
+	case m.Op == message.REGPUT:
+		n.slot(m, reply, writeBackTime, func(ctx context.Context) (*message.Message, error) { return n.writeBack(ctx, m) })
+	case m.Op.Logged():
+		n.confine(m, reply)
+	default:
+		n.Handle(m, reply)
+	}
+}
+
+// confine serves a logged request of a read-only client under aliases of its client and transaction IDs. The client can
+// then end only transactions that read-only clients have begun, which change nothing, and it cannot occupy the request
+// numbers of a writer. Leaders finish the abandoned transactions of writers by themselves.
+func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
+	d := n.directory.Load()
+	unknown := func(b message.Block) bool { return d.Company(b.Company) == nil }
+	if m.Op == message.PLEDGE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // nobody could end it
+		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know a company of the transaction; nothing was changed", n.cfg.ID)))
+		return
+	}
+	own := *m
+	own.Client, own.Txn.Client = alias(m.Client), alias(m.Txn.Client)
+	client, txn, aliased := m.Client, m.Txn, own.Txn
+	n.Handle(&own, func(a *message.Message) {
+		back := *a
+		if back.Client = client; back.Txn == aliased {
+			back.Txn = txn
+		}
+		reply(&back)
+	})
+}
+
+// alias is a one-way function, so no ID has the ID of another client as its alias.
+func alias(id message.ClientID) message.ClientID {
+	if id == (message.ClientID{}) {
+		return id
+	}
+	sum := sha256.Sum256(append([]byte("read-only "), id[:]...))
+	return message.ClientID(sum[:len(id)])
+}
+
+// writeBack serves the REGPUT of a read-only client. It ignores the client's value, and stores that of a replica whose tag is
+// at least as new.
+func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Message, error) {
+	replicas := n.registerNodes(m.Register())
+	replies := make(chan *message.Message, len(replicas))
+	for _, id := range replicas {
+		look := message.New(message.REGGET)
+		look.SetRegister(m.Register())
+		look.Target, look.Final = id, id
+		defer host{n}.start(id, look, func(a *message.Message, _ error) { replies <- a })()
+	}
+	for range replicas {
+		select {
+		case a := <-replies:
+			if a != nil && a.Status == message.Done && a.Tag().Compare(m.Tag()) >= 0 {
+				put := *m
+				put.Data, put.Source = a.Data, n.cfg.ID
+				put.SetTag(a.Tag())
+				return n.askOnce(ctx, n.cfg.ID, &put)
+			}
+		case <-ctx.Done():
+		}
+	}
+	return nil, message.Errorf(message.Conflict, "no reachable replica of %s has the value to write back; nothing was changed; read it again", m.Register())
+}
