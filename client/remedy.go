@@ -12,7 +12,7 @@ import (
 const remedyTime = 300 * time.Millisecond
 
 // remedy says what to do about nodes that do not do their work: to end the faults that were made there on purpose or, if there
-// are none, what otherwise helps. ctx may be over.
+// are none, what otherwise helps. otherwise may name commands that need a launcher. ctx may be over.
 func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise string) string {
 	if h.cfg.Faults == nil {
 		return otherwise
@@ -22,6 +22,11 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise str
 	faults, _ := h.cfg.Faults(ctx)
 	if made := health.OnPurpose(faults, nodes); made != "" && len(nodes) > 0 {
 		return health.InjectedPrefix + made
+	}
+	if h.cfg.States != nil {
+		if _, err := h.cfg.States(ctx); message.CodeOf(err) == message.Unsupported {
+			return "restart the nodes that are down, on their hosts; `status` lists them"
+		}
 	}
 	return otherwise
 }

@@ -12,6 +12,13 @@ package message
 // name once, however often and by whatever way it arrives, and repeats its answer. Token is the number of the cluster that
 // is meant, or 0; a launcher of another cluster refuses. An answer with Value 1 is the launcher's own. Any other answer
 // comes from a node that could not pass the order on: nothing was done on this way, and another node may succeed.
+//
+// Without a launcher, a node executes NODEREMOVE and RAISE itself, and FAULT, HEAL and FAULTS if it was started with
+// --drills. It refuses the other orders. These answers also have Value 1, because no other node would answer differently.
+
+// WithoutLauncher is the Length of an order whose client has found no launcher. A node that cannot tell whether the cluster
+// has one then acts as if it had none.
+const WithoutLauncher = 1
 
 // AllProcesses is the Size of a FAULTS that asks what became of all processes, as the launcher answers STATUS. Nodes do not
 // pass STATUS on, for they have an answer of their own.
@@ -27,8 +34,14 @@ const (
 // when they start again. The answer comes when they have caught up.
 const AllNodes = MaxNodes
 
-// FromLauncher is the Value of the launcher's own answers.
+// FromLauncher is the Value of a final answer to an order: the launcher's own, or that of a node which acts in its place.
 const FromLauncher = 1
+
+// The Sizes of a FAULT or HEAL that one node sends to another in a cluster without a launcher.
+const (
+	FaultForwarded = 1 // a client's request, for the node that serializes the changes
+	FaultExchange  = 2 // of FAULT: Data has the sender's copy of the active faults, and the answer has the receiver's
+)
 
 // FaultRequest is the Data of FAULT and HEAL.
 type FaultRequest struct {

@@ -97,7 +97,7 @@ func behind(t *testing.T, heap *client.Heap, away message.NodeID, ask func(ctx c
 	short, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	err := ask(short, heap.Idempotent(id))
-	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), fmt.Sprintf("`revive %s`", away)) || !strings.Contains(err.Error(), "is committed, but") && !strings.Contains(err.Error(), "has been freed, but") {
+	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "restart the nodes that are down") || !strings.Contains(err.Error(), "is committed, but") && !strings.Contains(err.Error(), "has been freed, but") {
 		t.Fatalf("while node %s is away: %v", away, err)
 	}
 	long, cancel := context.WithTimeout(context.Background(), 60*time.Second)

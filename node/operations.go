@@ -66,8 +66,6 @@ func (n *Node) route(m *message.Message, reply service.Reply) {
 		read(n, m, reply)
 	case spec.Target == message.ToDirectory:
 		directoryLogged(n, m, reply)
-	case spec.Target == message.ToLauncher:
-		toLauncher(n, m, reply)
 	default:
 		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not support %s", n.cfg.ID, m.Op)))
 	}

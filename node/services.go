@@ -30,6 +30,10 @@ func (n *Node) openServices() (err error) {
 		RegisterNodes: n.registerNodes, AskOnce: n.askOnce,
 	})
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.host.LookAtVotes(on) }})
+	orders, faults, err := n.newControlPlane()
+	if err != nil {
+		return err
+	}
 
 	n.services, err = service.NewSet(
 		n.receipts.Service(),
@@ -44,6 +48,8 @@ func (n *Node) openServices() (err error) {
 		jobs.Service(),
 		n.statusWatch.Service(),
 		n.newDiscovery().Service(),
+		orders,
+		faults,
 		n.coreService(),
 	)
 	return err

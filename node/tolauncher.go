@@ -1,16 +1,16 @@
 package node
 
 import (
-	"context"
-	"fmt"
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/control"
+	"dmalloc/internal/server/controlplane"
+	"dmalloc/internal/server/injector"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
-
-// orderTime is how long the launcher may take for an order that this node passes on.
-const orderTime = 2 * time.Minute
 
 // SetLauncher says how this node reaches the launcher that started it; nil if none did. Its own orders then go through
 // other nodes. Call it once, after Start.
@@ -21,19 +21,30 @@ func (n *Node) SetLauncher(w client.Way) {
 	n.control.SetNodes(n.heap)
 }
 
-// toLauncher passes on what only the program that started the processes can do. Without a way of its own this node says
-// so, and whoever asks goes on to the next node: if nodes asked each other, an order could go in circles.
-func toLauncher(n *Node, m *message.Message, reply func(*message.Message)) {
-	started := n.spawn(func() { // ends with the order, or with the node
-		ctx, cancel := context.WithTimeout(n.ctx, orderTime)
-		defer cancel()
-		a, err := n.control.Pass(ctx, m)
-		if err != nil {
-			a = m.Fail(err)
-		}
-		reply(a)
-	})
-	if !started {
-		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s is shutting down; try another node", n.cfg.ID)))
+// newControlPlane returns the services that forward the launcher's requests, or act in its place.
+func (n *Node) newControlPlane() (orders, faults service.Service, err error) {
+	in, err := injector.New(host{n}, injector.Config{Allowed: n.cfg.Drills, Apply: n.SetFaults,
+		Client: transport.Config{Self: message.NoNode, TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard}})
+	if err != nil {
+		return orders, faults, err
 	}
+	// A launcher starts all founders of its cluster, so one that runs by itself proves that there is none.
+	standalone := n.cfg.Discovery != nil && (len(n.cfg.Founders) > 0 || int(n.cfg.ID) < n.cfg.Settings.Nodes)
+	plane := controlplane.New(host{n}, controlplane.Config{Launcher: func() *control.Client { return &n.control.Client },
+		Standalone: standalone, Faults: in.Execute, Down: n.down, Lost: n.downtimes})
+	return plane.Service(), in.Service(), nil
+}
+
+// downtimes returns for how long each lost node has been down.
+func (n *Node) downtimes() map[message.NodeID]time.Duration {
+	lost, all := n.lost(), map[message.NodeID]time.Duration{}
+	if len(lost) == 0 {
+		return nil
+	}
+	for _, s := range n.members.View() {
+		if lost[s.Node] {
+			all[s.Node] = min(time.Since(s.Since), time.Since(n.transport.Heard(s.Node)), time.Since(n.started))
+		}
+	}
+	return all
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/httpdrill"
@@ -223,6 +224,9 @@ func (s *Shell) drill(c *call) (result, error) {
 		return result{}, err
 	}
 	album, err := s.describe(c, &q.cfg)
+	if err == nil {
+		err = s.canDrill(c, q.cfg)
+	}
 	if err != nil {
 		return result{}, err
 	}
@@ -246,6 +250,22 @@ func (s *Shell) drill(c *call) (result, error) {
 	}
 	s.announce(c.ctx, fmt.Sprintf("drill: %s after %d operations", res.Verdict, res.Operations))
 	return drilled(&q, res, s.con.width())
+}
+
+// canDrill refuses a drill whose faults a cluster without a launcher would refuse, before any load is generated.
+func (s *Shell) canDrill(c *call, cfg drill.Config) error {
+	remote, ok := s.opt.Control.(*client.Control)
+	if !ok {
+		return nil
+	}
+	if _, err := remote.States(c.ctx); message.CodeOf(err) != message.Unsupported {
+		return nil
+	}
+	if verb := cfg.NeedsLauncher(); verb != "" {
+		return message.Errorf(message.Unsupported, "cannot run the drill: it uses `%s`, and this cluster has no launcher; choose faults such as --faults partition,slow,clock, or use `dmalloc drill`", verb)
+	}
+	_, err := remote.Faults(c.ctx)
+	return err
 }
 
 func (s *Shell) startProbe(ctx context.Context, node message.NodeID, memory message.Addr) (drill.Program, error) {

@@ -63,7 +63,7 @@ func faultVerbs() []verb {
 
 const (
 	asksFirst      = "If a company would lose its majority, an interactive shell asks for confirmation. "
-	outside        = "The fault lasts until you run `heal`, even if a node is killed and revived. Faults can be combined. They end when the cluster stops, even with --data. Only traffic between nodes is affected, not traffic from this shell or the launcher. If the cluster has a topology, faults apply only to its links."
+	outside        = "The fault lasts until you run `heal`, even if a node is killed and revived. Faults can be combined. They end when the cluster stops, even with --data. Only traffic between nodes is affected, not traffic from this shell or the launcher. If the cluster has a topology, faults apply only to its links. Without a launcher, the nodes must have been started with --drills."
 	onlyWithDrills = "A persistent cluster (--data) rejects faults that can damage its data, unless it was started with --drills."
 )
 

@@ -16,7 +16,7 @@ func memberVerbs() []verb {
 				"start a new node and wait until it has joined",
 				"move a node's data to other nodes, then stop it",
 			},
-			more:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. Removing a node deletes its files, and its number is never reused. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. In a cluster without a launcher, add a node with `dmalloc node --join HOST:PORT`.",
+			more:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start `dmalloc node` on the new host.",
 			examples: []string{"node add", "node remove 3"}},
 		recoverVerb(),
 		upgradeVerb(),

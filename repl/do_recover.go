@@ -11,7 +11,7 @@ func recoverVerb() verb {
 	return verb{name: "recover", forms: []string{"COMPANY [--yes]"}, run: (*Shell).recover, effects: []effect{noChange}, long: true,
 		does: "recover a company that lost its majority permanently",
 		more: "The command reports what survives and what may be lost, then asks for confirmation; scripts must pass --yes. It fails if a majority of the owners is reachable. " +
-			"If the missing owners can still return with their files, `revive` them instead, which loses nothing. A recovered company is available immediately with one owner, and more owners join automatically. " +
+			"If the missing owners can still return with their files, restart them instead, which loses nothing. A recovered company is available immediately with one owner, and more owners join automatically. " +
 			"Company 0, the directory, cannot be recovered this way.",
 		examples: []string{"recover 1", "recover 1 --yes"}}
 }

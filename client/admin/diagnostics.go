@@ -95,7 +95,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 		a, err = ac.callHome(ctx, ask, 5*time.Second)
 	} else {
 		// The user's node has no replica of the company, so ask an owner.
-		err = message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; revive one of them", company, rpc.Nodes(d.Company(company).OwnerNodes()))
+		err = message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; restart one of them", company, rpc.Nodes(d.Company(company).OwnerNodes()))
 		for _, o := range d.Company(company).Owners {
 			if got, e := ac.backend.Call(ctx, o.Node, ask(), rpc.StatusWait); e == nil && got.Status == message.Done {
 				a, err = got, nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/control"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
@@ -182,11 +183,13 @@ func (p *poller) queryLauncher() bool {
 		processes map[message.NodeID]string
 		faults    []health.Fault
 		both      sync.WaitGroup
+
+		statesErr, faultsErr error
 	)
 	if p.admin.backend.Launcher().States != nil {
 		both.Go(func() {
-			nodes, err := p.admin.backend.Launcher().States(ctx)
-			if err != nil {
+			var nodes []control.Node
+			if nodes, statesErr = p.admin.backend.Launcher().States(ctx); statesErr != nil {
 				return // the nodes' own reports are enough
 			}
 			processes = map[message.NodeID]string{}
@@ -196,14 +199,15 @@ func (p *poller) queryLauncher() bool {
 		})
 	}
 	if p.admin.backend.Launcher().Faults != nil {
-		both.Go(func() { faults, _ = p.admin.backend.Launcher().Faults(ctx) })
+		both.Go(func() { faults, faultsErr = p.admin.backend.Launcher().Faults(ctx) })
 	}
 	both.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.launcherTried = true
 	wait.Signal(p.responded)
-	return p.reports.Launched(p.admin.backend.Launcher().States != nil, processes, faults)
+	refused := message.CodeOf(statesErr) == message.Unsupported && message.CodeOf(faultsErr) == message.Unsupported
+	return p.reports.Launched(p.admin.backend.Launcher().States != nil && !refused, processes, faults)
 }
 
 // awaitFirstRound waits for firstRoundDone, but no longer than Status would.

@@ -39,9 +39,9 @@ func (r Recovery) Loses() string {
 	for i, s := range r.Survivors {
 		have[i] = fmt.Sprintf("node %s up to index %s", s.Node, message.IndexText(s.Index))
 	}
-	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files (`revive %s`), nothing is lost. Otherwise, recovery restarts the company from node %s, "+
+	return fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files, nothing is lost. Otherwise, recovery restarts the company from node %s, "+
 		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
-		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), rpc.NodeList(r.Missing), r.Node, message.IndexText(r.Index))
+		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
 }
 
 const (
@@ -91,7 +91,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	}
 	if company == 0 {
 		return Recovery{}, nil, message.Errorf(message.Unsupported, "`recover` does not apply to the directory (company 0), because the directory records each recovery; "+
-			"if `status` reports that it has no majority, revive a majority of %s, from backups of their files if necessary", rpc.Nodes(c.OwnerNodes()))
+			"if `status` reports that it has no majority, restart a majority of %s, from backups of their files if necessary", rpc.Nodes(c.OwnerNodes()))
 	}
 	r := Recovery{Company: company, Generation: c.Generation + 1, Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0
@@ -129,9 +129,9 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	case 2*answering > voters:
 		return r, nil, message.Errorf(message.InvalidArgument, "company %s still has a majority and needs no recovery: %d of its %d owners are reachable; nothing was changed", company, answering, voters)
 	case len(r.Survivors) == 0 && isRecovering(c):
-		return r, nil, message.Errorf(message.Unavailable, "company %s is already being recovered on node %s, which has the only remaining copy but is not serving yet; revive that node if it is down", company, c.Owners[0].Node)
+		return r, nil, message.Errorf(message.Unavailable, "company %s is already being recovered on node %s, which has the only remaining copy but is not serving yet; restart that node if it is down", company, c.Owners[0].Node)
 	case len(r.Survivors) == 0 || r.Survivors[0].Index == 0:
-		return r, nil, message.Errorf(message.Unavailable, "cannot recover company %s: no reachable owner has any of its data; revive one of its owners (%s)", company, rpc.Nodes(c.OwnerNodes()))
+		return r, nil, message.Errorf(message.Unavailable, "cannot recover company %s: no reachable owner has any of its data; restart one of its owners (%s)", company, rpc.Nodes(c.OwnerNodes()))
 	}
 	r.Node, r.Index, r.replica = r.Survivors[0].Node, r.Survivors[0].Index, r.Survivors[0].replica
 	return r, leads, nil

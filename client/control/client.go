@@ -175,7 +175,7 @@ func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 }
 
 // Upgrade raises the cluster's format to the newest that its programs support, and returns that format. Older programs
-// cannot open the cluster afterwards.
+// cannot open the cluster afterwards. It works without a launcher.
 func (c *Client) Upgrade(ctx context.Context) (format int, err error) {
 	err = c.query(ctx, message.New(message.RAISE), &format)
 	return format, err

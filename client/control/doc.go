@@ -1,7 +1,7 @@
 // Package control is the client of the cluster's control plane: process supervision, membership changes and fault injection.
 //
-// The launcher is the program that started the nodes. Only it can start and signal their processes, or inject faults into
-// their links, disks and clocks. A [Client] sends it requests by one of two routes:
+// The launcher is the program that started the nodes. Only it can start and signal their processes.
+// A [Client] sends it requests by one of two routes:
 //
 //	Call ─┬─▶ direct (Pass): a node's pipe, or the launcher's port on this machine ─▶ launcher
 //	      └─▶ relayed: one node after another, each of which calls its own Pass ────▶ launcher
@@ -14,7 +14,9 @@
 //   - A reply from the launcher is marked with message.FromLauncher and is final, even if it is a refusal. After any other
 //     reply, Call tries the next node.
 //
-// If no node has a launcher, requests fail with Unsupported.
+// Without a launcher, a node replies in its place (package controlplane): it removes nodes, upgrades the format, injects
+// faults if it was started with --drills, and refuses the rest with Unsupported. A node that cannot tell whether the cluster
+// has a launcher does so only after Call has tried all nodes, and has set message.WithoutLauncher.
 //
 // Programs use this package through client.Control, which embeds Client. Package admin has the operations that need no
 // launcher.

@@ -1,11 +1,13 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
 
@@ -14,22 +16,15 @@ import (
 func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n Node, err error) {
 	m := message.New(message.NODEADD)
 	m.Data = message.JSON(message.AddRequest{Host: host})
-	err = withJoinHint(c.query(ctx, m, &n))
+	err = c.query(ctx, m, &n)
 	return n, err
-}
-
-// withJoinHint adds to an Unsupported error how to add a node without a launcher.
-func withJoinHint(err error) error {
-	if message.CodeOf(err) == message.Unsupported {
-		return message.Errorf(message.Unsupported, "%v; to add a node without a launcher, run `dmalloc node --join HOST:PORT`", err)
-	}
-	return err
 }
 
 const drainPollInterval = 100 * time.Millisecond
 
 // RemoveNode drains a node, which moves its replicas to other nodes, and returns when the node has left the cluster.
-// progress, if not nil, receives lines for the user. If ctx ends first, the drain continues, and the error says so.
+// progress, if not nil, receives lines for the user. If ctx ends first, the drain continues, and the error says so. It
+// works without a launcher, and for a node that is down.
 func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
 	var r message.Removal
 	for {
@@ -43,6 +38,10 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 		if ctx.Err() != nil && r.Node == id && r.Text != "" {
 			return r, StillLeaving(ctx, r)
 		}
+		if err != nil && r.Text != "" && c.hasLeft(id) { // the caller runs in that node, which is now stopping
+			now, err = ring.Left(id), nil
+		}
+		now.Of, now.Note = max(now.Of, r.Of), cmp.Or(now.Note, r.Note) // only a launcher remembers how the removal began
 		if err != nil || now.Done {
 			return now, err
 		}
@@ -55,6 +54,16 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 			return r, StillLeaving(ctx, r)
 		}
 	}
+}
+
+// hasLeft reports whether the cached directory says that a node has been removed.
+func (c *Client) hasLeft(id message.NodeID) bool {
+	r := c.relay.Load()
+	if r == nil {
+		return false
+	}
+	n := r.nodes.Directory().Node(id)
+	return n != nil && n.Gone
 }
 
 // StillLeaving returns the error for a node that is still being drained when ctx ends.

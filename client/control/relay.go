@@ -40,16 +40,35 @@ const (
 	noLauncherTTL = 5 * time.Second        // how long read-only requests trust the finding that there is no launcher
 )
 
-// call tries the nodes until the launcher has replied.
+// call delivers m to the launcher or, if there is none, to a node that can act in its place.
 func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message, error) {
-	if (m.Op == message.STATUS || m.Op == message.FAULTS || m.Op == message.CHRONICLE) && time.Since(time.Unix(0, r.noLauncherAt.Load())) < noLauncherTTL {
+	absent := time.Since(time.Unix(0, r.noLauncherAt.Load())) < noLauncherTTL
+	if absent && (m.Op == message.STATUS || m.Op == message.CHRONICLE) {
 		return nil, NoLauncher(m)
 	}
-	if m.Op == message.STATUS { // a node would answer STATUS itself instead of relaying it
-		own := *m
+	own := *m
+	switch {
+	case m.Op == message.STATUS: // a node would answer STATUS itself instead of relaying it
 		own.Op, own.Size = message.FAULTS, message.AllProcesses
-		m = &own
+	case m.Op == message.FAULTS && absent:
+		own.Length = message.WithoutLauncher
 	}
+	return r.tryNodes(ctx, &own)
+}
+
+// changesDirectory reports whether a node may execute m although there may be a launcher behind a silent node. The launcher
+// then learns of the change from the directory.
+func changesDirectory(m *message.Message) bool {
+	return m.Op == message.NODEREMOVE || m.Op == message.RAISE
+}
+
+// concernsFaults reports whether nodes execute m once it is certain that there is no launcher.
+func concernsFaults(m *message.Message) bool {
+	return m.Op == message.FAULT || m.Op == message.HEAL || m.Op == message.FAULTS && m.Size != message.AllProcesses
+}
+
+// tryNodes tries the nodes until one has returned a final reply. It may modify m.
+func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Message, error) {
 	var last error
 	for round := range relayRounds {
 		silent := false
@@ -71,6 +90,12 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 		}
 		if !silent {
 			r.noLauncherAt.Store(time.Now().UnixNano())
+		}
+		if m.Length != message.WithoutLauncher && (changesDirectory(m) || !silent && concernsFaults(m)) {
+			m.Length = message.WithoutLauncher
+			return r.tryNodes(ctx, m)
+		}
+		if !silent {
 			return nil, NoLauncher(m)
 		}
 		select {
@@ -79,12 +104,37 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 			return nil, r.expiredError(ctx, m, last)
 		}
 	}
-	return nil, message.Errorf(message.Unavailable, "no node could forward the request to %s to the launcher (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
+	return nil, message.Errorf(message.Unavailable, "no node could execute or forward the request to %s (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
 }
 
 // NoLauncher returns the error for a request m in a cluster that has no launcher.
 func NoLauncher(m *message.Message) error {
-	return message.Errorf(message.Unsupported, "this cluster was not started by a launcher, and only a launcher can %s", describe(m))
+	if changesDirectory(m) { // a node with this version would have executed it
+		return message.Errorf(message.Unsupported, "cannot %s: this cluster has no launcher, and its nodes run an older version of dmalloc that needs one; restart a node with the new version", describe(m))
+	}
+	return message.Errorf(message.Unsupported, "this cluster has no launcher, and only a launcher can %s%s", describe(m), alternative(m))
+}
+
+// alternative says what to do instead of a request that needs a launcher.
+func alternative(m *message.Message) string {
+	switch m.Op {
+	case message.DIE:
+		return "; stop the process on its host, for example with the service manager"
+	case message.REVIVE:
+		if m.Size == 1 {
+			return "; on its host, empty the data directory and start `dmalloc node` again"
+		}
+		return "; start `dmalloc node` on its host again, with the same options"
+	case message.PAUSE:
+		return "; send SIGSTOP to the process on its host"
+	case message.RESUME:
+		return "; send SIGCONT to the process on its host"
+	case message.NODEADD:
+		return "; on the new host, run `dmalloc node` with --peers, or `dmalloc node --join HOST:PORT`"
+	case message.MONKEY, message.CORRUPT:
+		return "; use a test cluster from `dmalloc up`"
+	}
+	return ""
 }
 
 // describe returns the action of a request, for error texts.
@@ -92,6 +142,9 @@ func describe(m *message.Message) string {
 	n := message.NodeID(m.Value).String()
 	switch m.Op {
 	case message.DIE:
+		if m.Value == message.AllNodes {
+			return "kill all nodes"
+		}
 		return "kill node " + n
 	case message.REVIVE:
 		return "revive node " + n
@@ -103,12 +156,16 @@ func describe(m *message.Message) string {
 		return "add a node"
 	case message.NODEREMOVE:
 		return "remove node " + n
+	case message.RAISE:
+		return "upgrade the data format"
 	case message.FAULT:
 		return "inject a fault"
 	case message.HEAL:
 		return "heal faults"
 	case message.FAULTS:
-		return "list faults"
+		if m.Size != message.AllProcesses {
+			return "list faults"
+		}
 	case message.CHRONICLE:
 		return "list cluster events"
 	case message.ANNOUNCE:
@@ -127,7 +184,7 @@ func (r *relay) expiredError(ctx context.Context, m *message.Message, last error
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		code = message.Timeout
 	}
-	text := "the launcher did not respond in time to the request to " + describe(m) + "; the outcome is unknown; run `nodes` or `faults` to check"
+	text := "there was no reply in time to the request to " + describe(m) + "; the outcome is unknown; run `nodes` or `faults` to check"
 	if last != nil {
 		text += fmt.Sprintf(" (%v)", last)
 	}

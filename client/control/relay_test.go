@@ -42,6 +42,13 @@ func (p *fakeCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sin
 		s.Alive(tag)
 	case "gone", "loses":
 		s.Done(tag, nil, &transport.LinkError{To: to, Code: message.Unavailable, Sent: p.behavior[to] == "loses", Text: "the connection was lost"})
+	case "joined": // it cannot tell whether there is a launcher
+		a := m.Answer(message.Unsupported, "no launcher")
+		if m.Length == message.WithoutLauncher {
+			a = m.Answer(message.Done, "")
+			a.Value, a.Data = message.FromLauncher, []byte(`{"done":true}`)
+		}
+		s.Done(tag, a, nil)
 	case "alone":
 		s.Done(tag, m.Answer(message.Unsupported, "no launcher"), nil)
 	default:
@@ -143,6 +150,24 @@ func TestLauncherUnreachable(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
 		if err := control.Kill(ctx, 0); message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "the outcome is unknown") {
+			t.Error(err)
+		}
+	})
+}
+
+// A silent node may be the only way to a launcher. That does not hold up a removal, but it does hold up a fault.
+func TestNodesActWithoutLauncher(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		behavior := map[message.NodeID]string{0: "silent", 1: "joined", 2: "joined", 3: "joined"}
+		control, p := newRelayed(t, behavior)
+		if r, err := control.RemoveNode(withTimeout(t, 10*time.Second), 0, nil); err != nil || !r.Done || p.takeAsked() != "1 2 3 0 1" {
+			t.Error(r, err)
+		}
+		if _, err := control.Fault(withTimeout(t, 10*time.Second), "slow 1 2 1ms", 0); message.CodeOf(err) != message.Unavailable {
+			t.Error(err)
+		}
+		behavior[0] = "joined"
+		if _, err := control.Fault(withTimeout(t, 10*time.Second), "slow 1 2 1ms", 0); err != nil {
 			t.Error(err)
 		}
 	})

@@ -9,7 +9,7 @@
 // node sees. A node is given its configuration and, again with each change, the addresses of all and its
 // faults; it says listening, ready, faulted, failed, or ordered.
 //
-// Only the launcher can kill, pause, revive, add and remove nodes, and begin and heal faults. Everybody else asks it:
+// In its cluster, the launcher kills, pauses, revives, adds and removes nodes, and begins and heals faults. Everybody else asks it:
 //
 //	shell, Go client, curl ──▶ any node ──its pipes (pipe.go)──▶ launcher (desk.go)
 //	shell, Go client on the launcher's machine ──port.go───────▶
@@ -64,6 +64,7 @@
 //	blackout        Launcher  nodes that lost power     their return, or Close, which waits
 //	expire          Launcher  the end of a fault        Close, which waits
 //	drain           Launcher  a node that leaves        its going, or Close, which waits
+//	follow          Launcher  the next directory        Close, which waits
 //	run             monkey    the next fault            its time, stop, or Close, which waits
 //	spawner         warden    orders to start           the warden, which waits
 //	await           warden    a node's process          the process; the warden waits
@@ -76,7 +77,8 @@
 //
 // Nodes come and go (grow.go): the directory gives a new node its id, the launcher its place and its process; a
 // node that leaves is watched until the directory says that it holds nothing. Nodes that joined by themselves are
-// not in the launcher's books: it can have them leave, but neither kill nor revive them.
+// not in the launcher's books: it can have them leave, but neither kill nor revive them. A node that cannot reach the launcher
+// removes nodes and raises the format by itself, so the launcher also follows the directory (follow.go).
 //
 // Next: package node, which is what runs in the processes.
 package cluster

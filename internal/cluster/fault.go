@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
 
@@ -45,7 +46,7 @@ func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration)
 			return client.Fault{}, err
 		}
 	}
-	if err := l.links(f); err != nil {
+	if err := f.CheckLinks(l.Directory().Links()); err != nil {
 		return client.Fault{}, err
 	}
 	now := time.Now()
@@ -65,7 +66,7 @@ func (l *Launcher) fault(ctx context.Context, words string, lasts time.Duration)
 		return client.Fault{}, err
 	}
 	l.sendPeers()
-	return shown(f, now), l.taken(ctx, turn)
+	return health.FaultOf(f, now), l.taken(ctx, turn)
 }
 
 // Heal ends the faults that words choose, as fault.ParseChoice reads them, and returns those that ended when the
@@ -88,7 +89,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	l.sendPeers()
 	now, all := time.Now(), []client.Fault{}
 	for _, f := range ended {
-		all = append(all, shown(f, now))
+		all = append(all, health.FaultOf(f, now))
 	}
 	return all, l.taken(ctx, turn)
 }
@@ -109,25 +110,12 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 		default:
 			continue
 		}
-		all = append(all, client.Fault{Kind: what, Fault: what + " " + m.id.String(), LeftMS: leftMS(m.back, now)})
+		all = append(all, client.Fault{Kind: what, Fault: what + " " + m.id.String(), LeftMS: health.LeftMS(m.back, now)})
 	}
 	for _, f := range l.faults.List() {
-		all = append(all, shown(f, now))
+		all = append(all, health.FaultOf(f, now))
 	}
 	return all, nil
-}
-
-// shown is a fault as clients see it.
-func shown(f fault.Fault, now time.Time) client.Fault {
-	return client.Fault{ID: f.ID, Kind: f.Kind.String(), Fault: f.String(), LeftMS: leftMS(f.Until, now)}
-}
-
-// leftMS is how many milliseconds there are until end; 0 for ever.
-func leftMS(end, now time.Time) int64 {
-	if end.IsZero() {
-		return 0
-	}
-	return max(1, end.Sub(now).Milliseconds())
 }
 
 // Return has a node that was killed or frozen revived or resumed after a time, unless somebody does it, or kills it,
@@ -189,37 +177,6 @@ func (l *Launcher) harmless(what string) error {
 		return nil
 	}
 	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, what)
-}
-
-// links refuses a fault on links that the network does not have: what two nodes without one say to each other
-// travels over links of others.
-func (l *Launcher) links(f fault.Fault) error {
-	edges := l.Directory().Links()
-	if len(edges) == 0 {
-		return nil
-	}
-	linked := func(a, b message.NodeID) bool {
-		return slices.ContainsFunc(edges, func(e message.Edge) bool { return e.A == a && e.B == b || e.A == b && e.B == a })
-	}
-	const which = "faults apply only to direct links (run `graph FILE cluster` to draw them)"
-	switch f.Kind {
-	case fault.Slow, fault.Drop:
-		if !linked(f.Node, f.Other) {
-			return message.Errorf(message.InvalidArgument, "nodes %s and %s have no direct link, so other nodes relay their messages; %s", f.Node, f.Other, which)
-		}
-	case fault.Partition, fault.OneWay:
-		for i, g := range f.Groups {
-			for _, h := range f.Groups[i+1:] {
-				if slices.ContainsFunc(g, func(a message.NodeID) bool {
-					return slices.ContainsFunc(h, func(b message.NodeID) bool { return linked(a, b) })
-				}) {
-					return nil
-				}
-			}
-		}
-		return message.Errorf(message.InvalidArgument, "%s has no effect, because no link connects the groups; %s", f, which)
-	}
-	return nil
 }
 
 // turned counts a change of the faults, and wakes expire. l.mu is held.

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
 
@@ -342,20 +342,14 @@ func (l *Launcher) dismiss(ctx context.Context, id message.NodeID) error {
 	}
 	n := d.Node(id)
 	l.mu.Lock()
-	m := l.find(id)
-	last := m != nil && m.state != Dead && l.living() == 1
+	ours := l.find(id) != nil
 	l.mu.Unlock()
-	switch {
-	case n == nil:
-		return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
-	case n.Gone && m == nil:
-		return message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
-	case n.Gone || n.Leaving: // by another launcher, or before a start
-	case staying(d, id) == 0:
-		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; use `exit` to stop the cluster", id)
-	case last:
-		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; revive another node first", id)
-	default:
+	if n == nil || !n.Gone || !ours { // otherwise only its process and its files remain
+		if err := ring.CheckRemoval(d, id, l.running(ctx, d)); err != nil {
+			return err
+		}
+	}
+	if !n.Gone && !n.Leaving {
 		if err := directory.Dismiss(ctx, id); err != nil {
 			return fmt.Errorf("remove node %s: %w", id, err)
 		}
@@ -363,15 +357,22 @@ func (l *Launcher) dismiss(ctx context.Context, id message.NodeID) error {
 	return l.drainNode(id, d)
 }
 
-// staying counts the nodes that stay without one.
-func staying(d *message.Directory, without message.NodeID) int {
-	n := 0
-	for _, x := range d.Nodes {
-		if x.ID != without && !x.Gone && !x.Leaving {
-			n++
+// running returns a function that reports whether a node runs. Only the nodes that joined by themselves must be asked.
+func (l *Launcher) running(ctx context.Context, d *message.Directory) func(message.NodeID) bool {
+	runs := map[message.NodeID]bool{}
+	states := l.States()
+	if len(d.Present()) > len(states) && l.cfg.Witness != nil {
+		if w := l.cfg.Witness(); w != nil {
+			report, _ := w.Status(ctx) // it fails only when ctx has ended
+			for _, n := range report.Nodes {
+				runs[n.ID] = n.Answers
+			}
 		}
 	}
-	return n
+	for _, s := range states {
+		runs[s.ID] = s.State != Dead
+	}
+	return func(id message.NodeID) bool { return runs[id] }
 }
 
 // drainNode begins to watch over a node that leaves, unless somebody does.
@@ -386,10 +387,8 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	}
 	r := &removal{state: message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving", id)}}
 	if d != nil {
-		r.state.Of = len(owned(d, id))
-		if want, have := d.Settings.Replicas, staying(d, id); have < want {
-			r.state.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
-		}
+		now := ring.Removal(d, id)
+		r.state.Of, r.state.Note = now.Of, now.Note
 	}
 	l.leaving[id] = r
 	l.chronicle.add(time.Now(), message.NodeLeaves, id, "")
@@ -400,7 +399,7 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	return l.save()
 }
 
-// drainOn goes on with the nodes that were leaving when the cluster was stopped.
+// drainOn goes on with the nodes that were leaving when the cluster was stopped, and begins to follow the directory.
 func (l *Launcher) drainOn() {
 	l.mu.Lock()
 	ids := slices.Clone(l.kept.Leaving)
@@ -408,23 +407,7 @@ func (l *Launcher) drainOn() {
 	for _, id := range ids {
 		_ = l.drainNode(id, nil) // it can only fail to keep what is kept
 	}
-}
-
-// owned are the companies, the directory too, of which a node is an owner.
-func owned(d *message.Directory, id message.NodeID) []message.CompanyID {
-	var all []message.CompanyID
-	for i := range d.Companies {
-		if slices.Contains(d.Companies[i].OwnerNodes(), id) {
-			all = append(all, d.Companies[i].ID)
-		}
-	}
-	return all
-}
-
-// keepsRegisters says whether a node is among those that keep registers, or will.
-func keepsRegisters(d *message.Directory, id message.NodeID) bool {
-	is := func(m message.Member) bool { return m.Node == id }
-	return slices.ContainsFunc(d.Registers.Members, is) || slices.ContainsFunc(d.Registers.Next, is)
+	l.tasks.Go(l.follow)
 }
 
 // drain watches a node that leaves until it holds nothing, and then lets it go.
@@ -471,31 +454,17 @@ func (l *Launcher) lookAt(id message.NodeID) (gone bool, text string, left int) 
 	if err != nil {
 		return false, "", 0
 	}
-	n := d.Node(id)
-	holds := owned(d, id)
-	switch {
-	case n == nil:
+	if d.Node(id) == nil {
 		return false, "", 0
-	case n.Gone:
+	}
+	r := ring.Removal(d, id)
+	if r.Done {
 		return true, "", 0
-	case len(holds) > 0:
-		return false, fmt.Sprintf("node %s still owns %s", id, companiesText(holds)), len(holds)
-	case keepsRegisters(d, id):
-		return false, fmt.Sprintf("moving the registers off node %s", id), 0
 	}
-	_ = directory.Gone(ctx, id) // refused, or already so: the next look says
-	return false, fmt.Sprintf("node %s has no data left and is about to leave", id), 0
-}
-
-func companiesText(all []message.CompanyID) string {
-	words := make([]string, len(all))
-	for i, c := range all {
-		words[i] = c.String()
+	if !ring.Holds(d, id) {
+		_ = directory.Gone(ctx, id) // refused, or already so: the next look says
 	}
-	if len(words) == 1 {
-		return "company " + words[0]
-	}
-	return fmt.Sprintf("%d companies: %s", len(words), strings.Join(words, ","))
+	return false, r.Text, r.Left
 }
 
 // letGo ends the process of a node that has left, and deletes its files. That it is gone is kept first: a

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/ring"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -61,7 +62,7 @@ func (r *roll) Dismiss(_ context.Context, id message.NodeID) error {
 func (r *roll) Gone(_ context.Context, id message.NodeID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(owned(r.d, id)) > 0 || keepsRegisters(r.d, id) {
+	if ring.Holds(r.d, id) {
 		return message.Errorf(message.Busy, "node %s holds something", id)
 	}
 	r.d.Nodes[id].Gone = true

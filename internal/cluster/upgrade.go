@@ -15,23 +15,27 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	if err := directory.CheckUpgrade(ctx); err != nil { // first, so that a refused upgrade changes nothing
 		return 0, err
 	}
-	l.mu.Lock()
-	if s := &l.kept.Settings; s.Version < DataVersion {
-		before := l.kept
-		if l.kept.Made == 0 {
-			l.kept.Made = s.Version
-		}
-		s.Version = DataVersion
-		if err = l.save(); err != nil {
-			l.kept = before
-		}
-	}
-	l.mu.Unlock()
-	if err != nil {
+	if err := l.storeFormat(DataVersion); err != nil {
 		return 0, err
 	}
 	if format, err = directory.Raise(ctx); err != nil {
 		return 0, fmt.Errorf("upgrade the data format: %w", err)
 	}
 	return format, nil
+}
+
+// storeFormat raises the format in cluster.json.
+func (l *Launcher) storeFormat(format int) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.kept
+	if before.Settings.Version >= format {
+		return nil
+	}
+	l.kept.Made, l.kept.Settings.Version = before.made().Version, format
+	err := l.save()
+	if err != nil {
+		l.kept = before
+	}
+	return err
 }

@@ -239,7 +239,7 @@ func (j *judge) verdict(needs []need) {
 			r.Verdict += " (fewer nodes may be enough)"
 		}
 	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
-		r.Verdict += "; reviving nodes will not help; see the reason given for each company"
+		r.Verdict += "; restarting nodes will not help; see the reason given for each company"
 	}
 	if dead := j.died(); len(dead) > 0 && r.State == Degraded {
 		r.Verdict += "; " + alternatives([][]message.NodeID{dead}, j.states)

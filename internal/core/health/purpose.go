@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"dmalloc/internal/core/fault"
 	"dmalloc/message"
@@ -103,4 +104,17 @@ func OnPurpose(faults []Fault, nodes []message.NodeID) string {
 		words = append(words[:mostNamed], fmt.Sprintf("%d more (see `faults`)", more))
 	}
 	return strings.Join(words, ", ")
+}
+
+// FaultOf describes an active fault for clients.
+func FaultOf(f fault.Fault, now time.Time) Fault {
+	return Fault{ID: f.ID, Kind: f.Kind.String(), Fault: f.String(), LeftMS: LeftMS(f.Until, now)}
+}
+
+// LeftMS returns the milliseconds until end, at least 1. For the zero time, which means never, it returns 0.
+func LeftMS(end, now time.Time) int64 {
+	if end.IsZero() {
+		return 0
+	}
+	return max(1, end.Sub(now).Milliseconds())
 }

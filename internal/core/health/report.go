@@ -200,6 +200,8 @@ func verbFor(state string) string {
 		return "wait for"
 	case silent: // its process need not be started, but something stands between
 		return "reconnect"
+	case unknown: // no launcher has its process
+		return "restart node"
 	}
 	return "revive"
 }

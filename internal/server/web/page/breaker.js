@@ -93,7 +93,7 @@ export class Breaker {
     this.controls.hidden = !able;
     this.why.hidden = able && this.time === "live" && this.on;
     const why = this.time === "saved" ? "Faults cannot be injected into a recording."
-      : !state.control ? "Injecting faults requires a launcher, and this cluster has none. Start the cluster with `dmalloc up`."
+      : !state.control ? "Injecting faults requires a launcher (`dmalloc up`), or nodes that were started with --drills."
       : this.time === "past" ? "The page is rewound. Return to the live view to inject or heal faults."
       : "Turn on the switch to inject faults. Each fault ends after the selected duration.";
     if (this.why.dataset.text !== why) {

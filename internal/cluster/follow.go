@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// followEvery is how often the launcher looks for changes that were made without it. They are rare, and nobody waits for it.
+const followEvery = 10 * time.Second
+
+// follow applies removals and upgrades that a node has made because it could not reach the launcher.
+func (l *Launcher) follow() {
+	for wait.Sleep(l.stopping, followEvery) {
+		directory, err := l.registry()
+		if err != nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(l.stopping, drainAsk)
+		d, err := directory.Directory(ctx)
+		cancel()
+		if err == nil {
+			l.adopt(d)
+		}
+	}
+}
+
+// adopt stores the directory's format, and lets go the launcher's nodes that it has dismissed. What fails is repeated
+// with the next directory.
+func (l *Launcher) adopt(d *message.Directory) {
+	_ = l.storeFormat(d.Format())
+	states := l.States()
+	for _, n := range d.Nodes {
+		if (n.Leaving || n.Gone) && slices.ContainsFunc(states, func(s State) bool { return s.ID == n.ID }) {
+			_ = l.drainNode(n.ID, d)
+		}
+	}
+}

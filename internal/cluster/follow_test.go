@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"os"
+	"testing"
+
+	"dmalloc/internal/testing/slow"
+)
+
+// A node has removed one of the launcher's nodes without it.
+func TestLauncherFollowsTheDirectory(t *testing.T) {
+	slow.Skip(t)
+	play(t)
+	var r *roll
+	c := Config{Nodes: 3, Data: t.TempDir()}
+	l := growing(t, c, &r)
+	dir := l.Dirs()[1]
+	_ = r.Dismiss(t.Context(), 1)
+	r.drained(1)
+	d, _ := r.Directory(t.Context())
+	l.adopt(d)
+	if err := l.await(t.Context(), func() (bool, error) { return l.leaving[1].state.Done, l.leaving[1].err }); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(dir); err == nil || len(l.States()) != 2 {
+		t.Errorf("its files: %v; the nodes: %v", err, l.States())
+	}
+}

@@ -1,0 +1,99 @@
+package ring
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up.
+func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool) error {
+	n, others := d.Node(id), stayingWithout(d, id)
+	switch {
+	case n == nil:
+		return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
+	case n.Gone:
+		return message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
+	case n.Leaving:
+		return nil
+	case len(others) == 0:
+		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; stop the cluster instead", id)
+	case !slices.ContainsFunc(others, running):
+		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
+	}
+	return nil
+}
+
+// Removal reports how far the removal of a node has come. Its Of equals Left, because the directory has no history.
+func Removal(d *message.Directory, id message.NodeID) message.Removal {
+	var names []string
+	for _, c := range owned(d, id) {
+		names = append(names, c.String())
+	}
+	r := message.Removal{Node: id, Left: len(names), Of: len(names)}
+	switch {
+	case d.Node(id).Gone:
+		r = Left(id)
+	case len(names) == 1:
+		r.Text = fmt.Sprintf("node %s still owns company %s", id, names[0])
+	case len(names) > 1:
+		r.Text = fmt.Sprintf("node %s still owns %d companies: %s", id, len(names), strings.Join(names, ","))
+	case storesRegisters(d, id):
+		r.Text = fmt.Sprintf("moving the registers off node %s", id)
+	default:
+		r.Text = fmt.Sprintf("node %s has no data left and is about to leave", id)
+	}
+	if want, have := d.Settings.Replicas, len(stayingWithout(d, id)); have < want {
+		r.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
+	}
+	return r
+}
+
+// Left is the state of a finished removal.
+func Left(id message.NodeID) message.Removal {
+	return message.Removal{Node: id, Done: true, Text: fmt.Sprintf("node %s has left", id)}
+}
+
+// Holds reports whether a node has a replica of a company or of registers, or is receiving one.
+func Holds(d *message.Directory, id message.NodeID) bool {
+	return len(owned(d, id)) > 0 || storesRegisters(d, id)
+}
+
+// Successor returns the node that joined after a node and now has its address. An older node at that address does not
+// count: the two may have exchanged their addresses.
+func Successor(d *message.Directory, id message.NodeID) (message.NodeID, bool) {
+	address := d.Node(id).Address
+	for _, n := range d.Nodes[id+1:] {
+		if address != "" && n.Address == address && int(n.ID) >= d.Settings.Nodes && !n.Gone {
+			return n.ID, true
+		}
+	}
+	return message.NoNode, false
+}
+
+// stayingWithout returns the nodes other than id that have not left and are not leaving.
+func stayingWithout(d *message.Directory, id message.NodeID) (all []message.NodeID) {
+	for _, n := range d.Nodes {
+		if n.ID != id && !n.Gone && !n.Leaving {
+			all = append(all, n.ID)
+		}
+	}
+	return all
+}
+
+// owned returns the companies of which a node is an owner, including the directory.
+func owned(d *message.Directory, id message.NodeID) (all []message.CompanyID) {
+	for i := range d.Companies {
+		if slices.Contains(d.Companies[i].OwnerNodes(), id) {
+			all = append(all, d.Companies[i].ID)
+		}
+	}
+	return all
+}
+
+func storesRegisters(d *message.Directory, id message.NodeID) bool {
+	is := func(m message.Member) bool { return m.Node == id }
+	return slices.ContainsFunc(d.Registers.Members, is) || slices.ContainsFunc(d.Registers.Next, is)
+}

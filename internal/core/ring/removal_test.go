@@ -1,0 +1,45 @@
+package ring
+
+import (
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+func TestRemovalChecksAndProgress(t *testing.T) {
+	d := Plan(message.Settings{Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 20, RegisterReplicas: 3}, make([]string, 3))
+	only := func(id message.NodeID) func(message.NodeID) bool {
+		return func(n message.NodeID) bool { return n == id }
+	}
+	refused := func(id, running message.NodeID, want string) {
+		t.Helper()
+		if err := CheckRemoval(d, id, only(running)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("node %s: got %v, want %q", id, err, want)
+		}
+	}
+	refused(3, 0, "does not exist")
+	refused(0, 0, "last running node")
+	if err := CheckRemoval(d, 2, only(0)); err != nil {
+		t.Errorf("a node that is down: %v", err)
+	}
+
+	d.Nodes[2].Leaving = true
+	refused(0, 2, "last running node") // a leaving node takes over nothing
+	if r := Removal(d, 2); r.Done || r.Left != 2 || r.Text != "node 2 still owns 2 companies: 0,1" || !strings.HasPrefix(r.Note, "only 2 nodes remain") {
+		t.Errorf("%+v", r)
+	}
+	for i := range d.Companies {
+		d.Companies[i].Owners = []message.Owner{{Node: 0, Replica: 1}}
+	}
+	if r := Removal(d, 2); !Holds(d, 2) || r.Text != "moving the registers off node 2" {
+		t.Errorf("%+v", r)
+	}
+	d.Registers.Members = d.Registers.Members[:1]
+	d.Nodes[1].Gone, d.Nodes[2].Gone = true, true
+	if r := Removal(d, 2); Holds(d, 2) || !r.Done {
+		t.Errorf("%+v", r)
+	}
+	refused(2, 0, "already left")
+	refused(0, 0, "last remaining node")
+}

@@ -1,0 +1,132 @@
+package controlplane
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client/control"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const (
+	launcherTimeout  = 2 * time.Minute // a revive copies what its node has missed
+	directoryTimeout = 10 * time.Second
+	maxRequests      = 64 // that this node executes at once; more fail with Busy
+)
+
+// Config is what the service needs besides its host.
+type Config struct {
+	// Launcher returns the node's client of the launcher.
+	Launcher func() *control.Client
+	// Standalone says that the cluster is known to have no launcher.
+	Standalone bool
+	// Faults executes FAULT, HEAL and FAULTS.
+	Faults func(context.Context, *message.Message) (any, error)
+	// Down reports whether the failure detector has declared a node dead.
+	Down func(message.NodeID) bool
+	// Lost returns the nodes that have been down for longer than --replace-after, and for how long.
+	Lost func() map[message.NodeID]time.Duration
+}
+
+// Service executes or forwards the launcher's requests.
+type Service struct {
+	host  service.Host
+	cfg   Config
+	slots chan struct{}
+
+	pruning atomic.Bool
+}
+
+// New returns the service.
+func New(host service.Host, cfg Config) *Service {
+	return &Service{host: host, cfg: cfg, slots: make(chan struct{}, maxRequests)}
+}
+
+// Service returns the handlers and the hook.
+func (s *Service) Service() service.Service {
+	handlers := map[message.Op]service.Handler{}
+	for op := message.Op(0); op.Valid(); op++ {
+		if op.Spec().Target == message.ToLauncher {
+			handlers[op] = s.handle
+		}
+	}
+	return service.Service{Name: "controlplane", Handlers: handlers, Tick: s.tick}
+}
+
+func (s *Service) handle(m *message.Message, reply service.Reply) {
+	if !s.host.Go(func() { reply(s.serve(m)) }) {
+		reply(m.Fail(s.stopping()))
+	}
+}
+
+func (s *Service) stopping() error {
+	return message.Errorf(message.Unavailable, "node %s is shutting down; try another node", s.host.ID())
+}
+
+func (s *Service) serve(m *message.Message) *message.Message {
+	ctx, cancel := context.WithTimeout(s.host.Context(), launcherTimeout)
+	defer cancel()
+	if !s.cfg.Standalone {
+		a, err := s.cfg.Launcher().Pass(ctx, m) // CONTROLPLANE1
+		if err == nil {
+			return a
+		}
+		if message.CodeOf(err) != message.Unsupported || m.Length != message.WithoutLauncher {
+			return m.Fail(err)
+		}
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	default:
+		return m.Fail(message.Errorf(message.Busy, "node %s is busy with %d administrative requests; try again", s.host.ID(), maxRequests))
+	}
+	v, err := s.execute(ctx, m)
+	a := m.Answer(message.Done, "")
+	switch {
+	case err == nil:
+		a.Data = message.JSON(v)
+	case s.host.Context().Err() != nil:
+		return m.Fail(s.stopping())
+	default:
+		a = m.Fail(err)
+	}
+	if a.Status != message.Unavailable { // this node may be cut off while another is not
+		a.Value = message.FromLauncher
+	}
+	return a
+}
+
+// execute does what a launcher would do, and returns the reply's data.
+func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	defer cancel()
+	switch {
+	case m.Op == message.NODEREMOVE:
+		return s.remove(ctx, m)
+	case m.Op == message.RAISE:
+		return s.host.Heap().Raise(ctx)
+	case m.Op == message.FAULT, m.Op == message.HEAL, m.Op == message.FAULTS && m.Size != message.AllProcesses:
+		return s.cfg.Faults(ctx, m)
+	}
+	return nil, control.NoLauncher(m)
+}
+
+// remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
+func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
+	id, polls := message.NodeID(min(m.Value, message.MaxNodes)), m.Size == 1
+	d, err := s.host.Heap().Decided(ctx)
+	if err != nil {
+		return message.Removal{}, err
+	}
+	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) { // CONTROLPLANE2
+		return ring.Removal(d, id), nil
+	}
+	if err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }); err != nil {
+		return message.Removal{}, err
+	}
+	return ring.Removal(d, id), s.host.Heap().Dismiss(ctx, id)
+}
