@@ -74,7 +74,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 		silent := false
 		for _, n := range r.candidates(m) {
 			a, err := r.callThrough(ctx, n, m, round)
-			if err == nil && a.Value == message.FromLauncher {
+			if err == nil && (a.Value == message.FromLauncher || a.Status == message.Forbidden) { // every node would refuse this caller's role
 				r.preferred.Store(uint32(n) + 1)
 				return a, nil
 			}
