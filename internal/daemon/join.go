@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -75,17 +76,14 @@ func (s *standalone) join(ctx context.Context) error {
 }
 
 // connect tries the addresses of --join, and then those that were known at the last start.
-func (s *standalone) connect(ctx context.Context, own client.Options) (c *client.Conn, at string, first error) {
-	for _, address := range slices.Concat(s.Join, s.me.Known) {
-		c, at, err := s.Connect(ctx, address, own)
-		if err == nil {
+func (s *standalone) connect(ctx context.Context, own client.Options) (*client.Conn, string, error) {
+	c, at, err := s.Connect(ctx, strings.Join(s.Join, ","), own)
+	if err != nil && len(s.me.Known) > 0 {
+		if c, at, err := s.Connect(ctx, strings.Join(s.me.Known, ","), own); err == nil {
 			return c, at, nil
 		}
-		if first == nil {
-			first = err
-		}
 	}
-	return nil, "", first
+	return c, at, err
 }
 
 // admit has the directory give this node a new ID.
