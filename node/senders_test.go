@@ -2,6 +2,7 @@ package node
 
 import (
 	"math"
+	"net"
 	"testing"
 
 	"dmalloc/internal/server/stats"
@@ -11,7 +12,12 @@ import (
 
 // Routing by Spec cannot serve an operation that targets a node, and nothing may serve what is not a request.
 func TestEveryOperationIsServed(t *testing.T) {
-	n := &Node{cfg: Config{Dir: t.TempDir()}, identity: new(identity), stats: stats.New()}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	n := &Node{cfg: Config{Dir: t.TempDir(), Listener: l}, identity: new(identity), stats: stats.New()}
 	if err := n.openServices(); err != nil {
 		t.Fatal(err)
 	}
