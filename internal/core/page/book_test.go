@@ -66,7 +66,7 @@ func spoil(p *[size]byte) { copy(p[:], spoilt) }
 
 // With an arena the bytes are the same, and once all snapshots have ended it has out what the store needs.
 func TestArenaAgainstFlat(t *testing.T) {
-	slow.Skip(t)
+	slow.Sequential(t)
 	againstFlat(t, func() (*Store, func()) {
 		a := newStrict()
 		s := New(a)

@@ -26,7 +26,7 @@ func drawRange(t *rapid.T) (off, n uint64) {
 }
 
 func TestAgainstFlat(t *testing.T) {
-	slow.Skip(t)
+	slow.Sequential(t)
 	againstFlat(t, func() (*Store, func()) { return new(Store), func() {} })
 }
 

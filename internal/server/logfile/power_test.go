@@ -85,7 +85,7 @@ func (d *powerDisk) lose(t *rapid.T) []byte {
 // LOGFILE2: whatever was synced is there after a power failure, and what follows is, sector by sector, as it was appended, or room, or
 // behind the end of the file.
 func TestPowerFailureInALog(t *testing.T) {
-	slow.Skip(t)
+	slow.Sequential(t)
 	room := roomOf([]byte(mark))
 	lost := 0
 	rapid.Check(t, func(t *rapid.T) {
