@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client/mapped"
 	"dmalloc/client/names"
+	"dmalloc/client/registers"
 	"dmalloc/client/snapshots"
 	"dmalloc/message"
 )
@@ -31,6 +32,19 @@ func (c caller) SaveMapped(ctx context.Context, companies []message.Company) boo
 
 func (c caller) HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error) {
 	return names.InSnapshot(ctx, c.h.NameClient, d, companies)
+}
+
+func (c caller) RegisterAddresses(ctx context.Context) ([]uint64, error) {
+	return registers.Addresses(ctx, c.h.RegisterClient)
+}
+
+func (c caller) ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error) {
+	r, err := registers.ReadQuorum(ctx, c.h.RegisterClient, address)
+	return r.Value, r.Tag, err
+}
+
+func (c caller) Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error {
+	return registers.Overwrite(ctx, c.h.RegisterClient, address, tag, value)
 }
 
 // Every formats the interval of a schedule, as in 1h, 1h30m or 20s.

@@ -27,9 +27,11 @@
 //
 // An image is a tree of pieces, each named by the SHA-256 of what is in it: package image has their encoding. The snapshot's
 // own piece is a list of the images of its companies, with a SnapshotRecord as text (JSON). Its name is the snapshot's.
+// If the snapshot has registers, the record has version 2, and the list ends with their root, as company 0.
 //
 //	STORE  token, data                      to a node: data is the body of a snapshot's own piece. From now on the node keeps the
-//	                                        snapshot, with those of its companies that it has
+//	                                        snapshot, with those of its companies that it has. An owner of company 0 first
+//	                                        fetches the registers, from node length-1 if length is not 0
 //	       value 1, size                    data are pieces of a snapshot that comes from a file, in the file's order, size of them
 //	                                        have come before. The answer's value is how many bytes were new so far. Without data more
 //	                                        will come: when nothing has come for two minutes, the node forgets them
@@ -44,7 +46,8 @@
 //	RESTORE   data                          to company 0: the companies begin anew as data (Restore, JSON) says, if the epoch is still
 //	                                        the one that it names. Value 1: nothing but a new epoch, so that no restore which
 //	                                        was planned before is done any more
-//	SCHEDULE  data                          to company 0: who leads it takes snapshots as data (Schedule, JSON) says
+//	SCHEDULE  data                          to company 0: who leads it takes snapshots as data (Schedule, JSON) says. If that
+//	                                        names a directory, every node writes them there as files
 //
 // # 16. Who must have a change
 //

@@ -31,6 +31,18 @@ type Snapshot struct {
 	Scheduled   bool   `json:"scheduled,omitempty"`  // taken by the schedule, which removes it
 	Undoes      string `json:"undoes,omitempty"`     // the heap before that snapshot was restored
 	Incomplete  bool   `json:"incomplete,omitempty"` // companies were left out that had no majority
+	Registers   uint64 `json:"registers,omitempty"`  // the number of registers that it contains
+}
+
+// RegisterPart stands for a snapshot's registers in a list of its companies. It is the ID of the directory, whose owners
+// store them.
+const RegisterPart CompanyID = 0
+
+// RegisterSet describes the registers in a snapshot.
+type RegisterSet struct {
+	Image string `json:"image"` // the name of the root of their chunks
+	Count uint64 `json:"count"`
+	Size  uint64 `json:"size"` // of all values, in bytes
 }
 
 // LastSnapshot stands for the snapshot that was taken last. No id begins with it.
@@ -58,7 +70,13 @@ func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
 type Schedule struct {
 	EveryMS int64 `json:"every_ms"` // 0: none
 	Keep    int   `json:"keep"`
+	// To is an absolute path, or empty. Every node writes the scheduled snapshots as files into that directory on its own
+	// host, and keeps the newest Keep of them.
+	To string `json:"to,omitempty"`
 }
+
+// MaxBackupPath is the maximum length of Schedule.To, in bytes.
+const MaxBackupPath = 1024
 
 // Restore is how the companies begin anew from a snapshot.
 type Restore struct {
@@ -68,6 +86,8 @@ type Restore struct {
 	Tables    []Table    `json:"tables,omitempty"`
 	// Undo is the snapshot of the heap as it was until then. It is on the list if and only if the restore is done.
 	Undo *Snapshot `json:"undo,omitempty"`
+	// RegisterTS is the timestamp with which the client then writes the snapshot's registers; 0 if it has none.
+	RegisterTS uint64 `json:"register_ts,omitempty"`
 }
 
 // Restored is one company of a Restore. Founders are nodes that have what it begins with; Image names that, and is empty for
@@ -118,6 +138,16 @@ type SnapshotRecord struct {
 	Format    int         `json:"format,omitempty"` // of the cluster; 0 for format 5
 	// Incomplete is set, from format 6 on, if companies were left out.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Registers is nil if the snapshot has none, as always before format 6.
+	Registers *RegisterSet `json:"registers,omitempty"`
+}
+
+// RegisterCount returns the number of registers in the snapshot.
+func (r SnapshotRecord) RegisterCount() uint64 {
+	if r.Registers == nil {
+		return 0
+	}
+	return r.Registers.Count
 }
 
 // LacksCompanies reports whether companies were left out of the snapshot. A record of format 5 shows that only by a gap in
@@ -127,5 +157,5 @@ func (r SnapshotRecord) LacksCompanies() bool {
 	return r.Incomplete || n > 0 && int(r.Companies[n-1]) != n
 }
 
-// SnapshotVersion is that of records that this program writes, and reads.
+// SnapshotVersion is the version of a record without registers. One with registers has version 2.
 const SnapshotVersion = 1

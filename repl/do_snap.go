@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/message"
 )
 
@@ -31,7 +32,7 @@ func snapForms() []subcommand {
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", noChange, (*Shell).takeSnapshot},
 		{"ls", "list the snapshots, oldest first", noChange, (*Shell).listSnapshots},
 		{"as TEXT", "take a snapshot with any text as its note", noChange, (*Shell).takeSnapshot},
-		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies", noChange, (*Shell).takeSnapshot},
+		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies, or without `registers`", noChange, (*Shell).takeSnapshot},
 		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", noChange, (*Shell).readSnapshot},
 		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", noChange, (*Shell).readSnapshot},
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", noChange, (*Shell).tableSnapshot},
@@ -39,7 +40,7 @@ func snapForms() []subcommand {
 		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", noChange, (*Shell).documentSnapshot},
 		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", noChange, (*Shell).diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", unprovable, (*Shell).restoreSnapshot},
-		{"every DURATION [--keep COUNT]", "take snapshots on a schedule and keep the newest COUNT (default 24)", noChange, (*Shell).scheduleSnapshots},
+		{"every DURATION [--keep COUNT] [--to DIR]", "take snapshots on a schedule and keep the newest COUNT (default 24), also as files in DIR", noChange, (*Shell).scheduleSnapshots},
 		{"every off", "stop taking scheduled snapshots", noChange, (*Shell).scheduleSnapshots},
 		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", noChange, (*Shell).checkSnapshots},
 		{"rm SNAPSHOT...", "remove snapshots", noChange, (*Shell).dropSnapshots},
@@ -51,9 +52,10 @@ func snapForms() []subcommand {
 func snapVerb() verb {
 	return verb{name: "snap", run: (*Shell).snap, whole: true, long: true,
 		does: "take, compare and restore snapshots of the heap",
-		more: "A snapshot captures the whole heap at one instant. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
-			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys and documents. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations, but does not affect registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster.",
+		more: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
+			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster. " +
+			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
 		examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.with(snapForms())
 }
 
@@ -85,7 +87,9 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 	if ids, ok := c.option("--without"); ok {
 		for word := range strings.SplitSeq(ids.text, ",") {
 			id, err := parseCompany(word)
-			if err != nil {
+			if word == "registers" {
+				id = snapshots.Registers
+			} else if err != nil {
 				return result{}, err
 			}
 			without = append(without, id)
@@ -106,13 +110,21 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 		return result{}, err
 	}
 	waited := (x.WaitedUS + 999) / 1000
-	r := result{text: fmt.Sprintf("%s: %s, %s in %s, %s new; writes paused for %d ms\n", shortID(x.ID), count(int(x.Allocations), "allocation"),
-		message.RoughSize(x.Size), companies(x.Companies), message.RoughSize(x.Added), waited),
-		fields: []field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
+	r := result{text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot), message.RoughSize(x.Added), waited),
+		fields: []field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}, {"registers", x.Registers}}}
 	if x.Note != "" {
 		r.fields = append(r.fields, field{"note", x.Note})
 	}
 	return r, nil
+}
+
+// contents says what a snapshot contains.
+func contents(x message.Snapshot) string {
+	text := fmt.Sprintf("%s, %s in %s", count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
+	if x.Registers > 0 {
+		text += ", " + count(int(x.Registers), "register")
+	}
+	return text
 }
 
 func companies(n int) string {
@@ -137,7 +149,7 @@ func (s *Shell) listSnapshots(c *call) (result, error) {
 		columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, right: []bool{false, false, true, true, true},
 		narrow: narrowSnapshots, show: s.toPerson(sizes(message.RoughSize, "size", "alone"))}
 	if planned != nil {
-		r.note = "the cluster takes a snapshot " + schedule(*planned)
+		r.note = snapshots.DescribeSchedule(*planned)
 	}
 	for _, x := range all {
 		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
@@ -159,6 +171,9 @@ func remark(x message.Snapshot) string {
 		words = append(words, "before `snap restore "+shortID(x.Undoes)+"`")
 	case x.Scheduled:
 		words = append(words, "scheduled")
+	}
+	if x.Registers > 0 {
+		words = append(words, count(int(x.Registers), "register"))
 	}
 	if x.Incomplete {
 		words = append(words, "incomplete: unavailable companies were left out")
@@ -201,23 +216,6 @@ type checked struct {
 	Wrong string `json:"wrong,omitempty"`
 }
 
-// finding is what a check says of a snapshot that can be read.
-func (k checked) finding() string {
-	words := []string{"intact"}
-	for _, n := range k.Nodes {
-		switch {
-		case n.Anew:
-			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
-		case n.Mended > 0:
-			words = append(words, fmt.Sprintf("node %s had %s, repaired from other nodes", n.Node, count(int(n.Mended), "corrupt chunk")))
-		}
-	}
-	for _, n := range k.Silent {
-		words = append(words, fmt.Sprintf("node %s did not respond", n))
-	}
-	return strings.Join(words, "; ")
-}
-
 func (s *Shell) checkSnapshots(c *call) (result, error) {
 	var all []message.Snapshot
 	if len(c.args) > 1 {
@@ -245,7 +243,7 @@ func (s *Shell) checkSnapshots(c *call) (result, error) {
 		if c.ctx.Err() != nil {
 			return result{}, c.ctx.Err()
 		}
-		finding := k.finding()
+		finding := k.Finding()
 		if err != nil {
 			k.Wrong = err.Error()
 			finding = k.Wrong
@@ -271,7 +269,11 @@ func (s *Shell) restoreSnapshot(c *call) (result, error) {
 	}
 	begin := s.opt.now()
 	ago := longAgo(begin.Sub(time.UnixMilli(x.TakenMS)))
-	err = s.confirm(c, fmt.Sprintf("This rolls back every change made to the heap since %s (%s ago). The current heap is saved as a snapshot first.", time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
+	what := "the heap"
+	if x.Registers > 0 {
+		what += " and to " + count(int(x.Registers), "register")
+	}
+	err = s.confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", what, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
 	if err != nil {
 		return result{}, err
 	}
@@ -314,12 +316,9 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 	var x message.Schedule
 	every := c.args[1].text
 	if every != "off" {
-		d, err := time.ParseDuration(every)
-		if days, e := message.ParseNumber(strings.TrimSuffix(every, "d")); err != nil && e == nil && strings.HasSuffix(every, "d") && days < 1000 {
-			d, err = time.Duration(days)*24*time.Hour, nil
-		}
-		if err != nil || d < time.Second {
-			return result{}, message.Errorf(message.InvalidArgument, "invalid interval %s: expected off or a duration of at least 1s, such as 30m, 1h or 1d", message.Quote(every))
+		d, err := snapshots.ParseInterval(every)
+		if err != nil {
+			return result{}, err
 		}
 		x = message.Schedule{EveryMS: d.Milliseconds(), Keep: scheduledKeep}
 	}
@@ -333,19 +332,19 @@ func (s *Shell) scheduleSnapshots(c *call) (result, error) {
 		}
 		x.Keep = n
 	}
+	if to, ok := c.option("--to"); ok {
+		if x.To = to.text; x.EveryMS == 0 || x.To == "" {
+			return result{}, c.usage("--to requires an interval and a directory")
+		}
+	}
 	ctx, cancel := c.once()
 	defer cancel()
 	if err := s.heap.Schedule(ctx, x); err != nil {
 		return result{}, err
 	}
-	r := result{text: "scheduled snapshots are off\n", fields: []field{{"every_ms", x.EveryMS}, {"keep", x.Keep}}}
+	r := result{text: "scheduled snapshots are off\n", fields: []field{{"every_ms", x.EveryMS}, {"keep", x.Keep}, {"to", x.To}}}
 	if x.EveryMS > 0 {
-		r.text = "the cluster takes a snapshot " + schedule(x) + "\n"
+		r.text = snapshots.DescribeSchedule(x) + "\n"
 	}
 	return r, nil
-}
-
-// schedule says how often snapshots are taken, and what is kept.
-func schedule(x message.Schedule) string {
-	return fmt.Sprintf("every %s and keeps the newest %d", short(time.Duration(x.EveryMS)*time.Millisecond), x.Keep)
 }

@@ -139,6 +139,8 @@ func diffRow(x client.PastChange) []string {
 		}
 	case "name":
 		facts = []string{fmt.Sprintf("%s (%s)", action, x.Address)}
+	case "register":
+		what, facts = "register "+x.Key, []string{action}
 	case "table":
 		facts = append(facts, diffCounts(x, "key")...)
 	case "namespace":

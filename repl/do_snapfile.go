@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -21,8 +22,15 @@ type SnapshotFiles interface {
 // thePipe stands for standard output, or standard input, in the place of a file.
 const thePipe = "-"
 
+// excluded lists what a snapshot with that many registers lacks.
+func excluded(registers uint64) []string {
+	return []string{"registers", "job modules"}[min(registers, 1):]
+}
+
 // SnapshotExcludes tells somebody who saves a backup, or starts a cluster from one, what the backup lacks.
-const SnapshotExcludes = "note: a snapshot does not include registers or job modules"
+func SnapshotExcludes(registers uint64) string {
+	return "note: this snapshot does not include " + strings.Join(excluded(registers), " or ")
+}
 
 // saveSnapshot is `snap save SNAPSHOT FILE [--since SNAPSHOT]`.
 func (s *Shell) saveSnapshot(c *call) (result, error) {
@@ -52,13 +60,13 @@ func (s *Shell) saveSnapshot(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), escape(name, false), message.RoughSize(f.Bytes)),
-		note: SnapshotExcludes, fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
+		note: SnapshotExcludes(x.Registers), fields: []field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
 	if since != "" {
 		r.fields = append(r.fields, field{"since", since})
 		r.note += "\nnote: the file holds only the changes since " + shortID(since) + ", so a cluster needs that snapshot to load it"
 	}
 	if s.output == "json" { // which prints no notes
-		r.fields = append(r.fields, field{"excludes", []string{"registers", "job modules"}})
+		r.fields = append(r.fields, field{"excludes", excluded(x.Registers)})
 	}
 	return r, nil
 }
@@ -80,7 +88,7 @@ func (s *Shell) pipeSnapshot(c *call, id, since string, say func(string)) (resul
 	if err != nil {
 		return result{}, err
 	}
-	s.con.say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes))
+	s.con.say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
 	return result{printed: true, apart: true}, nil
 }
 
@@ -96,10 +104,9 @@ func (s *Shell) loadSnapshot(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{text: fmt.Sprintf("loaded %s: %s, %s in %s, taken %s\n", shortID(f.ID), count(int(f.Allocations), "allocation"), message.RoughSize(f.Size),
-		companies(f.Companies), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
+	r := result{text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
 		note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
-		fields: []field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}}}
+		fields: []field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
 	if f.Known {
 		r.text = fmt.Sprintf("snapshot %s already exists\n", shortID(f.ID))
 	}

@@ -3,7 +3,9 @@ package snapshots
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +27,25 @@ func (c CheckResult) Mended() (n uint64) {
 		n += x.Mended
 	}
 	return n
+}
+
+// Finding describes the result for a snapshot that can be read, in one line.
+func (c CheckResult) Finding() string {
+	words := []string{"intact"}
+	for _, n := range c.Nodes {
+		switch {
+		case n.Anew:
+			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
+		case n.Mended == 1:
+			words = append(words, fmt.Sprintf("node %s had 1 corrupt chunk, repaired from other nodes", n.Node))
+		case n.Mended > 1:
+			words = append(words, fmt.Sprintf("node %s had %d corrupt chunks, repaired from other nodes", n.Node, n.Mended))
+		}
+	}
+	for _, n := range c.Silent {
+		words = append(words, fmt.Sprintf("node %s did not respond", n))
+	}
+	return strings.Join(words, "; ")
 }
 
 const checkTimeout = 30 * time.Minute // a node reads its whole copy
@@ -92,6 +113,8 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of the allocation at %s", loss.Allocations[0].Address)
 	case k > 1:
 		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of %d allocations, the first at %s", k, loss.Allocations[0].Address)
+	case loss.Registers:
+		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of the registers")
 	}
 	return c, err
 }

@@ -17,6 +17,12 @@ type Backend interface {
 	SaveMapped(ctx context.Context, companies []message.Company) bool
 	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be held.
 	HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error)
+	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
+	RegisterAddresses(ctx context.Context) ([]uint64, error)
+	// ReadQuorum reads a register linearizably.
+	ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error)
+	// Overwrite writes a register under the given tag.
+	Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error
 }
 
 // SnapshotClient takes, lists, checks, exports and restores snapshots. client.Heap embeds it, so programs call its methods on a

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,18 +43,21 @@ const (
 // is on the disks of a majority of each company's owners. Writers are blocked for a few milliseconds; readers are not
 // affected.
 //
+// From data format 6 on, the snapshot also contains the registers. They are read linearizably, one by one, before that
+// instant, so their values do not belong to one instant.
+//
 // Unavailable names a company that has no majority, and OutOfMemory says which disks are full.
 func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, error) {
 	return sc.SnapWithout(ctx, note)
 }
 
 // SnapWithout is like Snap, but omits the given companies, such as those without a majority. The snapshot can be read, but
-// not restored.
+// not restored, and has no registers. Omitting only [Registers] gives a snapshot that can be restored.
 func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (CreateResult, error) {
 	if len(note) > message.MaxNote {
 		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note is %d bytes long, but the limit is %d", len(note), message.MaxNote)
 	}
-	row := message.Snapshot{Note: note, Incomplete: len(without) > 0}
+	row := message.Snapshot{Note: note, Incomplete: slices.ContainsFunc(without, func(id message.CompanyID) bool { return id != Registers })}
 	return idempotency.Decide(ctx, sc.backend, message.KEEP,
 		func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) },
 		func(_ Backend, data []byte) (s CreateResult, err error) {
@@ -66,9 +70,23 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	if err := scope.Refuse(ctx); err != nil {
 		return CreateResult{}, err
 	}
-	s, err := sc.cut(ctx, message.SnapCut, without...)
+	var registers capturedRegisters
+	var unread error
+	if len(without) == 0 {
+		registers, unread = sc.captureRegisters(ctx) // first, because the nodes keep a cut only for a short time
+		defer registers.close()
+	}
+	if unread != nil && (ctx.Err() != nil || !errors.As(unread, new(unreadableRegisters))) {
+		return CreateResult{}, fmt.Errorf("take snapshot: %w", unread)
+	}
+	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
+	s, err := sc.cut(ctx, message.SnapCut, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
+	s.registers = registers
 	if len(s.unreachable) > 0 {
 		err = fmt.Errorf("%w; to leave out the unavailable companies, run `snap --without %s`", err, strings.Join(s.unreachable, ","))
+	}
+	if err == nil && unread != nil {
+		err = fmt.Errorf("%w; to leave them out, run `snap --without registers`", unread)
 	}
 	if err == nil {
 		row, err = sc.persist(ctx, s, row)
@@ -93,6 +111,7 @@ type consistentCut struct {
 	unreachable  []string                     // companies that did not answer
 	inDoubt      []message.CompanyID          // companies with prepared transactions
 	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
+	registers    capturedRegisters
 }
 
 // cut holds (blocks writes in) all companies and, once all are held, has each capture its state. The states belong to one
@@ -328,6 +347,9 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	if directory.HasTags(s.dir) {
 		record.Format, record.Incomplete = s.dir.Format(), row.Incomplete
 	}
+	if record.Registers = s.registers.set; record.Registers != nil {
+		row.Registers, row.Added = record.Registers.Count, s.registers.upload.added
+	}
 	images := make([]companyImage, len(s.companies))
 	var wg sync.WaitGroup
 	for i, c := range s.companies {
@@ -348,8 +370,14 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	return row, sc.storeManifest(ctx, s, p)
 }
 
-// storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it.
+// storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it, and
+// a majority of the directory's owners has the registers.
 func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
+	if s.registers.set != nil { // other nodes can fetch the chunks of an upload only after it is committed
+		if err := s.registers.upload.storeManifest(p); err != nil {
+			return fmt.Errorf("node %s did not store the registers: %w", s.registers.upload.node, err)
+		}
+	}
 	if underReplicated := sc.broadcastManifest(ctx, s, p.Body); len(underReplicated) > 0 {
 		return message.Errorf(message.Unavailable, "too few owners stored the snapshot of companies %s, so it was discarded", strings.Join(underReplicated, ", "))
 	}

@@ -13,11 +13,14 @@
 //	STORE      the nodes store the manifest, which names the images; its hash is the snapshot's ID
 //	KEEP       the directory lists the snapshot; this is the commit point
 //
+// Registers have no log to cut. Before the hold, the client reads each of them from a quorum and uploads the values to one
+// node. The directory's owners fetch them from there when they receive the manifest.
+//
 // # Restoring a snapshot
 //
 // The client chooses each company's founders (initial replicas) among the nodes that have its image. It then holds all
 // companies, takes an undo snapshot, and commits one RESTORE entry in the directory. That entry starts a new generation of every
-// company.
+// company. Last, the client writes the snapshot's registers, under tags that follow from that entry.
 //
 // # Invariants
 //

@@ -64,9 +64,9 @@ func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, sinc
 	if err != nil {
 		return f, fmt.Errorf("read snapshot %.8s: %w", f.ID, err)
 	}
-	for company, part := range p.Images() {
+	for company, part := range p.Parts() {
 		if err := image.Keep(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, company)), part); err != nil {
-			return f, fmt.Errorf("save company %s of snapshot %.8s: %w", company, f.ID, err)
+			return f, fmt.Errorf("save %s of snapshot %.8s: %w", past.PartName(company), f.ID, err)
 		}
 	}
 	if err = image.Keep(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name); err == nil {
@@ -148,7 +148,11 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a retry may find its own snapshot on the full list
 		return f, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots; remove one with `snap rm ID`", len(d.Snapshots))
 	}
-	u, err := sc.newUploader(ctx)
+	var nodes []message.NodeID
+	for _, n := range d.From(sc.backend.Home()) {
+		nodes = append(nodes, n.ID)
+	}
+	u, err := sc.newUploader(ctx, nodes)
 	if err != nil {
 		return f, err
 	}
@@ -161,6 +165,9 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	}, u.put)
 	if err == nil {
 		err = u.flush()
+	}
+	if err == nil && file.Record.Registers != nil {
+		err = directory.CanSnapRegisters(d)
 	}
 	if err != nil {
 		return f, err
@@ -180,7 +187,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 			if _, err := sc.FindSnapshot(ctx, f.ID); message.CodeOf(err) == message.Missing { // removed since
 				return f, nil
 			}
-			return f, sc.awaitReplication(ctx, f.ID, file.Record.Companies, progress)
+			return f, sc.awaitReplication(ctx, file, progress)
 		})
 }
 
@@ -194,7 +201,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 		return f, err
 	}
 	f.TakenMS, f.Note, f.Companies, f.Added = file.Record.TakenMS, file.Record.Note, len(file.Images), u.added
-	f.Incomplete = file.Record.LacksCompanies()
+	f.Incomplete, f.Registers = file.Record.LacksCompanies(), file.Record.RegisterCount()
 	for _, n := range file.Images {
 		im, is := file.Parts[n]
 		if !is { // the file omits it
@@ -211,7 +218,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 	if err := rpc.Change(ctx, sc.backend, message.KEEP, f.Snapshot); err != nil {
 		return f, fmt.Errorf("register the snapshot in the directory: %w", err)
 	}
-	return f, sc.awaitReplication(ctx, f.ID, file.Record.Companies, progress)
+	return f, sc.awaitReplication(ctx, file, progress)
 }
 
 // uploader sends chunks to one node, with one message in flight. The next batch is read while the node writes the previous
@@ -232,16 +239,15 @@ type uploader struct {
 	wg   sync.WaitGroup // waits for keepAlive
 }
 
-// newUploader starts an upload to the first node that answers, trying the home node first.
-func (sc SnapshotClient) newUploader(ctx context.Context) (*uploader, error) {
+// newUploader starts an upload to the first of nodes that answers.
+func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID) (*uploader, error) {
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
 		return nil, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
-	for _, n := range sc.backend.Directory().From(sc.backend.Home()) {
-		u.node = n.ID
+	for _, u.node = range nodes {
 		_, err := u.request(ctx, uploadChunks, nil, 0, rpc.StatusTimeout)
 		if err == nil {
 			u.wg.Go(u.keepAlive)
@@ -328,7 +334,7 @@ func (u *uploader) wait() error {
 	err := <-u.inFlight
 	u.inFlight = nil
 	if errors.Is(err, rpc.ErrSilent) {
-		err = message.Errorf(message.Unavailable, "node %s stopped responding during the upload; nothing was changed; load the file again", u.node)
+		err = message.Errorf(message.Unavailable, "node %s stopped responding during the upload; nothing was changed; try again", u.node)
 	}
 	return err
 }
@@ -389,16 +395,18 @@ func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, 
 }
 
 // awaitReplication waits until each company's part of a snapshot is on a majority of the nodes that should store it.
-func (sc SnapshotClient) awaitReplication(ctx context.Context, id string, companies []message.CompanyID, progress func(string)) error {
+func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, progress func(string)) error {
+	id := file.ID.String()
+	parts, _ := past.Parts(file.Record, file.Images)
 	tick := time.NewTicker(replicationPoll)
 	defer tick.Stop()
 	for {
 		d := sc.backend.Directory()
 		have := sc.countCopies(ctx, d, id)
 		pending := ""
-		for _, c := range companies {
+		for _, c := range parts {
 			if all := ring.Keepers(d, c); 2*have[c] <= len(all) {
-				pending = fmt.Sprintf("company %s is stored on %d of nodes %s", c, have[c], rpc.NodeList(all))
+				pending = fmt.Sprintf("%s is stored on %d of nodes %s", past.PartName(c), have[c], rpc.NodeList(all))
 				break
 			}
 		}

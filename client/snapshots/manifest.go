@@ -22,14 +22,18 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 		node message.NodeID
 		copy message.Copy
 	}
-	nodes := s.dir.Present()
+	nodes, parts, timeout, source := s.dir.Present(), s.companies, storeTimeout, uint64(0)
+	if s.registers.set != nil { // the directory's owners fetch them before they reply
+		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
+		timeout, source = imageTimeout, uint64(s.registers.upload.node)+1
+	}
 	replies := make(chan reply, len(nodes))
 	for _, n := range nodes {
 		go func() { // ends with ctx
 			r := reply{node: n.ID}
 			m := message.New(message.STORE)
-			m.Token, m.Data = s.token, record
-			if a, err := sc.backend.Call(ctx, n.ID, m, storeTimeout); err == nil && a.Status == message.Done {
+			m.Token, m.Length, m.Data = s.token, source, record
+			if a, err := sc.backend.Call(ctx, n.ID, m, timeout); err == nil && a.Status == message.Done {
 				_ = json.Unmarshal(a.Data, &r.copy) // an unreadable reply counts as no copy
 			}
 			replies <- r
@@ -40,7 +44,7 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 	for range nodes {
 		r := <-replies
 		copies[r.node] = r.copy
-		if underReplicated = withoutMajority(s.companies, copies); len(underReplicated) == 0 && grace == nil {
+		if underReplicated = withoutMajority(parts, copies); len(underReplicated) == 0 && grace == nil {
 			grace = time.AfterFunc(storeGrace, cancel)
 			defer grace.Stop()
 		}

@@ -34,7 +34,10 @@ const (
 
 // Restore rolls the whole heap back to a snapshot. It first takes a snapshot of the current state, so that it can be undone.
 // It is atomic: all companies start a new generation, or none does. Allocations made since the snapshot are gone and all
-// leases end; registers, jobs and settings are not affected.
+// leases end; jobs and settings are not affected.
+//
+// The snapshot's registers are then written one by one; other registers keep their values. If that is interrupted, the error
+// says so, and another Restore finishes it.
 //
 // Missing means that there is no such snapshot, or that the reachable nodes do not have all of it. OutOfMemory means that
 // the nodes have too little memory or that the list of snapshots is full; nothing was changed.
@@ -44,7 +47,7 @@ func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult,
 		func(b Backend, data []byte) (RestoreResult, error) { return New(b).resumeRestore(ctx, data) })
 }
 
-// resumeRestore waits for a restore that another attempt with the same key has committed. data is that attempt's plan.
+// resumeRestore finishes a restore that another attempt with the same key has committed. data is that attempt's plan.
 func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (RestoreResult, error) {
 	var plan message.Restore
 	if err := json.Unmarshal(data, &plan); err != nil || plan.Undo == nil {
@@ -54,14 +57,21 @@ func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restor
 	if err == nil {
 		err = sc.awaitServing(ctx, d)
 	}
+	if err == nil {
+		err = sc.restoreRegisters(ctx, plan)
+	}
 	return RestoreResult{Undo: *plan.Undo}, err
 }
 
 // restoreWithRetry plans the restore again if the directory changes before it commits.
 func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (RestoreResult, error) {
 	for try := 1; ; try++ {
-		r, err := sc.tryRestore(ctx, id)
+		var plan message.Restore
+		r, err := sc.tryRestore(ctx, id, &plan)
 		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
+			if err == nil {
+				err = sc.restoreRegisters(ctx, plan)
+			}
 			if err != nil {
 				err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
 			}
@@ -71,7 +81,8 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 	}
 }
 
-func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreResult, err error) {
+// tryRestore restores all but the registers, and leaves what it has committed in plan.
+func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *message.Restore) (r RestoreResult, err error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return r, err
@@ -93,9 +104,21 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 	if err := directory.CanRestore(d, heap.Record); err != nil {
 		return r, err
 	}
-	plan, err := sc.planRestore(ctx, d, heap)
+	registers, err := sc.prepareRegisters(ctx, d, heap)
 	if err != nil {
 		return r, err
+	}
+	defer registers.close()
+	if heap.Record.Registers != nil { // reading the registers may have taken long
+		if d, err = sc.backend.Decided(ctx); err != nil {
+			return r, err
+		}
+	}
+	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
+		return r, err
+	}
+	if heap.Record.Registers != nil {
+		plan.RegisterTS = registers.maxTS + restoreLead
 	}
 	if err := sc.preflush(ctx); err != nil {
 		return r, err
@@ -109,6 +132,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 		sc.releaseHold(ctx, s)
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
+	s.registers = registers
 	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id})
 	if err != nil {
 		sc.releaseHold(ctx, s)
@@ -118,10 +142,12 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string) (r RestoreRe
 	for i := range plan.Companies {
 		plan.Companies[i].Tree = s.receiptTrees[plan.Companies[i].Company]
 	}
-	if err := sc.commitRestore(ctx, s, plan); err != nil {
+	if err := sc.commitRestore(ctx, s, *plan); err != nil {
 		return r, err
 	}
-	err = sc.awaitServing(ctx, s.dir)
+	if err = sc.awaitServing(ctx, s.dir); err != nil && plan.RegisterTS != 0 {
+		err = fmt.Errorf("%w, then repeat the restore, because the registers have not been restored", err)
+	}
 	r.WaitedUS = time.Since(begin).Microseconds()
 	return r, err
 }
@@ -158,6 +184,9 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 	unknown := sc.fenceRestores(ctx) // the request may still be in flight
 	if unknown == nil {
 		d, unknown = sc.backend.Decided(ctx)
+	}
+	if unknown != nil && plan.RegisterTS != 0 {
+		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; then repeat the restore, because the registers have not been restored", err)
 	}
 	if unknown != nil {
 		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; if `snap ls` then lists %.8s, the restore succeeded", err, plan.Undo.ID)

@@ -9,12 +9,24 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
 // Schedule makes the cluster take periodic snapshots, starting now, and retain the newest s.Keep of them. If s.EveryMS is 0,
 // the cluster stops taking them and keeps the existing ones.
+//
+// If s.To is set, every node also writes the snapshots as files into that directory on its own host. Schedule does not check
+// that they can; Status reports those that fail.
 func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error {
+	if s.To != "" {
+		if err := directory.CheckBackupPath(s.To); err != nil {
+			return err
+		}
+		if err := rpc.Supports(ctx, sc.backend, directory.CanWriteBackups); err != nil {
+			return err
+		}
+	}
 	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
 }
 
@@ -46,6 +58,29 @@ func FormatInterval(s message.Schedule) string {
 		t = cut + "h"
 	}
 	return t
+}
+
+// ParseInterval parses the interval of a schedule: a duration of at least a second, or a number of days, as in 30m or 1d.
+func ParseInterval(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		if days, e := message.ParseNumber(number); e == nil && days < 1000 {
+			d, err = time.Duration(days)*24*time.Hour, nil
+		}
+	}
+	if err != nil || d < time.Second {
+		return 0, message.Errorf(message.InvalidArgument, "invalid interval %s: expected off or a duration of at least 1s, such as 30m, 1h or 1d", message.Quote(text))
+	}
+	return d, nil
+}
+
+// DescribeSchedule says in a sentence what a schedule does.
+func DescribeSchedule(s message.Schedule) string {
+	text := fmt.Sprintf("the cluster takes a snapshot every %s and keeps the newest %d", FormatInterval(s), s.Keep)
+	if s.To != "" {
+		text += "; every node also writes them to " + s.To + " on its own host"
+	}
+	return text
 }
 
 // beyondRetention returns the IDs of the scheduled snapshots, except for the newest keep.

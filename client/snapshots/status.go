@@ -13,7 +13,7 @@ import (
 type Status struct {
 	message.Snapshot
 	Taken  string `json:"taken"`  // TakenMS in RFC 3339 format, in UTC
-	Copies int    `json:"copies"` // copies of its least replicated company
+	Copies int    `json:"copies"` // copies of its least replicated company, or of its registers
 	Wanted int    `json:"wanted"` // copies that each company should have
 	Alone  uint64 `json:"alone"`  // the most bytes that removing it would free on any one node
 }
@@ -66,7 +66,7 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 				has[c]++
 			}
 		}
-		if len(has) >= s.Companies {
+		if len(has) >= s.Companies+int(min(s.Registers, 1)) {
 			k.Copies = len(d.Nodes)
 			for _, n := range has {
 				k.Copies = min(k.Copies, n)

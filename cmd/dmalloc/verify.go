@@ -28,6 +28,7 @@ type verified struct {
 	Allocations uint64   `json:"allocations"`
 	Size        uint64   `json:"size"`
 	Companies   int      `json:"companies"`
+	Registers   uint64   `json:"registers"`
 	Pieces      int      `json:"pieces"`
 	Bytes       uint64   `json:"bytes"`
 	Error       *refusal `json:"error,omitempty"`
@@ -157,10 +158,19 @@ func verify(r io.Reader, name string) (verified, error) {
 	v.OK, v.ID, v.Note, v.Cluster, v.Pieces, v.Bytes = true, f.ID.String(), f.Record.Note, f.Record.Cluster, f.Pieces, f.Bytes
 	v.Taken = time.UnixMilli(f.Record.TakenMS).UTC().Format(time.RFC3339)
 	v.Allocations, v.Size, v.Companies = f.Sum()
+	v.Registers = f.Record.RegisterCount()
 	if f.Base != nil {
 		v.Since = f.Base.String()
 	}
 	return v, nil
+}
+
+// andRegisters continues the list of a snapshot's contents, if it has registers.
+func andRegisters(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return ", " + count(int(n), "register", "registers")
 }
 
 func (v verified) text() string {
@@ -169,7 +179,7 @@ func (v verified) text() string {
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
-	what := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies")
+	what := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") + andRegisters(v.Registers)
 	if v.Since == "" {
 		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, what, message.RoughSize(v.Bytes))
 	}

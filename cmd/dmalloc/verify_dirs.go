@@ -74,10 +74,10 @@ func snapListCommand() *cobra.Command {
 			}
 			defer a.Close()
 			w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "snapshot\ttaken\tcompanies\tnote")
+			fmt.Fprintln(w, "snapshot\ttaken\tcompanies\tregisters\tnote")
 			for _, n := range a.Snapshots() {
 				r := a.Record(n)
-				fmt.Fprintf(w, "%.8s\t%s\t%d\t%s\n", n, time.UnixMilli(r.TakenMS).Format(time.DateTime), len(r.Companies), printableNote(r.Note))
+				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", n, time.UnixMilli(r.TakenMS).Format(time.DateTime), len(r.Companies), r.RegisterCount(), printableNote(r.Note))
 			}
 			return w.Flush()
 		},
@@ -109,10 +109,14 @@ func snapSaveCommand() *cobra.Command {
 				return err
 			}
 			defer a.Close()
-			if err := saveDead(a, args[0], since, args[1]); err != nil {
+			n, err := a.Find(args[0])
+			if err == nil {
+				err = saveDead(a, n, since, args[1])
+			}
+			if err != nil {
 				return exit{exitFailed, err}
 			}
-			tell("%s", repl.SnapshotExcludes)
+			tell("%s", repl.SnapshotExcludes(a.Record(n).RegisterCount()))
 			return nil
 		},
 	}
@@ -122,11 +126,7 @@ func snapSaveCommand() *cobra.Command {
 }
 
 // saveDead writes a snapshot into a file, or to standard output for -.
-func saveDead(a *snapshots.Offline, id, since, file string) error {
-	n, err := a.Find(id)
-	if err != nil {
-		return err
-	}
+func saveDead(a *snapshots.Offline, n image.Name, since, file string) (err error) {
 	var base image.Name
 	var known image.Names
 	if since != "" {
@@ -147,9 +147,9 @@ func saveDead(a *snapshots.Offline, id, since, file string) error {
 		if err != nil {
 			return err
 		}
-		for company, part := range h.Images() {
+		for company, part := range h.Parts() {
 			if err := image.Keep(out, a, part); err != nil {
-				return fmt.Errorf("company %s: %w", company, err)
+				return fmt.Errorf("%s: %w", past.PartName(company), err)
 			}
 		}
 		if err = image.Keep(out, a, n); err == nil {

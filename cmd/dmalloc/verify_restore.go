@@ -63,10 +63,10 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	}
 	show.done()
 	if !quiet {
-		tell("restored snapshot %.8s (taken %s, %s, %s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
-			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), time.Since(begin).Seconds())
+		tell("restored snapshot %.8s (taken %s, %s, %s%s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
+			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), andRegisters(x.Registers), time.Since(begin).Seconds())
 	}
-	tell("%s", repl.SnapshotExcludes) // also with --quiet: this is not progress
+	tell("%s", repl.SnapshotExcludes(x.Registers)) // also with --quiet: this is not progress
 	return nil
 }
 
@@ -78,7 +78,7 @@ func (c *running) restoreInitial(ctx context.Context, id string) error {
 		return err
 	}
 	before, err := c.heap.Past(ctx, r.Undo.ID)
-	if err == nil && r.Undo.Allocations == 0 && len(before.Record.Tables) == 0 {
+	if err == nil && r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0 {
 		err = c.dropFromDisks(ctx, r.Undo.ID)
 	}
 	if err != nil { // the restore itself has succeeded

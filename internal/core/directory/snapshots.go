@@ -4,6 +4,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"slices"
+	"strings"
+	"unicode"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
@@ -13,10 +15,38 @@ import (
 const (
 	withSnapshots    = 5
 	withTransactions = 5
+	withBackups      = 6  // registers in snapshots, and schedules that write files
 	idBytes          = 32 // of a snapshot
 	// shortestSchedule is how often a schedule may take a snapshot, in milliseconds.
 	shortestSchedule = 1000
 )
+
+// CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
+// cluster, and they cannot read such a manifest.
+func CanSnapRegisters(d *message.Directory) error {
+	return errorOf(lacks(d, "registers in snapshots", withBackups))
+}
+
+// CanWriteBackups returns an error if the cluster's format has no schedules that write files.
+func CanWriteBackups(d *message.Directory) error {
+	return errorOf(lacks(d, "backups to files", withBackups))
+}
+
+// CheckBackupPath returns an error if path cannot be the directory of a schedule. A relative path would depend on each node's
+// working directory.
+func CheckBackupPath(path string) error { return errorOf(checkBackupPath(path)) }
+
+func checkBackupPath(path string) company.Result {
+	switch {
+	case len(path) > message.MaxBackupPath:
+		return refuse(message.InvalidArgument, "the path of the backup directory is %d bytes long, but the limit is %d", len(path), message.MaxBackupPath)
+	case strings.ContainsFunc(path, func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) || path != strings.TrimSpace(path):
+		return refuse(message.InvalidArgument, "invalid backup directory %s: the path has a control character, invalid UTF-8, or a space at one end", message.Quote(path))
+	case !strings.HasPrefix(path, "/"):
+		return refuse(message.InvalidArgument, "invalid backup directory %s: every node writes to it on its own host, so give an absolute path, such as /var/backups/dmalloc", message.Quote(path))
+	}
+	return company.Result{}
+}
 
 // isID says whether a text can be the id of a snapshot or the name of an image.
 func isID(s string) bool {
@@ -36,6 +66,9 @@ func keepSnapshot(d *message.Directory, data []byte) company.Result {
 	}
 	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
 		return why
+	}
+	if d.Format() < withBackups {
+		s.Registers = 0 // as older programs do, which ignore the field
 	}
 	if findSnapshot(d, s.ID) >= 0 {
 		return company.Result{} // a repetition
@@ -62,6 +95,12 @@ func schedule(d *message.Directory, data []byte) company.Result {
 		return refuse(message.InvalidArgument, "the description of a schedule is not JSON")
 	}
 	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+		return why
+	}
+	if d.Format() < withBackups {
+		s.To = "" // as older programs do, which ignore the field
+	}
+	if why := checkBackupPath(s.To); s.To != "" && why.Code != message.Done {
 		return why
 	}
 	switch {

@@ -116,6 +116,23 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// In format 5, the state stays that of older programs, which ignore the fields that they do not know.
+func TestBackupFieldsNeedFormat6(t *testing.T) {
+	for _, format := range []int{5, 6} {
+		d := &message.Directory{Settings: message.Settings{Version: format}}
+		keepSnapshot(d, message.JSON(message.Snapshot{ID: strings.Repeat("ab", idBytes), Registers: 3}))
+		schedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: "/backups"}))
+		if want := format == 6; (d.Snapshots[0].Registers > 0) != want || (d.Schedule.To != "") != want {
+			t.Errorf("format %d: %+v, %+v", format, d.Snapshots, d.Schedule)
+		}
+		for _, path := range []string{"backups", "~/b", "/b\r", "/b ", "\ufeff/b", "/\xff", "/" + strings.Repeat("b", message.MaxBackupPath)} {
+			if got := schedule(d, message.JSON(message.Schedule{EveryMS: 1000, Keep: 1, To: path})); (got.Code == message.InvalidArgument) != (format == 6) {
+				t.Errorf("format %d, path %.20q: %+v", format, path, got)
+			}
+		}
+	}
+}
+
 func TestMasterAndSchedule(t *testing.T) {
 	s := keeping(3)
 	lead := func(n uint64) func(*message.Message) { return func(m *message.Message) { m.Value = n } }

@@ -21,6 +21,7 @@ import (
 //	namespace_added, namespace_removed, namespace_changed    the same
 //	key_added, key_removed, key_changed                      Name of the table, Key
 //	document_added, document_removed, document_changed       Name of the namespace, Key: the document's ID
+//	register_removed, register_changed                       Key: the register's address, in decimal
 type Change struct {
 	Kind    string       `json:"kind"`
 	Address message.Addr `json:"address"`
@@ -55,7 +56,8 @@ func (c Change) MarshalJSON() ([]byte, error) {
 var errStopped = errors.New("iteration stopped by the caller")
 
 // Diff lists what has changed from this snapshot to another (PAST2): allocations by address, then names, then tables and
-// namespaces by name, each followed by its keys or documents in order. It reads only memory that differs or has moved.
+// namespaces by name, each followed by its keys or documents in order, and then registers. It reads only memory that differs or
+// has moved.
 func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if h.ID == to.ID {
@@ -68,7 +70,7 @@ func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 			}
 			return nil
 		}
-		for _, step := range []func(func(Change) error) error{d.allocations, d.names, d.tables} {
+		for _, step := range []func(func(Change) error) error{d.allocations, d.names, d.tables, d.registers} {
 			if err := step(emit); err != nil {
 				if !errors.Is(err, errStopped) {
 					yield(Change{}, err)

@@ -11,10 +11,17 @@ import (
 type Loss struct {
 	Companies   []message.CompanyID  `json:"companies,omitempty"`   // of which not even the list of allocations is left
 	Allocations []message.Allocation `json:"allocations,omitempty"` // that have lost bytes
+	Registers   bool                 `json:"registers,omitempty"`   // some of the registers are lost
 }
 
 // Lost names what is hit by pieces that the source does not have, or has damaged. It reads everything.
 func (h *Heap) Lost() (l Loss, err error) {
+	for _, err := range h.Registers() {
+		c := message.CodeOf(err)
+		if l.Registers = c == message.Missing || c == message.Corrupt; err != nil && !l.Registers {
+			return l, err
+		}
+	}
 	gone := map[message.CompanyID][][2]uint64{} // pages, from and to
 	all := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {

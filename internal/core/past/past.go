@@ -2,7 +2,6 @@ package past
 
 import (
 	"bytes"
-	"encoding/json"
 	"iter"
 	"slices"
 
@@ -24,26 +23,6 @@ type Heap struct {
 type part struct {
 	company.Image
 	state *company.Company
-}
-
-// Parse reads a snapshot's own piece: what it says of itself, and the names of its companies' images.
-func Parse(p image.Piece) (r message.SnapshotRecord, names []image.Name, err error) {
-	l, err := image.ParseList(p)
-	if err != nil {
-		return r, nil, err
-	}
-	if err := json.Unmarshal(l.Text, &r); err != nil || len(r.Companies) != len(l.Names) {
-		return r, nil, message.Errorf(message.Corrupt, "the snapshot manifest is corrupt: %s", message.Quote(string(l.Text)))
-	}
-	if r.Version != message.SnapshotVersion {
-		return r, nil, message.Errorf(message.Unsupported, "the snapshot has format version %d, but this dmalloc reads version %d; use a newer version of dmalloc", r.Version, message.SnapshotVersion)
-	}
-	return r, l.Names, nil
-}
-
-// Piece is the snapshot's own piece.
-func Piece(r message.SnapshotRecord, images []image.Name) image.Piece {
-	return image.ListPiece{Text: message.JSON(r), Names: images}.Piece()
 }
 
 // Open begins to read a snapshot.
@@ -230,6 +209,12 @@ func (h *Heap) Verify() (bytes uint64, err error) {
 		if pages != p.Pages {
 			return bytes, message.Errorf(message.Corrupt, "company %s has %d pages in this snapshot, but its header declares %d", id, pages, p.Pages)
 		}
+	}
+	for r, err := range h.Registers() {
+		if err != nil {
+			return bytes, err
+		}
+		bytes += uint64(len(r.Value))
 	}
 	return bytes, nil
 }

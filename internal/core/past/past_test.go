@@ -291,7 +291,7 @@ func TestVerifyReadsAll(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	good := message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}
 	newer, short := good, good
-	newer.Version++
+	newer.Version = withRegisters + 1
 	short.Companies = nil
 	one := []image.Name{{1}}
 	for name, c := range map[string]struct {

@@ -11,13 +11,14 @@
 //	new directory ─▶ reconcile ─▶ delete what is not listed, fetch what is missing                      gc.go, replicate.go
 //
 // The service also receives snapshots from files (upload.go), repairs damaged chunks (scrub.go), supplies the initial
-// state of restored companies (seed.go) and takes scheduled snapshots (schedule.go). [Offline] and [Inspect] read the
-// stores of stopped nodes.
+// state of restored companies (seed.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
+// reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
 //	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed.
 //	SNAPSHOTS3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
+//	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
 //
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot
-// runs at a time. Next: package store, which keeps the chunks on disk.
+// and one backup run at a time. Next: package store, which keeps the chunks on disk.
 package snapshots

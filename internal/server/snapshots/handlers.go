@@ -7,12 +7,10 @@ import (
 	"time"
 
 	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
-
-const storeTimeout = 30 * time.Second
 
 // fetchBudget is how long a FETCH reads further chunks. Callers wait less than a second, and then look for the chunks
 // elsewhere, so on a slow disk a full reply would never arrive in time.
@@ -56,7 +54,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 			continue
 		}
 		c := message.Copy{ID: l.Name[len(snapshotPrefix):], Companies: []message.CompanyID{}}
-		record, names, err := past.Parse(manifestChunk(l.Value))
+		parts, names, err := manifestParts(l.Value)
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +64,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		}
 		for i, n := range names {
 			if here[n] {
-				c.Companies = append(c.Companies, record.Companies[i])
+				c.Companies = append(c.Companies, parts[i])
 			}
 		}
 		if c.Alone, err = st.Alone(l.Name); err != nil {
@@ -88,10 +86,10 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 	if err != nil || !found {
 		return c, err
 	}
-	record, names, err := past.Parse(manifestChunk(l.Value))
+	parts, names, err := manifestParts(l.Value)
 	for i, n := range names {
 		if slices.Contains(l.Roots, n) {
-			c.Companies = append(c.Companies, record.Companies[i])
+			c.Companies = append(c.Companies, parts[i])
 		}
 	}
 	return c, err
@@ -103,14 +101,14 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 		s.handleUpload(m, reply)
 		return
 	}
-	service.Query(s.host, m, reply, storeTimeout, func(context.Context) (any, error) { return s.commitSnapshot(m.Data, m.Token) })
+	service.Query(s.host, m, reply, fetchTimeout, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, m.Token, m.Length) })
 }
 
 // commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
-// or the upload that token identifies.
-func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err error) {
+// or the upload that token identifies. If source is not 0, node source-1 has the registers of this new snapshot.
+func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source uint64) (c message.Copy, err error) {
 	p := manifestChunk(body)
-	record, names, err := past.Parse(p)
+	parts, names, err := manifestParts(body)
 	if err != nil {
 		return c, err
 	}
@@ -120,6 +118,12 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 	}
 	c = message.Copy{ID: p.Name().String(), Companies: []message.CompanyID{}}
 	d := st.Draft()
+	if i := slices.Index(parts, message.RegisterPart); i >= 0 && source != 0 && slices.Contains(ring.Keepers(s.host.Directory(), message.RegisterPart), s.host.ID()) {
+		from := s.host.Heap().Pieces(ctx, []message.NodeID{message.NodeID(source - 1)})
+		if err := image.Keep(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
+			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
+		}
+	}
 	var roots []image.Name
 	for i, n := range names {
 		is, err := d.Have(n)
@@ -127,7 +131,7 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 			return c, errors.Join(err, d.Drop())
 		}
 		if is {
-			roots, c.Companies = append(roots, n), append(c.Companies, record.Companies[i])
+			roots, c.Companies = append(roots, n), append(c.Companies, parts[i])
 		}
 	}
 	s.protectLabel(snapshotPrefix + c.ID)
@@ -135,7 +139,7 @@ func (s *Service) commitSnapshot(body []byte, token uint64) (c message.Copy, err
 		return c, errors.Join(err, d.Drop())
 	}
 	if token != 0 {
-		for _, company := range record.Companies {
+		for _, company := range parts {
 			if _, err := st.Remove(cutID{company, token}.label()); err != nil {
 				return c, err
 			}

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/store"
 	"dmalloc/message"
 )
 
-// fetchOwned fetches a snapshot's manifest, and the missing parts for the companies that this node owns.
+// fetchOwned fetches a snapshot's manifest, and the missing parts for the companies that this node owns. The registers
+// count as the directory's part.
 func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
@@ -33,13 +33,13 @@ func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) e
 		}
 		l.Value = p[0].Body
 	}
-	record, names, err := past.Parse(manifestChunk(l.Value))
+	parts, names, err := manifestParts(l.Value)
 	if err != nil {
 		return err
 	}
 	have := l.Roots
 	for i, n := range names {
-		c := d.Company(record.Companies[i])
+		c := d.Company(parts[i])
 		if slices.Contains(have, n) || c == nil || !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() && !o.Joining }) {
 			continue
 		}
@@ -85,14 +85,14 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 	if err != nil || !found { // fetchOwned fetches the manifest
 		return err
 	}
-	record, names, err := past.Parse(manifestChunk(l.Value))
+	parts, names, err := manifestParts(l.Value)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
 	defer cancel()
 	for i, n := range names {
-		company := record.Companies[i]
+		company := parts[i]
 		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.Keepers(d, company), s.host.ID()) {
 			continue
 		}

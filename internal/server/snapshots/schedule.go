@@ -2,7 +2,9 @@ package snapshots
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"dmalloc/message"
@@ -11,36 +13,117 @@ import (
 const (
 	scheduledTimeout = 10 * time.Minute
 	scheduledRetry   = 10 * time.Second // after a failed snapshot
+	overdueAfter     = 5 * time.Second  // when a node that does not lead checks why a snapshot is missing
 )
 
-// runSchedule takes a scheduled snapshot if one is due and this node leads the directory. Every node tracks the
-// schedule, because it may be the next leader.
+// plan is the state of the schedule on this node.
+type plan struct {
+	mu       sync.Mutex       // guards what follows
+	schedule message.Schedule // zero if there is none
+	newest   message.Snapshot // the newest scheduled snapshot; zero if there is none
+	timer    scheduleTimer
+	dueSince time.Time // zero while no snapshot is due
+
+	take, backup attempts
+	failures     uint64       // of both
+	written      backupTarget // the last one that succeeded
+	file         backupFile   // the newest in schedule.To
+}
+
+// follow takes in a directory. A failure ends with the schedule that it belongs to, or when any node takes a snapshot.
+func (p *plan) follow(d *message.Directory) {
+	var schedule message.Schedule
+	if d.Schedule != nil {
+		schedule = *d.Schedule
+	}
+	if schedule.To != p.schedule.To {
+		p.file = backupFile{}
+	}
+	if schedule != p.schedule {
+		p.schedule, p.written = schedule, backupTarget{}
+		p.take.reset()
+		p.backup.reset()
+	}
+	var newest message.Snapshot
+	for _, x := range d.Snapshots {
+		if x.Scheduled {
+			newest = x
+		}
+	}
+	if newest != p.newest {
+		p.newest, p.dueSince, p.backup.retryAt = newest, time.Time{}, time.Time{}
+		p.take.reset()
+	}
+}
+
+// runSchedule starts the scheduled work that is due. Every node tracks the schedule, because it may be the next leader of the
+// directory.
 func (s *Service) runSchedule() {
-	if s.scheduledRunning.Load() || !s.cfg.Admitted() { // the directory may not show the last snapshot yet
+	if !s.cfg.Admitted() { // the directory may not show the last snapshot yet
 		return
 	}
-	d, uptime := s.host.Directory(), time.Since(s.cfg.Started)
-	s.schedule.observe(d.Snapshots, uptime, s.cfg.Now())
-	if r := s.host.Replica(0); r == nil || !r.Leads() || d.Schedule == nil || !s.schedule.start(*d.Schedule, uptime) {
+	d, r := s.host.Directory(), s.host.Replica(0)
+	leads := r != nil && r.Leads()
+	s.logSnapshots(d, leads)
+	s.plan.mu.Lock()
+	defer s.plan.mu.Unlock()
+	s.plan.follow(d)
+	if !s.plan.take.running {
+		s.startSnapshot(d, leads)
+	}
+	s.startBackup()
+}
+
+// startSnapshot takes a snapshot if one is due and this node leads the directory. Without a majority there is no leader to
+// report the failure, so the other nodes check the directory when a snapshot is overdue. The caller holds s.plan.mu.
+func (s *Service) startSnapshot(d *message.Directory, leads bool) {
+	p, uptime := &s.plan, time.Since(s.cfg.Started)
+	schedule := p.schedule
+	p.timer.observe(d.Snapshots, uptime, s.cfg.Now())
+	if schedule.EveryMS == 0 || !p.timer.due(schedule, uptime) {
+		p.dueSince = time.Time{}
 		return
 	}
-	s.scheduledRunning.Store(true)
-	started := s.host.Go(func() {
-		defer s.scheduledRunning.Store(false)
+	if p.dueSince.IsZero() {
+		p.dueSince = time.Now()
+	}
+	if !p.take.ready() || !leads && time.Since(p.dueSince) < overdueAfter || leads && !p.timer.start(schedule, uptime) {
+		return
+	}
+	p.take.running = s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), scheduledTimeout)
 		defer cancel()
-		if err := s.host.Heap().SnapOnTime(ctx, *d.Schedule); err != nil && s.host.Context().Err() == nil {
-			s.host.Log().Warn("scheduled snapshot failed", "error", err)
-			select {
-			case <-time.After(scheduledRetry):
-			case <-s.host.Context().Done():
-			}
+		_, err := s.decided(ctx)
+		if err != nil {
+			err = fmt.Errorf("take snapshot: %w", err)
+		} else if leads {
+			err = s.host.Heap().SnapOnTime(ctx, schedule)
 		}
 		s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		switch p.take.running = false; {
+		case p.schedule != schedule || s.host.Context().Err() != nil:
+		case err != nil:
+			s.fail(&p.take, "scheduled snapshot failed", err, scheduledRetry)
+		default:
+			p.take, p.dueSince = attempts{}, time.Time{}
+		}
 	})
-	if !started {
-		s.scheduledRunning.Store(false)
+}
+
+var errNoDirectory = message.Errorf(message.Unavailable, "the directory (company 0) has no majority that this node can reach")
+
+// decided reads the directory linearizably, and gives up soon if it has no majority.
+func (s *Service) decided(ctx context.Context) (*message.Directory, error) {
+	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	defer cancel()
+	d, err := s.host.Heap().Decided(ctx)
+	if c := message.CodeOf(err); c == message.Unavailable || c == message.Timeout {
+		err = errNoDirectory
 	}
+	return d, err
 }
 
 // scheduleTimer decides when a scheduled snapshot is due. Each such snapshot evicts the oldest one, so a wrong wall clock must
@@ -76,9 +159,14 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 	t.observed, t.known, t.began = true, ids, 0
 }
 
+// due reports whether a snapshot is due.
+func (t *scheduleTimer) due(s message.Schedule, uptime time.Duration) bool {
+	return len(t.known) == 0 || t.last <= uptime-time.Duration(s.EveryMS)*time.Millisecond
+}
+
 // start reports whether a snapshot is due, and if so records that this node takes it.
 func (t *scheduleTimer) start(s message.Schedule, uptime time.Duration) bool {
-	if len(t.known) > 0 && t.last > uptime-time.Duration(s.EveryMS)*time.Millisecond {
+	if !t.due(s, uptime) {
 		return false
 	}
 	t.began = uptime

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/store"
 	"dmalloc/message"
@@ -32,9 +32,8 @@ type Service struct {
 
 	previous map[message.CompanyID]*company.Drawn // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
-	schedule scheduleTimer // used only by runSchedule
-
-	scheduledRunning atomic.Bool // a scheduled snapshot is in progress
+	plan     plan
+	logged   *message.Directory // whose snapshots have been logged; used only by runSchedule
 }
 
 // Config is what the service needs from its node besides [service.Host]. All functions are required.
@@ -76,11 +75,13 @@ func (s *Service) Service() service.Service {
 			message.FETCH: s.handleFetch,
 			message.STORE: s.handleStore,
 		},
-		Run:     s.run,
-		Applied: s.enqueueCuts,
-		Learn:   s.learn,
-		Tick:    s.runSchedule,
-		Close:   s.close,
+		Run:      s.run,
+		Applied:  s.enqueueCuts,
+		Learn:    s.learn,
+		Tick:     s.runSchedule,
+		Counters: s.counters,
+		Gauges:   s.gauges,
+		Close:    s.close,
 	}
 }
 
@@ -144,6 +145,16 @@ const snapshotPrefix = "snap " // a snapshot's label is this prefix and its ID
 
 // manifestChunk returns a snapshot's manifest as a chunk. Its body is stored as the value of the snapshot's label.
 func manifestChunk(body []byte) image.Piece { return image.Piece{Kind: image.List, Body: body} }
+
+// manifestParts returns the parts of an encoded manifest (companies and registers), and their roots.
+func manifestParts(body []byte) ([]message.CompanyID, []image.Name, error) {
+	record, images, err := past.Parse(manifestChunk(body))
+	if err != nil {
+		return nil, nil, err
+	}
+	parts, roots := past.Parts(record, images)
+	return parts, roots, nil
+}
 
 // neverUsed reports whether this node has never stored a snapshot, so that there is no store to open.
 func (s *Service) neverUsed() bool {

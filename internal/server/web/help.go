@@ -62,6 +62,10 @@ var help = map[string]string{
 	"dmalloc_runs_handed_out_total":  "Small blocks that this node allocated locally from its preallocated runs.",
 	"dmalloc_runs_set_aside_total":   "Runs of small blocks preallocated for this node.",
 
+	"dmalloc_backup_failing":              "1 if this node's last attempt to take a scheduled snapshot or write its file failed, otherwise 0.",
+	"dmalloc_backup_failures_total":       "Failed attempts to take a scheduled snapshot or write its file.",
+	"dmalloc_backup_last_success_seconds": "Time of the newest scheduled snapshot, in seconds since the Unix epoch, or 0. If the schedule writes files, only snapshots that this node has as a file count.",
+
 	"dmalloc_register_compactions_total":      "Compactions of the register file, which remove old values.",
 	"dmalloc_register_disk_bytes":             "Size of the register files.",
 	"dmalloc_register_epoch":                  "Version of the list of nodes that store registers.",

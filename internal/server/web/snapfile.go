@@ -36,6 +36,7 @@ type loadedSnapshot struct {
 	Size        uint64 `json:"size"`
 	Companies   int    `json:"companies"`
 	Known       bool   `json:"known"` // the cluster had it already
+	Registers   uint64 `json:"registers,omitempty"`
 }
 
 // fileWriter sends the header with the first bytes: until then a failure can be told.
@@ -131,5 +132,5 @@ func (c *call) loadSnapshot() error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known})
+	return c.json(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known, x.Registers})
 }

@@ -41,6 +41,7 @@ type snapped struct {
 	New         uint64 `json:"new"` // bytes that it added to what is kept
 	Companies   int    `json:"companies"`
 	WaitedMS    int64  `json:"waited_ms"` // for how long writers may have waited
+	Registers   uint64 `json:"registers,omitempty"`
 }
 
 // restored is the answer to a restore: undo is what the heap was until then.
@@ -60,8 +61,9 @@ func snapshotRoutes() []route {
 			body:   []field{{"note", text, may, "a description, up to 200 bytes"}},
 			status: http.StatusCreated, answer: snapped{}, codes: snapshotCodes[1:], patience: snapTime, handle: (*call).snap},
 		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
-			body:   []field{{"every_ms", count, must, "the interval between snapshots in milliseconds; 0 disables the schedule"}, {"keep", count, must, "the number of automatic snapshots to keep"}},
-			status: http.StatusOK, answer: message.Schedule{}, handle: (*call).schedule},
+			body: []field{{"every_ms", count, must, "the interval between snapshots in milliseconds; 0 disables the schedule"}, {"keep", count, must, "the number of automatic snapshots to keep"},
+				{"to", text, may, "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
+			status: http.StatusOK, answer: message.Schedule{}, codes: []message.Code{message.Unsupported}, handle: (*call).schedule},
 		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, about: "show one snapshot",
 			status: http.StatusOK, answer: client.KeptSnapshot{}, codes: snapshotCodes[:1], handle: (*call).snapshot},
 		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "delete a snapshot",
@@ -121,7 +123,7 @@ func (c *call) snap() error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusCreated, snapped{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS)})
+	return c.json(http.StatusCreated, snapped{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers})
 }
 
 // snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
@@ -195,12 +197,15 @@ func (c *call) restore() error {
 
 // schedule has the cluster take snapshots by itself; every 0 ms ends that.
 func (c *call) schedule() error {
-	got, err := c.object()
+	s, err := c.readSchedule()
 	if err != nil {
 		return err
 	}
-	s := message.Schedule{EveryMS: int64(min(got["every_ms"], 1<<53)), Keep: int(min(got["keep"], 1<<20))}
-	heap, err := c.heap(s.EveryMS, s.Keep)
+	arguments := []any{s.EveryMS, s.Keep}
+	if s.To != "" { // otherwise the idempotency key stays as older programs derive it
+		arguments = append(arguments, s.To)
+	}
+	heap, err := c.heap(arguments...)
 	if err != nil {
 		return err
 	}
@@ -210,6 +215,27 @@ func (c *call) schedule() error {
 		return err
 	}
 	return c.json(http.StatusOK, s)
+}
+
+func (c *call) readSchedule() (s message.Schedule, err error) {
+	got, release, err := c.members()
+	if err != nil {
+		return s, err
+	}
+	defer release()
+	every, err := c.route.body[0].bits(got)
+	if err != nil {
+		return s, err
+	}
+	keep, err := c.route.body[1].bits(got)
+	if err != nil {
+		return s, err
+	}
+	var to []byte
+	if got["to"] != nil {
+		to, err = c.route.body[2].string(got)
+	}
+	return message.Schedule{EveryMS: int64(min(every, 1<<53)), Keep: int(min(keep, 1<<20)), To: string(to)}, err
 }
 
 // pastAt opens the snapshot that the path names, and finds the address behind it: a name is what it was then.

@@ -1,0 +1,163 @@
+package registers
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/signed"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	listPage        = 4096            // registers in one reply to REGLIST, which is the most that a node sends
+	listTimeout     = 5 * time.Second // for one page
+	maxListAttempts = 8
+	listRetry       = 50 * time.Millisecond
+)
+
+// Addresses returns, in order, the address of every user register of which a write completed before the call. It may also
+// return registers that have no value yet. It asks enough replicas of each shard to intersect every write quorum, and does
+// not wait for the others.
+func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
+	for try := 1; ; try++ {
+		d, err := rc.backend.Decided(ctx)
+		if err != nil {
+			return nil, err
+		}
+		all, err := rc.listQuorums(ctx, d)
+		if message.CodeOf(err) != message.Stale || try == maxListAttempts || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
+			return all, err
+		}
+	}
+}
+
+// listQuorums merges the lists of the members. While registers move, the old members suffice, because every write still
+// needs a quorum of them. Stale means that the configuration has changed.
+func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) ([]uint64, error) {
+	asking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type list struct {
+		member    message.Member
+		addresses []uint64
+		err       error
+	}
+	config, need := d.Registers, register.Meets
+	if d.Settings.Signed {
+		need = signed.Quorum // includes an honest replica of every write
+	}
+	lists := make(chan list, len(config.Members))
+	for _, m := range config.Members {
+		go func() { // ends with asking; lists has space for every result
+			addresses, err := rc.listMember(asking, m, config.Epoch)
+			lists <- list{m, addresses, err}
+		}()
+	}
+	var all []uint64
+	var short []message.Member
+	listed := map[message.Member]bool{}
+	for range config.Members {
+		l := <-lists
+		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed { // a liar could say so forever
+			return nil, l.err
+		}
+		if listed[l.member] = l.err == nil; l.err == nil {
+			all = append(all, l.addresses...)
+		}
+		var few bool
+		if short, few = ring.Short(config, need, func(m message.Member) bool { return listed[m] }); !few {
+			slices.Sort(all)
+			return slices.Compact(all), nil
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if rpc.CurrentDirectory(ctx, rc.backend).Registers.Epoch > config.Epoch {
+		return nil, errMoved
+	}
+	return nil, message.Errorf(message.Unavailable, "the registers on nodes %s have no quorum (unreachable: %s)",
+		memberList(short), memberList(slices.DeleteFunc(slices.Clone(short), func(m message.Member) bool { return listed[m] })))
+}
+
+var errMoved = message.Errorf(message.Stale, "the registers moved to other nodes while they were being listed; try again")
+
+// listMember returns the addresses that one member stores. After a later epoch, it may have deleted some.
+func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch uint64) (all []uint64, err error) {
+	for from := uint64(0); ; from = all[len(all)-1] + 1 {
+		m := message.New(message.REGLIST)
+		m.SetRegister(message.RegisterID{Address: from})
+		m.Value = listPage
+		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
+		if err == nil {
+			err = a.Err()
+		}
+		switch {
+		case err != nil:
+			return nil, err
+		case a.Term > epoch:
+			return nil, errMoved
+		case a.Index != member.Incarnation:
+			return nil, message.Errorf(message.Unavailable, "node %s has lost its registers", member.Node)
+		}
+		var rows []struct {
+			Space   message.Space `json:"space"`
+			Address uint64        `json:"addr"`
+		}
+		if err := json.Unmarshal(a.Data, &rows); err != nil {
+			return nil, fmt.Errorf("decode the register list of node %s: %w", member.Node, err)
+		}
+		for _, r := range rows {
+			if r.Space != message.UserSpace {
+				return all, nil
+			}
+			if len(all) > 0 && r.Address <= all[len(all)-1] {
+				return nil, message.Errorf(message.Corrupt, "the register list of node %s is out of order", member.Node)
+			}
+			all = append(all, r.Address)
+		}
+		if len(rows) < listPage || all[len(all)-1] == math.MaxUint64 {
+			return all, nil
+		}
+	}
+}
+
+// ReadQuorum is ReadRegister, except that a majority suffices under `--acks all` too, as it does for the rest of a snapshot.
+func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Register, error) {
+	id := message.RegisterID{Address: address}
+	if rc.backend.Directory().Settings.Signed {
+		return rc.readSigned(ctx, id)
+	}
+	run := rc.newCoordinator(id)
+	defer run.close()
+	run.writeAll = false
+	c := run.call()
+	c.Values, c.Inline = run.order.nearest(nil), inlineBytes
+	if err := run.run(ctx, register.NewRead(c)); err != nil {
+		return Register{}, err
+	}
+	got := run.op.Result()
+	return rc.finishRead(id, Register{Address: address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
+}
+
+// Overwrite stores a value on a quorum under the given tag, which must be greater than the register's and must not be used
+// for another value. Repeating it has no effect, even after later writes. Signed registers accept only tags that their
+// replicas have certified, so there it is an ordinary write.
+func Overwrite(ctx context.Context, rc RegisterClient, address uint64, tag message.Tag, value []byte) error {
+	id := message.RegisterID{Address: address}
+	if rc.backend.Directory().Settings.Signed {
+		_, err := rc.writeSigned(ctx, id, value)
+		return err
+	}
+	run := rc.newCoordinator(id)
+	defer run.close()
+	run.writeAll = false
+	return run.run(ctx, register.NewWriteWithTag(run.call(), tag, value))
+}

@@ -1,0 +1,222 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/ring"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Registers stands for the registers among the companies that SnapWithout omits.
+const Registers message.CompanyID = math.MaxUint32
+
+const (
+	registersInFlight = 32               // concurrent reads or writes, of up to 1 MiB each
+	registerTimeout   = 10 * time.Second // for one of them: without a quorum, it would wait as long as its context lasts
+	maxUploadAttempts = 50               // while all nodes are busy with other uploads
+	uploadRetry       = 200 * time.Millisecond
+
+	// restoreLead is how far the timestamp of restored registers is ahead of the greatest one that was read before the
+	// restore. It exceeds those of the writes since then, and of unfinished writes on replicas that were not read.
+	restoreLead = 1_000_000_000
+)
+
+// capturedRegisters are the registers of a snapshot that is being taken. The zero value has none.
+type capturedRegisters struct {
+	set    *message.RegisterSet
+	upload *uploader // retains the chunks on one node, until the manifest does
+	maxTS  uint64    // the greatest timestamp of their tags
+}
+
+func (c capturedRegisters) close() {
+	if c.upload != nil {
+		c.upload.close()
+	}
+}
+
+// captureRegisters reads every register and uploads the values to one node, from which the other owners of the directory
+// fetch them. The caller must close the result. In a format whose snapshots have no registers, it reads nothing.
+func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegisters, err error) {
+	deciding, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	d, err := sc.backend.Decided(deciding)
+	if err != nil || directory.CanSnapRegisters(d) != nil {
+		return c, explainHoldTimeout(ctx, err)
+	}
+	addresses, err := sc.backend.RegisterAddresses(ctx)
+	if err != nil || len(addresses) == 0 {
+		return c, unreadable(err)
+	}
+	nodes := ring.Keepers(d, message.RegisterPart)
+	if i := slices.Index(nodes, sc.backend.Home()); i > 0 {
+		nodes[0], nodes[i] = nodes[i], nodes[0]
+	}
+	for try := 1; ; try++ {
+		busy := false
+		for _, n := range nodes { // one may be down, or have a full disk
+			if c, err = sc.uploadRegisters(ctx, n, addresses); err == nil || ctx.Err() != nil || errors.As(err, new(unreadableRegisters)) {
+				return c, err
+			}
+			busy = busy || message.CodeOf(err) == message.Busy
+		}
+		if !busy || try == maxUploadAttempts || !wait.Sleep(ctx, uploadRetry) {
+			return c, fmt.Errorf("none of nodes %s stored the registers: %w", rpc.NodeList(nodes), err)
+		}
+	}
+}
+
+// unreadableRegisters is a failure to read the registers, as opposed to one to store them.
+type unreadableRegisters struct{ error }
+
+func (e unreadableRegisters) Unwrap() error { return e.error }
+
+func unreadable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return unreadableRegisters{fmt.Errorf("read the registers: %w", err)}
+}
+
+// uploadRegisters is one attempt of captureRegisters, with one node.
+func (sc SnapshotClient) uploadRegisters(ctx context.Context, node message.NodeID, addresses []uint64) (c capturedRegisters, err error) {
+	u, err := sc.newUploader(ctx, []message.NodeID{node})
+	if err != nil {
+		return c, err
+	}
+	defer func() {
+		if err != nil {
+			u.close()
+			c = capturedRegisters{}
+		}
+	}()
+	c.upload = u
+	out := past.NewRegisterWriter(u)
+	for batch := range slices.Chunk(addresses, registersInFlight) {
+		values, tags := make([][]byte, len(batch)), make([]message.Tag, len(batch))
+		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) (err error) {
+			if values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i]); message.CodeOf(err) == message.NotWritten {
+				return nil // its first write has not reached a quorum
+			}
+			return err
+		})
+		if err != nil {
+			return c, unreadable(err)
+		}
+		for i, tag := range tags {
+			if tag.IsZero() {
+				continue
+			}
+			c.maxTS = max(c.maxTS, tag.TS)
+			if err := out.Add(past.Register{Address: batch[i], Value: values[i]}); err != nil {
+				return c, err
+			}
+		}
+	}
+	if c.set, err = out.End(); err != nil {
+		return c, err
+	}
+	return c, u.flush()
+}
+
+// eachRegister runs n register operations in parallel, and returns the error of the first that failed.
+func eachRegister(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
+	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
+	defer cancel()
+	errs := make([]error, n)
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() { errs[i] = do(ctx, i) })
+	}
+	wg.Wait()
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Put and Have make an uploader an image.Sink. The node discards the chunks that it already has.
+func (u *uploader) Put(n image.Name, p image.Piece) error { return u.put(n, p) }
+func (u *uploader) Have(image.Name) (bool, error)         { return false, nil }
+
+// prepareRegisters does what must succeed before a restore of a snapshot with registers changes anything. It checks that they
+// are intact and fit, and captures the current ones for the undo snapshot. The caller must close the result.
+func (sc SnapshotClient) prepareRegisters(ctx context.Context, d *message.Directory, heap *past.Heap) (c capturedRegisters, err error) {
+	if heap.Record.Registers == nil {
+		return c, nil
+	}
+	for r, err := range heap.Registers() {
+		if err != nil {
+			return c, err
+		}
+		if d.Settings.Signed && len(r.Value) > message.MaxSigned {
+			return c, message.Errorf(message.InvalidArgument, "register %d of the snapshot is %s, but the limit for signed registers is %s; nothing was changed; restore it in a cluster without signed registers",
+				r.Address, message.SizeText(uint64(len(r.Value))), message.SizeText(message.MaxSigned))
+		}
+	}
+	if c, err = sc.captureRegisters(ctx); err != nil {
+		return c, fmt.Errorf("%w; the restore has changed nothing", err)
+	}
+	if c.maxTS > math.MaxUint64-2*restoreLead {
+		c.close()
+		return capturedRegisters{}, message.Errorf(message.Unsupported, "a register has reached the maximum timestamp, so it cannot be overwritten; nothing was changed; restore the snapshot in a new cluster")
+	}
+	return c, nil
+}
+
+// restoreRegisters writes the registers of a restore that the directory has committed. Their tags follow from the plan, so
+// any number of attempts may run, and a late one does not overwrite what was written after the restore.
+func (sc SnapshotClient) restoreRegisters(ctx context.Context, plan message.Restore) error {
+	if plan.RegisterTS == 0 {
+		return nil
+	}
+	if err := sc.writeRegisters(ctx, plan); err != nil {
+		return fmt.Errorf("the heap was restored, but not all of the registers: %w; run `snap restore %.8s` again to finish, or `snap restore %.8s` to undo", err, plan.Undo.Undoes, plan.Undo.ID)
+	}
+	return nil
+}
+
+func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restore) error {
+	undo, err := parseID(plan.Undo.ID)
+	if err != nil {
+		return err
+	}
+	heap, err := sc.Past(ctx, plan.Undo.Undoes)
+	if err != nil {
+		return err
+	}
+	writer := message.ClientID(undo[:len(message.ClientID{})]) // unique to this restore
+	var batch []past.Register
+	written := uint64(0)
+	flush := func() error {
+		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) error {
+			tag := message.Tag{TS: plan.RegisterTS, Writer: writer, Op: written + uint64(i) + 1}
+			return sc.backend.Overwrite(ctx, batch[i].Address, tag, batch[i].Value)
+		})
+		written, batch = written+uint64(len(batch)), batch[:0]
+		return err
+	}
+	for r, err := range heap.Registers() {
+		if err != nil {
+			return err
+		}
+		if batch = append(batch, r); len(batch) == registersInFlight {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return flush()
+}

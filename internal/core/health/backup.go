@@ -1,0 +1,82 @@
+package health
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Backup is how scheduled snapshots and their files fare.
+type Backup struct {
+	message.Schedule
+	// LastMS is when the newest scheduled snapshot was taken, in Unix milliseconds, or 0 if there is none. If the schedule
+	// writes files, only a snapshot that a reachable node has as a file counts.
+	LastMS   int64            `json:"last_ms"`
+	File     string           `json:"file,omitempty"`  // the path of that file
+	Nodes    []message.NodeID `json:"nodes,omitempty"` // that have the file
+	Failures []BackupFailure  `json:"failures"`
+}
+
+// BackupFailure is why the last attempt failed on some nodes.
+type BackupFailure struct {
+	Nodes []message.NodeID `json:"nodes"`
+	Error string           `json:"error"`
+}
+
+// backups reports on the schedule, and returns what the verdict says if it is failing.
+func (j *judge) backups() (b *Backup, parts []string) {
+	if j.d.Schedule == nil {
+		return nil, nil
+	}
+	b = &Backup{Schedule: *j.d.Schedule, Failures: []BackupFailure{}}
+	for _, s := range j.d.Snapshots {
+		if s.Scheduled && b.To == "" {
+			b.LastMS = s.TakenMS
+		}
+	}
+	var failing []message.NodeID
+	for _, n := range j.report.Nodes {
+		s, answers := j.answers(n.ID)
+		if !answers || s.Backup == nil {
+			continue
+		}
+		b.addFile(n.ID, s.Backup)
+		if s.Backup.Error != "" {
+			failing = append(failing, n.ID)
+			b.addFailure(n.ID, s.Backup.Error)
+		}
+	}
+	for _, f := range b.Failures {
+		j.warn("the scheduled backup failed on %s: %s", nodes(f.Nodes), f.Error)
+	}
+	if len(failing) == 0 {
+		return b, nil
+	}
+	return b, []string{"scheduled backups are failing on " + nodes(failing)}
+}
+
+func (b *Backup) addFile(n message.NodeID, s *message.BackupStatus) {
+	switch {
+	case s.File == "" || b.To == "":
+	case s.File == b.File:
+		b.Nodes = append(b.Nodes, n)
+	case s.LastMS > b.LastMS:
+		b.LastMS, b.File, b.Nodes = s.LastMS, s.File, []message.NodeID{n}
+	}
+}
+
+func (b *Backup) addFailure(n message.NodeID, why string) {
+	i := slices.IndexFunc(b.Failures, func(f BackupFailure) bool { return f.Error == why })
+	if i < 0 {
+		i, b.Failures = len(b.Failures), append(b.Failures, BackupFailure{Error: why})
+	}
+	b.Failures[i].Nodes = append(b.Failures[i].Nodes, n)
+}
+
+// Text is a line that says where the newest backup file is. It is empty if there is none, or if b is nil.
+func (b *Backup) Text() string {
+	if b == nil || b.File == "" {
+		return ""
+	}
+	return "the latest backup is " + b.File + " on " + nodes(b.Nodes) + "\n"
+}

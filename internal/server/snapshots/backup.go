@@ -1,0 +1,135 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	backupTimeout = 6 * time.Hour
+	// A failed attempt may have copied most of the snapshot, so the pause before the next one doubles.
+	minBackupRetry = 2 * time.Second
+	maxBackupRetry = 5 * time.Minute
+
+	spaceCheckBytes = 4 << 20 // written between two checks of the free space
+)
+
+// backupTarget is a snapshot that a schedule wants as a file.
+type backupTarget struct {
+	schedule message.Schedule
+	snapshot message.Snapshot
+}
+
+// startBackup writes the newest scheduled snapshot as a file, unless this node has done so. The work follows from the
+// directory alone, so a node that was down catches up with one file. The caller holds s.plan.mu.
+func (s *Service) startBackup() {
+	p := &s.plan
+	t := backupTarget{p.schedule, p.newest}
+	if t.schedule.To == "" || t.snapshot.ID == "" || t == p.written || !p.backup.ready() {
+		return
+	}
+	p.backup.running = s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), backupTimeout)
+		defer cancel()
+		dir := backupDir{t.schedule.To, s.host.Directory().Settings.Cluster, s.host.ID()}
+		begin := time.Now()
+		written, err := s.writeBackup(ctx, dir, t)
+		newest := backupFile{dir.name(t.snapshot), t.snapshot.TakenMS}
+		if err != nil { // after a restart, only the directory knows the last success
+			files, _, _ := dir.list()
+			if newest = (backupFile{}); len(files) > 0 {
+				newest = files[len(files)-1]
+			}
+		}
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.backup.running = false; p.schedule != t.schedule || s.host.Context().Err() != nil || errors.Is(err, errSuperseded) {
+			return
+		}
+		if newest.name != "" {
+			p.file = newest
+		}
+		if err != nil {
+			s.fail(&p.backup, "backup failed", err, min(max(2*p.backup.pause, minBackupRetry), maxBackupRetry))
+			return
+		}
+		p.written, p.backup = t, attempts{}
+		if written > 0 {
+			s.host.Log().Info("backup written", "snapshot", t.snapshot.ID[:8], "file", filepath.Join(dir.path, newest.name), "bytes", written,
+				"took", time.Since(begin).Round(time.Millisecond))
+		}
+	})
+}
+
+var errSuperseded = errors.New("the snapshot was removed before its backup began")
+
+// writeBackup stores the file and prunes older ones. It returns the number of bytes written, which is 0 if the file was there.
+func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget) (written uint64, err error) {
+	name := dir.name(t.snapshot)
+	err = dir.store(ctx, name, func(w io.Writer) error {
+		d, err := s.decided(ctx)
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == t.snapshot.ID }) {
+			s.cfg.RefreshDirectory()
+			return errSuperseded
+		}
+		if sameDisk(dir.path, s.host.Dir()) {
+			w = &reserveGuard{w: w, cfg: &s.cfg}
+		}
+		f, err := s.host.Heap().SaveSnapshot(ctx, w, t.snapshot.ID, "", nil)
+		written = f.Bytes
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("cannot write a backup to %s: %w", dir.path, cause(err))
+	}
+	if err := dir.prune(name, t.schedule.Keep); err != nil {
+		return written, fmt.Errorf("cannot remove old backups from %s: %w", dir.path, cause(err))
+	}
+	return written, nil
+}
+
+// cause reduces an error of the file system to its reason, which is the same on all nodes and at every attempt.
+func cause(err error) error {
+	if errno := syscall.Errno(0); errors.As(err, &errno) {
+		return errno
+	}
+	if full := new(reserveError); errors.As(err, full) {
+		return *full
+	}
+	return err
+}
+
+// reserveGuard keeps a backup on the node's own disk from taking the space that the log needs.
+type reserveGuard struct {
+	w         io.Writer
+	cfg       *Config
+	unchecked int // bytes that may be written before the next check
+}
+
+type reserveError uint64
+
+func (e reserveError) Error() string {
+	return fmt.Sprintf("the disk is full, apart from the %s reserved for the node's log", message.RoughSize(uint64(e)))
+}
+
+func (g *reserveGuard) Write(p []byte) (int, error) {
+	if g.unchecked -= len(p); g.unchecked < 0 {
+		if g.cfg.FreeSpace() < g.cfg.Reserve {
+			return 0, reserveError(g.cfg.Reserve)
+		}
+		g.unchecked = spaceCheckBytes
+	}
+	return g.w.Write(p)
+}

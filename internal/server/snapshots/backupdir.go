@@ -1,0 +1,167 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"dmalloc/message"
+)
+
+// backupDir is the directory into which a node writes scheduled snapshots. Other nodes, other clusters and the user may have
+// files there too.
+type backupDir struct {
+	path    string
+	cluster string
+	node    message.NodeID
+}
+
+const (
+	backupTime = "20060102T150405.000Z" // in UTC, so that names sort by time
+
+	lockTimeout = time.Minute // for another node that writes to the same directory
+	lockPoll    = 50 * time.Millisecond
+	abandonedAt = 24 * time.Hour // the age at which another node's temporary file is a leftover
+)
+
+var backupName = regexp.MustCompile(`^dmalloc-(\d{8}T\d{6}\.\d{3}Z)-(.*)-[0-9a-f]{8}\.snap$`)
+
+// name returns the name of a snapshot's file, which is the same on all nodes.
+func (b backupDir) name(s message.Snapshot) string {
+	return fmt.Sprintf("dmalloc-%s-%s-%.8s.snap", time.UnixMilli(s.TakenMS).UTC().Format(backupTime), b.cluster, s.ID)
+}
+
+func (b backupDir) tempPrefix() string { return ".dmalloc-" + b.cluster + "-node" }
+
+// backupFile is a complete file of this cluster's schedule.
+type backupFile struct {
+	name    string
+	takenMS int64
+}
+
+// list returns this cluster's complete files, oldest first, and the temporary files that its nodes have abandoned.
+func (b backupDir) list() (files []backupFile, abandoned []string, err error) {
+	entries, err := os.ReadDir(b.path) // sorted by name
+	for _, e := range entries {
+		if !e.Type().IsRegular() {
+			continue
+		}
+		if m := backupName.FindStringSubmatch(e.Name()); m != nil && m[2] == b.cluster {
+			if taken, err := time.Parse(backupTime, m[1]); err == nil {
+				files = append(files, backupFile{e.Name(), taken.UnixMilli()})
+			}
+		} else if strings.HasPrefix(e.Name(), b.tempPrefix()) && strings.HasSuffix(e.Name(), ".tmp") {
+			if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAt {
+				abandoned = append(abandoned, e.Name())
+			}
+		}
+	}
+	return files, abandoned, err
+}
+
+// store makes sure that a file is durably in the directory. It calls write for the contents, unless the file is already there.
+func (b backupDir) store(ctx context.Context, name string, write func(io.Writer) error) error {
+	if err := makeDurableDir(b.path); err != nil {
+		return err
+	}
+	// The lock only saves nodes that share the directory from all writing the same file. Its holder may be paused, and the
+	// file system may have no locks, so a node goes on without it.
+	lock := flock.New(b.path, flock.SetFlag(os.O_RDONLY))
+	waiting, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	_, _ = lock.TryLockContext(waiting, lockPoll)
+	defer lock.Close()
+
+	final := filepath.Join(b.path, name)
+	if info, err := os.Lstat(final); err != nil || !info.Mode().IsRegular() {
+		if err := b.writeAtomically(final, write); err != nil {
+			return err
+		}
+	}
+	return syncDir(b.path)
+}
+
+func (b backupDir) writeAtomically(final string, write func(io.Writer) error) error {
+	temp := filepath.Join(b.path, b.tempPrefix()+b.node.String()+".tmp")
+	_ = os.Remove(temp) // left by a crash; O_EXCL reports a failure, and does not follow a link
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if closed := f.Close(); err == nil {
+		err = closed
+	}
+	if err == nil {
+		err = os.Rename(temp, final)
+	}
+	if err != nil {
+		_ = os.Remove(temp)
+	}
+	return err
+}
+
+// prune removes this cluster's files that are older than the complete file newest, except for keep-1 of them. Files with a later
+// time neither count nor are removed: a faster node has written them, or a clock was wrong (SNAPSHOTS4).
+func (b backupDir) prune(newest string, keep int) error {
+	files, remove, err := b.list()
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(files, func(f backupFile) bool { return f.name == newest })
+	for _, f := range files[:max(at+1-keep, 0)] {
+		remove = append(remove, f.name)
+	}
+	for _, name := range remove {
+		if e := os.Remove(filepath.Join(b.path, name)); err == nil && !errors.Is(e, fs.ErrNotExist) {
+			err = e
+		}
+	}
+	return err
+}
+
+// makeDurableDir creates a private directory and its parents, unless it exists.
+func makeDurableDir(path string) error {
+	path = filepath.Clean(path)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDurableDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+func syncDir(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := f.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) { // as on some network file systems
+		return err
+	}
+	return nil
+}
+
+// sameDisk reports whether two paths are on one file system.
+func sameDisk(a, b string) bool {
+	var x, y syscall.Stat_t
+	return syscall.Stat(a, &x) == nil && syscall.Stat(b, &y) == nil && x.Dev == y.Dev
+}

@@ -1,0 +1,88 @@
+package snapshots
+
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+// minLogInterval is the shortest time between two log lines about a failure that persists.
+const minLogInterval = time.Minute
+
+// attempts is the state of a scheduled task that is retried until it succeeds.
+type attempts struct {
+	running  bool
+	err      string        // of the last attempt
+	pause    time.Duration // after the last attempt
+	retryAt  time.Time
+	loggedAt time.Time
+}
+
+func (a *attempts) ready() bool { return !a.running && !time.Now().Before(a.retryAt) }
+
+// reset forgets earlier failures.
+func (a *attempts) reset() { *a = attempts{running: a.running} }
+
+// fail records a failed attempt. Retries are counted, but logged only once in each interval of the schedule. The caller holds
+// s.plan.mu.
+func (s *Service) fail(a *attempts, what string, err error, pause time.Duration) {
+	now := time.Now()
+	if a.err == "" || now.Sub(a.loggedAt) >= max(minLogInterval, time.Duration(s.plan.schedule.EveryMS)*time.Millisecond) {
+		s.host.Log().Error(what, "error", err)
+		a.loggedAt = now
+	}
+	a.err, a.pause, a.retryAt = err.Error(), pause, now.Add(pause)
+	s.plan.failures++
+}
+
+// logSnapshots logs the snapshots that are new in d. Only the directory's leader does, so that each has one line in the cluster.
+func (s *Service) logSnapshots(d *message.Directory, leads bool) {
+	before := s.logged
+	if s.logged = d; before == nil || before == d || !leads {
+		return
+	}
+	for _, x := range d.Snapshots {
+		if !slices.Contains(before.Snapshots, x) {
+			s.host.Log().Info("snapshot stored", "snapshot", x.ID[:8], "scheduled", x.Scheduled, "allocations", x.Allocations, "registers", x.Registers, "new_bytes", x.Added)
+		}
+	}
+}
+
+// Backup reports how the schedule fares on this node. It returns nil if there is no schedule.
+func (s *Service) Backup() *message.BackupStatus {
+	p := &s.plan
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.schedule.EveryMS == 0 {
+		return nil
+	}
+	b := &message.BackupStatus{Error: cmp.Or(p.take.err, p.backup.err)}
+	if p.schedule.To == "" {
+		b.LastMS = p.newest.TakenMS
+	} else if p.file.name != "" {
+		b.LastMS, b.File = p.file.takenMS, filepath.Join(p.schedule.To, p.file.name)
+	}
+	return b
+}
+
+func (s *Service) counters() []message.Counter {
+	s.plan.mu.Lock()
+	defer s.plan.mu.Unlock()
+	return []message.Counter{{Name: "backup_failures", Value: s.plan.failures}}
+}
+
+// gauges has no time of the last success without a schedule, so that an alert on its age does not fire then.
+func (s *Service) gauges() []message.Counter {
+	all := []message.Counter{{Name: "backup_failing"}}
+	b := s.Backup()
+	if b == nil {
+		return all
+	}
+	if b.Error != "" {
+		all[0].Value = 1
+	}
+	return append(all, message.Counter{Name: "backup_last_success_seconds", Value: uint64(max(b.LastMS, 0) / 1000)})
+}
