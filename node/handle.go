@@ -163,6 +163,7 @@ func (n *Node) Status() message.NodeStatus {
 	if c := n.cfg.Certs; c != nil {
 		s.Certificates = &message.CertificateStatus{ExpiresMS: c.Expires().UnixMilli(), AuthorityExpiresMS: c.AuthorityExpires().UnixMilli()}
 	}
+	s.Backup = n.snapshots.Backup()
 	s.Replicas = n.host.Status()
 	return s
 }

@@ -287,7 +287,15 @@ func (s *standalone) seeds() []string {
 	return all
 }
 
-var wipeCommand = regexp.MustCompile("`revive \\w+ --wipe`")
+// launcherAdvice replaces the launcher's commands in error texts, in this order.
+var launcherAdvice = []struct {
+	command *regexp.Regexp
+	instead string
+}{
+	{regexp.MustCompile("`revive \\w+ --wipe`"), "`dmalloc node` on an empty data directory"},
+	{regexp.MustCompile("run `revive \\w+`, adding --wipe"), "start the node again, on an empty data directory"},
+	{regexp.MustCompile("run `revive \\w+`"), "start the node again"},
+}
 
 // advised is an error with other advice than its cause.
 type advised struct {
@@ -298,11 +306,18 @@ type advised struct {
 func (a advised) Error() string { return a.text }
 func (a advised) Unwrap() error { return a.error }
 
-// withoutLauncher replaces the advice for damaged files, which names a command of the launcher. Some of these texts come from
+// withoutLauncher replaces the advice for damaged files and failed disks, which names a command of the launcher. Some of these texts come from
 // the replicated directory, which does not know how a node was started.
 func withoutLauncher(err error) error {
-	if err == nil || !wipeCommand.MatchString(err.Error()) {
+	if err == nil {
+		return nil
+	}
+	text := err.Error()
+	for _, a := range launcherAdvice {
+		text = a.command.ReplaceAllLiteralString(text, a.instead)
+	}
+	if text == err.Error() {
 		return err
 	}
-	return Failure{advised{err, wipeCommand.ReplaceAllLiteralString(err.Error(), "`dmalloc node` on an empty data directory")}}
+	return Failure{advised{err, text}}
 }

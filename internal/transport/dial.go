@@ -178,6 +178,7 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 }
 
 func (t *Transport) introduce(nc net.Conn, h hello) (welcome, error) {
+	h = t.offerKeys(h)
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {
 		return welcome{}, fmt.Errorf("send handshake: %w", err)
 	}
