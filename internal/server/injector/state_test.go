@@ -41,7 +41,7 @@ func TestState(t *testing.T) {
 	first := do(message.FAULT, "slow 0 1 50ms", 0, `"id":1`)
 	do(message.FAULT, "clock 3 +2s", 500, `"left_ms":500`)
 	do(message.FAULT, "partition 0|2", 0, "node 2 does not allow injected faults")
-	do(message.FAULT, "disk full 4", 0, "node 4")
+	do(message.FAULT, "disk full 4", 0, "does not exist")
 	do(message.FAULT, "disk full 1", -1, "invalid fault duration")
 	if got := s.replyTo(first); !strings.Contains(string(got), `"id":1`) {
 		t.Errorf("a repeated request gets %s", got)
