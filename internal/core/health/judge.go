@@ -218,6 +218,10 @@ func (j *judge) verdict(needs []need) {
 	if expired := j.expired(); len(expired) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, expired...)
 	}
+	var failing []string
+	if r.Backup, failing = j.backups(); len(failing) > 0 {
+		r.State, parts = worse(r.State, Degraded), append(parts, failing...)
+	}
 	switch {
 	case r.State == Healthy:
 		r.Verdict = fmt.Sprintf("healthy: %s, %s, all replicas available", count(len(j.d.Present()), "node"), count(len(r.Companies)-1, "company"))
