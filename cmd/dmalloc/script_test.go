@@ -34,7 +34,7 @@ func testMain(m *testing.M) int {
 	}
 	// A test waits for much of its time. The command line has the last word.
 	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
-	if selectQuickTests() {
+	if binary = os.Getenv(siteVariable); binary != "" || selectQuickTests() {
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "dmalloc-bin-")
