@@ -27,13 +27,25 @@ func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	case m.killing:
 		err = message.Errorf(message.AlreadyDead, "node %s is already being killed", id)
 	case l.living() == 1:
-		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `exit` to stop the cluster", id)
+		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `%s` to stop the cluster", id, l.stopCommand())
 	}
 	return m, err
 }
 
+// stopCommand returns the command that stops the cluster. A launcher that restarts nodes has no shell of its own.
+func (l *Launcher) stopCommand() string {
+	if l.cfg.Restart {
+		return "dmalloc down"
+	}
+	return "exit"
+}
+
 func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
+	if l.cancelRestart(id) {
+		l.mu.Unlock()
+		return nil
+	}
 	m, err := l.killable(id)
 	if err != nil {
 		l.mu.Unlock()
@@ -192,16 +204,25 @@ func (m *member) revivable() error {
 // launcher that dies in between never starts an empty node under it, which would vote twice. fresh says
 // that the node begins without files.
 func (l *Launcher) prepare(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
-	l.hireMu.Lock()
-	a, err := l.agent(ctx, m.host)
-	l.hireMu.Unlock()
-	if err != nil {
-		return false, err
+	l.mu.Lock()
+	a := l.agents[m.host]
+	l.mu.Unlock()
+	if a == nil { // only then wait for hireMu, which an attempt to reach another host may hold for long
+		l.hireMu.Lock()
+		a, err = l.agent(ctx, m.host)
+		l.hireMu.Unlock()
+		if err != nil {
+			return false, err
+		}
+	}
+	var recorded uint64
+	if wipe {
+		recorded = l.recordedIncarnation(ctx, m.id)
 	}
 	l.mu.Lock()
 	lost := slices.Contains(l.kept.Lost, m.id)
 	if wipe {
-		*l.kept.incarnation(m.id)++
+		*l.kept.incarnation(m.id) = max(*l.kept.incarnation(m.id), recorded) + 1
 		l.kept.forgetLoss(m.id)
 		l.kept.Lost = append(l.kept.Lost, m.id)
 		lost = true

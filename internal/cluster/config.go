@@ -59,8 +59,10 @@ type Config struct {
 
 	Hosts []Host                   // nil: this machine
 	Bind  func(host string) string // address on which a host's nodes listen; nil: loopback if all run here, else the host's name
-	Port  int                      // node i listens on Port+i; 0: free ports
-	HTTP  string                   // HOST:PORT of node 0's HTTP, node i is on PORT+i; empty: free ports on loopback
+	// Listen is a name or address of this machine on which the nodes of a one-machine cluster listen. It replaces Bind.
+	Listen string
+	Port   int    // node i listens on Port+i; 0: free ports
+	HTTP   string // HOST:PORT of node 0's HTTP, node i is on PORT+i; empty: free ports on loopback
 	// UsualPorts has nodes listen on ports 7000 and up, with HTTP on 8000 and up, where Port and HTTP say nothing and
 	// every host is this machine.
 	UsualPorts bool
@@ -74,6 +76,7 @@ type Config struct {
 
 	Control string // address of the launcher's control port, told to the nodes
 	Debug   bool
+	Restart bool // nodes that crash are started again
 	Drills  bool // faults that can hurt data are allowed on kept data, too
 
 	Spill    string              // directory on every host for the heap's pages, which then need not fit into memory; empty: they are in memory
@@ -92,6 +95,8 @@ type Config struct {
 
 	Progress func(Progress) // of Start, called by its goroutine
 	Notice   func(string)   // something happened that nobody asked for; must not wait
+	// Opened is called when Start has the data directory for itself, before any node starts; may be nil.
+	Opened func(ctx context.Context, dir string) error
 	// Retire tells the directory that a node lost its disk and comes back under a new incarnation.
 	Retire func(ctx context.Context, id message.NodeID, incarnation uint64) error
 	// LeaderlessOwners returns the directory's owners while it has no leader. It returns nil if it has one, or if that is unknown.

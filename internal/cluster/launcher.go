@@ -23,6 +23,8 @@ type Launcher struct {
 	store   *store
 	desk    *desk
 	allHere bool // every host is this machine
+	// advertised is how others reach this machine, if Config.Listen has the nodes listen on all of its interfaces.
+	advertised string
 
 	mu        sync.Mutex
 	kept      kept
@@ -32,6 +34,7 @@ type Launcher struct {
 	nodes     []*member                   // in the order of their ids, of which some may be missing
 	agents    map[string]*agent           // by host
 	homes     map[string]string           // by host: where its nodes' directories are
+	stored    map[string][]message.NodeID // by host: the nodes whose files it had when its warden started
 	called    map[string]string           // by host: the name or address by which other hosts reach it, where the hostfile does not say it
 	chronicle chronicle
 	monkey    *monkey       // the last one; nil if there was none
@@ -63,7 +66,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if s.lost != "" {
 		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.lost))
 	}
-	l := &Launcher{cfg: cfg, store: s, desk: newDesk(), agents: map[string]*agent{}, homes: map[string]string{}, called: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
+	l := &Launcher{cfg: cfg, store: s, desk: newDesk(), agents: map[string]*agent{}, homes: map[string]string{}, stored: map[string][]message.NodeID{}, called: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
 	l.stopping, l.stop = context.WithCancel(context.Background())
 	sent := found != nil
 	defer func() {
@@ -74,13 +77,18 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 			_ = l.Close()
 		}
 	}()
-	if err := l.plan(found); err != nil {
+	if cfg.Opened != nil && s.dir != "" {
+		if err := cfg.Opened(ctx, s.dir); err != nil {
+			return nil, err
+		}
+	}
+	if err := l.plan(ctx, found); err != nil {
 		return nil, err
 	}
 	if err := s.save(&l.kept); err != nil {
 		return nil, err
 	}
-	if err := l.hireAll(ctx); err != nil {
+	if err := l.hireAll(ctx, l.hosts()); err != nil {
 		return nil, err
 	}
 	if err := l.placeAll(ctx); err != nil {
@@ -109,11 +117,14 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	}
 	l.openChronicle()
 	l.drainOn()
+	if cfg.Restart {
+		l.tasks.Go(l.supervise)
+	}
 	return l, nil
 }
 
 // plan settles who is where.
-func (l *Launcher) plan(found *kept) error {
+func (l *Launcher) plan(ctx context.Context, found *kept) error {
 	settings, err := l.cfg.settle(found)
 	if err != nil {
 		return err
@@ -133,20 +144,27 @@ func (l *Launcher) plan(found *kept) error {
 	l.kept = kept{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes)}
 	if found != nil {
 		l.kept.Hosts = found.Hosts // the first directory is computed from them at each start
-		for id, host := range hosts {
-			if old := found.Hosts[id]; machine(old) != machine(host) {
-				return message.Errorf(message.InvalidArgument, "the files of node %d are on host %s, but the hostfile places the node on %s; use the hostfile that the cluster was created with, or choose another directory", id, old, host)
-			}
-		}
 		l.kept.Made = found.Made
 		l.kept.Formed, l.kept.Incarnations, l.kept.Lost = found.Formed, found.Incarnations, found.Lost
 		l.kept.Added, l.kept.Leaving, l.kept.Gone = found.Added, found.Leaving, found.Gone
 	}
+	located, err := l.locate(ctx, hosts)
+	if err != nil {
+		return err
+	}
 	ids := l.kept.ids()
-	l.allHere = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(l.kept.host(id)) })
+	l.allHere = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(located[id]) })
+	if l.advertised, err = l.cfg.listenOn(ctx, l.allHere); err != nil {
+		return err
+	}
+	l.mu.Lock() // locate may have started wardens
+	defer l.mu.Unlock()
 	for _, id := range ids {
-		host := l.kept.host(id)
+		host := located[id]
 		m := &member{id: id, host: host, state: Dead, since: time.Now(), reason: "not started yet"}
+		if home := l.homes[host]; home != "" {
+			m.dir = filepath.Join(home, "node-"+id.String())
+		}
 		if m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allHere); err != nil {
 			return err
 		}
@@ -183,14 +201,9 @@ func (l *Launcher) freePorts() error {
 	return nil
 }
 
-// hireAll starts the wardens of all hosts at once.
-func (l *Launcher) hireAll(ctx context.Context) error {
-	var hosts []string
-	for _, m := range l.nodes {
-		hosts = append(hosts, m.host)
-	}
-	slices.Sort(hosts)
-	hosts = slices.Compact(hosts)
+// hireAll starts the wardens of several hosts at once.
+func (l *Launcher) hireAll(ctx context.Context, hosts []string) error {
+	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	errs := make(chan error, len(hosts))
 	for _, host := range hosts {
 		go func() {
@@ -238,7 +251,7 @@ func (l *Launcher) agent(ctx context.Context, host string) (*agent, error) {
 	}
 	l.mu.Lock()
 	if closing = l.closing; !closing {
-		l.agents[host], l.homes[host] = a, r.Dir
+		l.agents[host], l.homes[host], l.stored[host] = a, r.Dir, r.Stored
 		for _, m := range l.nodes {
 			if m.host == host {
 				m.dir = filepath.Join(r.Dir, "node-"+m.id.String())

@@ -63,6 +63,7 @@ type member struct {
 	parting            bool          // it asked for its own end or pause, which comes when it has passed the answer on
 	after              time.Duration // how long after that it is to be brought back; 0: not at all
 	noticed            bool
+	restarts           restarts
 	awaited            int // how many wait for it, and will say what became of it
 }
 
@@ -71,10 +72,13 @@ func (m *member) begin() {
 	m.run++
 	m.state, m.since, m.reason = Starting, time.Now(), ""
 	m.failure, m.heard, m.turn, m.killing, m.noticed = nil, false, 0, false, false
-	m.back, m.powerFailed = time.Time{}, false
+	m.back, m.powerFailed, m.restarts.due = time.Time{}, false, time.Time{}
 }
 
 func (m *member) die(reason string) {
+	if m.restarts.onPurpose = m.killing; m.killing || m.state == Alive && time.Since(m.since) >= stableRun {
+		m.restarts.delay = 0
+	}
 	m.state, m.pid, m.since, m.reason, m.killing = Dead, 0, time.Now(), reason, false
 	m.back = time.Time{}
 }
@@ -142,7 +146,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	incarnation := *l.kept.incarnation(m.id)
 	late := l.kept.late(m.id) != nil
 	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.kept.made(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.calls(m.host),
-		Control: l.port(m.host), Orders: true, Hosts: l.kept.Hosts, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || late, Debug: l.cfg.Debug,
+		Control: l.port(m.host), Orders: true, Hosts: l.kept.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || late, Debug: l.cfg.Debug,
 		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
 	o := order{Do: doStart, Node: m.id, Run: run, Dir: m.dir, Kept: kept, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()
@@ -252,7 +256,7 @@ func (l *Launcher) calls(host string) string {
 	if called := l.called[host]; called != "" {
 		return called
 	}
-	return bareHost(host)
+	return or(l.advertised, bareHost(host))
 }
 
 // exited takes in the end of a process and gives what to say of it if nobody expected it. l.mu is held.

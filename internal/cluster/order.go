@@ -52,19 +52,20 @@ const (
 )
 
 type report struct {
-	Number  uint64         `json:"number,omitempty"`
-	Says    string         `json:"says,omitempty"`
-	Version int            `json:"version,omitempty"`
-	Node    message.NodeID `json:"node,omitempty"`
-	Run     uint64         `json:"run,omitempty"`
-	Pid     int            `json:"pid,omitempty"`
-	Dir     string         `json:"dir,omitempty"`
-	Line    string         `json:"line,omitempty"`
-	Text    string         `json:"text,omitempty"`
-	Last    string         `json:"last,omitempty"`
-	Flips   []message.Flip `json:"flips,omitempty"`
-	Address string         `json:"address,omitempty"`
-	Warning string         `json:"warning,omitempty"` // home: for the user
+	Number  uint64           `json:"number,omitempty"`
+	Says    string           `json:"says,omitempty"`
+	Version int              `json:"version,omitempty"`
+	Node    message.NodeID   `json:"node,omitempty"`
+	Run     uint64           `json:"run,omitempty"`
+	Pid     int              `json:"pid,omitempty"`
+	Dir     string           `json:"dir,omitempty"`
+	Line    string           `json:"line,omitempty"`
+	Text    string           `json:"text,omitempty"`
+	Last    string           `json:"last,omitempty"`
+	Flips   []message.Flip   `json:"flips,omitempty"`
+	Address string           `json:"address,omitempty"`
+	Stored  []message.NodeID `json:"stored,omitempty"`  // home: the nodes that have files in Dir
+	Warning string           `json:"warning,omitempty"` // home: for the user
 	// Failures are why addresses could not be reached, in the order of To; empty for those that could.
 	Failures []string `json:"failures,omitempty"`
 	Code     string   `json:"code,omitempty"` // an order was refused: the word of a message.Code; Text says why

@@ -26,7 +26,7 @@ type NodeConfig struct {
 	Called      string   `json:"called,omitempty"`
 	Control     string   `json:"control"`        // where the launcher takes orders on this machine; empty if nowhere
 	Hosts       []string `json:"hosts"`          // of all nodes, by id
-	Host        string   `json:"host,omitempty"` // this node's host, if Hosts does not have its current name
+	Host        string   `json:"host,omitempty"` // the current name of this node's host
 	Temporary   bool     `json:"temporary"`      // the files go with the cluster
 	Incarnation uint64   `json:"incarnation"`    // counts the disks that the node has lost
 	Orders      bool     `json:"orders"`         // the launcher takes orders by the node's pipes: see Pipe

@@ -11,9 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gofrs/flock"
 
+	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
@@ -154,11 +156,15 @@ func openStore(dir string) (*store, *kept, error) {
 	}
 	s := &store{dir: abs, lock: flock.New(filepath.Join(abs, lockFile))}
 	ok, err := s.lock.TryLock()
+	if !ok && err == nil { // InUse holds the lock for a moment
+		time.Sleep(50 * time.Millisecond)
+		ok, err = s.lock.TryLock()
+	}
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot lock data directory %s: %v; choose a writable directory", dir, err)
 	}
 	if !ok {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s is in use by another dmalloc (process id %s); stop that process or choose another directory", dir, s.holder())
+		return nil, nil, message.Errorf(message.InvalidArgument, "%s is in use by another dmalloc (process id %s); connect to it with `dmalloc shell --data DIR`, stop it with `dmalloc down --data DIR`, or choose another directory", dir, s.holder())
 	}
 	found, err := s.read()
 	if err == nil {
@@ -170,6 +176,16 @@ func openStore(dir string) (*store, *kept, error) {
 		return nil, nil, err
 	}
 	return s, found, nil
+}
+
+// InUse reports whether a launcher has locked a data directory, and the process id that it wrote there.
+func InUse(dir string) (pid string, used bool) {
+	s := &store{lock: flock.New(filepath.Join(dir, lockFile), flock.SetFlag(os.O_RDONLY))}
+	defer s.close()
+	if free, err := s.lock.TryRLock(); free || err != nil {
+		return "", false
+	}
+	return s.holder(), true
 }
 
 // holder is the process id that the lock's holder wrote.
@@ -245,7 +261,7 @@ func (s *store) empty() error {
 		return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", s.dir, err)
 	}
 	for _, name := range names {
-		if name == lockFile || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
+		if name == lockFile || background.Owns(name) || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
 			continue
 		}
 		if files, err := dataFiles(filepath.Join(s.dir, name)); strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR) {

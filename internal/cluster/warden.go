@@ -213,7 +213,7 @@ func (w *warden) openHome(o order) (report, error) {
 	if o.Temp {
 		return report{Dir: home}, nil
 	}
-	return report{Dir: home, Warning: VolatileWarning(home)}, nil
+	return report{Dir: home, Warning: VolatileWarning(home), Stored: storedNodes(home)}, nil
 }
 
 func (w *warden) send(o order) (report, error) {

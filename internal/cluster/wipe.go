@@ -36,3 +36,16 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 		"Restore the missing files and use `revive` without --wipe, or recover from a heap snapshot with `dmalloc snap ls --data DIR`, `dmalloc snap save ID FILE --data DIR` and `dmalloc up --restore FILE`",
 		id, intact, len(owners))
 }
+
+// recordedIncarnation returns a node's incarnation in the directory, or 0 if that is unknown. It is ahead of the launcher's
+// if the node lost its disk while it ran under `dmalloc node`.
+func (l *Launcher) recordedIncarnation(ctx context.Context, id message.NodeID) uint64 {
+	registry, err := l.registry()
+	if err != nil {
+		return 0
+	}
+	if d, err := registry.Directory(ctx); err == nil && d.Node(id) != nil {
+		return d.Node(id).Incarnation
+	}
+	return 0
+}

@@ -1,0 +1,111 @@
+package background
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// childVariable tells a process that Start has started it.
+const childVariable = "_DMALLOC_DETACHED"
+
+// Start runs this program again with the same arguments, in a session of its own. Until it is ready, the child shares this
+// process's standard input and standard error, and a signal to this process stops it. note is passed to the child, and must
+// not be empty.
+//
+// Start returns the child's report once it is ready. If the child exits first, the error is an *exec.ExitError.
+func Start(note string) (report []byte, err error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("cannot locate the dmalloc binary: %w", err)
+	}
+	cmd := exec.Command(program, os.Args[1:]...)
+	cmd.Env = append(os.Environ(), childVariable+"="+note)
+	cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = os.Stdin, os.Stderr, &syscall.SysProcAttr{Setsid: true}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(signals)
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("cannot start the launcher: %w", err)
+	}
+	read := make(chan []byte, 1)
+	go func() { // ends when the child is ready or has exited
+		b, _ := io.ReadAll(out)
+		read <- b
+	}()
+	select {
+	case report = <-read:
+		if len(report) > 0 {
+			return report, nil
+		}
+	case <-signals:
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		<-read
+	}
+	if err := cmd.Wait(); err != nil {
+		return nil, err
+	}
+	return nil, errors.New("startup was canceled")
+}
+
+// Child is the process that Start has started.
+type Child struct {
+	Note      string
+	inherited []int
+}
+
+// Started returns nil unless Start has started this process. Call it once, before starting other processes.
+func Started() *Child {
+	c := &Child{Note: os.Getenv(childVariable)}
+	if c.Note == "" {
+		return nil
+	}
+	_ = os.Unsetenv(childVariable)
+	// The caller's other descriptors may be input, as in --hostfile <(…). Later they would keep its pipes and locks open.
+	entries, _ := os.ReadDir("/dev/fd")
+	for _, e := range entries {
+		fd, _ := strconv.Atoi(e.Name())
+		if flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); fd > 2 && err == nil && flags&unix.FD_CLOEXEC == 0 {
+			unix.CloseOnExec(fd)
+			c.inherited = append(c.inherited, fd)
+		}
+	}
+	return c
+}
+
+// Ready lets go of the caller's terminal and pipes, and makes Start return a report, which must not be empty.
+func (c *Child) Ready(report []byte) error {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer null.Close()
+	for _, fd := range c.inherited {
+		_ = unix.Close(fd)
+	}
+	// A write to descriptor 1 would end this process if the caller is gone.
+	parent, err := unix.FcntlInt(1, unix.F_DUPFD_CLOEXEC, 3)
+	if err != nil {
+		return err
+	}
+	out := os.NewFile(uintptr(parent), "parent")
+	defer out.Close()
+	for fd := range 3 {
+		if err := unix.Dup2(int(null.Fd()), fd); err != nil {
+			return err
+		}
+	}
+	_, _ = out.Write(report)
+	return nil
+}
