@@ -52,6 +52,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 
   dmalloc up -n 5                    start five local nodes and open a shell (type h for help)
   dmalloc up -n 3 -c 'm 100; t'      start three nodes, run two commands, and stop
+  dmalloc up -n 3 --detach --data d  start a persistent cluster in the background
   dmalloc shell --connect HOST:PORT  open a shell on a running cluster`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -96,7 +97,7 @@ func groups() []group {
 	docs := docsCommand()
 	docs.AddCommand(manCommand())
 	return []group{
-		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), nodeCommand(), certsCommand()}},
+		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), downCommand(), nodeCommand(), certsCommand()}},
 		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand()}},
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},

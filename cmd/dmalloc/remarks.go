@@ -95,15 +95,20 @@ func pageAddress(http string, cfg cluster.Config) string {
 	return "https://" + http + "/ (the browser needs a certificate: run `dmalloc certs " + cfg.Certs + " --browser`)"
 }
 
-// another is the line that opens a second shell on a cluster.
-func another(address, dir string) string {
+// programName returns the word that runs this program in the user's shell.
+func programName() string {
 	program := "dmalloc"
 	if own, err := os.Executable(); err == nil {
 		if found, err := exec.LookPath(program); err != nil || !sameFile(found, own) {
 			program = own
 		}
 	}
-	line := program + " shell --connect " + address
+	return program
+}
+
+// another is the line that opens a second shell on a cluster.
+func another(address, dir string) string {
+	line := programName() + " shell --connect " + address
 	if dir != "" {
 		if whole, err := filepath.Abs(dir); err == nil { // the other shell may be elsewhere
 			dir = whole

@@ -17,9 +17,12 @@ func shellCommand() *cobra.Command {
 	var f sessionFlags
 	var where target
 	cmd := &cobra.Command{
-		Use:   "shell [--connect HOST:PORT]",
+		Use:   "shell [--connect HOST:PORT | --data DIR]",
 		Short: "open a shell on a running cluster",
-		Args:  cobra.NoArgs,
+		Long: `Open a shell on a running cluster. Exiting the shell leaves the cluster running.
+
+With --data, the shell uses the addresses, certificates and token file of the launcher that runs in that directory.`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.check(); err != nil {
 				return err
@@ -36,7 +39,7 @@ func shellCommand() *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			f.own = own
+			f.own, f.tokenFile = own, where.tokenFile
 			return f.run(cmd.Context(), c.Heap, control)
 		},
 	}
@@ -52,6 +55,11 @@ func attach(ctx context.Context, address, dir string, patience time.Duration) (*
 	if err != nil {
 		return nil, nil, own, err
 	}
+	return attachAs(ctx, address, dir, own, patience)
+}
+
+// attachAs is attach with the credentials already loaded.
+func attachAs(ctx context.Context, address, dir string, own client.Options, patience time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(patience, time.Second))
 	defer cancel()
 	c, err := connect(ctx, address, own)

@@ -1,16 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/background"
+	"dmalloc/internal/daemon"
+	"dmalloc/message"
 )
 
 // usualAddress is where node 0 of an interactive launcher listens.
@@ -18,26 +25,78 @@ var usualAddress = "127.0.0.1:" + strconv.Itoa(cluster.UsualPort)
 
 // target holds the flags that select a running cluster.
 type target struct {
-	address, certs string
+	address, data, certs string
+
+	tokenFile string // of the cluster in data; attach sets it
 }
 
 // add registers the flags. fallback describes the default address.
 func (t *target) add(fl *pflag.FlagSet, fallback string) {
 	fl.StringVar(&t.address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: "+fallback+")")
+	pathVar(fl, &t.data, "data", "", "connect to the cluster that is running in this data directory")
 	pathVar(fl, &t.certs, "certs", "", certsUsage)
 }
 
 // check validates the flags. It uses the address fallback if they select no cluster.
-func (t *target) check(_ *cobra.Command, fallback string) error {
-	if t.address == "" {
-		t.address = fallback
-	}
-	if t.address == "" {
-		return usage("no cluster address: use --connect HOST:PORT or set DMALLOC_CONNECT (`nodes` lists the addresses)")
+func (t *target) check(cmd *cobra.Command, fallback string) error {
+	switch t.address = cmp.Or(t.address, fallback); {
+	case t.data != "" && cmd.Flags().Changed("connect"):
+		return usage("--data cannot be combined with --connect; use one of them")
+	case t.data == "" && t.address == "":
+		return usage("no cluster address: use --connect HOST:PORT or --data DIR, or set DMALLOC_CONNECT (`nodes` lists the addresses)")
 	}
 	return nil
 }
 
+// attach connects to the cluster. With --data, it uses the credentials that the launcher was given.
 func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
-	return attach(ctx, t.address, t.certs, timeout)
+	if t.data == "" {
+		return attach(ctx, t.address, t.certs, timeout)
+	}
+	r, err := lookUpCluster(t.data)
+	if err != nil {
+		return nil, nil, client.Options{}, err
+	}
+	dir := cmp.Or(t.certs, r.Certs)
+	own, err := as(dir, certs.Client)
+	if err != nil {
+		return nil, nil, own, err
+	}
+	if _, token, err := readTokens(r.TokenFile); err == nil { // without one, a local node still admits its own Unix user
+		own.Token, t.tokenFile = cmp.Or(own.Token, token), r.TokenFile
+	}
+	c, control, own, err := attachAs(ctx, strings.Join(r.Addresses, ","), dir, own, timeout)
+	if err != nil {
+		return nil, nil, own, err
+	}
+	// Another cluster may have taken the address of a node that is down.
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if d, _ := c.Directory(ctx); d.Settings.Cluster != r.Cluster { // on failure, d is the one from connecting
+		_ = c.Close()
+		return nil, nil, own, exit{exitNone, message.Errorf(message.Unavailable, "an address of the cluster in %s now belongs to cluster %s; use --connect with the address of a running node", t.data, d.Settings.Cluster)}
+	}
+	return c, control, own, nil
+}
+
+// lookUpCluster finds the nodes of the cluster in the data directory of a launcher or of a standalone node.
+func lookUpCluster(dir string) (background.Record, error) {
+	r, err := background.Find(dir)
+	if errors.Is(err, background.ErrNotRunning) {
+		var standalone bool
+		if r.Cluster, r.Addresses, standalone = daemon.StoredCluster(dir); standalone {
+			err = nil
+		} else if err = checkStopped(dir); err != nil {
+			return r, exit{exitNone, message.Errorf(message.Unavailable, "%v", err)}
+		} else {
+			err = message.Errorf(message.Unavailable, "the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
+		}
+	}
+	if err == nil && len(r.Addresses) == 0 {
+		err = message.Errorf(message.Unavailable, "%s records no node addresses; use --connect HOST:PORT", dir)
+	}
+	if err != nil {
+		return r, exit{exitNone, err}
+	}
+	return r, nil
 }

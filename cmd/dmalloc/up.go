@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +21,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/signed"
 	tty "dmalloc/internal/core/terminal"
@@ -49,6 +51,8 @@ type upFlags struct {
 	quiet    bool
 	upgrade  bool
 	restore  string
+	detach   bool
+	listen   string
 
 	nodesGiven bool // zero was not the default, but asked for
 }
@@ -94,6 +98,9 @@ func upCommand() *cobra.Command {
 Exiting the shell stops all nodes. If a company in --data has lost its majority, the shell still opens, so that
 you can repair it.
 
+With --detach, return when the cluster is ready and leave it running. Use ` + "`dmalloc shell --data DIR`" + ` to open a
+shell on it, and ` + "`dmalloc down --data DIR`" + ` to stop it. The launcher logs to DIR/launcher.log.
+
 By default every node has a direct link to every other. DOTFILE defines a different topology as an undirected
 graph of node ids. Messages between nodes without a direct link are relayed along the shortest path:
 
@@ -104,47 +111,72 @@ graph of node ids. Messages between nodes without a direct link are relayed alon
 				return err
 			}
 			f.given(cmd)
-			dot := ""
-			if len(args) == 1 {
-				dot = args[0]
-			}
-			cfg, err := f.config(dot)
-			if err != nil {
-				return err
-			}
-			cfg.UsualPorts = s.interactive() // scripts may run beside each other
-			snapshot, err := f.openRestore(&s)
-			if err != nil {
-				return err
-			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGHUP)
-			defer stop()
-			c, err := startCluster(ctx, cfg, f.quiet)
-			if err != nil {
-				return notStarted(err)
-			}
-			defer c.Close()
-			if err := c.restore(ctx, snapshot, f.quiet); err != nil {
-				return err
-			}
-			if f.upgrade {
-				if _, err := c.launcher.Upgrade(ctx); err != nil {
-					return notStarted(err)
+			var p presence
+			if f.detach {
+				if err := f.checkDetach(cmd); err != nil {
+					return err
+				}
+				if p.child = background.Started(); p.child == nil {
+					return detach(&s)
 				}
 			}
-			s.own, s.tokenFile = c.own, f.tokens
-			if !f.quiet && len(s.commands) == 0 && s.script == "" {
-				fmt.Fprintf(os.Stderr, "to open another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
-			}
-			if !f.quiet && s.interactive() {
-				fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
-			}
-			return s.run(ctx, c.heap, c.launcher)
+			err := f.run(cmd.Context(), strings.Join(args, ""), &s, &p)
+			p.close(err)
+			return err
 		},
 	}
 	f.add(cmd)
+	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "run the cluster in the background instead of opening a shell, and restart nodes that crash; requires --data")
+	cmd.Flags().StringVar(&f.listen, "listen", "", "HOST or HOST:PORT on which the nodes of a one-machine cluster accept messages, so that other hosts can connect and join; node i listens on PORT+i (default: 127.0.0.1)")
 	s.add(cmd)
 	return cmd
+}
+
+// run is the launcher's whole life. dot is the topology file, if there is one.
+func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *presence) error {
+	cfg, err := f.config(dot)
+	if err != nil {
+		return err
+	}
+	cfg.Opened, cfg.Restart = p.open, f.detach
+	cfg.UsualPorts = s.interactive() // scripts may run beside each other
+	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
+	if f.detach {
+		cfg.UsualPorts = p.child.Note == "true"
+		signals = append(signals, syscall.SIGINT)
+		s.commands = []string{""} // standard input carries no commands, so --restore may use it
+	}
+	snapshot, err := f.openRestore(s)
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(ctx, signals...)
+	defer stop()
+	c, err := startCluster(ctx, cfg, f.quiet)
+	if err != nil {
+		return notStarted(err)
+	}
+	defer c.Close()
+	if err := c.restore(ctx, snapshot, f.quiet); err != nil {
+		return err
+	}
+	if f.upgrade {
+		if _, err := c.launcher.Upgrade(ctx); err != nil {
+			return notStarted(err)
+		}
+	}
+	defer p.publish(c, f.certs, f.tokens)()
+	if f.detach {
+		return p.serve(ctx, c, f)
+	}
+	s.own, s.tokenFile = c.own, f.tokens
+	if !f.quiet && len(s.commands) == 0 && s.script == "" {
+		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
+	}
+	if !f.quiet && s.interactive() {
+		fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
+	}
+	return s.run(ctx, c.heap, c.launcher)
 }
 
 // config turns flags into what the launcher needs. What is wrong here is the command line's fault.
@@ -160,7 +192,10 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	if f.port < 0 || f.port > 65535 {
 		return cfg, usage("invalid --port %d: expected 1 to 65535", f.port)
 	}
-	var err error
+	err := f.applyListen(&cfg)
+	if err != nil {
+		return cfg, err
+	}
 	if cfg.Origins, err = readOrigins("allow-origin", f.origins); err != nil {
 		return cfg, err
 	}
@@ -244,7 +279,7 @@ func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 
 const (
 	spillUsage    = "store heap pages in scratch files in this directory on each host, so that the heap can be larger than RAM (default: in memory)"
-	tokensUsage   = "require a token from this file: one per line, optionally followed by scopes such as documents:todo; # starts a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
+	tokensUsage   = "require a token from this file: one per line, optionally followed by role:read-only, role:read-write, or scopes such as documents:todo; # starts a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
 	originsUsage  = "allow web pages from this origin, such as https://app.example, to use documents over HTTP (CORS); repeatable"
 	publicUsage   = "URL at which a reverse proxy serves the cluster, such as https://heap.example; nodes accept it as Host and Origin; repeatable"
 	insecureUsage = "allow non-loopback addresses without certificates; unless --token-file is set, anyone who can connect can read and change all data"

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/background"
+	"dmalloc/internal/daemon"
+	"dmalloc/message"
+)
+
+// checkDetach refuses the flags that contradict --detach.
+func (f *upFlags) checkDetach(cmd *cobra.Command) error {
+	if f.data == "" {
+		return usage("--detach requires --data DIR, by which `dmalloc shell` and `dmalloc down` find the cluster")
+	}
+	for _, name := range []string{"command", "file", "graph"} {
+		if cmd.Flags().Changed(name) {
+			return usage("--detach opens no shell, so it cannot be combined with --%s; pass that option to `dmalloc shell --data %s`", name, f.data)
+		}
+	}
+	return nil
+}
+
+// detach starts the launcher as a background process, and waits until its cluster is ready.
+func detach(s *sessionFlags) error {
+	report, err := background.Start(strconv.FormatBool(s.interactive()))
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
+		return exit{status: failed.ExitCode()} // it has printed its error
+	}
+	if err != nil {
+		return exit{exitNone, fmt.Errorf("the cluster was not started: %w", err)}
+	}
+	if s.output == "json" {
+		fmt.Printf("%s\n", report)
+	}
+	return nil
+}
+
+// presence makes the launcher of a persistent cluster known in its data directory.
+type presence struct {
+	child *background.Child // nil in the foreground
+	claim *background.Claim // nil without a data directory
+	log   *slog.Logger      // nil in the foreground
+}
+
+// open is cluster.Config.Opened.
+func (p *presence) open(ctx context.Context, dir string) (err error) {
+	if p.claim, err = background.NewClaim(ctx, dir); err != nil || p.child == nil {
+		return err
+	}
+	file, err := p.claim.OpenLog()
+	if err != nil {
+		return message.Errorf(message.InvalidArgument, "cannot open the log in %s: %v", dir, err)
+	}
+	p.log = daemon.NewLogger(file, daemon.LogOptions{})
+	p.log.Info("starting", "pid", os.Getpid(), "version", version())
+	spoken.through(func(text string) {
+		p.log.Warn(strings.TrimPrefix(text, "dmalloc: "))
+		tell("%s", text) // reaches the caller until the cluster is ready
+	})
+	return nil
+}
+
+// close logs how the launcher ended.
+func (p *presence) close(err error) {
+	switch {
+	case p.log == nil:
+	case err != nil:
+		p.log.Error("stopped", "error", err)
+	default:
+		p.log.Info("stopped")
+	}
+}
+
+// publish keeps the addresses in the data directory current, until withdraw is called.
+func (p *presence) publish(c *running, certs, tokenFile string) (withdraw func()) {
+	if p.claim == nil {
+		return func() {}
+	}
+	common := background.Record{Cluster: c.launcher.Settings().Cluster, Certs: lastingPath(certs), TokenFile: lastingPath(tokenFile)}
+	c.launcher.OnPeers(func(nodes []message.Node) {
+		c.conn.SetPeers(nodes)
+		r := common
+		for _, n := range nodes {
+			if n.Address != "" {
+				r.Addresses = append(r.Addresses, n.Address)
+			}
+		}
+		if err := p.claim.Publish(r); err != nil {
+			spoken.print(fmt.Sprintf("warning: %v; `dmalloc shell --data` may not find the cluster", err))
+		}
+	})
+	return p.claim.Withdraw
+}
+
+// lastingPath returns an absolute path that another process can read later, or "" for a pipe or no path.
+func lastingPath(path string) string {
+	info, err := os.Stat(path)
+	if err != nil || !info.IsDir() && !info.Mode().IsRegular() || strings.HasPrefix(path, "/dev/fd/") || path == "/dev/stdin" {
+		return ""
+	}
+	path, _ = filepath.Abs(path) // "" on failure
+	return path
+}
+
+// serve lets the caller of --detach return, and logs the cluster's events until ctx ends.
+func (p *presence) serve(ctx context.Context, c *running, f *upFlags) error {
+	entry, logPath := entryNode(c.launcher.Directory()), background.LogPath(f.data)
+	if !f.quiet {
+		tell("running in the background as process %d; the log is %s", os.Getpid(), logPath)
+		tell("to open a shell: %s shell --data %s", programName(), shellWord(f.data))
+		tell("to stop the cluster: %s down --data %s", programName(), shellWord(f.data))
+	}
+	p.log.Info("ready", "cluster", c.launcher.Settings().Cluster, "address", entry.Address, "http", entry.HTTP)
+	report := map[string]any{"cmd": "up", "ok": true, "pid": os.Getpid(), "address": entry.Address, "http": entry.HTTP, "log": lastingPath(logPath)}
+	if err := p.child.Ready(message.JSON(report)); err != nil {
+		return exit{exitNone, fmt.Errorf("cannot detach: %w", err)}
+	}
+	for last := uint64(0); ; {
+		news, err := c.launcher.Chronicle(ctx, last, newsWait)
+		if err != nil { // only because ctx has ended
+			p.log.Info("stopping", "reason", context.Cause(ctx))
+			return nil
+		}
+		for _, h := range news {
+			if last = h.Number; h.What == message.ClusterUp || h.What == message.NodeDied {
+				continue // logged already
+			}
+			details := []any{"what", h.What}
+			if h.Node != nil {
+				details = append(details, "node", *h.Node)
+			}
+			if h.Text != "" {
+				details = append(details, "detail", h.Text)
+			}
+			p.log.Info("event", details...)
+		}
+	}
+}
+
+// shellWord quotes a path for a POSIX shell, if that is needed.
+func shellWord(s string) string {
+	if !strings.ContainsAny(s, " \t\n\"'\\$`&|;<>()*?[]{}#~!") {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// applyListen parses --listen HOST[:PORT].
+func (f *upFlags) applyListen(cfg *cluster.Config) error {
+	if f.listen == "" {
+		return nil
+	}
+	host, digits, err := net.SplitHostPort(f.listen)
+	if err != nil {
+		host, digits = strings.Trim(f.listen, "[]"), ""
+	}
+	if cfg.Listen = host; host == "" {
+		cfg.Listen = "0.0.0.0"
+	}
+	if err != nil {
+		return nil
+	}
+	port, err := strconv.ParseUint(digits, 10, 16)
+	if err != nil {
+		return usage("invalid --listen %s: expected HOST or HOST:PORT, such as 192.0.2.1:7000", message.Quote(f.listen))
+	}
+	if f.port != 0 && f.port != int(port) {
+		return usage("--listen %s contradicts --port %d; give the port only once", f.listen, f.port)
+	}
+	cfg.Port = int(port)
+	return nil
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/background"
+	"dmalloc/internal/daemon"
+)
+
+// downCommand stops the cluster that runs in a data directory.
+func downCommand() *cobra.Command {
+	var dir string
+	var timeout time.Duration
+	var quiet bool
+	cmd := &cobra.Command{
+		Use:   "down --data DIR",
+		Short: "stop a cluster that runs in the background",
+		Long: `Stop the launcher that uses a data directory, and wait until it has stopped its nodes on all hosts. The data stays,
+and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds if the cluster is already stopped.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if dir == "" {
+				return usage("missing --data DIR: specify the directory that was given to `dmalloc up`")
+			}
+			if timeout < time.Millisecond {
+				return usage("--timeout %v is too short; use at least 1ms, for example 1m", timeout)
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+			defer cancel()
+			outcome := "stopped the cluster in " + dir
+			switch err := background.Stop(ctx, dir); {
+			case errors.Is(err, background.ErrNotRunning):
+				if _, _, standalone := daemon.StoredCluster(dir); standalone {
+					return usage("%s belongs to a standalone node, which has no launcher; stop it with SIGTERM or through its service manager", dir)
+				}
+				if err := checkStopped(dir); err != nil {
+					return err
+				}
+				outcome = "the cluster in " + dir + " is not running"
+			case err != nil:
+				return exit{exitFailed, err}
+			}
+			if !quiet {
+				tell("%s", outcome)
+			}
+			return nil
+		},
+	}
+	pathVar(cmd.Flags(), &dir, "data", "", "data directory of the cluster")
+	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the cluster to stop")
+	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")
+	return cmd
+}
+
+// checkStopped returns an error unless a directory without a launcher's claim holds a stopped cluster.
+func checkStopped(dir string) error {
+	if _, found, err := cluster.Kept(dir); !found && err == nil {
+		return exit{exitNone, fmt.Errorf("%s contains no cluster; specify the directory that was given to `dmalloc up --data`", dir)}
+	}
+	if pid, used := cluster.InUse(dir); used {
+		return exit{exitNone, fmt.Errorf("%s is in use by a drill, a benchmark or an older dmalloc (process id %s), which cannot be controlled through the directory; use `dmalloc shell --connect`, or stop that process", dir, pid)}
+	}
+	return nil
+}
