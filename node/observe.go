@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/events"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/service"
@@ -142,7 +143,9 @@ func (n *Node) led(id message.CompanyID, term uint64, leader message.NodeID) {
 			n.election.Silent(id, old, now.Add(-time.Since(since)).UnixMilli())
 		}
 	}
-	n.election.Observe(id, term, leader, now.UnixMilli())
+	if n.election.Observe(id, term, leader, now.UnixMilli()) && leader != message.NoNode {
+		events.Elected(n.cfg.Log, id, term, leader)
+	}
 }
 
 // lastContact is when a company's leader was heard of last; of this node itself, when it last heard of a majority.

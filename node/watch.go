@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/events"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/wait"
@@ -67,7 +68,7 @@ func (n *Node) watch() {
 	defer timer.Stop()
 	pending := map[message.CompanyID]map[company.PendingKey]time.Time{}
 	stranded := map[message.CompanyID]map[session]time.Time{}
-	tidy := newTidy()
+	tidy, recorder := newTidy(), events.NewRecorder(n.cfg.Log)
 	n.stayWithin()
 	for tick := 1; ; tick++ {
 		select {
@@ -80,6 +81,7 @@ func (n *Node) watch() {
 		if n.outOfDate() && (tick%directoryTTL == 1 || n.unsettled()) {
 			n.askDirectory()
 		}
+		recorder.Observe(n.eventView())
 		n.stayWithin()
 		if tick%tidyEvery == 0 {
 			tidy.look()

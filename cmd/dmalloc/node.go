@@ -34,6 +34,7 @@ type nodeFlags struct {
 	logLevel, logFormat           choice
 
 	sources *nodeConfig
+	stderr  io.Writer // the real one; see process
 }
 
 // choice is a flag that takes one of a few words, in any case.
@@ -84,7 +85,7 @@ var standaloneOnly = []string{"data", "listen", "advertise", "http", "host", "sp
 
 // nodeCommand runs one node, as a service or for a launcher.
 func nodeCommand() *cobra.Command {
-	var f nodeFlags
+	f := nodeFlags{stderr: os.Stderr}
 	cmd := &cobra.Command{
 		Use:   "node --peers A,B,C --data DIR | node --join HOST:PORT",
 		Short: "run a single node as a service",
@@ -142,7 +143,19 @@ func (f *nodeFlags) run(cmd *cobra.Command) error {
 // logOptions returns the options of the log, with a level for the case that none was asked for.
 func (f *nodeFlags) logOptions(level slog.Level) daemon.LogOptions {
 	_ = level.UnmarshalText([]byte(f.logLevel.value)) // the empty text leaves it unchanged
-	return daemon.LogOptions{Level: level, JSON: f.logFormat.value == "json"}
+	return daemon.LogOptions{Level: level, JSON: f.logFormat.value == "json", Launched: f.sources.launched}
+}
+
+// process opens the log.
+func (f *nodeFlags) process(level slog.Level) daemon.Process {
+	o := f.logOptions(level)
+	p := daemon.NewProcess(version(), f.stderr, o)
+	if o.JSON {
+		if err := daemon.CaptureStderr(p.Log); err != nil {
+			p.Log.Warn("lines from child processes will not be JSON", "error", err)
+		}
+	}
+	return p
 }
 
 // refuse reports a mistake on the command line, as JSON if that is the log's format.
@@ -165,7 +178,7 @@ func (f *nodeFlags) report(err error) error {
 	}
 	e.err = f.sources.locate(e.err)
 	if o := f.logOptions(slog.LevelError); o.JSON {
-		daemon.NewLogger(os.Stderr, o).Error("node failed", "error", e.err, "exit_status", e.status)
+		daemon.NewLogger(f.stderr, o).Error("node failed", "error", e.err, "exit_status", e.status)
 		e.err = nil
 	}
 	return e
@@ -195,7 +208,7 @@ func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
 
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	cfg := daemon.Config{Join: daemon.SplitList(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
-		Node: cluster.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout, Status: func(string, bool) {}}
+		Node: cluster.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout}
 	switch {
 	case f.peers != "" && f.join != "":
 		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
@@ -219,13 +232,22 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
 	defer stop()
-	o := f.logOptions(slog.LevelInfo)
-	if o.JSON {
+	if f.logFormat.value == "json" {
 		cfg.Out = io.Discard // supervisors merge the two streams
 	}
-	p := daemon.NewProcess(version(), os.Stderr, o)
+	p := f.process(slog.LevelInfo)
 	f.sources.warn(p.Log)
-	err = p.Standalone(ctx, cfg)
+	manager := daemon.NewNotifier(os.Getenv("NOTIFY_SOCKET"), p.Log)
+	cfg.Status = manager.Status
+	defer manager.Stopping()
+	defer context.AfterFunc(ctx, manager.Stopping)()
+	if err = p.Standalone(ctx, cfg); err == nil {
+		reason := "it was removed from the cluster"
+		if ctx.Err() != nil {
+			reason = context.Cause(ctx).Error()
+		}
+		p.Log.Info("node stopped", "reason", reason)
+	}
 	if needsToken(err) {
 		err = fmt.Errorf("%w; to give a joining node a token, pass a copy of the cluster's token file with --token-file", err)
 	}
@@ -256,7 +278,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGINT) // the terminal's Ctrl-C is the shell's
-	return nodeExit(daemon.NewProcess(version(), os.Stderr, f.logOptions(slog.LevelWarn)).Launched(ctx, cfg, lines, os.Stdout), f.certs)
+	return nodeExit(f.process(slog.LevelWarn).Launched(ctx, cfg, lines, os.Stdout), f.certs)
 }
 
 // nodeExit maps a node's error to its exit status.

@@ -1,27 +1,165 @@
 package daemon
 
 import (
+	"bufio"
+	"context"
+	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/server/events"
 )
 
 // LogOptions select what a node logs, and how.
 type LogOptions struct {
-	Level slog.Level
-	JSON  bool
+	Level    slog.Level
+	JSON     bool
+	Launched bool // a launcher shows the last lines if the node fails
 }
 
 // NewLogger returns a logger that writes one line to w for each record. Both formats escape control characters.
 func NewLogger(w io.Writer, o LogOptions) *slog.Logger {
-	options := &slog.HandlerOptions{Level: o.Level}
+	options := &slog.HandlerOptions{Level: o.Level, ReplaceAttr: readable}
+	h := &logHandler{Handler: slog.NewTextHandler(w, options), launched: o.Launched}
 	if o.JSON {
-		return slog.New(slog.NewJSONHandler(w, options))
+		h.Handler = slog.NewJSONHandler(w, options)
 	}
-	return slog.New(slog.NewTextHandler(w, options))
+	if o.Level > slog.LevelDebug {
+		h.repeats = &repeats{seen: map[string]*repeat{}}
+	}
+	return slog.New(h)
 }
 
 // NewProcess returns a Process that logs to w, and keeps its last lines.
 func NewProcess(version string, w io.Writer, o LogOptions) Process {
 	kept := &journal{}
 	return Process{Version: version, Journal: kept.Last, Log: NewLogger(io.MultiWriter(kept, w), o)}
+}
+
+// readable writes durations with their unit. In JSON they would be a bare number of nanoseconds.
+func readable(_ []string, a slog.Attr) slog.Attr {
+	if a.Value.Kind() == slog.KindDuration {
+		a.Value = slog.StringValue(a.Value.Duration().String())
+	}
+	return a
+}
+
+// logHandler adjusts the level of a record by the part of the node that wrote it, and drops repetitions.
+type logHandler struct {
+	slog.Handler
+	launched bool
+	repeats  *repeats // nil keeps every line
+	part     string
+	attrs    string // of WithAttrs, as a part of the key for repeats
+}
+
+func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	next := *h
+	next.Handler = h.Handler.WithAttrs(attrs)
+	for _, a := range attrs {
+		if next.attrs += " " + a.String(); a.Key == "part" {
+			next.part = a.Value.String()
+		}
+	}
+	return &next
+}
+
+func (h *logHandler) WithGroup(name string) slog.Handler {
+	next := *h
+	next.Handler = h.Handler.WithGroup(name)
+	return &next
+}
+
+func (h *logHandler) level(level slog.Level) slog.Level {
+	switch {
+	case level != slog.LevelWarn:
+	case h.launched && h.part == events.Part:
+		return slog.LevelInfo // the launcher reports these itself, and they would bury the cause of a failure
+	case !h.launched && strings.HasPrefix(h.part, "raft/"):
+		return slog.LevelDebug // Dragonboat warns about every vote and every message to a node that is down
+	}
+	return level
+}
+
+func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.Handler.Enabled(ctx, h.level(level))
+}
+
+func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
+	r.Level = h.level(r.Level)
+	if h.repeats != nil && r.Level >= slog.LevelWarn && h.part != events.Part { // events are changes, so none is a repetition
+		key := r.Message + h.attrs
+		r.Attrs(func(a slog.Attr) bool {
+			key += " " + a.String()
+			return true
+		})
+		dropped, keep := h.repeats.admit(key, r.Time)
+		if !keep {
+			return nil
+		}
+		if dropped > 0 {
+			r = r.Clone()
+			r.AddAttrs(slog.Int("repeated", dropped))
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+const (
+	repeatGap   = 30 * time.Second // after this long without it, a line is news again
+	remindEvery = time.Hour        // of a line that keeps coming
+	maxRepeats  = 1024             // lines that are remembered
+)
+
+// repeats recognizes the warnings of a task that fails in the same way at each retry.
+type repeats struct {
+	mu   sync.Mutex
+	seen map[string]*repeat
+}
+
+type repeat struct {
+	logged, last time.Time
+	dropped      int
+}
+
+// admit reports whether a line is to be logged, and how often it has been dropped since the last time.
+func (p *repeats) admit(key string, now time.Time) (dropped int, keep bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.seen[key]; r != nil {
+		if now.Sub(r.last) < repeatGap && now.Sub(r.logged) < remindEvery {
+			r.last = now
+			r.dropped++
+			return 0, false
+		}
+		dropped = r.dropped
+	} else if len(p.seen) == maxRepeats {
+		clear(p.seen)
+	}
+	p.seen[key] = &repeat{logged: now, last: now}
+	return dropped, true
+}
+
+// CaptureStderr turns what libraries and child processes write to os.Stderr into records of log, for the rest of the
+// process's life. The Go runtime's report of a crash does not pass through os.Stderr.
+func CaptureStderr(log *slog.Logger) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return fmt.Errorf("capture standard error: %w", err)
+	}
+	os.Stderr = w
+	go func() { // ends with the process
+		for lines := bufio.NewReader(r); ; {
+			line, _, err := lines.ReadLine() // a long line comes in pieces
+			if err != nil {
+				return
+			}
+			log.Warn("output on standard error", "text", string(line))
+		}
+	}()
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"os"
 	"runtime"
 	"runtime/debug"
 
@@ -53,10 +54,13 @@ func loadCertificate(dir string, id message.NodeID) (*certs.Config, error) {
 	return certs.Load(dir, certs.Node(id))
 }
 
-// nodeConfig returns the part of a node's configuration that does not depend on how it learns about its peers.
+// nodeConfig logs the start of a node, and returns the part of its configuration that does not depend on how it learns about
+// its peers.
 func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, guard *auth.Guard) node.Config {
+	p.Log.Info("starting node", "version", p.Version, "node", c.ID, "cluster", c.Settings.Cluster, "address", at.messages.Addr().String(),
+		"listen", at.messages.TCPListener.Addr().String(), "http", at.http.Addr().String(), "tls", own != nil, "data", c.Dir, "pid", os.Getpid())
 	return node.Config{
-		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Dir: c.Dir, Spill: c.Spill,
+		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill,
 		Listener: at.messages, HTTP: at.http, Control: c.Control,
 		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
 		Version: p.Version, Log: p.Log, Journal: p.Journal, Collect: collectWithin, OnGrid: true,

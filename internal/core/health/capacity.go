@@ -9,9 +9,9 @@ import (
 // nearlyFullPercent is the use of a company's capacity from which on the report warns.
 const nearlyFullPercent = 90
 
-// nearlyFull reports whether a company is about to refuse values. Scattered small blocks can occupy all of its pages while few
+// NearlyFull reports whether a company is about to refuse values. Scattered small blocks can occupy all of its pages while few
 // bytes are in use, so the largest possible allocation counts, too.
-func nearlyFull(r message.ReplicaStatus) bool {
+func NearlyFull(r message.ReplicaStatus) bool {
 	if r.Capacity == 0 || r.Used == 0 {
 		return false
 	}
@@ -23,7 +23,7 @@ func (j *judge) capacities() {
 	var full []message.CompanyID
 	var fullest message.ReplicaStatus
 	for i := range j.d.Companies {
-		if r := j.newestReplica(&j.d.Companies[i]); r.Company != 0 && nearlyFull(r) {
+		if r := j.newestReplica(&j.d.Companies[i]); r.Company != 0 && NearlyFull(r) {
 			if full = append(full, r.Company); len(full) == 1 || r.Room < fullest.Room {
 				fullest = r
 			}

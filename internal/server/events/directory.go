@@ -1,0 +1,96 @@
+package events
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// nodes logs how the list of nodes differs between two directories.
+func (r *Recorder) nodes(old, now *message.Directory) {
+	for _, n := range now.Nodes {
+		was := old.Node(n.ID)
+		if was == nil {
+			r.log.Info("node joined", "node", n.ID, "host", n.Host)
+			was = &message.Node{}
+		}
+		switch {
+		case n.Incarnation > was.Incarnation:
+			r.log.Warn("node lost its data directory and rejoins", "node", n.ID, "incarnation", n.Incarnation)
+		case n.Boot > was.Boot && was.Boot > 0:
+			r.log.Info("node restarted", "node", n.ID, "address", n.Address)
+		}
+		switch {
+		case n.Gone && !was.Gone:
+			r.log.Info("node removed", "node", n.ID)
+		case n.Leaving && !was.Leaving:
+			r.log.Info("node is leaving", "node", n.ID)
+		}
+	}
+	if old.Format() != now.Format() {
+		r.log.Info("data format upgraded", "from", old.Format(), "to", now.Format())
+	}
+}
+
+// placement logs how the owners of companies and registers differ between two directories.
+func (r *Recorder) placement(old, now *message.Directory) {
+	for i := range now.Companies {
+		c := &now.Companies[i]
+		was := old.Company(c.ID)
+		switch {
+		case was == nil:
+			r.log.Info("company created", "company", c.ID, "owners", voters(c))
+		case c.Generation != was.Generation:
+			r.log.Info("company was recovered or restored", "company", c.ID, "generation", c.Generation, "owners", voters(c))
+		default:
+			r.owners(c.ID, voters(was), voters(c))
+		}
+	}
+	if before, after := registerNodes(old), registerNodes(now); !slices.Equal(before, after) {
+		r.log.Info("registers moved", "from", before, "to", after)
+	}
+	for _, n := range now.Nodes {
+		if _, down := r.down[n.ID]; down && !n.Gone && owns(old, n.ID) && !owns(now, n.ID) {
+			r.log.Warn("node was replaced: its replicas have moved to other nodes", "node", n.ID)
+		}
+	}
+}
+
+func (r *Recorder) owners(company message.CompanyID, before, after []message.NodeID) {
+	left, came := without(before, after), without(after, before)
+	moved := min(len(left), len(came))
+	for i := range moved {
+		r.log.Info("replica moved", "company", company, "from", left[i], "to", came[i])
+	}
+	for _, n := range came[moved:] {
+		r.log.Info("replica added", "company", company, "node", n)
+	}
+	for _, n := range left[moved:] {
+		r.log.Info("replica removed", "company", company, "node", n)
+	}
+}
+
+// voters returns the nodes whose replicas of a company have caught up.
+func voters(c *message.Company) (all []message.NodeID) {
+	for _, o := range c.Owners {
+		if !o.Joining {
+			all = append(all, o.Node)
+		}
+	}
+	return all
+}
+
+func registerNodes(d *message.Directory) (all []message.NodeID) {
+	for _, m := range d.Registers.Members {
+		all = append(all, m.Node)
+	}
+	return all
+}
+
+func owns(d *message.Directory, id message.NodeID) bool {
+	return slices.ContainsFunc(d.Companies, func(c message.Company) bool { return slices.Contains(voters(&c), id) })
+}
+
+func without(all, drop []message.NodeID) []message.NodeID {
+	return slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return slices.Contains(drop, n) })
+}
