@@ -1,8 +1,22 @@
 #!/bin/sh
-# Makes the node's user and its data directory. It starts nothing: the settings come first.
+# Creates the node's user and directories. It starts nothing, because the node must be configured first.
 set -e
 if ! getent passwd dmalloc >/dev/null; then
 	useradd --system --user-group --home-dir /var/lib/dmalloc --no-create-home --shell /usr/sbin/nologin --comment "dmalloc node" dmalloc
 fi
 install -d -m 0700 -o dmalloc -g dmalloc /var/lib/dmalloc
+if [ ! -e /var/backups/dmalloc ]; then install -d -m 0700 -o dmalloc -g dmalloc /var/backups/dmalloc; fi
+
+# Earlier packages had only systemd read node.conf, so it may be private to root.
+conf=/etc/dmalloc/node.conf
+if [ -f "$conf" ] && [ -z "$(find -L "$conf" -perm -004 -o -user dmalloc -o -group dmalloc -perm -040)" ]; then
+	chgrp dmalloc "$conf"
+	chmod g=r "$conf"
+fi
+# Their node.conf also had a default for JOIN, which an upgrade drops if the file was never edited. Only their nodes wrote a
+# join.json without "started".
+joined=/var/lib/dmalloc/join.json
+if [ -f "$conf" ] && [ -f "$joined" ] && grep -q '"known"' "$joined" && ! grep -q '"started"' "$joined" && ! grep -q '^[[:space:]]*[A-Z]' "$conf"; then
+	printf '\n# The default of the package that this node was set up with.\nDMALLOC_JOIN=127.0.0.1:7000\n' >>"$conf"
+fi
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi

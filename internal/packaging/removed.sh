@@ -1,7 +1,8 @@
 #!/bin/sh
-# Keeps the data, whatever else goes. The user goes with a purge that finds no data.
+# Keeps the data and the backups. A purge deletes the user only if there are none.
 set -e
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
-if [ "$1" = purge ] && { [ ! -e /var/lib/dmalloc ] || rmdir /var/lib/dmalloc 2>/dev/null; }; then
-	if getent passwd dmalloc >/dev/null; then userdel dmalloc; fi
+if [ "$1" = purge ]; then
+	rmdir /var/lib/dmalloc /var/backups/dmalloc 2>/dev/null || true
+	if [ ! -e /var/lib/dmalloc ] && [ ! -e /var/backups/dmalloc ] && getent passwd dmalloc >/dev/null; then userdel dmalloc; fi
 fi

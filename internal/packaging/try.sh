@@ -10,7 +10,9 @@ fail() {
 says() { grep -q -- "$1" <<<"$2" || fail "$3 says \"$2\", without \"$1\""; }
 if dpkg-query -W dmalloc >/dev/null 2>&1; then fail "dmalloc is installed here already; remove it first"; fi
 # At the end the data and the user go, so they have to be of this run.
-if [ -e /var/lib/dmalloc ]; then fail "/var/lib/dmalloc has data already, which this would delete; try the package on another machine"; fi
+for dir in /var/lib/dmalloc /var/backups/dmalloc; do
+	if [ -e "$dir" ]; then fail "$dir has data already, which this would delete; try the package on another machine"; fi
+done
 if getent passwd dmalloc >/dev/null; then fail "there is a user dmalloc already, whom this would delete; try the package on another machine"; fi
 
 log=$(mktemp -d)
@@ -22,7 +24,7 @@ finish() {
 		wait "$pid" 2>/dev/null || true
 	done
 	dpkg --purge dmalloc >/dev/null 2>&1 || true
-	rm -rf "$log" /var/lib/dmalloc
+	rm -rf "$log" /var/lib/dmalloc /var/backups/dmalloc
 	if getent passwd dmalloc >/dev/null; then userdel dmalloc; fi
 }
 trap finish EXIT
@@ -53,7 +55,53 @@ cd /tmp
 out=$(setpriv --reuid nobody --regid nogroup --clear-groups dmalloc up -n 3 -c 'm 100; w _ 5 hello; r _ 5' 2>"$log/up") || fail "up failed: $(cat "$log/up")"
 says '^hello$' "$out" "r _ 5"
 
-echo "a node joins by the unit and its settings"
+unit=/usr/lib/systemd/system/dmalloc.service
+conf=/etc/dmalloc/node.conf
+value() { sed -n "s/^$1=//p" "$unit"; }
+service() { # what systemd does with the unit: user, directory, environment, command line
+	export "$(value Environment)"
+	while IFS= read -r line; do export "${line?}"; done < <(grep '^[A-Z]' "$(value EnvironmentFile)")
+	cd "$(value WorkingDirectory)"
+	eval "OPTIONS=\${OPTIONS:-}; exec setpriv --reuid $(value User) --regid $(value User) --clear-groups $(value ExecStart)"
+}
+start_service() {
+	: >"$log/node"
+	service >>"$log/node" 2>&1 &
+	node=$!
+	started+=("$node")
+	for _ in {1..600}; do
+		if grep -q "is ready" "$log/node"; then return; fi
+		kill -0 "$node" 2>/dev/null || fail "the node ended: $(cat "$log/node")"
+		sleep 0.1
+	done
+	fail "the node did not become ready: $(cat "$log/node")"
+}
+stop_service() {
+	kill "$node"
+	wait "$node" || fail "the node did not stop cleanly: $(cat "$log/node")"
+	unset 'started[-1]'
+}
+
+echo "the unit does not restart a node that is not configured"
+status=0
+out=$(service 2>&1) || status=$?
+[ "$status" = "$(value RestartPreventExitStatus)" ] || fail "a node without settings exits with status $status: $out"
+says DMALLOC_PEERS "$out" "a node without settings"
+setpriv --reuid dmalloc --regid dmalloc --clear-groups test -w "$(value ReadWritePaths | sed 's/^-//')" || fail "the node cannot write backups"
+
+echo "the unit founds a cluster and restarts it"
+own=127.0.33.1
+sed -i -e "s/^#DMALLOC_PEERS=.*/DMALLOC_PEERS=$own:7000/" -e "s/^#DMALLOC_HTTP=.*/DMALLOC_HTTP=$own:8000/" "$conf"
+ask() { setpriv --reuid dmalloc --regid dmalloc --clear-groups dmalloc shell --connect "$own:7000" -c "$1"; }
+start_service
+ask 'm 100 as greeting; w _ 5 hello' >/dev/null
+stop_service
+start_service
+says '^hello$' "$(ask 'r greeting 5')" "the restarted node"
+stop_service
+find /var/lib/dmalloc -mindepth 1 -delete
+
+echo "a node joins by the private node.conf of an earlier package, after an upgrade"
 mkfifo "$log/in"
 setpriv --reuid nobody --regid nogroup --clear-groups dmalloc up -q -n 3 -o json <"$log/in" >"$log/out" 2>"$log/up" &
 started+=($!)
@@ -72,27 +120,14 @@ answer() { # what the shell says to a command
 	fail "no answer to $1: $(cat "$log/up")"
 }
 address=$(answer nodes | grep -o '"address":"[^"]*"' | head -1 | cut -d'"' -f4)
-sed -i "s/^JOIN=.*/JOIN=$address/" /etc/dmalloc/node.conf
-(
-	# What systemd does with the unit: user, directory, settings, command line.
-	unit=/usr/lib/systemd/system/dmalloc.service
-	value() { sed -n "s/^$1=//p" "$unit"; }
-	set -a
-	# shellcheck disable=SC1090
-	. "$(value EnvironmentFile)"
-	cd "$(value WorkingDirectory)"
-	eval "exec setpriv --reuid $(value User) --regid $(value User) --clear-groups $(value ExecStart)"
-) >"$log/node" 2>&1 &
-node=$!
-started+=("$node")
-for _ in {1..600}; do
-	if grep -q "is ready" "$log/node"; then break; fi
-	kill -0 "$node" 2>/dev/null || fail "the node ended: $(cat "$log/node")"
-	sleep 0.1
-done
-says '"id":3,"state":"alive"' "$(answer nodes)" nodes
-kill "$node"
-wait "$node" || fail "the node does not end well when it is told to: $(cat "$log/node")"
+printf 'JOIN=%s\nOPTIONS=--host packaged --memory 64MiB\nGOGC=100\n' "$address" >"$conf"
+chmod 600 "$conf"
+dpkg --install "$package" >"$log/install" 2>&1 || fail "the package cannot be upgraded: $(cat "$log/install")"
+start_service
+out=$(answer nodes)
+says '"id":3,"state":"alive"' "$out" nodes
+says '"host":"packaged"' "$out" nodes
+stop_service
 exec 3>&-
 wait "${started[0]}" || fail "the shell failed: $(cat "$log/up")"
 started=()
