@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/message"
 )
 
@@ -27,7 +28,11 @@ func (s *Shell) diffSnapshots(c *call) (result, error) {
 		}
 		toID = to.ID
 	} else {
-		now, err := s.heap.Snap(c.ctx, "taken to compare "+shortID(from.ID)+" with now")
+		var without []message.CompanyID
+		if from.Registers == 0 { // then none are compared
+			without = append(without, snapshots.Registers)
+		}
+		now, err := s.heap.SnapWithout(c.ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
 		if err != nil {
 			return result{}, err
 		}

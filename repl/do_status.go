@@ -26,7 +26,7 @@ func (s *Shell) clusterStatus(c *call) (result, error) {
 	}
 	return result{text: tty.Fold(statusText(r), s.con.width()), columns: []string{"what", "id", "state", "missing", "revive", "why"}, rows: statusRows(r),
 		fields: []field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", some(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", some(r.Nodes)},
-			{"companies", some(r.Companies)}, {"registers", r.Registers}, {"warnings", some(r.Warnings)}, {"faults", some(r.Faults)}}}, nil
+			{"companies", some(r.Companies)}, {"registers", r.Registers}, {"warnings", some(r.Warnings)}, {"faults", some(r.Faults)}, {"backup", r.Backup}}}, nil
 }
 
 // statusText is the report as a person reads it: the verdict, then what is not as it should be.
@@ -43,6 +43,7 @@ func statusText(r health.Report) string {
 	if c.Snapshots > 0 {
 		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
 	}
+	b.WriteString(r.Backup.Text())
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	well := 0
 	for _, n := range r.Nodes {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/image"
 	core "dmalloc/internal/core/past"
@@ -74,7 +75,7 @@ func (f *fake) Snap(ctx context.Context, note string) (client.Snapped, error) {
 // SnapWithout says that it was asked to leave something out.
 func (f *fake) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.Snapped, error) {
 	s, err := f.Snap(ctx, note)
-	if err == nil && len(without) > 0 {
+	if err == nil && len(without) > 0 && without[0] != snapshots.Registers {
 		s.Incomplete = true
 		f.snaps.list[len(f.snaps.list)-1].Incomplete = true
 	}

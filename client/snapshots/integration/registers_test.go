@@ -126,7 +126,7 @@ func TestRegistersMoveToANewCluster(t *testing.T) {
 func TestRestoreOverwritesRegisters(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	a := testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(1), testcluster.ReplaceAfter(time.Hour), func(s *message.Settings) { s.RegisterReplicas = 3 })
+	a := testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(1), func(s *message.Settings) { s.RegisterReplicas = 3 })
 	heap, snap, restore := a.Nodes[0].Heap(), testcluster.Must[client.Snapped](t), testcluster.Must[client.Restored](t)
 	values{1: "old", 2: "same"}.write(ctx, t, heap)
 	old := snap(heap.Snap(ctx, ""))
@@ -185,7 +185,7 @@ func TestRestoreOverwritesRegisters(t *testing.T) {
 func TestSnapshotNeedsTheRegisters(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := testcluster.New(t, 3, testcluster.Latest, testcluster.Companies(1), testcluster.ReplaceAfter(time.Hour), func(s *message.Settings) { s.RegisterReplicas = 1 })
+	c := testcluster.New(t, 3, testcluster.Latest, testcluster.Companies(1), func(s *message.Settings) { s.RegisterReplicas = 1 })
 	heap := c.Nodes[0].Heap()
 	c.Stop(2)
 	if _, err := heap.Snap(ctx, ""); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "`snap --without registers`") {
@@ -217,4 +217,61 @@ func TestFormat5HasNoRegistersInSnapshots(t *testing.T) {
 	testcluster.Must[client.SnapFile](t)(newer.LoadSnapshot(ctx, export(ctx, t, heap, s.ID, ""), nil))
 	testcluster.Must[client.Restored](t)(newer.Restore(ctx, s.ID))
 	values{1: "newer"}.check(ctx, t, newer)
+}
+
+// A restore that was interrupted after its commit point is finished by the retry with the same key.
+func TestRetryFinishesTheRegisters(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := testcluster.New(t, 1, testcluster.Latest, testcluster.Companies(1))
+	heap, old, later := c.Heap(), values{}, values{}
+	for i := range uint64(1000) {
+		old[i], later[i] = "old", "later"
+	}
+	old.write(ctx, t, heap)
+	id := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "")).ID
+	later.write(ctx, t, heap)
+
+	first, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	result := make(chan error, 1)
+	go func() {
+		_, err := heap.Idempotent(message.ClientID{1}).Restore(first, id)
+		result <- err
+	}()
+	c.WaitDirectory("the undo snapshot", func(d *message.Directory) bool { return len(d.Snapshots) == 2 })
+	interrupt()
+	if err := <-result; err != nil && !strings.Contains(err.Error(), "registers") {
+		t.Errorf("the error does not mention the registers: %v", err)
+	}
+	r := testcluster.Must[client.Restored](t)(heap.Idempotent(message.ClientID{1}).Restore(ctx, id))
+	old.check(ctx, t, heap)
+	if all := testcluster.Must[[]message.Snapshot](t)(heap.Snapshots(ctx)); len(all) != 2 || all[1].ID != r.Undo.ID {
+		t.Errorf("the retry restored the heap again: %+v", all)
+	}
+}
+
+// Signed registers, and those that wait for all replicas, are saved and restored with one node down.
+func TestRegistersOfOtherKinds(t *testing.T) {
+	t.Parallel()
+	for name, kind := range map[string]testcluster.Option{
+		"signed":   func(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 },
+		"acks all": func(s *message.Settings) { s.Acks, s.RegisterReplicas = "all", 4 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			c := testcluster.New(t, 4, testcluster.Latest, testcluster.Companies(1), kind)
+			heap := c.Nodes[0].Heap()
+			values{1: "old"}.write(ctx, t, heap)
+			id := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "")).ID
+			values{1: "new"}.write(ctx, t, heap)
+			c.Stop(3)
+			if r := testcluster.Must[client.Restored](t)(heap.Restore(ctx, id)); r.Undo.Registers != 1 {
+				t.Errorf("the undo snapshot is %+v", r.Undo)
+			}
+			c.Start(3)
+			values{1: "old"}.check(ctx, t, heap)
+		})
+	}
 }
