@@ -1,0 +1,141 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// pageSection is a second-level heading of a page, and the blocks under it.
+type pageSection struct {
+	heading string
+	blocks  []block
+}
+
+func sectionsOf(t *testing.T, page string) (all []pageSection) {
+	for _, text := range strings.Split(string(read(t, "../../"+page)), "\n## ")[1:] {
+		heading, _, _ := strings.Cut(text, "\n")
+		all = append(all, pageSection{heading, parseBlocks(page, text)})
+	}
+	return all
+}
+
+func sectionOf(t *testing.T, page, heading string) pageSection {
+	all := sectionsOf(t, page)
+	i := slices.IndexFunc(all, func(s pageSection) bool { return s.heading == heading })
+	if i < 0 {
+		t.Fatalf("%s has no section %q", page, heading)
+	}
+	return all[i]
+}
+
+// The commands of docs/production.md work, in order. Before a section on recovery, the test causes the failure that it
+// describes. After every section, the cluster must be healthy and have its data.
+func TestProduction(t *testing.T) {
+	inSite(t, func(s *site) {
+		o := newOperator(s)
+		alpha, beta, gamma := o.addHost("alpha"), o.addHost("beta"), o.addHost("gamma")
+		var delta *server
+		crash := func(v *server) { s.output(v.command("systemctl", "kill", "--signal=KILL", "dmalloc")) }
+		loseDisk := func(v *server) {
+			crash(v)
+			s.check(os.RemoveAll(v.path("/var/lib/dmalloc")))
+		}
+		before := map[string]func(){
+			"Give applications access": func() { o.run("dmalloc shell --certs certs --timeout 1m -e -c '" + storeSample + "'") },
+			"Replace a lost disk":      func() { loseDisk(beta) },
+			"Replace a host": func() {
+				if n := strings.Count(beta.log(), "new incarnation"); n == 0 {
+					t.Error("beta did not rejoin as a new incarnation")
+				}
+				crash(gamma)
+				gamma.connect(false)
+				delta = o.addHost("delta")
+			},
+			"Change addresses": func() {
+				for name, v := range map[string]*server{"db1": alpha, "db2": delta, "db3": beta} {
+					s.resolve(v.name, "")
+					v.name = name
+					v.renumber()
+					o.publish(v)
+				}
+			},
+			"Restore a backup": func() {
+				for _, v := range []*server{beta, delta} {
+					loseDisk(v)
+					s.output(v.command("systemctl", "start", "dmalloc"))
+				}
+			},
+		}
+		for _, section := range sectionsOf(t, "docs/production.md") {
+			if len(section.blocks) == 0 || section.heading == "How this page is tested" {
+				continue
+			}
+			begin := time.Now()
+			if prepare := before[section.heading]; prepare != nil {
+				prepare()
+				delete(before, section.heading)
+			}
+			for _, b := range section.blocks {
+				o.run(b.text())
+			}
+			o.run("dmalloc status --certs certs --wait 90s")
+			if section.heading != "Create the cluster" {
+				expectSample(t, o.run("dmalloc shell --certs certs --timeout 1m -e -c '"+readSample+"'"))
+			}
+			t.Logf("%4.1f s: %s", time.Since(begin).Seconds(), section.heading)
+		}
+		for heading := range before {
+			t.Errorf("the page has no section %q", heading)
+		}
+	})
+}
+
+// operator is a workstation from which the stand-ins for ssh and scp reach the site's servers.
+type operator struct {
+	*site
+	home, servers, standIns string
+}
+
+func newOperator(s *site) *operator {
+	if _, err := exec.LookPath("curl"); err != nil {
+		s.t.Skip("curl is not installed")
+	}
+	standIns, err := filepath.Abs("testdata/standins")
+	s.check(err)
+	o := &operator{site: s, home: filepath.Join(s.dir, "home"), servers: filepath.Join(s.dir, "servers"), standIns: standIns}
+	s.sh(`mkdir "$1" "$2"; touch "$1/exports"; tar -C ../../internal/packaging -cf "$1/dmalloc.deb" .`, o.home, o.servers)
+	return o
+}
+
+func (o *operator) addHost(name string) *server {
+	v := o.newServer(name)
+	v.install("/usr/local/bin/dmalloc")
+	o.sh(`cp "$1/apt-get" "$1/systemctl" "$2/usr/local/bin"; ln -s "$2/run/journal" "$2.log"`, o.standIns, v.root)
+	o.publish(v)
+	return v
+}
+
+// publish makes a server reachable under its current name and address.
+func (o *operator) publish(v *server) {
+	o.resolve(v.name, v.ip)
+	o.check(os.Symlink(v.root, filepath.Join(o.servers, v.name)))
+	script := fmt.Sprintf("#!/bin/sh\nexec '%s' \"$@\"\n", strings.Join(v.command().Args, "' '"))
+	o.check(os.WriteFile(filepath.Join(o.servers, v.name+".enter"), []byte(script), 0o755))
+}
+
+// run runs a script on the workstation. Every command must succeed, and exported variables persist.
+func (o *operator) run(script string) string {
+	o.t.Helper()
+	// A loop that gives up would hide the failure.
+	script = strings.ReplaceAll(script, "|| break", "|| exit")
+	cmd := exec.Command("timeout", "3m", "sh", "-euc", "umask 022; . ./exports\n"+script+"\nexport -p >exports")
+	cmd.Dir = o.home
+	cmd.Env = []string{"PATH=" + o.standIns + ":" + filepath.Dir(binary) + ":" + os.Getenv("PATH"), "HOME=" + o.home, "SERVERS=" + o.servers}
+	return o.output(cmd)
+}
