@@ -31,7 +31,8 @@ func TestDetach(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	data, moved, certificates := filepath.Join(root, "d"), filepath.Join(root, "moved"), filepath.Join(root, "certs")
-	stopAtEnd(t, data, moved)
+	restored, snapshot := filepath.Join(root, "restored"), filepath.Join(root, "snapshot")
+	stopAtEnd(t, data, moved, restored)
 	if err := certs.Make(certificates, []string{"127.0.0.1"}, 3); err != nil {
 		t.Fatal(err)
 	}
@@ -102,6 +103,7 @@ func TestDetach(t *testing.T) {
 	expectRun(t, exitOK, "is not running", "down", "--data", moved)
 	up(moved)
 	shell(moved, "r "+block.Address+" 5", "aGVsbG8=")
+	shell(moved, "snap; snap save last "+snapshot, "")
 	decode(shell(moved, "nodes", ""), &list)
 
 	expectRun(t, exitOK, "stopped the cluster", "down", "--data", moved)
@@ -112,6 +114,12 @@ func TestDetach(t *testing.T) {
 	}
 	expectRun(t, exitOK, "is not running", "down", "--data", moved)
 	expectRun(t, exitNone, "is not running", "shell", "--data", moved, "-c", "t")
+
+	// The background process reads the caller's standard input.
+	if out, err := exec.Command("sh", "-c", `"$0" up -n 1 --detach --data "$1" --restore - < "$2"`, binary, restored, snapshot).CombinedOutput(); err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+	shell(restored, "r "+block.Address+" 5", "aGVsbG8=")
 }
 
 // A cluster of one machine is joined from another. A cluster of two machines continues after both were renamed.
@@ -120,8 +128,8 @@ func TestListenAndRename(t *testing.T) {
 	t.Parallel()
 	m := newMachines(t, 2)
 	root := t.TempDir()
-	one, two := filepath.Join(root, "one"), filepath.Join(root, "two")
-	stopAtEnd(t, one, two)
+	one, named, two := filepath.Join(root, "one"), filepath.Join(root, "named"), filepath.Join(root, "two")
+	stopAtEnd(t, one, named, two)
 	on, agent := m.named(t, "alpha", "beta")
 	run := func(i int, want string, args ...string) string {
 		t.Helper()
@@ -141,6 +149,14 @@ func TestListenAndRename(t *testing.T) {
 	})
 	f.kill(0)
 	run(1, "stopped", "down", "--data", one)
+
+	certificates := filepath.Join(root, "certs")
+	if err := certs.Make(certificates, []string{"alpha"}, 1); err != nil {
+		t.Fatal(err)
+	}
+	run(1, "in the background", "up", "-n", "1", "--detach", "--data", named, "--listen", "alpha:7000", "--certs", certificates)
+	run(2, "healthy", "status", "--connect", "alpha", "--certs", certificates, "--wait", "1m")
+	run(1, "stopped", "down", "--data", named)
 
 	up := func(first, second string) {
 		t.Helper()

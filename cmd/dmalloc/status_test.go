@@ -45,6 +45,9 @@ func TestStatusAndAddressLists(t *testing.T) {
 	f.start(0, 1, 2)
 	expectRun(t, exitOK, "3 of 3 nodes reachable", "status", "--connect", silent.Addr().String()+","+oldPeers, "--wait", "2m")
 
+	expectRun(t, exitOK, "3 of 3 nodes reachable", "status", "--data", f.data(1), "--wait", "2m")
+	expectRun(t, exitUsage, "standalone node", "down", "--data", f.data(1))
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	c, err := client.Dial(ctx, oldPeers+","+newPeers)

@@ -63,6 +63,7 @@ func Start(note string) (report []byte, err error) {
 type Child struct {
 	Note      string
 	inherited []int
+	stdin     *os.File // descriptor 0, which this reference protects from the finalizer
 }
 
 // Started returns nil unless Start has started this process. Call it once, before starting other processes.
@@ -72,6 +73,10 @@ func Started() *Child {
 		return nil
 	}
 	_ = os.Unsetenv(childVariable)
+	// Whoever reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it.
+	if fd, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3); err == nil {
+		c.stdin, os.Stdin = os.Stdin, os.NewFile(uintptr(fd), os.Stdin.Name())
+	}
 	// The caller's other descriptors may be input, as in --hostfile <(…). Later they would keep its pipes and locks open.
 	entries, _ := os.ReadDir("/dev/fd")
 	for _, e := range entries {
@@ -91,6 +96,9 @@ func (c *Child) Ready(report []byte) error {
 		return err
 	}
 	defer null.Close()
+	if c.stdin != nil {
+		_ = os.Stdin.Close()
+	}
 	for _, fd := range c.inherited {
 		_ = unix.Close(fd)
 	}
