@@ -459,7 +459,10 @@
 // order.go has the JSON in data. A client sends an order to any node, which passes it on. It numbers all orders as
 // section 4 says, also those that only ask: the launcher does each number once, by whatever way it arrives. An answer
 // with value 1 is the launcher's own. Any other answer comes from a node that could not pass the order on; the client
-// then asks the next node. Token is the number of the cluster that is meant, or 0:
+// then asks the next node. Without a launcher, a node answers in its place, also with value 1: it executes NODEREMOVE and
+// RAISE, and with --drills also FAULT, HEAL and FAULTS, and refuses the others. A node that cannot tell whether there is
+// a launcher does so only if length is 1, which the client sets after it has tried all nodes. FAULT and HEAL with a size
+// are between nodes (order.go). Token is the number of the cluster that is meant, or 0:
 //
 //	18  DIE, 19 REVIVE, 20 PAUSE, 21 RESUME        REVIVE: size 1 asks for an empty disk; data may say to wait first.
 //	                                               DIE: size 1 also ends the node's mapd, 2 is a power failure, 3 both;
