@@ -32,7 +32,7 @@ func snapForms() []subcommand {
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", noChange, (*Shell).takeSnapshot},
 		{"ls", "list the snapshots, oldest first", noChange, (*Shell).listSnapshots},
 		{"as TEXT", "take a snapshot with any text as its note", noChange, (*Shell).takeSnapshot},
-		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies, or without `registers`", noChange, (*Shell).takeSnapshot},
+		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies or registers", noChange, (*Shell).takeSnapshot},
 		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", noChange, (*Shell).readSnapshot},
 		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", noChange, (*Shell).readSnapshot},
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", noChange, (*Shell).tableSnapshot},
@@ -111,10 +111,11 @@ func (s *Shell) takeSnapshot(c *call) (result, error) {
 	}
 	waited := (x.WaitedUS + 999) / 1000
 	r := result{text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot), message.RoughSize(x.Added), waited),
-		fields: []field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}, {"registers", x.Registers}}}
+		fields: []field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
 	if x.Note != "" {
 		r.fields = append(r.fields, field{"note", x.Note})
 	}
+	r.fields = append(r.fields, field{"registers", x.Registers})
 	return r, nil
 }
 

@@ -125,6 +125,8 @@ var values = map[string]string{
 	"VALUE":      "table|json|csv for output, a duration such as 5s for timeout, auto|on|off for color, go-on|stop for errors, on|off for the others",
 	"--yes":      "do not ask for confirmation",
 	"--keep":     "the number of scheduled snapshots to retain",
+	"--to":       "also write each scheduled snapshot as a file, on the host of every node",
+	"DIR":        "an absolute path on the nodes' hosts",
 	"--power":    "simulate a power failure: writes that were not fsynced are lost or torn",
 	"--machine":  "include the node's mapd process, which holds the pages of programs on that machine",
 	"--once":     "print one frame and exit",
@@ -158,7 +160,7 @@ var values = map[string]string{
 	"node":       "only allocations that have a block on this node",
 	graphKinds:   "the graph to draw; the default is allocations",
 	"--without":  "omit these companies. Such a partial snapshot cannot be restored",
-	"COMPANIES":  "comma-separated company numbers, as in 3,4",
+	"COMPANIES":  "comma-separated company numbers, as in 3,4, or the word registers",
 }
 
 const (

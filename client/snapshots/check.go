@@ -78,7 +78,7 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 			switch code := message.CodeOf(err); {
 			case err == nil:
 				c.Nodes = append(c.Nodes, x)
-			case code == message.Corrupt || code == message.Busy:
+			case code == message.Corrupt || code == message.Busy || code == message.Forbidden:
 				failed = err
 			default:
 				c.Silent = append(c.Silent, n.ID)

@@ -65,7 +65,10 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	for try := 1; ; try++ {
 		busy := false
 		for _, n := range nodes { // one may be down, or have a full disk
-			if c, err = sc.uploadRegisters(ctx, n, addresses); err == nil || ctx.Err() != nil || errors.As(err, new(unreadableRegisters)) {
+			if c, err = sc.uploadRegisters(ctx, n, addresses); err == nil || ctx.Err() != nil {
+				return c, err
+			}
+			if message.CodeOf(err) == message.Forbidden || errors.As(err, new(unreadableRegisters)) { // another node would not help
 				return c, err
 			}
 			busy = busy || message.CodeOf(err) == message.Busy

@@ -38,7 +38,7 @@ func sampleBody(fields []field) string {
 		if f.must {
 			value = cmp.Or(requiredSamples[f.name], kinds[f.kind].example)
 		}
-		if value != "" {
+		if value != "" && (f.kind != text || value[0] == '"') { // "to" is a document in one route and a path in another
 			members = append(members, strconv.Quote(f.name)+": "+value)
 		}
 	}
