@@ -1,8 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -96,4 +98,33 @@ func TestFaultsAndRecoveryWithoutLauncher(t *testing.T) {
 	f.awaitOutput(other, "recover 1 --yes", "recovered company 1")
 	f.shell(other, "node remove "+message.NodeID(owner).String())
 	f.intact(other)
+}
+
+// A node that joined a launcher's cluster passes faults on to the launcher, and can take over from its last node.
+func TestLaunchersLastNodeIsRemoved(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 2)
+	up := exec.Command(binary, "up", "-q", "-n", "1", "--memory", "16MiB", "--timeout", "1m", "--data", f.data(0), "-o", "json")
+	commands, err := up.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.run(0, up)
+	fmt.Fprintln(commands, strings.ReplaceAll(storeSample+"; nodes", "; ", "\n"))
+	f.awaitLog(0, `"cmd":"nodes"`)
+	address := regexp.MustCompile(`"address":"(127[^"]+)"`).FindStringSubmatch(f.log(0))[1]
+	f.run(1, exec.Command(binary, "node", "--join", address, "--listen", f.address(1), "--http", f.ip(1)+":8000", "--data", f.data(1)))
+	f.ready(1)
+
+	if status, body, _ := request(t, "POST", f.url(1)+"/v1/faults", `{"fault":"slow 0 1 1ms"}`, "", nil); status != http.StatusCreated {
+		t.Errorf("%d %s", status, body)
+	}
+	fmt.Fprintln(commands, "node remove 0\nheal\nfaults")
+	f.awaitLog(0, `"cmd":"faults"`)
+	commands.Close()
+	if status := f.wait(0); status != 0 {
+		t.Fatalf("the launcher exited with status %d", status)
+	}
+	f.intact(1)
+	f.mentions(1, "kill 1; slow 0 1 1ms", "no launcher", "without --drills")
 }

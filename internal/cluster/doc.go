@@ -63,6 +63,8 @@
 //	part            Launcher  a node's last 200 ms      its end, or Close, which waits
 //	blackout        Launcher  nodes that lost power     their return, or Close, which waits
 //	expire          Launcher  the end of a fault        Close, which waits
+//	supervise       Launcher  a node's crash            Close, which waits; only with Config.Restart
+//	restart         Launcher  a crashed node            its return, or Close, which waits
 //	drain           Launcher  a node that leaves        its going, or Close, which waits
 //	follow          Launcher  the next directory        Close, which waits
 //	run             monkey    the next fault            its time, stop, or Close, which waits
