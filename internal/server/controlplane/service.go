@@ -2,6 +2,7 @@ package controlplane
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 const (
 	launcherTimeout  = 2 * time.Minute // a revive copies what its node has missed
 	directoryTimeout = 10 * time.Second
+	majorityTimeout  = 4 * time.Second
 	maxRequests      = 64 // that this node executes at once; more fail with Busy
 )
 
@@ -94,9 +96,7 @@ func (s *Service) serve(m *message.Message) *message.Message {
 	default:
 		a = m.Fail(err)
 	}
-	if a.Status != message.Unavailable { // this node may be cut off while another is not
-		a.Value = message.FromLauncher
-	}
+	a.Value = message.FromLauncher
 	return a
 }
 
@@ -108,6 +108,9 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 	case m.Op == message.NODEREMOVE:
 		return s.remove(ctx, m)
 	case m.Op == message.RAISE:
+		if _, err := s.decided(ctx, "upgrade the data format"); err != nil {
+			return nil, err
+		}
 		return s.host.Heap().Raise(ctx)
 	case m.Op == message.FAULT, m.Op == message.HEAL, m.Op == message.FAULTS && m.Size != message.AllProcesses:
 		return s.cfg.Faults(ctx, m)
@@ -115,10 +118,24 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 	return nil, control.NoLauncher(m)
 }
 
+// decided returns the current directory. It gives up before a shell does, so that the user learns why.
+func (s *Service) decided(ctx context.Context, action string) (*message.Directory, error) {
+	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
+	defer cancel()
+	d, err := s.host.Heap().Decided(ctx)
+	if err != nil {
+		return nil, message.Errorf(message.Unavailable, "cannot %s: node %s cannot reach a majority of the directory's owners; nothing was changed; run `status` to see which nodes to restart", action, s.host.ID())
+	}
+	return d, nil
+}
+
 // remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
 func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
 	id, polls := message.NodeID(min(m.Value, message.MaxNodes)), m.Size == 1
-	d, err := s.host.Heap().Decided(ctx)
+	d, err := s.decided(ctx, "remove node "+id.String())
+	if err != nil && polls { // the removal goes on, so the client should go on waiting
+		return message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving, but the directory has no majority", id)}, nil
+	}
 	if err != nil {
 		return message.Removal{}, err
 	}
