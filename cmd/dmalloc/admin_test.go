@@ -116,7 +116,7 @@ func TestLaunchersLastNodeIsRemoved(t *testing.T) {
 	f.run(1, exec.Command(binary, "node", "--join", address, "--listen", f.address(1), "--http", f.ip(1)+":8000", "--data", f.data(1)))
 	f.ready(1)
 
-	if status, body, _ := request(t, "POST", f.url(1)+"/v1/faults", `{"fault":"slow 0 1 1ms"}`, "", nil); status != http.StatusCreated {
+	if status, body, _ := request(t, "POST", f.url(1)+"/v1/faults", `{"fault":"clock 0 +1ms"}`, "", nil); status != http.StatusCreated {
 		t.Errorf("%d %s", status, body)
 	}
 	fmt.Fprintln(commands, "node remove 0\nheal\nfaults")

@@ -69,10 +69,10 @@ func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
 			continue
 		}
 		if err := s.host.Heap().Dismiss(ctx, id); err != nil {
-			s.host.Log().Warn("failed to remove a replaced node", "member", id, "error", err)
+			s.host.Log().Warn("failed to remove a replaced node", "node", id, "error", err)
 			return false
 		}
-		s.host.Log().Info("removing a replaced node", "member", id, "reason", why)
+		s.host.Log().Info("removing a replaced node", "node", id, "reason", why)
 	}
 	_, err = s.host.Heap().Decided(ctx) // so that the next tick sees the removals
 	return all && err == nil
