@@ -181,13 +181,12 @@ func (d *deployment) follow(heading string, engine func(line string)) {
 	}
 }
 
-// exercise checks that the running cluster is confined, writes backups, and keeps its data when containers are replaced.
+// exercise checks that the running cluster is confined, writes and restores backups, and keeps its data when containers are replaced.
 func (d *deployment) exercise() {
 	all := d.containers
 	dmalloc := func(c *container, args ...string) string {
 		return d.output(c.exec(slices.Concat([]string{"dmalloc"}, args, []string{"--certs", "/etc/dmalloc/certs"})...))
 	}
-	dmalloc(all[0], "shell", "--timeout", "1m", "-e", "-c", storeSample)
 	for _, c := range all {
 		status := d.output(c.exec("cat", "/proc/1/status"))
 		if !strings.Contains(status, "Name:\tdmalloc\n") || strings.Contains(status, "Uid:\t0\t") {
@@ -198,8 +197,17 @@ func (d *deployment) exercise() {
 		}
 		d.await("a backup in "+c.name, func() error { return succeeds(c.exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")) })
 	}
+	backup := strings.Fields(d.output(all[0].exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")))[0]
+	dmalloc(all[0], "shell", "--timeout", "1m", "-e", "-c", "snap load "+backup+"; snap restore last --yes; "+storeSample)
+
+	d.t.Log("one container is replaced, and loses its data")
 	d.down(syscall.SIGTERM, all[0])
+	data := slices.IndexFunc(all[0].mounts, func(m [3]string) bool { return m[1] == "/var/lib/dmalloc" })
+	d.sh(`find "$1" -mindepth 1 ! -name lost+found -delete`, all[0].mounts[data][0])
 	d.up(all[0])
+	all[0].on.awaitLog("new incarnation")
+
+	d.t.Log("all containers are killed and replaced")
 	d.down(syscall.SIGKILL, all...)
 	d.up(all[2], all[0], all[1])
 	dmalloc(all[1], "status", "--wait", "90s")
