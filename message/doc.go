@@ -365,6 +365,14 @@
 // class in a node's hello is set, a u32 length and that many bytes follow the frame. This happens only for a hello to
 // destination 0xffffffff from the node's own Unix user, and a client may skip them.
 //
+// A client whose hello has incarnation 1 gets the challenge even if it runs as the node's Unix user, so that its token's role
+// applies. If its token is refused, that user still receives the node's hello.
+//
+// A token or certificate may have the role read-only or read-write. A request that needs a higher role ([Message.Needs]) is
+// answered Forbidden. A node serves the logged requests of a read-only client under aliases of its client and txn, so such a
+// client can end only its own transactions. For its REGPUT, a node stores the value of a replica whose tag is at least the
+// request's, and answers Conflict if it finds none; the client then begins the read again.
+//
 // From format 6 on, the hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
 // Older programs refuse such a hello, so they never receive an entry that they cannot apply.
 //

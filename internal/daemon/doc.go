@@ -5,6 +5,8 @@
 //	Standalone  --peers: an empty node waits for the listed nodes, then creates or joins their cluster (enter.go)
 //	            --join:  an empty node asks a member for a new ID (join.go)
 //
+// log.go formats the log, and notify.go reports to systemd.
+//
 // A standalone node stores the outcome in join.json (membership.go). With that file, it starts immediately, and package
 // discovery looks for the others.
 //

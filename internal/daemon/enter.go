@@ -33,7 +33,7 @@ func (s *standalone) enter(ctx context.Context) error {
 		return err
 	}
 	if s.guard != nil && s.Node.Certs == "" && len(s.guard.Keys()) == 0 {
-		return message.Errorf(message.InvalidArgument, "every token in --token-file has scopes, so the nodes cannot authenticate each other; add a token without scopes, or use --certs")
+		return message.Errorf(message.InvalidArgument, "every token in --token-file has a role or scopes that limit it, so the nodes cannot authenticate each other; add a token on a line of its own, or use --certs")
 	}
 	own, id, err := s.provisional(message.NodeID(slices.Index(s.Peers, address)))
 	if err != nil {

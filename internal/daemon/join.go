@@ -157,7 +157,7 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 		s.guard, s.me.Guarded = nil, false
 		return nil
 	case peer.Guard == nil && len(s.guard.Keys()) == 0:
-		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token without scopes)", address)
+		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token with full access)", address)
 	}
 	s.guard, s.me.Guarded = auth.NewGuard(slices.Concat(s.Node.Tokens, peer.Guard.Tokens())), true
 	if s.Node.Tokens == nil {
