@@ -87,7 +87,7 @@ func serverRoutes() []route {
 			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: (*call).metrics},
 		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).healthz},
 		{method: "GET", path: "/status/", name: "status", scope: full, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: (*call).pong},
-		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
+		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
 		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, handle: (*call).openapi},
 	}
 }

@@ -1,0 +1,176 @@
+//go:build long
+
+package main
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// releasedCommit is the last release, which has format 5 and no --peers.
+const releasedCommit = "6d5d00b"
+
+// releasedBinary returns the program of the last release: the one that DMALLOC_RELEASED names, or else one that it builds
+// from the git history.
+func releasedBinary(t *testing.T) string {
+	if path := os.Getenv("DMALLOC_RELEASED"); path != "" {
+		return path
+	}
+	run := func(dir string, args ...string) error {
+		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%v: %w\n%s", args, err, out)
+		}
+		return nil
+	}
+	if err := run("../..", "git", "cat-file", "-e", releasedCommit+"^{commit}"); err != nil {
+		t.Skipf("the git history with commit %s is not available; fetch it, or set DMALLOC_RELEASED to that commit's program: %v", releasedCommit, err)
+	}
+	dir := t.TempDir()
+	archive, program := filepath.Join(dir, "source.tar"), filepath.Join(dir, "dmalloc-released")
+	err := run("../..", "git", "archive", "-o", archive, releasedCommit)
+	if err == nil {
+		err = run(dir, "tar", "-xf", archive)
+	}
+	if err == nil {
+		err = run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./cmd/dmalloc")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program
+}
+
+// consecutivePorts returns the first of n free ports on loopback, below the range that the kernel assigns.
+func consecutivePorts(t *testing.T, n int) int {
+	var err error
+	for range 20 {
+		first := 20000 + rand.IntN(10000)
+		for i := range n {
+			var l net.Listener
+			if l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i)); err != nil {
+				break
+			}
+			_ = l.Close()
+		}
+		if err == nil {
+			return first
+		}
+	}
+	t.Fatal(err)
+	return 0
+}
+
+// A cluster of the last release, with a launcher's three nodes and one that joined, moves to this version under load.
+func TestLongRollingUpgrade(t *testing.T) {
+	released := releasedBinary(t)
+	const joined, launcher = 3, 4 // as hosts of the fleet
+	f := newFleet(t, 4)
+	port := consecutivePorts(t, 8)
+	address := func(i int) string { return fmt.Sprint("127.0.0.1:", port+i) }
+	httpAddress := func(i int) string { return address(4 + i) }
+	url := func(i int) string { return "http://" + httpAddress(i) }
+	data := func(i int) string { return filepath.Join(f.dir, "data", fmt.Sprint("node-", i)) }
+	probe := func(i int) int {
+		status, _, _ := request(t, "GET", url(i)+"/readyz", "", "", nil)
+		return status
+	}
+	ready := func(i int) {
+		t.Helper()
+		f.await(fmt.Sprint("the readiness of node ", i), func() bool { return probe(i) == http.StatusOK })
+	}
+	shell := func(i int, commands string) (string, int) {
+		return command(t, "shell", "--connect", address(i), "--timeout", "1m", "-y", "-e", "-c", commands)
+	}
+	refused := func(why string) {
+		t.Helper()
+		if said, status := shell(0, "upgrade"); status == 0 || !strings.Contains(said, why) {
+			t.Fatalf("`upgrade` should be refused with %q; status %d:\n%s", why, status, said)
+		}
+	}
+	join := func(program string) *exec.Cmd {
+		return exec.Command(program, "node", "--join", address(0), "--listen", address(joined), "--http", httpAddress(joined), "--data", f.data(joined))
+	}
+	restart := func(i int) {
+		t.Helper()
+		f.run(i, exec.Command(binary, "node", "--peers", strings.Join([]string{address(0), address(1), address(2)}, ","),
+			"--listen", address(i), "--http", httpAddress(i), "--data", data(i)))
+		ready(i)
+	}
+
+	up := exec.Command(released, "up", "-y", "-n", "3", "--memory", "16MiB", "--timeout", "1m", "--port", fmt.Sprint(port), "--http", httpAddress(0), "--data", filepath.Dir(data(0)))
+	console, err := up.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.run(launcher, up)
+	f.awaitLog(launcher, "another shell")
+	if said, status := shell(0, storeSample); status != 0 {
+		t.Fatal(said)
+	}
+	f.run(joined, join(released))
+	f.awaitLog(joined, "node 3 is ready")
+	load := startLoad(t, []string{address(0), address(1), address(2), address(joined)}, url(joined))
+	f.await("replicas on node 3", func() bool {
+		d, err := load.conns[0].Directory(within(t, requestLimit))
+		return err == nil && len(d.Registers.Members) == 4 && len(d.Registers.Next) == 0 && !slices.ContainsFunc(d.Companies, func(c message.Company) bool { return c.Changing() })
+	})
+
+	for i := range 3 {
+		load.progress(f)
+		if i < 2 {
+			fmt.Fprintf(console, "kill %d\n", i)
+			f.awaitLog(launcher, fmt.Sprintf("node %d killed", i))
+		} else if _, _ = io.WriteString(console, "exit\n"); f.wait(launcher) != 0 {
+			t.Fatal("the launcher failed")
+		}
+		load.progress(f)
+		restart(i)
+	}
+	load.postTo(url(0))
+	refused("node 3 runs a version that supports formats up to 5")
+	f.stop(joined)
+	refused("node 3 is unreachable")
+	load.progress(f)
+	f.run(joined, join(binary))
+	ready(joined)
+
+	if said, status := shell(0, "upgrade"); status != 0 {
+		t.Fatalf("`upgrade`: status %d:\n%s", status, said)
+	}
+	load.progress(f)
+	if d, err := load.conns[0].Decided(within(t, requestLimit)); err != nil || d.Format() != directory.Latest {
+		t.Fatalf("after `upgrade`: %v, %v", d, err)
+	}
+
+	// The old program can neither return nor join, and the new one restarts from the upgraded files.
+	f.stop(joined)
+	for _, old := range []*exec.Cmd{join(released), exec.Command(released, "node", "--join", address(0))} {
+		f.run(joined, old)
+		if status := f.wait(joined); status == 0 || !strings.Contains(f.log(joined), " 6, ") {
+			t.Fatalf("%v: status %d; it should fail and name format 6", old.Args, status)
+		}
+	}
+	f.run(joined, join(binary))
+	ready(joined)
+	f.stop(1)
+	restart(1)
+	load.progress(f)
+	load.judge()
+	if said, status := shell(1, readSample+"; verify"); status != 0 || !strings.Contains(said, "important") || !strings.Contains(said, "durable") {
+		t.Errorf("status %d:\n%s", status, said)
+	}
+}

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"testing"
+
+	"dmalloc/message"
+)
+
+func TestSuccessor(t *testing.T) {
+	own := message.ReplicaStatus{Company: 1, Applied: 5000}
+	owners := []message.Owner{{Node: 1, Replica: 2}, {Node: 2, Replica: 3}}
+	peer := func(replica, applied uint64, leads int) *candidate {
+		return &candidate{leads: leads, NodeStatus: message.NodeStatus{CaughtUp: true, Replicas: []message.ReplicaStatus{{Company: 1, Replica: replica, Applied: applied}}}}
+	}
+	master, starting := peer(3, 5000, 9), peer(2, 5000, 0)
+	master.master, starting.CaughtUp = true, false
+	for name, c := range map[string]struct {
+		one, two     *candidate
+		want         message.NodeID
+		found, later bool
+	}{
+		"the one that leads less": {peer(2, 5000, 2), peer(3, 5000, 1), 2, true, false},
+		"the master":              {peer(2, 5000, 0), master, 2, true, false},
+		"not one that starts":     {starting, peer(3, 5000, 9), 2, true, false},
+		"not one that lags":       {peer(2, 10, 0), peer(3, 5000, 9), 2, true, true},
+		"not another replica":     {peer(7, 5000, 0), nil, 0, false, true},
+		"no answer yet":           {&candidate{}, nil, 0, false, true},
+		"all are gone":            {nil, nil, 0, false, false},
+	} {
+		to, found, later := successor(owners, own, map[message.NodeID]*candidate{1: c.one, 2: c.two})
+		if to.Node != c.want || found != c.found || later != c.later {
+			t.Errorf("%s: node %s, found %v, later %v", name, to.Node, found, later)
+		}
+	}
+}
