@@ -1,9 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,9 +60,10 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 					}
 					return err
 				case err != nil:
-				case report.State == health.Healthy || final():
+				case statusOf(report, wait > 0) == exitOK || final():
 					defer c.Close()
-					return f.printStatus(ctx, c.Heap, report)
+					printed := repl.Run(ctx, repl.Options{Heap: examined{c.Heap, report}, Commands: []string{"status"}, Output: f.output, Version: version()})
+					return exit{status: cmp.Or(statusOf(report, wait > 0), printed)}
 				default:
 					_ = c.Close()
 				}
@@ -72,7 +74,7 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 	where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
 	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting")
-	fl.DurationVar(&wait, "wait", 0, "repeat the check for up to this long, until the cluster is healthy")
+	fl.DurationVar(&wait, "wait", 0, "repeat the check for up to this long, until the cluster is healthy and no node is catching up; otherwise fail")
 	return cmd
 }
 
@@ -100,13 +102,14 @@ type examined struct {
 
 func (e examined) Status(context.Context) (health.Report, error) { return e.report, nil }
 
-func (f *sessionFlags) printStatus(ctx context.Context, heap *client.Heap, report health.Report) error {
-	status := repl.Run(ctx, repl.Options{Heap: examined{heap, report}, Commands: []string{"status"}, Out: os.Stdout, Output: f.output, Version: version()})
-	switch report.State {
-	case health.Degraded:
-		status = exitDegraded
-	case health.Unavailable:
-		status = exitUnavailable
+// statusOf returns the exit status for a report. With settled, a node that is catching up counts as degraded, because a
+// rolling restart must not stop the next node yet.
+func statusOf(r health.Report, settled bool) int {
+	switch {
+	case r.State == health.Unavailable:
+		return exitUnavailable
+	case r.State == health.Degraded, settled && slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.CatchingUp }):
+		return exitDegraded
 	}
-	return exit{status: status}
+	return exitOK
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -84,4 +85,11 @@ func TestStatusAndAddressLists(t *testing.T) {
 	f.network = newNetwork
 	f.start(0, 1, 2)
 	write("after all addresses changed")
+}
+
+func TestStatusWaitsForNodesThatCatchUp(t *testing.T) {
+	r := health.Report{State: health.Healthy, Nodes: []health.Node{{}, {CatchingUp: true}}}
+	if once, waiting := statusOf(r, false), statusOf(r, true); once != exitOK || waiting != exitDegraded {
+		t.Errorf("status %d, and %d with --wait", once, waiting)
+	}
 }
