@@ -130,3 +130,13 @@ func TestNodeErrorsAreJSON(t *testing.T) {
 		}
 	}
 }
+
+func TestUpIgnoresNodeVariables(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	cmd := exec.Command(binary, "up", "-q", "-n", "1", "-c", "m 100; w _ 5 hello; r _ 5")
+	cmd.Env = append(os.Environ(), "DMALLOC_PEERS=127.0.0.1:1", "DMALLOC_CONFIG=missing", "DMALLOC_LOG_LEVEL=debug", "DMALLOC_MEMORY=invalid")
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "hello\n") || strings.Contains(string(out), "level=") {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -62,5 +63,26 @@ func TestRepeats(t *testing.T) {
 		if _, keep := p.admit(fmt.Sprint(i), now); !keep || len(p.seen) > maxRepeats {
 			t.Fatalf("line %d: kept %v, %d remembered", i, keep, len(p.seen))
 		}
+	}
+}
+
+type lineWriter chan string
+
+func (w lineWriter) Write(p []byte) (int, error) {
+	w <- string(p)
+	return len(p), nil
+}
+
+func TestCaptureStderr(t *testing.T) {
+	original, lines := os.Stderr, make(lineWriter, 1)
+	if err := CaptureStderr(NewLogger(lines, LogOptions{JSON: true})); err != nil {
+		t.Fatal(err)
+	}
+	captured := os.Stderr
+	os.Stderr = original
+	defer captured.Close()
+	fmt.Fprintln(captured, "a \"child\"\x1b[2J")
+	if line := <-lines; !strings.HasSuffix(line, `"text":"a \"child\"\u001b[2J"}`+"\n") {
+		t.Error(line)
 	}
 }
