@@ -328,7 +328,8 @@ func (w *workload) resume() {
 	ctx, stop := context.WithCancel(w.t.Context())
 	w.stop = stop
 	for n := range workloadClients {
-		address := w.hosts[n%len(w.hosts)].ip + ":7000"
+		all, first := strings.Split(w.list(":7000"), ","), n%len(w.hosts)
+		address := strings.Join(slices.Concat(all[first:], all[:first]), ",")
 		w.tasks.Go(func() { w.work(ctx, n, address) })
 	}
 }
@@ -344,7 +345,7 @@ func (w *workload) work(ctx context.Context, n int, address string) {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return
 		}
-		conn, _ = client.DialWith(ctx, address, w.options) // fails while the node is down
+		conn, _ = client.DialWith(ctx, address, w.options) // fails while the nodes are down
 	}
 	defer conn.Close()
 	// After a failure the client only reads until it gets a reply, because each change of unknown outcome slows the checker.
