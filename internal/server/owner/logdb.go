@@ -32,7 +32,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback,
 	if f.onGrid { // Dragonboat makes its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return newReadCache(pieces{&stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
+	return newReadCache(&pieces{ILogDB: &stateLog{ILogDB: committing{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }

@@ -1,6 +1,9 @@
 package owner
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
@@ -14,16 +17,40 @@ const (
 	pieceEntries = 256     // each is looked up by itself, which takes about a tenth of a millisecond
 )
 
+// While clients write, every commit makes the leader read another piece for a follower that has restarted, and the next
+// write waits for it. So a log that has just been appended to is read in smaller pieces.
+const (
+	busyEntries = 24
+	busyFor     = 50 * time.Millisecond // after an append
+)
+
 // pieces is a log of which no more than a piece is read at once.
-type pieces struct{ raftio.ILogDB }
+type pieces struct {
+	raftio.ILogDB
+	busyUntil [256]atomic.Int64 // time since began, by the shard's lowest byte; a collision only makes pieces smaller
+}
+
+func (p *pieces) SaveRaftState(updates []pb.Update, worker uint64) error {
+	err := p.ILogDB.SaveRaftState(updates, worker)
+	for i := range updates {
+		if u := &updates[i]; len(u.EntriesToSave) > 0 {
+			p.busyUntil[byte(u.ShardID)].Store(int64(time.Since(began) + busyFor))
+		}
+	}
+	return err
+}
 
 // IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that there are more; it then leaves out
 // the last one of them, if it is not the only one.
-func (p pieces) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+func (p *pieces) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
-	most, end := min(maxSize, pieceBytes), min(high, low+pieceEntries)
+	count := uint64(pieceEntries)
+	if int64(time.Since(began)) < p.busyUntil[byte(shard)].Load() {
+		count = busyEntries
+	}
+	most, end := min(maxSize, pieceBytes), min(high, low+count)
 	had := uint64(len(ents))
 	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, most)
 	if err == nil && (size > most || end < high && uint64(len(ents))-had == end-low) {

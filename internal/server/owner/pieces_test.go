@@ -3,6 +3,7 @@ package owner
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -47,9 +48,27 @@ func TestLogIsReadInPieces(t *testing.T) {
 		{"its term", 1 << 20, 2, 0, 1, true, 0},
 	} {
 		l := &longLog{entry: row.entry}
-		ents, size, err := pieces{l}.IterateEntries(nil, 0, 1, 1, 1, row.high, row.most)
+		ents, size, err := (&pieces{ILogDB: l}).IterateEntries(nil, 0, 1, 1, 1, row.high, row.most)
 		if err != nil || len(ents) != row.entries || size > row.most != row.more || l.most != row.asked {
 			t.Errorf("%s: %d entries, more: %v, asked for %d bytes, %v", row.name, len(ents), size > row.most, l.most, err)
+		}
+	}
+}
+
+func (*longLog) SaveRaftState([]pb.Update, uint64) error { return nil }
+
+func TestBusyLogIsReadInSmallPieces(t *testing.T) {
+	p := &pieces{ILogDB: &longLog{entry: 100}}
+	if err := p.SaveRaftState([]pb.Update{{ShardID: 1, EntriesToSave: make([]pb.Entry, 1)}, {ShardID: 2}}, 0); err != nil {
+		t.Fatal(err)
+	}
+	if p.busyUntil[1].Load() == 0 {
+		t.Fatal("an append does not make the log busy")
+	}
+	p.busyUntil[1].Add(int64(time.Hour))
+	for shard, want := range map[uint64]int{1: busyEntries, 2: pieceEntries} {
+		if ents, size, err := p.IterateEntries(nil, 0, shard, 1, 1, 1000, 1<<20); err != nil || len(ents) != want || size <= 1<<20 {
+			t.Errorf("shard %d: %d entries, size %d, %v", shard, len(ents), size, err)
 		}
 	}
 }
