@@ -152,6 +152,14 @@ func (j *judge) cluster() {
 	if len(c.Versions) > 1 {
 		j.warn("the nodes run %d different versions (%s); restart the nodes that run an older one", len(c.Versions), strings.Join(c.Versions, ", "))
 	}
+	// A cluster that was created with fewer nodes than replicas is compared with its original size.
+	if c.Nodes < min(s.Replicas, s.Nodes) {
+		tolerated := "no node failure"
+		if n := (c.Nodes - 1) / 2; n > 0 {
+			tolerated = "only " + count(n, "node failure")
+		}
+		j.warn("nodes were removed, so each company has %s instead of %d and tolerates %s; add a node", count(c.Nodes, "owner"), s.Replicas, tolerated)
+	}
 	j.report.Cluster = c
 }
 
@@ -241,6 +249,10 @@ func (j *judge) verdict(needs []need) {
 		r.Verdict += "; " + alternatives(sets, j.states)
 		if !exact && len(sets) == 1 {
 			r.Verdict += " (fewer nodes may be enough)"
+		}
+		// Without a launcher, a node that has lost its data looks like one that is down, and it cannot rejoin without the directory.
+		if slices.Contains(lost, 0) && slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }) {
+			r.Verdict += "; if those nodes have lost their data, restore the cluster from a backup"
 		}
 	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
 		r.Verdict += "; restarting nodes will not help; see the reason given for each company"
