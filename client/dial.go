@@ -89,11 +89,11 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		if err == nil {
 			err = a.Err()
 		}
-		if err == nil {
-			err = json.Unmarshal(a.Data, into)
-		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", op, err)
+			return nil, err
+		}
+		if err := json.Unmarshal(a.Data, into); err != nil {
+			return nil, fmt.Errorf("invalid reply from the node: %w", err)
 		}
 	}
 	if n := d.Node(home); n != nil {

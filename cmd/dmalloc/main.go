@@ -80,6 +80,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 	}
 	cmd.Flags().BoolP("help", "h", false, "show this help")
 	cmd.Flags().BoolP("version", "v", false, "print the version")
+	cmd.SetFlagErrorFunc(suggestFlag)
 	readNumbers(cmd)
 	return cmd
 }

@@ -110,7 +110,7 @@ addresses change. It prints {"event":"listening",…}, {"event":"ready"} and {"e
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.report(f.run(cmd)) },
 	}
 	f.add(cmd)
-	cmd.SetFlagErrorFunc(f.refuse)
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return f.refuse(cmd, suggestFlag(cmd, err)) })
 	return cmd
 }
 

@@ -119,7 +119,7 @@ func TestNodeAsAService(t *testing.T) {
 func TestNodeErrorsAreJSON(t *testing.T) {
 	slow.Skip(t)
 	for want, args := range map[string][]string{
-		"unknown flag: --peer":    {"--peer", "a"},
+		"did you mean --peers":    {"--peer", "a"},
 		"unknown command":         {"extra"},
 		"--peers requires --data": {"--peers", "127.0.0.1:1"},
 		"no such file":            {"--config", filepath.Join(t.TempDir(), "missing")},

@@ -248,8 +248,12 @@ func (c *Config) settle(found *kept) (message.Settings, error) {
 	}
 	for _, company := range ring.Plan(s, nil).Companies[1:] {
 		if company.Capacity == 0 {
-			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %d companies; set --memory to at least %s",
-				message.SizeText(s.Memory), s.Companies, message.FormatSize(ring.PieceSize))
+			companies := fmt.Sprintf("%d companies", s.Companies)
+			if s.Companies == 1 {
+				companies = "1 company"
+			}
+			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %s; set --memory to at least %s",
+				message.SizeText(s.Memory), companies, message.FormatSize(ring.PieceSize))
 		}
 	}
 	var id [8]byte

@@ -1,15 +1,37 @@
 package daemon
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
 	"dmalloc/certs"
 	"dmalloc/message"
 )
 
-// certificate loads the certificate of a node, or returns nil if the cluster has none.
+// certificate loads the certificate of a node, or returns nil if the cluster has none. An error has the one remedy that
+// fits its cause.
 func (s *standalone) certificate(id message.NodeID) (*certs.Config, error) {
-	c, err := loadCertificate(s.Node.Certs, id)
-	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "cannot load the certificate of node %s: %v; copy node-%[1]s.crt and node-%[1]s.key to this host, or create them with `dmalloc certs %[3]s --renew --nodes %[4]d`", id, err, s.Node.Certs, id+1)
+	dir := s.Node.Certs
+	c, err := loadCertificate(dir, id)
+	if err == nil {
+		return c, nil
 	}
-	return c, nil
+	missing := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	why := err.Error()
+	if e, ok := errors.AsType[*message.Error](err); ok {
+		why = (&message.Error{Code: e.Code, Text: e.Text, Err: e.Err}).Error() // without the name of the Go function
+	}
+	switch name := "node-" + id.String(); {
+	case missing("."):
+		return nil, message.Errorf(message.InvalidArgument, "cannot load the certificates: directory %s does not exist; set --certs to a directory with the files that `dmalloc certs` created", dir)
+	case !missing("ca.crt") && missing(name+".crt"):
+		why = fmt.Sprintf("%s has no %s.crt; copy %[2]s.crt and %[2]s.key from the directory that has ca.key (`dmalloc certs DIR --renew --nodes %[3]d` creates them there)", dir, name, id+1)
+	}
+	return nil, message.Errorf(message.InvalidArgument, "cannot load the certificate of node %s: %s", id, why)
 }
