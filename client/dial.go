@@ -22,6 +22,7 @@ type Conn struct {
 	Control *Control // reaches the launcher; nil for a Conn that Connect made
 	carrier *wire
 	options Options
+	early   bool // the dialled node was still starting, so the addresses that it gave may be out of date
 }
 
 // Close ends the connections.
@@ -56,6 +57,9 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 		return nil, err
 	}
 	c.carrier.seeker = newSeeker(c, addresses)
+	if c.early {
+		c.carrier.seeker.start()
+	}
 	return c, nil
 }
 
@@ -111,7 +115,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if err != nil {
 		return nil, err
 	}
-	c.options = given
+	c.options, c.early = given, !s.CaughtUp
 	control.SetNodes(c.Heap)
 	return c, nil
 }

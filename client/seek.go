@@ -15,7 +15,8 @@ const (
 )
 
 // seeker finds the cluster again when no node answers at its known address. It dials the addresses that were given to Dial,
-// whose names may lead to other machines by now.
+// whose names may lead to other machines by now. It also searches until it finds a node that has finished starting, because an
+// earlier one may not know where the others have moved, and no request would reveal that while this node leads.
 type seeker struct {
 	addresses []string
 	options   Options
@@ -46,10 +47,12 @@ func (s *seeker) start() {
 	}
 	s.running = true
 	s.task.Go(func() {
-		s.search()
-		select {
-		case <-time.After(seekPause):
-		case <-s.ctx.Done():
+		for again := true; again && s.ctx.Err() == nil; {
+			again = s.search()
+			select {
+			case <-time.After(seekPause):
+			case <-s.ctx.Done():
+			}
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -57,7 +60,8 @@ func (s *seeker) start() {
 	})
 }
 
-func (s *seeker) search() {
+// search takes the directory of the first node that answers, and reports whether that node was still starting.
+func (s *seeker) search() (early bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, seekTimeout)
 	defer cancel()
 	cluster := s.heap.directory().Settings.Cluster
@@ -73,6 +77,7 @@ func (s *seeker) search() {
 		s.heap.setDirectory(c.directory())
 		_ = c.Close()
 	}
+	return err == nil && c.early
 }
 
 func (s *seeker) close() {

@@ -329,7 +329,7 @@ func (w *workload) resume() {
 	w.stop = stop
 	for n := range workloadClients {
 		all, first := strings.Split(w.list(":7000"), ","), n%len(w.hosts)
-		address := strings.Join(slices.Concat(all[first:], all[:first]), ",")
+		address := all[first]
 		w.tasks.Go(func() { w.work(ctx, n, address) })
 	}
 }
