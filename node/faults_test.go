@@ -1,6 +1,7 @@
 package node
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ func TestSetFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer link.Close()
-	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}}, transport: link, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	n.SetFaults(fault.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]fault.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
 	if full, slow := n.disk.State(); !full || slow != time.Second {
 		t.Errorf("the disk is %v, %v", full, slow)

@@ -93,6 +93,10 @@ func snapshotLimits() area {
 			defer u.must("snap every off")
 			return u.shell("snap every 24h --keep %d", n)
 		}},
+		{what: "length of the path of a backup directory", source: "message MaxBackupPath", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			defer u.must("snap every off")
+			return u.shell("snap every 24h --to /dev/null/%s", letters(n-len("/dev/null/"))) // nothing can be created there
+		}},
 		{what: "length of a note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("snap as %s", letters(n))
 		}},
