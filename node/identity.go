@@ -115,6 +115,7 @@ func openIdentity(dir string, cfg Config, seats []kept) (*identity, error) {
 type Stored struct {
 	ID          message.NodeID
 	Incarnation uint64
+	Boot        uint64 // the number of starts so far
 	Format      int // of the cluster, as far as the node has heard
 }
 
@@ -134,7 +135,7 @@ func ReadStored(dir string) (*Stored, error) {
 	if err != nil {
 		return nil, message.Errorf(message.Corrupt, "%s in %s is corrupt (%v); run `revive ID --wipe`", identityFile, dir, err)
 	}
-	return &Stored{found.Node, found.Incarnation, found.Version}, nil
+	return &Stored{found.Node, found.Incarnation, found.Boot, found.Version}, nil
 }
 
 // matches refuses the files of another cluster, node, version or incarnation.

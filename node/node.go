@@ -64,6 +64,9 @@ type Config struct {
 	Discovery *discovery.Peers
 	Founders  []founding.Founder // of a cluster that was created without a launcher
 	Drills    bool               // a node without a launcher accepts injected faults
+	// Announcing is called with the directory's entry for this node, before the node records its start there. An error stops
+	// the node. It may be nil.
+	Announcing func(recorded message.Node) error
 
 	Control string // where the launcher listens; empty if there is none
 	Peers   []message.Node

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -27,6 +28,10 @@ const (
 func (n *Node) announce() {
 	me := n.self()
 	me.Signs = n.receipts.Key().Public()
+	if err := n.checkRecord(); err != nil {
+		n.fail(err)
+		return
+	}
 	for n.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
 		err := n.heap.Change(ctx, message.BOOT, me)
@@ -48,6 +53,20 @@ func (n *Node) announce() {
 		case <-n.ctx.Done():
 		}
 	}
+}
+
+// checkRecord shows Config.Announcing the last start of this node that the directory has recorded.
+func (n *Node) checkRecord() error {
+	for n.cfg.Announcing != nil && n.ctx.Err() == nil {
+		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
+		d, err := n.heap.Decided(ctx)
+		cancel()
+		if err == nil {
+			return n.cfg.Announcing(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
+		}
+		wait.Sleep(n.ctx, 20*time.Millisecond)
+	}
+	return nil
 }
 
 // seeStart has this node see a directory that knows of its start: until then it does not act for its companies.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"net/http"
 	"os"
 	"os/exec"
@@ -152,4 +153,61 @@ func TestLaunchersNodesContinue(t *testing.T) {
 	f.start(0, 1, 2)
 	f.awaitLog(3, "node 3 is ready")
 	f.intact(3)
+}
+
+// A copy of a data directory lacks acknowledged writes. It is refused however often a service manager restarts it.
+func TestCopiesOfDataAreRefused(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, "--memory", "16MiB")
+	f.start(0, 1, 2)
+	f.ready(0, 1, 2)
+	f.stop(1)
+	copies := t.TempDir()
+	early, late := filepath.Join(copies, "early"), filepath.Join(copies, "late")
+	for _, to := range []string{early, late} {
+		if err := os.CopyFS(to, os.DirFS(f.data(1))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.start(1)
+	f.ready(1)
+	f.shell(1, storeSample)
+	f.awaitDirectory(0, "the restart", func(d *message.Directory) bool { return d.Nodes[1].Boot == 2 })
+	const older = "is an older copy of the files of node 1"
+
+	t.Log("the original is running")
+	f.kill(0, 2)
+	expect(t, f.command(2, "--data", early), exitUsage, "node 1, which is already running at "+f.address(1))
+
+	t.Log("a peer is up, so the copy is refused before it votes, and then also when no peer is up")
+	f.start(0)
+	f.ready(0)
+	f.kill(1)
+	expect(t, f.command(1, "--data", early), exitFailed, older)
+	f.kill(0)
+	expect(t, f.command(1, "--data", early), exitFailed, older)
+
+	t.Log("the original is still accepted")
+	f.start(0, 1, 2)
+	f.ready(0, 1, 2)
+	f.intact(1)
+
+	t.Log("no peer is up, and restarts raise the copy's boot number above the original's")
+	f.kill(0, 1, 2)
+	for boot := 2; boot <= 6; boot++ {
+		if boot > 2 {
+			f.kill(1)
+		}
+		f.run(1, f.command(1, "--data", late))
+		f.await("the copy to start", func() bool {
+			var stored struct{ Boot int }
+			b, _ := os.ReadFile(filepath.Join(late, "join.json")) // Unmarshal fails then
+			return json.Unmarshal(b, &stored) == nil && stored.Boot == boot
+		})
+	}
+	f.start(0)
+	f.awaitLog(1, older)
+	if status := f.wait(1); status != exitFailed {
+		t.Errorf("the copy exited with status %d", status)
+	}
 }

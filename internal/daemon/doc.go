@@ -15,6 +15,8 @@
 //	    without its log.
 //	DAEMON3  A node with data never exits because its peers are away.
 //	DAEMON4  A node that joined a cluster with tokens does not start without tokens.
+//	DAEMON5  A node stores a boot number before it announces that start. If the directory has a later one, the files are an
+//	    older copy, and never start again (copies.go).
 //
 // While an empty node waits, a lobby (lobby.go) serves its two ports; closing the lobby waits for its goroutines.
 //

@@ -34,6 +34,7 @@ type membership struct {
 	Started     bool           `json:"started,omitempty"` // the node's other files exist (DAEMON2)
 	Guarded     bool           `json:"guarded,omitempty"` // the cluster that it joined has tokens (DAEMON4)
 	Removed     bool           `json:"removed,omitempty"` // it has left the cluster
+	starts
 
 	format int // the cluster's current data format, if it is known; Settings has the one that it was created with
 }
@@ -72,9 +73,11 @@ func readMembership(dir string) (membership, error) {
 		}
 		m.ID = stored.ID
 	}
+	var boot uint64
 	if hasFiles {
-		m.Incarnation, m.format = stored.Incarnation, stored.Format
+		m.Incarnation, m.format, boot = stored.Incarnation, stored.Format, stored.Boot
 	}
+	m.starts = m.next(boot)
 	return m, err
 }
 

@@ -89,6 +89,11 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	if s.me.Removed {
 		return s.removedError()
 	}
+	if s.me.ID != message.NoNode {
+		if err := s.refuseCopy(ctx); err != nil {
+			return err
+		}
+	}
 	if err := s.openPorts(ctx); err != nil {
 		return err
 	}
@@ -182,6 +187,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	s.Node.Join = me.Incarnation > 0 || int(me.ID) >= me.Settings.Nodes
 	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
 	c.Host, c.Found, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills
+	c.Announcing = s.beforeAnnouncing
 	c.Discovery = &discovery.Peers{Seeds: s.seeds(), Known: me.Nodes, Store: func(nodes []message.Node) error {
 		return s.update(func(m *membership) { m.Nodes = nodes })
 	}}
@@ -190,7 +196,7 @@ func (s *standalone) serve(ctx context.Context) error {
 		return Failure{err}
 	}
 	defer n.Close()
-	if err := s.update(func(m *membership) { m.Started = true }); err != nil {
+	if err := s.update(func(m *membership) { m.Started, m.Boot = true, m.current }); err != nil {
 		return Failure{err}
 	}
 	defer openControlSocket(s.Node, s.ports, s.guard).Close()

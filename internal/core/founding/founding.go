@@ -37,6 +37,8 @@ type Report struct {
 	Node    message.Node   `json:"node,omitzero"`
 	Record  *Record        `json:"record,omitempty"`
 	Known   []message.Node `json:"known,omitempty"` // the other members, with their addresses
+	// Recorded has the last start of each node that the member's directory knows of.
+	Recorded []message.Node `json:"recorded,omitempty"`
 }
 
 // Answer is the outcome of asking one address.

@@ -77,8 +77,10 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil { // DISCOVERY2
 		s.merge(theirs, false)
 	}
+	recorded := table{}
+	recorded.merge(s.host.Directory().Nodes, false)
 	a := m.Answer(message.Done, "")
-	a.Data = message.JSON(founding.Report{Cluster: s.cfg.Record.Settings.Cluster, Node: s.cfg.Self, Record: &s.cfg.Record, Known: s.current()})
+	a.Data = message.JSON(founding.Report{Cluster: s.cfg.Record.Settings.Cluster, Node: s.cfg.Self, Record: &s.cfg.Record, Known: s.current(), Recorded: recorded.list()})
 	reply(a)
 }
 

@@ -3,6 +3,7 @@ package owner
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 
 	"github.com/lni/dragonboat/v4/logger"
@@ -31,6 +32,9 @@ func (b *bridge) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf(form
 // Panicf must panic: Dragonboat counts on not returning from it.
 func (b *bridge) Panicf(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
+	if strings.HasPrefix(s, "invalid commitTo index") {
+		s += ": this node's log lacks entries that it has acknowledged, as when its data directory was restored from a copy; start it with an empty data directory"
+	}
 	b.l.Error(s)
 	panic(s)
 }

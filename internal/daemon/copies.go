@@ -1,0 +1,108 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/founding"
+	"dmalloc/internal/server/discovery"
+	"dmalloc/message"
+)
+
+// A copy of a data directory lacks the votes and writes that the original has made since. The directory refuses a boot number
+// that does not grow, but that is too weak for a service: every restart raises the number, until a copy has overtaken the
+// original. So a node compares the cluster's record with the last start that these files have announced (DAEMON5).
+
+// starts is the part of join.json that tells a data directory from its older copies.
+type starts struct {
+	Boot      uint64 `json:"boot,omitempty"`      // of the last start without a launcher
+	Announced uint64 `json:"announced,omitempty"` // the last boot number that may have been sent to the directory
+	Outdated  bool   `json:"outdated,omitempty"`  // the cluster has recorded a start that these files do not know
+
+	current uint64 // the boot number of this run
+}
+
+// next returns the starts for the run that follows the given boot number in identity.json.
+func (s starts) next(boot uint64) starts {
+	if s.Boot != boot { // a launcher or an older binary ran the node, and may have announced any start
+		s.Announced = boot
+	}
+	s.current = boot + 1
+	return s
+}
+
+// stragglerTime is how long a starting node waits for other peers after one member has answered.
+const stragglerTime = 300 * time.Millisecond
+
+// refuseCopy asks the peers that are up whether this node runs elsewhere, or has run with newer files. It is called before the
+// ports are open, so that nodes which start together do not wait for each other.
+func (s *standalone) refuseCopy(ctx context.Context) error {
+	if s.me.Outdated {
+		return s.outdatedError()
+	}
+	own, err := s.certificate(s.me.ID)
+	if err != nil {
+		return err
+	}
+	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
+	addresses := slices.Concat(s.seeds(), s.me.Known)
+	slices.Sort(addresses)
+	for _, a := range s.askMembers(ctx, prober, slices.Compact(addresses)) {
+		if n := a.Report.Node; n.ID == s.me.ID && n.Incarnation == s.me.Incarnation {
+			return message.Errorf(message.InvalidArgument, "%s holds the files of node %s, which is already running at %s; do not copy a data directory, but start a new node with an empty one", s.Node.Dir, n.ID, a.Address)
+		}
+		for _, recorded := range a.Report.Recorded {
+			if err := s.compare(recorded); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// askMembers returns the answers of this cluster's members.
+func (s *standalone) askMembers(ctx context.Context, prober discovery.Prober, addresses []string) (members []founding.Answer) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan founding.Answer, len(addresses))
+	for _, address := range addresses {
+		go func() { answers <- prober.Probe(ctx, address) }() // the loop below waits for it
+	}
+	for range addresses {
+		if a := <-answers; a.Report != nil && a.Report.Cluster == s.me.Settings.Cluster {
+			if members = append(members, a); len(members) == 1 {
+				defer time.AfterFunc(stragglerTime, cancel).Stop()
+			}
+		}
+	}
+	return members
+}
+
+// compare fails, now and at every later start, if the directory has recorded a start of this node that these files did not announce.
+func (s *standalone) compare(recorded message.Node) error {
+	s.mu.Lock()
+	own := message.Node{ID: s.me.ID, Incarnation: s.me.Incarnation, Boot: s.me.Announced}
+	s.mu.Unlock()
+	if recorded.ID != own.ID || recorded.Gone || discovery.Compare(recorded, own) <= 0 {
+		return nil
+	}
+	if err := s.update(func(m *membership) { m.Outdated = true }); err != nil {
+		s.Log.Warn("failed to mark the data directory as outdated", "error", err)
+	}
+	return s.outdatedError()
+}
+
+// beforeAnnouncing is node.Config.Announcing.
+func (s *standalone) beforeAnnouncing(recorded message.Node) error {
+	if err := s.compare(recorded); err != nil {
+		return err
+	}
+	return s.update(func(m *membership) { m.Boot, m.Announced = m.current, m.current })
+}
+
+func (s *standalone) outdatedError() error {
+	return message.Errorf(message.Corrupt, "%s is an older copy of the files of node %s: the node has since run with other files, so these may lack acknowledged writes; "+
+		"use its newest data directory, or start it with an empty one to copy the data from the other nodes", s.Node.Dir, s.me.ID)
+}
