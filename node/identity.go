@@ -116,7 +116,7 @@ type Stored struct {
 	ID          message.NodeID
 	Incarnation uint64
 	Boot        uint64 // the number of starts so far
-	Format      int // of the cluster, as far as the node has heard
+	Format      int    // of the cluster, as far as the node has heard
 }
 
 // ReadStored reads the identity in a data directory. It returns nil if dir has no node's files.

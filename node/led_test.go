@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"runtime"
 	"testing"
@@ -35,7 +36,7 @@ func TestDeadLeaderLedUntilItsLastSign(t *testing.T) {
 	for id, tr := range map[message.NodeID]*transport.Transport{0: leader, 1: here} {
 		tr.SetPeers(map[message.NodeID]transport.Peer{1 - id: {Address: listener.Addr().String()}})
 	}
-	n := &Node{cfg: Config{ID: 1}, transport: here, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{cfg: Config{Log: slog.New(slog.DiscardHandler), ID: 1}, transport: here, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	n.led(1, 2, 0)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
