@@ -95,10 +95,11 @@ func TestLongRollingUpgrade(t *testing.T) {
 	shell := func(i int, commands string) (string, int) {
 		return command(t, "shell", "--connect", address(i), "--timeout", "1m", "-y", "-e", "-c", commands)
 	}
-	refused := func(why string) {
+	refused := func(anyOf ...string) {
 		t.Helper()
-		if said, status := shell(0, "upgrade"); status == 0 || !strings.Contains(said, why) {
-			t.Fatalf("`upgrade` should be refused with %q; status %d:\n%s", why, status, said)
+		said, status := shell(0, "upgrade")
+		if status == 0 || !slices.ContainsFunc(anyOf, func(why string) bool { return strings.Contains(said, why) }) {
+			t.Fatalf("`upgrade` should be refused with one of %q; status %d:\n%s", anyOf, status, said)
 		}
 	}
 	join := func(program string) *exec.Cmd {
@@ -141,7 +142,8 @@ func TestLongRollingUpgrade(t *testing.T) {
 		restart(i)
 	}
 	load.postTo(url(0))
-	refused("node 3 runs ")
+	// The second text appears if the old node leads the directory, because it does not know the request.
+	refused("node 3 runs a version that supports formats up to 5", "node 3 runs an older version of dmalloc")
 	f.stop(joined)
 	refused("node 3 is unreachable")
 	load.progress(f)
