@@ -56,7 +56,7 @@ type NodeStatus struct {
 	Backup *BackupStatus `json:"backup,omitempty"`
 }
 
-// BackupStatus is how scheduled snapshots and their files fare on one node.
+// BackupStatus is the status of scheduled snapshots and their backup files on one node.
 type BackupStatus struct {
 	// LastMS is when the newest scheduled snapshot was taken, in Unix milliseconds, or 0 if there is none. If the schedule
 	// writes files, only a snapshot that this node has as a file counts.

@@ -7,10 +7,10 @@ import (
 	"dmalloc/message"
 )
 
-// The log may have the addresses of an earlier start, at which nobody listens. So a node puts what the launcher says, and
-// what it has discovered, on top of each directory that it takes in.
+// The Raft log may contain stale addresses from an earlier start. In each directory that it receives, a node therefore
+// overrides them with the addresses from the launcher and from discovery.
 
-// SetPeers takes in where the launcher says that the other nodes listen, and which are dead.
+// SetPeers records the other nodes' addresses and the dead nodes, as reported by the launcher.
 func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 	down := map[message.NodeID]bool{}
 	for _, id := range dead {

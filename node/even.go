@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	evenAfter    = 6               // ticks of calm before leadership is spread: preferred owners come first
+	evenAfter    = 6               // quiet ticks before leadership is balanced, so that preferred owners can take over first
 	evenTime     = 5 * time.Second // for one hand-over
 	handOverTime = 2 * time.Second // for one attempt at it
 	evenAgain    = time.Second     // after one that failed
-	restartAge   = time.Minute     // for which a restart is a reason to spread leadership, also for a later leader of the directory
+	restartAge   = time.Minute     // how long a restart triggers balancing, even if the directory's leader changes
 )
 
 // even is what the directory's leader knows of how leadership is spread. It is spread anew when owners have come or
-// gone, or a node without a launcher has restarted, and only then: otherwise `lead` and elections have the last word.
+// gone, or a node without a launcher has restarted, and only then: otherwise the results of `lead` and elections are kept.
 type even struct {
-	nodes, companies int                       // that there were; 0 for a leader that is new
-	calm             int                       // ticks since anything was under way
+	nodes, companies int                       // counts at the previous tick; 0 for a new leader
+	calm             int                       // ticks since a change was last in progress
 	boots            map[message.NodeID]uint64 // the last start in which each node was seen alive
-	restarted        time.Time                 // when a restart was seen that leadership has not been spread for; zero if none
+	restarted        time.Time                 // time of a restart that has not triggered balancing yet; zero if none
 	due              atomic.Bool
 	running          atomic.Bool
 }
@@ -85,7 +85,7 @@ func (n *Node) evenLeaders() {
 	}
 }
 
-// noteRestarts notices nodes that have restarted and are alive again. They lead nothing, because they handed it all over.
+// noteRestarts notices nodes that have restarted and are alive again. They transferred all their leaderships when they stopped.
 func (n *Node) noteRestarts(d *message.Directory) {
 	e := &n.even
 	if e.boots == nil {

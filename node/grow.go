@@ -162,7 +162,7 @@ func (n *Node) prefers(r *owner.Replica) {
 		applied := r.Status().Applied
 		if n.heap.Applied(ctx, first.Node, r.ID, first.Replica) >= applied {
 			n.documents.Flush(ctx, r.ID)
-			n.handOver(r, first) // a failure does no harm: somebody leads
+			n.handOver(r, first) // a failure is harmless, because the company still has a leader
 			delete(n.prefer, r.ID)
 		}
 	}

@@ -60,7 +60,7 @@ type Config struct {
 	// Found is the directory of the cluster that a node joins by itself. Nobody tells it where the others are: it goes
 	// by the directory alone. nil: the launcher tells.
 	Found *message.Directory
-	// Discovery has the node find the others itself. nil: the launcher tells, or only the directory does.
+	// Discovery has the node find the others itself. If it is nil, addresses come from the launcher or the directory.
 	Discovery *discovery.Peers
 	Founders  []founding.Founder // of a cluster that was created without a launcher
 	Drills    bool               // a node without a launcher accepts injected faults

@@ -139,7 +139,7 @@ func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []mes
 	return all
 }
 
-// successor chooses the next leader among the owners that have caught up: one that stays and has finished its start,
+// successor chooses the next leader among the owners that have caught up: one that is not leaving and has finished starting,
 // then the master, then the one that leads the fewest companies. later reports that some owner may qualify soon.
 func successor(owners []message.Owner, own message.ReplicaStatus, peers map[message.NodeID]*candidate) (to message.Owner, found, later bool) {
 	var best []int

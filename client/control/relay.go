@@ -56,7 +56,7 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 	return r.tryNodes(ctx, &own)
 }
 
-// changesDirectory reports whether a node may execute m although there may be a launcher behind a silent node. The launcher
+// changesDirectory reports whether a node may execute m even if an unreachable node may have a launcher. The launcher
 // then learns of the change from the directory.
 func changesDirectory(m *message.Message) bool {
 	return m.Op == message.NODEREMOVE || m.Op == message.RAISE

@@ -65,7 +65,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 	listed := map[message.Member]bool{}
 	for range config.Members {
 		l := <-lists
-		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed { // a liar could say so forever
+		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed { // a Byzantine replica could reply Stale forever
 			return nil, l.err
 		}
 		if listed[l.member] = l.err == nil; l.err == nil {

@@ -120,8 +120,8 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 // WriteRegister writes a value to a register and returns the value's tag. The limit is message.MaxData bytes, or
 // message.MaxSigned if registers are signed. The caller must not modify value during the call.
 //
-// InvalidArgument means that the value is too long, and Forbidden that this client is read-only or its key is shut out. The text of any other
-// error says whether the write may still take effect.
+// InvalidArgument means that the value is too long, and Forbidden that this client is read-only or its key is blocked.
+// The text of any other error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
 	if rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed { // a signed tag is certified for one writer

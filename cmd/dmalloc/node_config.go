@@ -64,7 +64,7 @@ func newNodeConfig(flags *pflag.FlagSet, environ []string) *nodeConfig {
 	return c
 }
 
-// load sets the flags that the command line has left open. After an error it still sets as many as it can, so that the
+// load sets the flags that were not given on the command line. After an error it still sets as many as it can, so that the
 // error can be reported in the configured log format.
 func (c *nodeConfig) load() (err error) {
 	config := c.flags.Lookup("config")

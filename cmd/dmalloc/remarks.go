@@ -95,7 +95,7 @@ func pageAddress(http string, cfg cluster.Config) string {
 	return "https://" + http + "/ (the browser needs a certificate: run `dmalloc certs " + cfg.Certs + " --browser`)"
 }
 
-// programName returns the word that runs this program in the user's shell.
+// programName returns the command name or path that runs this program in the user's shell.
 func programName() string {
 	program := "dmalloc"
 	if own, err := os.Executable(); err == nil {
@@ -106,7 +106,7 @@ func programName() string {
 	return program
 }
 
-// another is the line that opens a second shell on a cluster.
+// another returns the command line that opens a second shell on a cluster.
 func another(address, dir string) string {
 	line := programName() + " shell --connect " + address
 	if dir != "" {

@@ -21,7 +21,7 @@ type settingsFlags struct {
 	runs      int
 	acks      string
 
-	// Zero was not the default, but asked for.
+	// These record which flags were set explicitly, to distinguish an explicit zero from the default.
 	backGiven, cacheGiven, runsGiven                         bool
 	replicasGiven, companiesGiven, keepersGiven, memoryGiven bool
 }

@@ -78,7 +78,7 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 	return cmd
 }
 
-// examine connects to the cluster and judges it. The caller closes the connection.
+// examine connects to the cluster and collects its health report. The caller closes the connection.
 func examine(ctx context.Context, where *target, timeout time.Duration) (*client.Conn, health.Report, error) {
 	c, _, _, err := where.attach(ctx, timeout)
 	if err != nil {

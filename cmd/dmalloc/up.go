@@ -54,7 +54,7 @@ type upFlags struct {
 	detach   bool
 	listen   string
 
-	nodesGiven bool // zero was not the default, but asked for
+	nodesGiven bool // -n was set explicitly, so zero does not mean the default
 }
 
 // given notes which of the flags were on the command line.
@@ -132,14 +132,14 @@ graph of node ids. Messages between nodes without a direct link are relayed alon
 	return cmd
 }
 
-// run is the launcher's whole life. dot is the topology file, if there is one.
+// run starts the launcher, and returns when it has stopped. dot is the topology file, if there is one.
 func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *presence) error {
 	cfg, err := f.config(dot)
 	if err != nil {
 		return err
 	}
 	cfg.Opened, cfg.Restart = p.open, f.detach
-	cfg.UsualPorts = s.interactive() // scripts may run beside each other
+	cfg.UsualPorts = s.interactive() // scripts may run concurrently
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {
 		cfg.UsualPorts = p.child.Note == "true"
@@ -179,7 +179,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	return s.run(ctx, c.heap, c.launcher)
 }
 
-// config turns flags into what the launcher needs. What is wrong here is the command line's fault.
+// config validates the flags and builds the launcher's configuration. An error means that the command line is invalid.
 func (f *upFlags) config(dot string) (cluster.Config, error) {
 	cfg := cluster.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
 		Agent: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill}

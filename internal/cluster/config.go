@@ -95,7 +95,7 @@ type Config struct {
 
 	Progress func(Progress) // of Start, called by its goroutine
 	Notice   func(string)   // something happened that nobody asked for; must not wait
-	// Opened is called when Start has the data directory for itself, before any node starts; may be nil.
+	// Opened is called when Start has locked the data directory, before any node starts; may be nil.
 	Opened func(ctx context.Context, dir string) error
 	// Retire tells the directory that a node lost its disk and comes back under a new incarnation.
 	Retire func(ctx context.Context, id message.NodeID, incarnation uint64) error

@@ -9,7 +9,7 @@
 // node sees. A node is given its configuration and, again with each change, the addresses of all and its
 // faults; it says listening, ready, faulted, failed, or ordered.
 //
-// In its cluster, the launcher kills, pauses, revives, adds and removes nodes, and begins and heals faults. Everybody else asks it:
+// In its cluster, the launcher kills, pauses, revives, adds and removes nodes, and injects and heals faults. Other processes send it requests:
 //
 //	shell, Go client, curl ──▶ any node ──its pipes (pipe.go)──▶ launcher (desk.go)
 //	shell, Go client on the launcher's machine ──port.go───────▶
@@ -79,7 +79,7 @@
 //
 // Nodes come and go (grow.go): the directory gives a new node its id, the launcher its place and its process; a
 // node that leaves is watched until the directory says that it holds nothing. Nodes that joined by themselves are
-// not in the launcher's books: it can have them leave, but neither kill nor revive them. A node that cannot reach the launcher
+// not managed by the launcher: it can remove them, but cannot kill or revive them. A node that cannot reach the launcher
 // removes nodes and raises the format by itself, so the launcher also follows the directory (follow.go).
 //
 // Next: package node, which is what runs in the processes.

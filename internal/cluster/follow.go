@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// followEvery is how often the launcher looks for changes that were made without it. They are rare, and nobody waits for it.
+// followEvery is how often the launcher looks for changes that were made without it. They are rare and not urgent.
 const followEvery = 10 * time.Second
 
 // follow applies removals and upgrades that a node has made because it could not reach the launcher.
@@ -28,8 +28,8 @@ func (l *Launcher) follow() {
 	}
 }
 
-// adopt stores the directory's format, and lets go the launcher's nodes that it has dismissed. What fails is repeated
-// with the next directory.
+// adopt saves the data format of d in cluster.json, and starts the removal of each of the launcher's nodes that d marks as
+// leaving or removed. It ignores errors, because follow calls it again at the next poll.
 func (l *Launcher) adopt(d *message.Directory) {
 	_ = l.storeFormat(d.Format())
 	states := l.States()

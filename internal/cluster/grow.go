@@ -399,7 +399,7 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	return l.save()
 }
 
-// drainOn goes on with the nodes that were leaving when the cluster was stopped, and begins to follow the directory.
+// drainOn resumes the node removals that were in progress when the cluster was stopped, and starts polling the directory.
 func (l *Launcher) drainOn() {
 	l.mu.Lock()
 	ids := slices.Clone(l.kept.Leaving)
@@ -462,7 +462,7 @@ func (l *Launcher) lookAt(id message.NodeID) (gone bool, text string, left int) 
 		return true, "", 0
 	}
 	if !ring.Holds(d, id) {
-		_ = directory.Gone(ctx, id) // refused, or already so: the next look says
+		_ = directory.Gone(ctx, id) // the next poll shows whether the node has been removed
 	}
 	return false, r.Text, r.Left
 }

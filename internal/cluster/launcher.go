@@ -34,7 +34,7 @@ type Launcher struct {
 	nodes     []*member                   // in the order of their ids, of which some may be missing
 	agents    map[string]*agent           // by host
 	homes     map[string]string           // by host: where its nodes' directories are
-	stored    map[string][]message.NodeID // by host: the nodes whose files it had when its warden started
+	stored    map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
 	called    map[string]string           // by host: the name or address by which other hosts reach it, where the hostfile does not say it
 	chronicle chronicle
 	monkey    *monkey       // the last one; nil if there was none
@@ -157,7 +157,7 @@ func (l *Launcher) plan(ctx context.Context, found *kept) error {
 	if l.advertised, err = l.cfg.listenOn(ctx, l.allHere); err != nil {
 		return err
 	}
-	l.mu.Lock() // locate may have started wardens
+	l.mu.Lock() // locate may have started host agents
 	defer l.mu.Unlock()
 	for _, id := range ids {
 		host := located[id]
@@ -201,7 +201,7 @@ func (l *Launcher) freePorts() error {
 	return nil
 }
 
-// hireAll starts the wardens of several hosts at once.
+// hireAll starts the host agents of several hosts concurrently.
 func (l *Launcher) hireAll(ctx context.Context, hosts []string) error {
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	errs := make(chan error, len(hosts))

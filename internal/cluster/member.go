@@ -384,7 +384,7 @@ func (l *Launcher) find(id message.NodeID) *member {
 
 // span is one more than the greatest id. l.mu is held.
 func (l *Launcher) span() int {
-	if len(l.nodes) == 0 { // all have been removed, and nodes that joined by themselves carry the cluster
+	if len(l.nodes) == 0 { // all have been removed, and only standalone nodes remain in the cluster
 		return int(slices.Max(l.kept.Gone)) + 1
 	}
 	return int(l.nodes[len(l.nodes)-1].id) + 1

@@ -24,13 +24,13 @@ type NodeConfig struct {
 	HTTPListen string           `json:"http_listen"` // for HTTP, likewise
 	// Called is the name or address of this machine to others, for where the node listens at all of its addresses.
 	Called      string   `json:"called,omitempty"`
-	Control     string   `json:"control"`        // where the launcher takes orders on this machine; empty if nowhere
+	Control     string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
 	Hosts       []string `json:"hosts"`          // of all nodes, by id
 	Host        string   `json:"host,omitempty"` // the current name of this node's host
-	Temporary   bool     `json:"temporary"`      // the files go with the cluster
+	Temporary   bool     `json:"temporary"`      // the files are deleted when the cluster stops
 	Incarnation uint64   `json:"incarnation"`    // counts the disks that the node has lost
-	Orders      bool     `json:"orders"`         // the launcher takes orders by the node's pipes: see Pipe
-	Join        bool     `json:"join"`           // it has lost one: it takes up what the directory gives it
+	Orders      bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
+	Join        bool     `json:"join"`           // the node has lost a disk, and starts the replicas that the directory assigns to it
 	Debug       bool     `json:"debug"`
 	Spill       string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
 	Certs       string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// A copy of a data directory lacks the votes and writes that the original has made since. The directory refuses a boot number
+// A copy of a data directory lacks the votes and writes that the original recorded later. The directory refuses a boot number
 // that does not grow, but that is too weak for a service: every restart raises the number, until a copy has overtaken the
 // original. So a node compares the cluster's record with the last start that these files have announced (DAEMON5).
 
@@ -19,7 +19,7 @@ import (
 type starts struct {
 	Boot      uint64 `json:"boot,omitempty"`      // of the last start without a launcher
 	Announced uint64 `json:"announced,omitempty"` // the last boot number that may have been sent to the directory
-	Outdated  bool   `json:"outdated,omitempty"`  // the cluster has recorded a start that these files do not know
+	Outdated  bool   `json:"outdated,omitempty"`  // the cluster has recorded a start that these files did not announce
 
 	current uint64 // the boot number of this run
 }

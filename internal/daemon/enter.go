@@ -23,7 +23,7 @@ const (
 	attemptTime  = 5 * time.Second // for one attempt to join a cluster
 )
 
-// enter gives an empty node a cluster, by the rules of package founding. It waits for as long as that takes.
+// enter creates or joins a cluster for an empty node, by the rules of package founding. It has no time limit.
 func (s *standalone) enter(ctx context.Context) error {
 	address := s.ports.messages.Addr().String()
 	asked := s.Settings

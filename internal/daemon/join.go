@@ -21,8 +21,8 @@ const (
 	checkTime = 2 * time.Second  // for a cluster to answer a node that has joined it before
 )
 
-// join handles --join. A new node must be admitted. A member only checks that the cluster is still its own and takes over
-// its settings, and starts without that if no node answers (DAEMON3).
+// join handles --join. A new node must be admitted. A member only checks that the cluster is still its own and copies
+// its settings. If no node answers, the member starts with its stored settings (DAEMON3).
 func (s *standalone) join(ctx context.Context) error {
 	member, limit, preferred := s.me.ID != message.NoNode, joinTime, message.NodeID(0)
 	if member {
@@ -86,7 +86,7 @@ func (s *standalone) connect(ctx context.Context, own client.Options) (*client.C
 	return c, at, err
 }
 
-// admit has the directory give this node a new ID.
+// admit asks the directory to assign this node a new ID.
 func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Directory, record *founding.Record) (err error) {
 	me := s.me
 	me.ID, me.Memory = message.NodeID(len(d.Nodes)), s.Settings.Memory
@@ -115,7 +115,8 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 	return s.me.save(s.Node.Dir)
 }
 
-// adopt takes over how a cluster was created. Older binaries send no record; the directory then stands in for it.
+// adopt copies the cluster's founding record and current settings into m. If record is nil, as it is when the peer runs an
+// older binary, adopt reconstructs it from d.
 func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 	if record != nil {
 		m.Record = *record
@@ -128,15 +129,15 @@ func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 	m.follow(d)
 }
 
-// follow takes over the settings that may change at each start, as a member of the cluster has them.
+// follow copies the data format, and the settings that may change at each start, from a member's directory.
 func (m *membership) follow(d *message.Directory) {
 	to, from := &m.Settings, d.Settings
 	to.ReplaceAfter, to.Cache, to.WriteBack, to.Runs, to.Acks = from.ReplaceAfter, from.Cache, from.WriteBack, from.Runs, from.Acks
 	m.format = d.Format()
 }
 
-// followGuard protects this node as the node at address is protected. An open node would be a way around the cluster's
-// tokens, and a guarded node in an open cluster would refuse its own peers.
+// followGuard makes this node require tokens if and only if the node at address does. A node that required none would let
+// callers bypass the cluster's tokens, and a node that required them in an open cluster would reject its own peers.
 func (s *standalone) followGuard(ctx context.Context, address string, own client.Options) error {
 	if own.Certs != nil {
 		return nil
@@ -166,7 +167,7 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 	return nil
 }
 
-// awaitGuard waits for a peer from which to take the tokens again (DAEMON4).
+// awaitGuard waits until it can fetch the cluster's tokens from a peer (DAEMON4).
 func (s *standalone) awaitGuard(ctx context.Context) error {
 	for waiting := (progress{s: s}); s.Node.Certs == ""; {
 		for _, address := range slices.Concat(s.seeds(), s.me.Known) {

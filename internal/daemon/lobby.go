@@ -99,7 +99,7 @@ type progress struct {
 	at   time.Time
 }
 
-// report logs why if it is news. conflict means that the operator has to act.
+// report logs the reason why, unless it was logged recently. conflict means that the operator has to act.
 func (p *progress) report(why string, conflict bool) {
 	if why == p.last && time.Since(p.at) < repeatAfter {
 		return

@@ -110,8 +110,8 @@ func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 const (
-	repeatGap   = 30 * time.Second // after this long without it, a line is news again
-	remindEvery = time.Hour        // of a line that keeps coming
+	repeatGap   = 30 * time.Second // a line that has not occurred for this long is logged again
+	remindEvery = time.Hour        // interval at which a recurring line is logged
 	maxRepeats  = 1024             // lines that are remembered
 )
 

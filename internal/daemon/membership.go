@@ -21,7 +21,7 @@ import (
 const membershipFile = "join.json"
 
 // membership is the content of join.json: which node of which cluster a data directory belongs to. Older binaries read the
-// members that they know, and drop the others when they write the file.
+// fields that they know, and drop the others when they write the file.
 type membership struct {
 	Key uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
 	ID  message.NodeID `json:"id"`  // message.NoNode until the node has a cluster

@@ -17,7 +17,7 @@ import (
 	"dmalloc/node"
 )
 
-// Process is what every node's process has, however it was started.
+// Process holds the state that is common to launched and standalone nodes.
 type Process struct {
 	Version string
 	Log     *slog.Logger

@@ -49,13 +49,13 @@ type Config struct {
 	Status func(text string, ready bool)
 }
 
-// standalone is a node on its way from a configuration to a running member.
+// standalone holds the state of a node without a launcher, from startup until it stops.
 type standalone struct {
 	Process
 	Config
 	ports ports
 	guard *auth.Guard
-	found *message.Directory // as a member had it during this start; nil if none was asked
+	found *message.Directory // fetched from a member during this start; nil if none was queried
 
 	mu sync.Mutex // guards me once the node runs
 	me membership
@@ -294,7 +294,7 @@ var launcherAdvice = []struct {
 	{regexp.MustCompile("run `revive \\w+`"), "start the node again"},
 }
 
-// advised is an error with other advice than its cause.
+// advised wraps an error and replaces its text.
 type advised struct {
 	error
 	text string

@@ -89,7 +89,7 @@ func Started() *Child {
 	return c
 }
 
-// Ready lets go of the caller's terminal and pipes, and makes Start return a report, which must not be empty.
+// Ready releases the caller's terminal and pipes, and makes Start return a report, which must not be empty.
 func (c *Child) Ready(report []byte) error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {

@@ -55,8 +55,8 @@ type Claim struct {
 	withdrawn bool
 }
 
-// NewClaim claims a directory that the caller has for itself. The claim lasts until the process ends, so that Stop returns
-// only when nothing of the launcher is left.
+// NewClaim claims a directory that the caller has already locked. The claim lasts until the process ends, so that Stop returns
+// only after the launcher has exited.
 func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -92,7 +92,7 @@ func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 	}
 }
 
-// Publish replaces the record if it has changed. The record is not synced, because it is void after a crash.
+// Publish replaces the record if it has changed. The record is not synced, because it is invalid after a crash.
 func (c *Claim) Publish(r Record) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

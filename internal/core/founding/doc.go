@@ -8,12 +8,12 @@
 //	peers        ├─ all are new and have seen each other; this is the first one ──▶ Found
 //	             └─ otherwise ────────────────────────────────────────────────────▶ Wait, and ask again
 //
-// A nonce identifies one data directory: a node draws it and syncs it before it answers anybody. The cluster's ID is a
+// A nonce identifies one data directory: a node generates and syncs it before it answers any request. The cluster's ID is a
 // hash of all founders' nonces.
 //
 //	FOUNDING1  A cluster is created only if every listed node is empty, and reports that it has seen exactly these nonces in
 //	    a finished survey. A majority is not enough, and neither is one survey, because a record can move between its
-//	    answers. The reports prove that no disk had a record when the last nonce was drawn, and that none is being copied.
+//	    answers. The reports prove that no disk had a record when the last nonce was generated, and that none is being copied.
 //	FOUNDING2  Only the first node of the list creates a record, and the others copy it. So one set of data directories
 //	    yields one record.
 //	FOUNDING3  A node starts as a founder only with the data directory whose nonce is in the record, and only if no peer

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// Backup is how scheduled snapshots and their files fare.
+// Backup is the status of scheduled snapshots and their backup files.
 type Backup struct {
 	message.Schedule
 	// LastMS is when the newest scheduled snapshot was taken, in Unix milliseconds, or 0 if there is none. If the schedule

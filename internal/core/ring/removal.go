@@ -26,7 +26,7 @@ func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.
 	return nil
 }
 
-// Removal reports how far the removal of a node has come. Its Of equals Left, because the directory has no history.
+// Removal reports the progress of a node's removal. The fields Of and Left are equal, because the directory has no history.
 func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	var names []string
 	for _, c := range owned(d, id) {

@@ -54,7 +54,7 @@ func (s *Service) tick() {
 	})
 }
 
-// prune dismisses those of the nodes that no launcher manages, and reports whether that was all of them.
+// prune starts the removal of the given nodes, except those that a launcher manages. It reports whether it did so for all.
 func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
 	ctx, cancel := context.WithTimeout(s.host.Context(), directoryTimeout)
 	defer cancel()

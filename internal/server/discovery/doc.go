@@ -8,7 +8,7 @@
 //	exchanges (PEER)    of whole tables between members, which also tell the other side where this node is
 //
 // An entry is ordered by the node's incarnation and boot number, so the latest start wins without a clock. The node
-// looks around only while a member is unreachable, or the directory does not know of its own start yet.
+// probes only while a member is unreachable, or the directory does not know of its own start yet.
 //
 //	DISCOVERY1  The table only decides which address is dialled. The transport still verifies the cluster and the node on
 //	    every connection, so a wrong entry delays messages but cannot misdirect them.

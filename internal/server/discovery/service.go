@@ -38,7 +38,7 @@ type Config struct {
 	Admitted func() bool               // whether the directory knows of this start
 	Away     func(message.NodeID) bool // whether the failure detector does not know a node to be alive
 	Apply    func([]message.Node)      // makes the node dial these addresses
-	Learn    func(*message.Directory)  // takes in a directory, unless it is older than the node's
+	Learn    func(*message.Directory)  // applies a directory, unless it is older than the node's
 }
 
 // Service maintains the table of addresses.
@@ -71,7 +71,7 @@ func (s *Service) Service() service.Service {
 	return svc
 }
 
-// handle answers PEER, and takes in the sender's table.
+// handle answers PEER, and merges the sender's table.
 func (s *Service) handle(m *message.Message, reply service.Reply) {
 	var theirs []message.Node
 	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil { // DISCOVERY2
@@ -93,7 +93,7 @@ func (s *Service) merge(nodes []message.Node, seen bool) {
 	}
 }
 
-// current returns the table, after it has taken in the directory.
+// current merges the directory's addresses into the table, and returns the table.
 func (s *Service) current() []message.Node {
 	s.merge(s.host.Directory().Nodes, false)
 	s.mu.Lock()
@@ -178,7 +178,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 	}
 }
 
-// probe asks who listens at an address, and takes in a member that it finds there, with its directory.
+// probe identifies the node at an address. If it is a member, probe adds it to the table and fetches its directory.
 func (s *Service) probe(ctx context.Context, address string) (id message.NodeID, found bool) {
 	answer := s.cfg.Prober.Probe(ctx, address)
 	r := answer.Report
@@ -211,7 +211,7 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 	return member.ID, true
 }
 
-// exchange sends the table to a member and takes in its own. It reports whether the member replied.
+// exchange sends the table to a member and merges the member's table. It reports whether the member replied.
 func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 	m := message.New(message.PEER)
 	m.Data = message.JSON(s.current())

@@ -100,7 +100,7 @@ func (in *Injector) change(m *message.Message, members map[message.NodeID]error)
 	return result, err
 }
 
-// merge takes in another node's copy.
+// merge replaces this node's copy with another node's, if that one is newer.
 func (in *Injector) merge(data []byte) error {
 	var theirs state
 	if err := json.Unmarshal(data, &theirs); err != nil {
@@ -137,7 +137,7 @@ func (in *Injector) current() state {
 	return in.state
 }
 
-// exchange sends this node's copy to all others, and takes in theirs. It returns the error of each.
+// exchange sends this node's copy to all others, and merges their copies. It returns the error of each.
 func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()

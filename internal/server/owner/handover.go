@@ -77,9 +77,9 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
 			if err != nil || reached >= index {
 				return err
 			}
-			// A question for `--acks all` has displaced this one: an owner keeps one open for each node.
+			// An APPLIED request for `--acks all` has replaced this one: an owner keeps one pending for each node.
 			wait.Sleep(ctx, handOverPoll)
-		case <-time.After(acksAgain): // the question or its reply may be lost
+		case <-time.After(acksAgain): // the request or its reply may be lost
 			forget()
 		case <-ctx.Done():
 			forget()

@@ -37,7 +37,7 @@ type queue struct {
 	gather gather      // knows of no crowd where rest is nil
 	rest   *time.Timer // since nothing is under way; nil where nobody is waited for
 	rested bool        // it has fired
-	paused bool        // lanes take nothing: see Replica.HandOver
+	paused bool        // the proposal workers take no requests: see Replica.HandOver
 	closed bool
 	all    *atomic.Int64 // bytes in all queues of the node
 }
@@ -116,7 +116,7 @@ func (q *queue) done(n int, took time.Duration) {
 	q.tell()
 }
 
-// pause stops or resumes the lanes. Requests are still accepted.
+// pause stops or resumes the proposal workers (lanes). Requests are still accepted.
 func (q *queue) pause(on bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -125,7 +125,7 @@ func (q *queue) pause(on bool) {
 	q.tell()
 }
 
-// idle reports whether all requests that lanes have taken are answered.
+// idle reports whether all requests that the proposal workers have taken are answered.
 func (q *queue) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -51,7 +51,7 @@ func (s *Service) logSnapshots(d *message.Directory, leads bool) {
 	}
 }
 
-// Backup reports how the schedule fares on this node. It returns nil if there is no schedule.
+// Backup returns the status of the schedule on this node. It returns nil if there is no schedule.
 func (s *Service) Backup() *message.BackupStatus {
 	p := &s.plan
 	p.mu.Lock()
@@ -74,7 +74,7 @@ func (s *Service) counters() []message.Counter {
 	return []message.Counter{{Name: "backup_failures", Value: s.plan.failures}}
 }
 
-// gauges has no time of the last success without a schedule, so that an alert on its age does not fire then.
+// gauges omits the time of the last success if there is no schedule, so that an alert on its age does not fire.
 func (s *Service) gauges() []message.Counter {
 	all := []message.Counter{{Name: "backup_failing"}}
 	b := s.Backup()

@@ -30,7 +30,7 @@ type plan struct {
 	file         backupFile   // the newest in schedule.To
 }
 
-// follow takes in a directory. A failure ends with the schedule that it belongs to, or when any node takes a snapshot.
+// follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
 func (p *plan) follow(d *message.Directory) {
 	var schedule message.Schedule
 	if d.Schedule != nil {
