@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
 
@@ -207,7 +208,7 @@ func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
 }
 
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
-	cfg := daemon.Config{Join: daemon.SplitList(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
+	cfg := daemon.Config{Join: seeds.Fields(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
 		Node: cluster.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout}
 	switch {
 	case f.peers != "" && f.join != "":

@@ -12,12 +12,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/founding"
 	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
 
@@ -48,14 +48,9 @@ func ParseAddress(text string) (string, error) {
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
 }
 
-// SplitList splits a list of addresses at commas and white space.
-func SplitList(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
-}
-
 // ParsePeers parses the value of --peers, and sorts it. The founders' IDs are their positions in the result.
 func ParsePeers(text string) ([]string, error) {
-	peers := SplitList(text)
+	peers := seeds.Fields(text)
 	if len(peers) == 0 || len(peers) > message.MaxNodes {
 		return nil, message.Errorf(message.InvalidArgument, "the list has %d addresses, but needs 1 to %d, such as alpha:7000,beta:7000,gamma:7000", len(peers), message.MaxNodes)
 	}

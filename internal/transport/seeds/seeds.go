@@ -17,10 +17,15 @@ const (
 	allStart  = time.Second            // a long list shortens the head start, so that every attempt starts within this time
 )
 
-// Split returns the distinct addresses of a list that is separated by commas or white space.
+// Fields splits a list of addresses at commas and white space.
+func Fields(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+}
+
+// Split returns the distinct [Fields] of a list, or an error if there are none or too many.
 func Split(list string) ([]string, error) {
 	var all []string
-	for address := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+	for _, address := range Fields(list) {
 		if slices.Contains(all, address) {
 			continue
 		}
