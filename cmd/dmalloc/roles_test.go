@@ -228,9 +228,13 @@ func readerMeetsTransactions(ctx context.Context, t *testing.T, reader, writer t
 	writer.toLeader(ctx, t, other, message.Message{Op: message.WRITE, Address: at, Size: 4, Data: []byte("mine"), Client: id, Seq: 1, Low: 1})
 	holds("mine")
 
-	commit = prepare(2, "kept")
-	if a := writer.toLeader(ctx, t, home, commit); a.Status == message.Aborted {
-		t.Skip("the machine is so busy that a leader gave the transaction up")
+	// A leader aborts a transaction that stays prepared for too long. The check below needs one that has committed.
+	for seq := uint64(2); ; seq++ {
+		commit = prepare(seq, "kept")
+		if a := writer.toLeader(ctx, t, home, commit); a.Status != message.Aborted {
+			break
+		}
+		writer.toLeader(ctx, t, other, message.Message{Op: message.ABORT, Txn: commit.Txn})
 	}
 	reader.toLeader(ctx, t, other, message.Message{Op: message.ABORT, Txn: commit.Txn})
 	holds("kept")
