@@ -133,8 +133,10 @@ func TestLongRollingUpgrade(t *testing.T) {
 	for i := range 3 {
 		load.progress(f)
 		if i < 2 {
-			fmt.Fprintf(console, "kill %d\n", i)
-			f.awaitLog(launcher, fmt.Sprintf("node %d killed", i))
+			// The old shell's `kill` can wait until its timeout to see the new leaders.
+			if status, _, _ := request(t, "POST", fmt.Sprintf("%s/v1/nodes/%d/kill", url(2), i), "", "", nil); status != http.StatusOK {
+				t.Fatalf("killing node %d: status %d", i, status)
+			}
 		} else if _, _ = io.WriteString(console, "exit\n"); f.wait(launcher) != 0 {
 			t.Fatal("the launcher failed")
 		}
