@@ -123,7 +123,7 @@ func TestLostDisksFoundNothing(t *testing.T) {
 	f.awaitLog(0, "but there is no reply from "+f.address(2))
 	f.start(2)
 	for i := range 2 {
-		f.awaitLog(i, "its directory has no majority")
+		f.awaitLog(i, "the cluster's directory (company 0) has no majority")
 		if _, err := os.Stat(filepath.Join(f.data(i), "identity.json")); err == nil || f.probe(i, "/readyz") != http.StatusServiceUnavailable {
 			t.Errorf("host %d has started a node", i)
 		}

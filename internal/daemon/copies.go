@@ -103,6 +103,6 @@ func (s *standalone) beforeAnnouncing(recorded message.Node) error {
 }
 
 func (s *standalone) outdatedError() error {
-	return message.Errorf(message.Corrupt, "%s is an older copy of the files of node %s: the node has since run with other files, so these may lack acknowledged writes; "+
+	return message.Errorf(message.Corrupt, "%s is an older copy of the files of node %s: the node has since run from another copy, so this one may lack acknowledged writes; "+
 		"use its newest data directory, or start it with an empty one to copy the data from the other nodes", s.Node.Dir, s.me.ID)
 }

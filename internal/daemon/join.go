@@ -39,7 +39,7 @@ func (s *standalone) join(ctx context.Context) error {
 		if !member || message.CodeOf(err) == message.Forbidden {
 			return err
 		}
-		s.Log.Info("no node of the cluster answers; starting with the stored settings", "error", err)
+		s.Log.Info("no cluster node is reachable; starting with the stored settings", "error", err)
 		if s.me.Guarded && s.guard == nil {
 			return s.awaitGuard(ctx)
 		}

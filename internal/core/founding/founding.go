@@ -109,7 +109,7 @@ func Next(self Report, address string, now Survey) Step {
 	case len(silent) > 0:
 		return Step{Why: "a new cluster needs all of its nodes, but " + unanswered(silent)}
 	case address != now[0].Address: // FOUNDING2
-		return Step{Why: fmt.Sprintf("all nodes are up, and the node at %s has yet to create the cluster", now[0].Address), Seen: nonces}
+		return Step{Why: fmt.Sprintf("all nodes are up; waiting for the node at %s to create the cluster", now[0].Address), Seen: nonces}
 	}
 	for _, a := range now[1:] {
 		if !slices.Equal(a.Report.Seen, nonces) { // FOUNDING1
