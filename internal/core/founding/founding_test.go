@@ -39,7 +39,7 @@ func TestNext(t *testing.T) {
 		says     string
 	}{
 		"a majority is not enough":  {survey(empty(1), empty(2), nil), Wait, false, "no reply from c:7000 (connection refused)"},
-		"only the first one founds": {survey(empty(1), empty(2), empty(3)), Wait, false, "a:7000 has yet to create"},
+		"only the first one founds": {survey(empty(1), empty(2), empty(3)), Wait, false, "waiting for the node at a:7000 to create"},
 		"other memory":              {survey(empty(1), empty(2), with(empty(3), func(r *Report) { r.Settings.Memory = 64 << 20 })), Wait, true, "c:7000 has --memory 64MiB, but this node has 1GiB"},
 		"other peers":               {survey(with(empty(1), func(r *Report) { r.Peers = peers[:2] }), empty(2), nil), Wait, true, "a:7000 has --peers a:7000,b:7000, but"},
 		"a cloned disk":             {survey(empty(1), empty(2), empty(1)), Wait, true, "copies of one data directory"},
