@@ -136,9 +136,14 @@ type raftTransport struct {
 
 var _ raftio.ITransport = (*raftTransport)(nil)
 
-// enter says whether something can be delivered. If so, the caller calls gate.RUnlock after that.
+// enter reports whether messages can be delivered. If so, the caller must call gate.RUnlock afterward.
+//
+// Deliveries nest: a message that wakes an idle replica makes the pacer deliver the missed ticks. A nested RLock would
+// deadlock with a waiting Close, so enter fails as soon as Close has begun.
 func (t *raftTransport) enter() bool {
-	t.gate.RLock()
+	if !t.gate.TryRLock() {
+		return false
+	}
 	if t.closed {
 		t.gate.RUnlock()
 		return false

@@ -354,6 +354,12 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	if old.mine && !mine {
 		r.acks.dismiss()
 	}
+	select {
+	case <-r.ended: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
+		r.setLeader(message.NoNode, 0, false)
+		return
+	default:
+	}
 	if mine {
 		r.elapsedMu.Lock()
 		r.lastBatch = r.host.cfg.Now()
