@@ -44,8 +44,14 @@ func TestClientsCannotPlan(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.SetPeers(map[message.NodeID]transport.Peer{entry: {Address: h.Nodes[entry].Status().Address}})
-			again := *m
-			a, err := c.Call(ctx, 0, &again, nil)
+			var a *message.Message
+			h.Wait("an answer", func() bool { // a node that has stalled turns requests away without looking at them
+				again := *m
+				if a, err = c.Call(ctx, 0, &again, nil); err != nil {
+					return message.CodeOf(err) != message.Unavailable
+				}
+				return a.Status != message.Unavailable
+			})
 			if err != nil || a.Status != message.Forbidden {
 				t.Errorf("%s through node %s: %v, %v", m.Op, entry, a, err)
 			}

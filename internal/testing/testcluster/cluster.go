@@ -2,9 +2,12 @@ package testcluster
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"path/filepath"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -64,7 +67,9 @@ func Smoke(t testing.TB, nodes int, options ...Option) *Cluster {
 func start(t testing.TB, nodes int, serveHTTP bool, options []Option) *Cluster {
 	t.Helper()
 	replicas := min(3, nodes)
-	s := message.Settings{Cluster: "00000000000000ab", Version: 2, Nodes: nodes, Replicas: replicas, Memory: 64 << 20, Acks: "majority",
+	// The port of a stopped node may be reused by another test. Different IDs keep the two clusters apart.
+	cluster := fmt.Sprintf("%016x", rand.Uint64()|1)
+	s := message.Settings{Cluster: cluster, Version: 2, Nodes: nodes, Replicas: replicas, Memory: 64 << 20, Acks: "majority",
 		Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: replicas, LogShards: 1, Executors: 1, ReplaceAfter: -1}
 	s.Companies = ring.Companies(nodes, s.Memory)
 	for _, change := range options {
@@ -72,8 +77,8 @@ func start(t testing.TB, nodes int, serveHTTP bool, options []Option) *Cluster {
 	}
 	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, dir: t.TempDir(), serveHTTP: serveHTTP}
 	t.Cleanup(func() {
-		for _, n := range c.Nodes {
-			n.Close()
+		for id := range c.Nodes {
+			c.close(id)
 		}
 	})
 	for id := range message.NodeID(nodes) {
@@ -146,8 +151,17 @@ func (c *Cluster) Ready(n *node.Node) {
 
 // Stop shuts a node down. Its data directory stays.
 func (c *Cluster) Stop(id message.NodeID) {
-	c.Nodes[id].Close()
+	c.close(id)
 	delete(c.Nodes, id)
+}
+
+// close ends the process with all stack traces if the node's shutdown hangs.
+func (c *Cluster) close(id message.NodeID) {
+	defer time.AfterFunc(2*timeout, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("%s: node %s does not shut down", c.T.Name(), id))
+	}).Stop()
+	c.Nodes[id].Close()
 }
 
 // Join adds a node to the cluster and waits until it is ready. The others learn its address from the directory. key
