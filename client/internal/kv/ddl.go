@@ -70,7 +70,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		if err := s.CheckWritable(); err != nil {
 			return err
 		}
-		if err := wait.Each(s.companyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) }); err != nil {
+		if err := wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) }); err != nil {
 			return err
 		}
 		return rpc.Change(ctx, st, message.TABLEDROP, s.Table)

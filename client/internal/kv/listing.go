@@ -54,7 +54,7 @@ func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize 
 // scanAtomic returns the first pageSize+1 rows of a range as of one instant. size is how many of them make up the page. It is
 // less than pageSize only for a busy page that exceeds one message, in a cluster with a single company.
 func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, pageSize int) (rows []message.Row, size int, err error) {
-	companies := s.companyIDs()
+	companies := s.CompanyIDs()
 	if len(companies) == 1 { // one reply is atomic
 		var more bool
 		if rows, more, err = st.scanKeys(ctx, companies[0], r.from, r.before, uint64(pageSize+1)); err != nil || !more || len(rows) > pageSize {
@@ -73,8 +73,8 @@ func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, pageSize
 
 // scanOptimistic scans without locks. ok is false if the rows may never have existed together.
 func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
-	parts := make([][]message.Row, len(s.companyIDs()))
-	err = wait.Each(s.companyIDs(), func(c message.CompanyID) (err error) {
+	parts := make([][]message.Row, len(s.CompanyIDs()))
+	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) (err error) {
 		parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
 		return err
 	})
@@ -91,7 +91,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 		}
 		checks[message.CompanyID(i+1)] = covered.check(part, limit)
 	}
-	ok, err = st.ValidateReads(ctx, s.companyIDs(), checks)
+	ok, err = st.ValidateReads(ctx, s.CompanyIDs(), checks)
 	if message.CodeOf(err) == message.Conflict {
 		err = nil
 	}
@@ -103,7 +103,7 @@ func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limi
 func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
 	st = idempotency.Unkeyed(st)
 	ctx = proofs.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
-	companies := s.companyIDs()
+	companies := s.CompanyIDs()
 	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
 	for i := range locks {
 		locks[i] = st.NewTxn()

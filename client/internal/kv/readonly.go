@@ -52,7 +52,7 @@ func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 
 // updateMarkers calls change with the marker of each company, and applies the returned item by compare-and-swap if it is needed.
 func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool)) error {
-	return wait.Each(s.companyIDs(), func(c message.CompanyID) error {
+	return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
 		for {
 			marker, err := st.ReadKey(ctx, c, s.MarkerKey())
 			if err != nil {

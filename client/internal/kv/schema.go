@@ -72,8 +72,8 @@ func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	return table.Place(stored, s.Companies)
 }
 
-// companyIDs returns the companies over which the table is sharded.
-func (s *Schema) companyIDs() []message.CompanyID {
+// CompanyIDs returns the companies over which the table is sharded.
+func (s *Schema) CompanyIDs() []message.CompanyID {
 	all := make([]message.CompanyID, 0, s.Companies)
 	for c := 1; c < s.Companies; c++ {
 		all = append(all, message.CompanyID(c))
