@@ -13,6 +13,8 @@ const (
 const (
 	// versionWithFormat is the version of a batch that records its cluster format.
 	versionWithFormat = 2
+	// versionWithTime is the version of a batch that also records the proposer's wall clock.
+	versionWithTime = 3
 	// firstRecordedFormat is the oldest cluster format that batches record. Older clusters keep writing version 1, which
 	// the programs that created them can read.
 	firstRecordedFormat = 6
@@ -30,14 +32,21 @@ type Batch struct {
 	// Format is the cluster format that the proposer knew. It selects the rules by which the entry is applied, so that an
 	// entry has the same result whenever it is replayed. Formats up to 5 are not recorded and decode as 0.
 	Format int
+	// Now is the proposer's wall clock in Unix milliseconds. It is 0 unless a message has a TTL or a key may be overdue, and
+	// is recorded only together with Format.
+	Now uint64
 }
 
 // AppendHead encodes everything but the messages; AppendMessage follows count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
-	if b.Format >= firstRecordedFormat {
-		buf = binary.AppendUvarint(append(buf, versionWithFormat), uint64(b.Format))
-	} else {
+	switch {
+	case b.Format < firstRecordedFormat:
 		buf = append(buf, Version)
+	case b.Now == 0:
+		buf = binary.AppendUvarint(append(buf, versionWithFormat), uint64(b.Format))
+	default:
+		buf = binary.AppendUvarint(append(buf, versionWithTime), uint64(b.Format))
+		buf = binary.AppendUvarint(buf, b.Now)
 	}
 	for _, v := range []uint64{b.Origin, b.Number, b.Term, wireNode(b.Node), b.Elapsed, uint64(count)} {
 		buf = binary.AppendUvarint(buf, v)
@@ -98,17 +107,22 @@ const mostKept = 1024
 // Read is DecodeBatch. What it returns is the reader's: it holds until Read or Done is called.
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	d.Done()
-	if len(b) == 0 || b[0] != Version && b[0] != versionWithFormat {
-		return nil, malformed("unsupported batch version: expected %d or %d", Version, versionWithFormat)
+	if len(b) == 0 || b[0] < Version || b[0] > versionWithTime {
+		return nil, malformed("unsupported batch version: expected %d to %d", Version, versionWithTime)
 	}
 	r := reader{b: b[1:]}
-	var format uint64
-	if b[0] == versionWithFormat {
+	var format, now uint64
+	if b[0] >= versionWithFormat {
 		if format = r.uvarint(); format < firstRecordedFormat || format > maxFormat {
-			r.fail("invalid batch: version %d does not allow cluster format %d", versionWithFormat, format)
+			r.fail("invalid batch: version %d does not allow cluster format %d", b[0], format)
 		}
 	}
-	d.batch = Batch{Format: int(format), Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
+	if b[0] == versionWithTime {
+		if now = r.uvarint(); now == 0 || now > LastDeadline {
+			r.fail("invalid batch: time %d is out of range", now)
+		}
+	}
+	d.batch = Batch{Format: int(format), Now: now, Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
 	node := r.uvarint()
 	if node > MaxNodes {
 		r.fail("node ID %d exceeds the limit of %d", node, MaxNodes)

@@ -111,6 +111,17 @@
 //
 // A key that a transaction is about to change has a row that says so. Ask for it with GET.
 //
+// From format 6 on, a key may have a deadline in Unix milliseconds. A SetKey sets it with a TTL or a deadline, and clears it
+// otherwise. An ExtendKey gives a key that exists a new TTL and keeps its version. A TTL counts from the time that the leader
+// stamps on the entry of the CHANGE or PLEDGE (Batch). A SetKey or DropKey with a version moves a key between companies.
+//
+//	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
+//	                                  has the item's version and deadline, and no prepared transaction needs it
+//
+// A read that meets an overdue key waits for its removal; a CHANGE or PLEDGE removes it first. If the key of a GET has a
+// deadline, token in the reply is one more than the milliseconds left. In the reply to a SCAN, token is the leader's time if any
+// key of the company has a deadline.
+//
 // An EditKey merges an edit into the document that a key has: package document has the rules, and the bytes of edits and reports. It is the
 // one change of its CHANGE, which has no txn; checks of keys may stand beside it. The answer's data is the report, and length the version
 // that the document has now. An edit that the document remembers changes nothing, whatever the checks say: the answer has the report of

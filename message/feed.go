@@ -12,15 +12,21 @@ type FeedRow struct {
 	Version uint64 // that the key has now; 0: it is gone
 	Before  uint64 // that it had; 0: it was not there
 	Edit    []byte // what has made one version of the other; nil: the value was set, or the edit is too long to be told
+	Cause   Cause  // a row with an Edit always has CauseRequest
 }
 
 // AppendFeedRow encodes a row: its key behind the key's length; index, version and version before as varints; and the edit behind
-// its length.
+// its length. A cause is encoded as that many padding bytes in the length 0, which clients that predate causes skip.
 func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	b = binary.AppendUvarint(b, uint64(len(r.Key)))
 	b = append(b, r.Key...)
 	for _, v := range [...]uint64{r.Index, r.Version, r.Before, uint64(len(r.Edit))} {
 		b = binary.AppendUvarint(b, v)
+	}
+	if len(r.Edit) == 0 {
+		for range r.Cause {
+			b = append(b[:len(b)-1], 0x80, 0)
+		}
 	}
 	return append(b, r.Edit...)
 }
@@ -52,11 +58,12 @@ func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 			}
 			b = b[n:]
 		}
+		before := len(b)
 		if r.Edit, ok = piece(math.MaxInt32); !ok {
 			return cut()
 		}
 		if len(r.Edit) == 0 {
-			r.Edit = nil
+			r.Edit, r.Cause = nil, Cause(before-len(b)-1)
 		}
 		all = append(all, r)
 	}

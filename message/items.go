@@ -18,6 +18,7 @@ const (
 	TakeBlock                      // the Size bytes at Address, which Of has reserved in this company, are an allocation
 	FreeBlock                      // the allocation of Size bytes at Address is free
 	EditKey                        // the edit in Data is merged into the document that Key has, of type Value
+	ExtendKey                      // Key, which must exist, expires after TTL; its value and version stay
 	itemEnd
 )
 
@@ -40,12 +41,23 @@ type Item struct {
 	Key     []byte
 	Last    []byte
 	Data    []byte
+
+	// The remaining fields need format 6.
+
+	// TTL is the number of milliseconds after which the key of a SetKey or an ExtendKey expires. The leader's clock
+	// decides when they begin. A SetKey without a TTL clears the key's deadline.
+	TTL uint64
+	// Version, if it is not 0, marks a key that moves between companies. A SetKey stores the key with this version and
+	// Deadline. A DropKey is a conflict unless the key has both.
+	Version uint64
+	// Deadline is when the key expires, in Unix milliseconds; 0 if it does not. A SetKey may have it in place of a TTL.
+	Deadline uint64
 }
 
 // Changes says whether the item changes anything, or only checks.
 func (i *Item) Changes() bool {
 	switch i.Kind {
-	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey:
+	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey:
 		return true
 	}
 	return false
@@ -64,7 +76,13 @@ func (i *Item) Length() uint64 {
 	return 0
 }
 
-const itemOf = 0x80 // in the byte of an item's kind: the transaction of its allocation follows
+// Flags in the byte of an item's kind. Each announces fields that follow that byte.
+const (
+	itemOf    = 0x80 // the transaction of its allocation
+	itemTTL   = 0x40 // TTL
+	itemMoved = 0x20 // Version and Deadline
+	itemFlags = itemOf | itemTTL | itemMoved
+)
 
 // AppendItem encodes an item: its kind, then address, size and value as varints, then key, last key and data, each behind its
 // length. What an item of its kind does not have is left out.
@@ -73,10 +91,22 @@ func AppendItem(b []byte, i *Item) []byte {
 	if !i.Of.IsZero() {
 		kind |= itemOf
 	}
+	if i.TTL != 0 {
+		kind |= itemTTL
+	}
+	if i.Version != 0 || i.Deadline != 0 {
+		kind |= itemMoved
+	}
 	b = append(b, kind)
 	if kind&itemOf != 0 {
 		b = append(b, i.Of.Client[:]...)
 		b = binary.AppendUvarint(b, i.Of.Seq)
+	}
+	if kind&itemTTL != 0 {
+		b = binary.AppendUvarint(b, i.TTL)
+	}
+	if kind&itemMoved != 0 {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, i.Version), i.Deadline)
 	}
 	has := i.Kind.has()
 	for f, v := range [...]uint64{uint64(i.Address), i.Size, i.Value} {
@@ -117,7 +147,7 @@ func (k ItemKind) has() int {
 		return hasKey | hasLast | hasSize | hasData
 	case SetKey, EditKey:
 		return hasKey | hasValue | hasData
-	case DropKey:
+	case DropKey, ExtendKey:
 		return hasKey
 	case TakeBlock, FreeBlock:
 		return hasAddress | hasSize
@@ -139,10 +169,10 @@ func ParseItems(b []byte) (all []Item, err error) {
 		if len(all) == MaxItems {
 			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxItems)
 		}
-		i, kind := Item{Kind: ItemKind(b[0] &^ itemOf)}, b[0]
+		i, kind := Item{Kind: ItemKind(b[0] &^ itemFlags)}, b[0]
 		b = b[1:]
 		has := i.Kind.has()
-		if has == 0 {
+		if has == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
 			return damaged("a kind that this program does not know")
 		}
 		if kind&itemOf != 0 {
@@ -157,6 +187,12 @@ func ParseItems(b []byte) (all []Item, err error) {
 			b = b[n:]
 			if i.Of.IsZero() {
 				return damaged("a transaction of nobody")
+			}
+		}
+		if kind&(itemTTL|itemMoved) != 0 {
+			var ok bool
+			if b, ok = i.parseTimes(kind, b); !ok {
+				return damaged("an invalid TTL, version or deadline")
 			}
 		}
 		for f, v := range [...]*uint64{(*uint64)(&i.Address), &i.Size, &i.Value} {
@@ -183,6 +219,34 @@ func ParseItems(b []byte) (all []Item, err error) {
 		all = append(all, i)
 	}
 	return all, nil
+}
+
+// allows reports whether items of a kind can have exactly these of the flags itemTTL and itemMoved.
+func (k ItemKind) allows(flags byte) bool {
+	switch flags {
+	case 0:
+		return k != ExtendKey
+	case itemTTL:
+		return k == SetKey || k == ExtendKey
+	case itemMoved:
+		return k == SetKey || k == DropKey
+	}
+	return false
+}
+
+// parseTimes decodes the TTL, or the version and the deadline, and returns the rest of b.
+func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
+	var n int
+	if kind&itemTTL != 0 {
+		i.TTL, n = shortest(b)
+		return b[max(n, 0):], n > 0 && i.TTL > 0 && i.TTL <= uint64(MaxTTL.Milliseconds())
+	}
+	if i.Version, n = shortest(b); n <= 0 || i.Version >= 1<<63 { // later versions must not overflow
+		return nil, false
+	}
+	b = b[n:]
+	i.Deadline, n = shortest(b)
+	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (i.Version != 0 || i.Deadline != 0 && i.Kind == SetKey)
 }
 
 // wrong says what cannot be of an item, whatever the company holds.
@@ -242,10 +306,11 @@ func ParseDoubts(b []byte) (all []Doubt, err error) {
 
 // Row is a key in the answer to a SCAN.
 type Row struct {
-	Key     []byte
-	Version uint64
-	Kind    uint64 // the type of its value
-	Size    uint64 // of its value
+	Key      []byte
+	Version  uint64
+	Kind     uint64 // the type of its value
+	Size     uint64 // of its value
+	Deadline uint64 // in Unix milliseconds; 0: the key does not expire
 }
 
 // AppendRow encodes a key and its version: a CheckKeys has the SHA-256 of all rows.

@@ -169,6 +169,8 @@ const (
 
 	PEER // who this node is, and where it knows the others to be, as JSON; a node sends its own table in Data
 
+	REAP // remove the expired keys in Data, each only if it still has the version and deadline given there: section 17
+
 	opEnd
 )
 
@@ -221,6 +223,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	PLEDGE:    logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
 	FULFIL:    logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),
 	PAGEOUT:   logged("PAGEOUT", ToOwnLog, FromNobody, Admin, "write back", noReceipt, noDoubt, withTransactions),
+	REAP:      logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(6, "expiring keys")),
 	TABLEADD:  logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
 	TABLEDROP: logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
 	LOOK:      unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),

@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"crypto/sha256"
+	"time"
 
 	"dmalloc/message"
 )
@@ -12,9 +13,10 @@ import (
 // Value is the state of a key. The key exists if Version is not 0 or Pending is set.
 type Value struct {
 	Data    []byte
-	Kind    uint64 // the number of the value's type in its table
-	Version uint64 // 0 if the key has no committed value
-	Pending bool   // the caller's transaction will set the key, so it has no version yet
+	Kind    uint64        // the number of the value's type in its table
+	Version uint64        // 0 if the key has no committed value
+	Pending bool          // the caller's transaction will set the key, so it has no version yet
+	TTL     time.Duration // the time that the key had left when it was read; 0 if it does not expire
 }
 
 // ReadKey sends a GET for a stored key. ctx must not carry a transaction or a snapshot.
@@ -28,7 +30,11 @@ func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (
 	if err != nil {
 		return Value{}, err
 	}
-	return Value{Data: a.Data, Kind: a.Value, Version: a.Length}, nil
+	k := Value{Data: a.Data, Kind: a.Value, Version: a.Length}
+	if a.Token > 1 { // 1 marks the reply for a live document
+		k.TTL = time.Duration(a.Token-1) * time.Millisecond
+	}
+	return k, nil
 }
 
 // scanKeys sends a SCAN for up to limit keys in [from, before). more reports that it stopped before the end.

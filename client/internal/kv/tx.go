@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"slices"
 	"strings"
+	"time"
 
 	"dmalloc/message"
 )
@@ -46,11 +47,11 @@ func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	return tx.ReadKey(c, key)
 }
 
-func (tx *Tx) put(_ context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
-	c := s.CompanyOf(key)
+func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, when uint64) (uint64, error) {
+	c := s.CompanyOf(x.Key)
 	tx.checkMarker(c, s)
 	if when != AnyVersion {
-		k, err := tx.ReadKey(c, key)
+		k, err := tx.ReadKey(c, x.Key)
 		if err != nil {
 			return 0, err
 		}
@@ -58,11 +59,7 @@ func (tx *Tx) put(_ context.Context, s *Schema, key, value []byte, kind, when ui
 			return k.Version, VersionConflict(k.Version, when)
 		}
 	}
-	if value == nil {
-		tx.DropKey(c, key)
-	} else {
-		tx.SetKey(c, key, value, kind)
-	}
+	tx.add(c, x)
 	return 0, nil
 }
 
@@ -84,7 +81,7 @@ func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 // ReadKey reads a stored key. It sees the transaction's own changes; any other read is validated at commit.
 func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
 	if x, ok := tx.lastWrite(c, key); ok {
-		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey}, nil
+		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: time.Duration(x.TTL) * time.Millisecond}, nil
 	}
 	k, err := tx.store.ReadKey(tx.log.Context(), c, key)
 	if err == nil {

@@ -2,8 +2,11 @@ package kv
 
 import (
 	"context"
+	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/past"
 	"dmalloc/message"
 )
@@ -11,7 +14,8 @@ import (
 // view is the state that a call sees: the current heap, a transaction or a snapshot.
 type view interface {
 	get(ctx context.Context, s *Schema, key []byte) (Value, error)
-	put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (version uint64, err error)
+	// put applies a SetKey or a DropKey to a key that meets the condition when.
+	put(ctx context.Context, s *Schema, x message.Item, when uint64) (version uint64, err error)
 	// scan lists up to limit keys of one company in [from, before). more reports that it stopped before the end.
 	scan(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error)
 }
@@ -35,7 +39,29 @@ func (st *Store) Get(ctx context.Context, s *Schema, key []byte) (Value, error) 
 // Put sets a stored key in the view of ctx, or deletes it if value is nil, provided that the key meets the condition when. It
 // returns the new version, which is 0 in a transaction. With Conflict it returns the version that it found.
 func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
-	return st.viewOf(ctx).put(ctx, s, key, value, kind, when)
+	x := message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value}
+	if value == nil {
+		x = message.Item{Kind: message.DropKey, Key: key}
+	}
+	return st.viewOf(ctx).put(ctx, s, x, when)
+}
+
+// PutExpiring is Put of a key that expires after ttl.
+func (st *Store) PutExpiring(ctx context.Context, s *Schema, key, value []byte, kind, when uint64, ttl time.Duration) (uint64, error) {
+	ms, err := st.CheckTTL(ctx, ttl)
+	if err != nil {
+		return 0, err
+	}
+	return st.viewOf(ctx).put(ctx, s, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value, TTL: ms}, when)
+}
+
+// CheckTTL returns the Item.TTL for ttl. It fails if ttl is out of range, or if the cluster's format has no expiring keys.
+func (st *Store) CheckTTL(ctx context.Context, ttl time.Duration) (uint64, error) {
+	ms, err := message.TTLMillis(ttl)
+	if err != nil {
+		return 0, err
+	}
+	return ms, rpc.Supports(scope.Without(ctx), st, directory.CanExpire)
 }
 
 // heapView is the current state. Each operation on it is linearizable.
@@ -54,12 +80,8 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	return k, err
 }
 
-func (v heapView) put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
-	x := message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value}
-	if value == nil {
-		x = message.Item{Kind: message.DropKey, Key: key}
-	}
-	version, _, err := v.st.ChangeKey(ctx, s.CompanyOf(key), s, when, x)
+func (v heapView) put(ctx context.Context, s *Schema, x message.Item, when uint64) (uint64, error) {
+	version, _, err := v.st.ChangeKey(ctx, s.CompanyOf(x.Key), s, when, x)
 	return version, err
 }
 
@@ -84,7 +106,7 @@ func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, erro
 	return Value{Data: data, Kind: kind, Version: version}, err
 }
 
-func (snapshotView) put(context.Context, *Schema, []byte, []byte, uint64, uint64) (uint64, error) {
+func (snapshotView) put(context.Context, *Schema, message.Item, uint64) (uint64, error) {
 	return 0, ErrSnapshot
 }
 

@@ -78,6 +78,7 @@ type entry struct {
 	// format selects the rules for this entry: 6 or newer, or 0 for those of older clusters. Just after an upgrade, a new
 	// leader that has not heard of it yet can still log entries with 0.
 	format int
+	now    uint64 // the leader's wall clock in Unix milliseconds; 0 if the entry has no time stamp
 	*Applied
 }
 
@@ -115,6 +116,7 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.PLEDGE:   {check: Config.changeable, apply: (*Company).promise},
 	message.FULFIL:   {check: Config.transactional, apply: (*Company).fulfil},
 	message.PAGEOUT:  {check: Config.checkPageOut, apply: (*Company).pageOut},
+	message.REAP:     {check: Config.checkReap, apply: (*Company).reap},
 	message.MAP:      {check: Config.addressed, apply: (*Company).mapStep},
 	message.TAG:      {check: Config.unchecked, apply: (*Company).tagStep},
 
@@ -178,7 +180,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	if c.hold.until != 0 && c.clock >= c.hold.until { // HOLD4
 		c.hold, a.Held = hold{}, true
 	}
-	e := &entry{index: index, node: b.Node, format: b.Format, Applied: a}
+	e := &entry{index: index, node: b.Node, format: b.Format, now: b.Now, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
 		c.once(e, m, &a.Results[i])

@@ -68,7 +68,7 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 		case message.EditKey:
 			if k, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
 				// The document is rewritten once, and each change may shift the list of its entries.
-				work += k.size + min(uint64(len(x.Data)), 4<<10)*min(k.size, 16<<10)/16
+				work += k.size() + min(uint64(len(x.Data)), 4<<10)*min(k.size(), 16<<10)/16
 			}
 		}
 	}

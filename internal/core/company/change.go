@@ -42,6 +42,9 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		}
 	}
 	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	if refused := c.applyTime(e, m, items); refused != nil {
+		return *refused
+	}
 	c.resolveExisting(e, items)
 	if editOf(items) >= 0 {
 		return c.edit(e, m, items)
@@ -314,6 +317,7 @@ type pledge struct {
 	data   []byte         // its items
 	places []message.Addr // where the values of its keys will lie, or inPlace
 	spans  []byteRange    // the bytes that its items check or change; set by lock
+	time   uint64         // when it was prepared, if an item has a TTL that counts from then; otherwise 0
 }
 
 func pledgeLess(a, b *pledge) bool { return a.txn.Less(b.txn) }
@@ -343,6 +347,9 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPledges)
 	}
 	items, _ := message.ParseItems(m.Data)
+	if refused := c.applyTime(e, m, items); refused != nil {
+		return *refused
+	}
 	if !isRangeLock(e, items) {
 		if refused := c.admit(e, m, items); refused != nil {
 			return *refused
@@ -353,6 +360,9 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return *refused
 	}
 	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: slices.Clone(m.Data), places: places}
+	if hasTTL(items) {
+		p.time = e.now
+	}
 	c.pledges.ReplaceOrInsert(p)
 	c.lock(p, items)
 	c.log(e, m, 0, 0)
@@ -400,6 +410,7 @@ func (c *Company) fulfil(e *entry, m *message.Message) Result {
 		c.broken("CHANGE2: %v", err)
 	}
 	c.unlock(p, items)
+	setDeadlines(items, p.time)
 	acks := c.perform(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
 	c.ended.add(p.txn, c.clock)
 	return Result{Txn: m.Txn, Value: 1, Acks: acks}
@@ -489,6 +500,9 @@ func (c *Company) loadChanges(r *reader) {
 				}
 				p.places = append(p.places, at)
 			}
+		}
+		if hasTTL(items) {
+			p.time = r.num(message.LastDeadline, "time of a prepared transaction")
 		}
 		if r.err == nil {
 			c.pledges.ReplaceOrInsert(p)

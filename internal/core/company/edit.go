@@ -82,7 +82,8 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if cap(next) > mostScratch {
 		c.tables.read, c.tables.merged = nil, nil
 	}
-	e.Keys[len(e.Keys)-1].Edit = edit
+	change := &e.Keys[len(e.Keys)-1]
+	change.Edit, change.Value = edit, nil // the next edit reuses the memory of the value
 	return done(c.tables.newest)
 }
 
@@ -92,7 +93,7 @@ func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	if !found {
 		return 0, nil
 	}
-	c.tables.read = slices.Grow(c.tables.read[:0], int(k.size)+1)[:k.size]
+	c.tables.read = slices.Grow(c.tables.read[:0], int(k.size())+1)[:k.size()]
 	c.pages.ReadAt(c.off(k.at), c.tables.read)
 	return k.version, c.tables.read
 }

@@ -21,7 +21,7 @@ import (
 const (
 	// withKeyCosts is the first format with these rules.
 	withKeyCosts = 6
-	// keyOverhead is the memory that a key takes in addition to its bytes: a cell and its slot in the tree.
+	// keyOverhead is the memory that a key takes in addition to its bytes: a cell, and its slots in the trees of keys and deadlines.
 	keyOverhead = 80
 	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
 	minReserve = 4 << 20
@@ -86,7 +86,7 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 		}
 		if old, found := c.tables.cells.Get(&cell{key: key}); found {
 			g.keys -= int64(keyCost(key))
-			g.values -= int64(block.Footprint(old.size))
+			g.values -= int64(block.Footprint(old.size()))
 		}
 	}
 	return g, changes
@@ -139,7 +139,7 @@ func (c *Company) fitsReserve(size uint64) bool {
 // fitsInPlace reports whether the value of a SetKey fits where the key's present value is.
 func (c *Company) fitsInPlace(x *message.Item) bool {
 	old, found := c.tables.cells.Get(&cell{key: string(x.Key)})
-	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.size)
+	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.size())
 }
 
 // full refuses a change of keys. Unlike an allocation, it cannot be sent to another company.

@@ -88,7 +88,7 @@ func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
 		next := *k
 		c.tables.newest = max(c.tables.newest+1, e.index)
 		next.version = c.tables.newest
-		c.tables.cells.ReplaceOrInsert(&next)
+		c.tables.put(&next)
 		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.version, Before: k.version})
 		if len(said) < message.MaxData/2 {
 			said = message.AppendFeedRow(said, &message.FeedRow{Key: []byte(k.key), Index: next.version, Version: next.version, Before: k.version})

@@ -51,10 +51,13 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 			r.fail("version %d requires mappings, but there are none", version)
 		}
 	}
+	if r.err == nil && version <= beforeFormat6 && c.expires() {
+		r.fail("version %d does not allow deadlines", version)
+	}
 	if version > beforeFormat6 {
 		c.loadTags(r)
-		if r.err == nil && c.tags.last == 0 {
-			r.fail("version %d requires tags, but there are none", version)
+		if r.err == nil && c.tags.last == 0 && !c.expires() {
+			r.fail("version %d requires tags or deadlines, but there are none", version)
 		}
 	}
 	c.loadPages(r)

@@ -10,11 +10,13 @@ var (
 	plantedOverlap bool // of what is allocated the second half stays free
 	plantedShort   bool // a snapshot lacks what the last entry did
 	plantedRevive  bool // a COMMIT that comes late makes an allocation of a transaction that was aborted
+
+	plantedBlindExpiry bool // REAP removes a key without checking its version and deadline
 )
 
 func plants() map[string]*bool {
 	return map[string]*bool{"double-apply": &plantedTwice, "forget-answers": &plantedForget, "freed-bytes": &plantedDirty,
-		"overlap": &plantedOverlap, "short-snapshot": &plantedShort, "revive-commit": &plantedRevive}
+		"overlap": &plantedOverlap, "short-snapshot": &plantedShort, "revive-commit": &plantedRevive, "blind-expiry": &plantedBlindExpiry}
 }
 
 // Plant makes every company of this process wrong in the named way, and says whether the name is known. It is
@@ -29,7 +31,7 @@ func Plant(name string) bool {
 
 // Plants are the names that Plant knows.
 func Plants() []string {
-	return []string{"double-apply", "forget-answers", "freed-bytes", "overlap", "short-snapshot", "revive-commit"}
+	return []string{"double-apply", "forget-answers", "freed-bytes", "overlap", "short-snapshot", "revive-commit", "blind-expiry"}
 }
 
 // before is what a company was when its last entry came; only a snapshot that lacks it asks for that.

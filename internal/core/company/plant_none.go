@@ -11,6 +11,8 @@ const (
 	plantedOverlap = false
 	plantedShort   = false
 	plantedRevive  = false
+
+	plantedBlindExpiry = false
 )
 
 func (c *Company) keepBefore()      {}

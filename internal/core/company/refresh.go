@@ -20,7 +20,7 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 		}
 		n := refreshRow
 		if room > 0 && k.version != items[i].Value {
-			n += int(k.size)
+			n += int(k.size())
 		}
 		if size += n; size > message.MaxData || room > 0 && size > room && i > 0 {
 			size -= n
@@ -37,8 +37,8 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 			row.Alone = true
 		case k.version == items[i].Value:
 			continue
-		case room > 0 && k.size > 0:
-			row.Value = make([]byte, k.size)
+		case room > 0 && k.size() > 0:
+			row.Value = make([]byte, k.size())
 			c.pages.ReadAt(c.off(k.at), row.Value)
 		}
 		a.Data = message.AppendRefreshRow(a.Data, &row)

@@ -41,6 +41,7 @@ type Snapshot struct {
 	chosen  bool
 	cells   ordered.Tree[*cell]
 	newest  uint64 // version of a key
+	expires bool   // a key has a deadline, or a prepared transaction will set one
 	pledges ordered.Tree[*pledge]
 	decided ordered.Tree[*decision]
 	ledger  ledger
@@ -60,7 +61,7 @@ func (c *Company) moment() *Snapshot {
 	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
 		records: ordered.Clone(c.records), ties: ordered.Clone(c.ties), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
 		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
-		cells: ordered.Clone(c.tables.cells), newest: c.tables.newest, pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
+		cells: ordered.Clone(c.tables.cells), newest: c.tables.newest, expires: c.expires(), pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
 }
 
 // End says that nobody reads the snapshot any more. Without it an owner with an arena has the pages until the collector comes
@@ -87,6 +88,7 @@ func (s *Snapshot) Anew() *Snapshot {
 //	    the tree's cluster, generation and edge. Answers have their leaf
 //	from version 6 on: mappings by address: a count, then each as JSON
 //	from version 7 on: the last tag; tags by address, and pending names by request: a count, then each
+//	    a key's deadline is stored above the low 21 bits of its value's size; a pledge with a TTL ends with its time
 //	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	w := newWriter(out)
@@ -141,7 +143,7 @@ func truth(b bool) uint64 {
 // version is the least that can tell the state: what never had a run is read by programs that know none.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.tags.last > 0:
+	case s.tags.last > 0 || s.expires:
 		return snapshotVersion
 	case s.maps.Len() > 0:
 		return beforeFormat6
@@ -164,6 +166,9 @@ func (s *Snapshot) writeChanges(w *writer) {
 		w.bytes(p.data)
 		for _, at := range p.places {
 			w.num(uint64(at))
+		}
+		if p.time != 0 {
+			w.num(p.time)
 		}
 		w.mark()
 		return w.err == nil

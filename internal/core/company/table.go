@@ -23,20 +23,23 @@ const stretchSize = 64 << 10
 type cell struct {
 	key     string
 	at      message.Addr // 0: the value is empty
-	size    uint64
-	kind    uint64 // of the value, as its client counts types
+	packed  uint64       // the value's size and the key's deadline, in one word so that a cell takes 48 bytes
+	kind    uint64       // of the value, as its client counts types
 	version uint64
 }
 
 func cellLess(a, b *cell) bool { return a.key < b.key }
 
-func (x *cell) extent() block.Extent { return block.Extent{Addr: x.at, Size: block.Footprint(x.size)} }
+func (x *cell) extent() block.Extent {
+	return block.Extent{Addr: x.at, Size: block.Footprint(x.size())}
+}
 
 // keyLock is that a pledge is about a key, or about all from one on and before another.
 type keyLock struct {
 	from, before string // before is empty for a single key
 	changes      bool
 	by           *pledge
+	readsNothing bool // the range only excludes writers, for a listing
 }
 
 func keyLockLess(a, b keyLock) bool {
@@ -61,12 +64,14 @@ type tables struct {
 	merged  []byte // and of what an edit makes of it
 	usage   usage  // of the entry that is being applied
 
+	deadlines ordered.Tree[*cell] // the cells that have one, earliest first
+
 	// keyBytes is the sum of keyCost over the cells, and over every SetKey of a prepared transaction.
 	keyBytes uint64
 }
 
 func newTables(cfg Config) tables {
-	t := tables{cells: ordered.New(cellLess), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+	t := tables{cells: ordered.New(cellLess), deadlines: ordered.New(deadlineLess), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.window(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.first(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
 	}
@@ -164,7 +169,7 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 	}
 	if one != nil {
 		old, found := c.tables.cells.Get(&cell{key: string(one.Key)})
-		if found && old.size > 0 && block.Footprint(old.size) == block.Footprint(uint64(len(one.Data))) {
+		if found && old.size() > 0 && block.Footprint(old.size()) == block.Footprint(uint64(len(one.Data))) {
 			return []message.Addr{old.at}, nil
 		}
 	}
@@ -198,6 +203,19 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		if is = "is not there"; found {
 			is = "has another version"
 		}
+	case message.ExtendKey:
+		if c.tables.cells.Has(&cell{key: string(x.Key)}) {
+			return nil
+		}
+		is = "is not there"
+	case message.DropKey:
+		if x.Version == 0 {
+			return nil
+		}
+		if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found && old.version == x.Version && old.deadline() == x.Deadline {
+			return nil
+		}
+		is = "has another version"
 	case message.CheckKeys:
 		if c.digest(x) == [sha256.Size]byte(x.Data) {
 			return nil
@@ -245,7 +263,7 @@ func (c *Company) keysFrom(from, before string, f func(*cell) bool) {
 // Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
 func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
 	c.keysFrom(from, before, func(k *cell) bool {
-		rows = append(rows, message.Row{Key: []byte(k.key), Version: k.version, Kind: k.kind, Size: k.size})
+		rows = append(rows, message.Row{Key: []byte(k.key), Version: k.version, Kind: k.kind, Size: k.size(), Deadline: k.deadline()})
 		return len(rows) < most
 	})
 	return rows
@@ -257,11 +275,25 @@ type KeyChange struct {
 	Version uint64 // 0: the key is gone
 	Before  uint64 // its version until then; 0: it was not there
 	Edit    []byte // that made the value of the one before, if an EditKey did. It is the entry's: copy it to keep it
+	Cause   message.Cause
+
+	// The remaining fields describe a key that was set.
+	Deadline uint64 // in Unix milliseconds; 0: the key does not expire
+	Kind     uint64 // the type of the value
+	Value    []byte // nil after an edit. Like Edit, it belongs to the entry
 }
 
-// setKey makes the change of a SetKey or a DropKey. The value's place was found before.
+// setKey makes the change of a SetKey, a DropKey or an ExtendKey. The value's place was found before.
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
-	if x.Kind == message.SetKey {
+	switch {
+	case x.Kind == message.ExtendKey:
+		c.extendKey(x)
+		return
+	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
+		c.tables.newest = max(c.tables.newest, x.Version)
+		c.setKeyAs(e, x, at, x.Version)
+		return
+	case x.Kind == message.SetKey:
 		c.tables.newest = max(c.tables.newest+1, e.index)
 	}
 	c.setKeyAs(e, x, at, c.tables.newest)
@@ -272,7 +304,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	k := &cell{key: string(x.Key)}
 	old, found := c.tables.cells.Get(k)
 	if x.Kind == message.DropKey {
-		c.tables.cells.Delete(k)
+		c.tables.delete(k)
 		c.tables.dropped.note(x.Key, e.index)
 	} else {
 		c.tables.keyBytes += keyCost(x.Key)
@@ -284,20 +316,23 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 				c.broken("TABLE1: %v", err)
 			}
 		}
-		k.at, k.size, k.kind, k.version = at, uint64(len(x.Data)), x.Value, version
-		c.tables.cells.ReplaceOrInsert(k)
+		k.at, k.packed, k.kind, k.version = at, pack(uint64(len(x.Data)), x.Deadline), x.Value, version
+		c.tables.put(k)
 	}
-	change := KeyChange{Key: k.key, Version: k.version}
+	change := KeyChange{Key: k.key, Version: k.version, Deadline: k.deadline(), Kind: k.kind, Value: x.Data}
+	if x.Version != 0 {
+		change.Cause = message.CauseMoved
+	}
 	if found {
 		change.Before = old.version
 		c.tables.keyBytes -= keyCost(x.Key)
 		switch {
-		case old.at == k.at && k.size < old.size:
-			c.pages.Zero(c.off(k.at)+k.size, old.size-k.size)
+		case old.at == k.at && k.size() < old.size():
+			c.pages.Zero(c.off(k.at)+k.size(), old.size()-k.size())
 			if k.extent() != old.extent() {
 				c.shrinkValue(old.extent(), k.extent())
 			}
-		case old.at != k.at && old.size > 0:
+		case old.at != k.at && old.size() > 0:
 			c.unshelve(old.extent())
 		}
 	}
@@ -308,7 +343,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 
 // locksOf are the locks on keys that an item of a pledge needs.
 func locksOf(p *pledge, x *message.Item) (l keyLock, several bool) {
-	return keyLock{string(x.Key), string(x.Last), x.Changes(), p}, x.Kind == message.CheckKeys
+	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0}, x.Kind == message.CheckKeys
 }
 
 func (c *Company) lockKey(p *pledge, x *message.Item) {
@@ -340,9 +375,7 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 	}
 	against := func(l keyLock) bool {
 		if l.by.txn != m.Txn && (l.changes || x.Changes()) {
-			r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", l.by.txn, l.by.home)
-			r.Txn, r.Value = l.by.txn, uint64(l.by.home)
-			refused = &r
+			refused = waitsFor(l.by)
 		}
 		return refused == nil
 	}
@@ -357,17 +390,25 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 	return refused
 }
 
+// waitsFor refuses a request that a prepared transaction's lock on a key is in the way of.
+func waitsFor(p *pledge) *Result {
+	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", p.txn, p.home)
+	r.Txn, r.Value = p.txn, uint64(p.home)
+	return &r
+}
+
 // get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
 // all keys: those that it had are older, and those that it will have are newer.
 func (c *Company) get(m *message.Message) *message.Message {
 	x := Result{Index: c.index}
 	k, found := c.tables.cells.Get(&cell{key: string(m.Data)})
 	if x.Value = c.tables.newest; found {
-		x.Address, x.Size, x.Value, x.Length = k.at, k.size, k.kind, k.version
+		x.Address, x.Size, x.Value, x.Length = k.at, k.size(), k.kind, k.version
+		x.Token = k.deadline() // ReadAt turns it into the time left
 	}
 	a := x.Answer(m)
-	if found && k.size > 0 {
-		a.Data = make([]byte, k.size)
+	if found && k.size() > 0 {
+		a.Data = make([]byte, k.size())
 		c.pages.ReadAt(c.off(k.at), a.Data)
 	}
 	c.doubtKeys(a, string(m.Data), string(m.Data)+"\x00")
@@ -382,7 +423,7 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	last := string(x.Key)
 	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
 		row := message.AppendRow(nil, []byte(k.key), k.version)
-		row = binary.AppendUvarint(binary.AppendUvarint(row, k.kind), k.size)
+		row = binary.AppendUvarint(binary.AppendUvarint(row, k.kind), k.size())
 		if a.Value == x.Size || len(a.Data)+len(row) > message.MaxData/2 {
 			a.Length = 1
 			return false
@@ -425,11 +466,12 @@ func (c *Company) Renew(behind uint64) {
 		return
 	}
 	c.tables.cells, c.tables.newest = ordered.New(cellLess), max(c.tables.newest, behind)
+	c.tables.deadlines = ordered.New(deadlineLess)
 	ordered.Ascend(old, func(k *cell) bool {
 		next := *k
 		c.tables.newest++
 		next.version = c.tables.newest
-		c.tables.cells.ReplaceOrInsert(&next)
+		c.tables.put(&next)
 		return true
 	})
 }
@@ -439,7 +481,7 @@ func (s *Snapshot) writeCells(w *writer) {
 	ordered.Ascend(s.cells, func(k *cell) bool {
 		w.num(uint64(len(k.key)))
 		w.bytes([]byte(k.key))
-		w.num(uint64(k.at), k.size, k.kind, k.version)
+		w.num(uint64(k.at), k.packed, k.kind, k.version)
 		w.mark()
 		return w.err == nil
 	})
@@ -458,22 +500,28 @@ func (c *Company) loadCells(r *reader) {
 	for n := r.num(math.MaxUint32, "number of keys"); n > 0 && r.err == nil; n-- {
 		key := make([]byte, r.num(message.MaxKey, "length of a key"))
 		r.bytes(key)
-		k := &cell{string(key), message.Addr(r.num(math.MaxUint64, "address of a value")), r.num(message.MaxData, "length of a value"), r.num(math.MaxUint64, "type of a value"), r.num(math.MaxUint64, "version of a key")}
-		if last, ok := c.tables.cells.Max(); r.err == nil && (ok && !cellLess(last, k) || (k.size > 0) != (k.at > 0)) {
+		k := &cell{string(key), message.Addr(r.num(math.MaxUint64, "address of a value")), r.num(math.MaxUint64, "length and deadline of a value"), r.num(math.MaxUint64, "type of a value"), r.num(math.MaxUint64, "version of a key")}
+		if r.err == nil && k.size() > message.MaxData {
+			r.fail("a value of %d bytes exceeds the limit of %d", k.size(), message.MaxData)
+		}
+		if last, ok := c.tables.cells.Max(); r.err == nil && (ok && !cellLess(last, k) || (k.size() > 0) != (k.at > 0)) {
 			r.fail("keys are out of order, or a value has no address")
 		}
-		if r.err == nil && k.size > 0 {
+		if r.err == nil && k.size() > 0 {
 			if err := c.tables.space.TakeAt(k.extent()); err != nil {
 				r.fail("%v", err)
 			}
 		}
-		c.tables.cells.ReplaceOrInsert(k)
+		c.tables.put(k)
 		c.tables.keyBytes += keyCost(key)
 	}
 }
 
 // verifyTables checks TABLE1 to TABLE3.
 func (c *Company) verifyTables() (err error) {
+	if err := c.verifyDeadlines(); err != nil {
+		return err
+	}
 	var stretches, values uint64
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.state == message.Tabled {
@@ -485,10 +533,10 @@ func (c *Company) verifyTables() (err error) {
 		return true
 	})
 	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		if k.size > 0 {
-			values += block.Footprint(k.size)
+		if k.size() > 0 {
+			values += block.Footprint(k.size())
 			if r, ok := c.holder(k.at); !ok || r.state != message.Tabled {
-				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.size, k.at)
+				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.size(), k.at)
 			}
 		}
 		if k.version > c.tables.newest {

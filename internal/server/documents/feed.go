@@ -154,7 +154,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 	}
 	f.last = a.Index
 	for _, k := range a.Keys {
-		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before}
+		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before, Cause: k.Cause}
 		if len(k.Edit) <= maxFeedEdit {
 			r.Edit = k.Edit
 		}

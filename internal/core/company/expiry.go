@@ -1,0 +1,282 @@
+package company
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/ordered"
+	"dmalloc/message"
+)
+
+// A key may have a deadline. The company reads no clock: the leader stamps its time on entries, and passes it to reads.
+// docs/design/expiry.md has the design.
+//
+//	EXPIRY1  Only a log entry removes a key. REAP removes it only if it still has the version and the deadline that were due.
+//	EXPIRY2  No read returns an overdue key, and no check relies on one. A read waits for the removal; a change performs it.
+//	EXPIRY3  A key that a prepared transaction has read or will change stays until that transaction ends.
+//	EXPIRY4  The index of deadlines holds exactly the cells that have one.
+
+// sizeBits is the width of a value's size in cell.packed. The deadline takes the other 43 bits.
+const sizeBits = 21
+
+func pack(size, deadline uint64) uint64 { return size | deadline<<sizeBits }
+
+// size is the length of the key's value.
+func (x *cell) size() uint64 { return x.packed & (1<<sizeBits - 1) }
+
+// deadline is when the key expires, in Unix milliseconds; 0 if it does not.
+func (x *cell) deadline() uint64 { return x.packed >> sizeBits }
+
+func (x *cell) overdue(now uint64) bool { return x.deadline() != 0 && x.deadline() <= now }
+
+func deadlineLess(a, b *cell) bool {
+	if a.deadline() != b.deadline() {
+		return a.deadline() < b.deadline()
+	}
+	return a.key < b.key
+}
+
+// put stores a cell in place of the one with the same key: EXPIRY4.
+func (t *tables) put(k *cell) {
+	if old, had := t.cells.ReplaceOrInsert(k); had && old.deadline() != 0 {
+		t.deadlines.Delete(old)
+	}
+	if k.deadline() != 0 {
+		t.deadlines.ReplaceOrInsert(k)
+	}
+}
+
+// delete removes the cell with the key of k: EXPIRY4.
+func (t *tables) delete(k *cell) {
+	if old, had := t.cells.Delete(k); had && old.deadline() != 0 {
+		t.deadlines.Delete(old)
+	}
+}
+
+// NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
+func (c *Company) NextDeadline() uint64 {
+	if k, ok := c.tables.deadlines.Min(); ok {
+		return k.deadline()
+	}
+	return 0
+}
+
+// expires reports whether a key has a deadline, or a prepared transaction will set one.
+func (c *Company) expires() bool {
+	found := c.tables.deadlines.Len() > 0
+	ordered.Ascend(c.pledges, func(p *pledge) bool {
+		found = found || p.time != 0
+		return !found
+	})
+	return found
+}
+
+func (c *Company) anyOverdue(now uint64) bool {
+	next := c.NextDeadline()
+	return next != 0 && next <= now
+}
+
+func hasTTL(items []message.Item) bool {
+	return slices.ContainsFunc(items, func(x message.Item) bool { return x.TTL != 0 })
+}
+
+// setDeadlines converts the TTLs of items into deadlines that count from now.
+func setDeadlines(items []message.Item, now uint64) {
+	for i := range items {
+		if x := &items[i]; x.TTL != 0 {
+			x.Deadline = min(min(now, message.LastDeadline)+x.TTL, message.LastDeadline)
+		}
+	}
+}
+
+// extendKey performs an ExtendKey. The key is absent only if the same transaction has removed it.
+func (c *Company) extendKey(x *message.Item) {
+	if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
+		next := *old
+		next.packed = pack(old.size(), x.Deadline)
+		c.tables.put(&next)
+	}
+}
+
+// pinnedBy returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
+// count. It relies on no key, and the listing's own reads wait for expired keys to go.
+func (c *Company) pinnedBy(key string) (p *pledge) {
+	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
+		p = l.by
+		return false
+	})
+	ordered.Ascend(c.tables.ranges, func(l keyLock) bool {
+		if p == nil && !l.readsNothing && l.from <= key && key < l.before {
+			p = l.by
+		}
+		return p == nil && l.from <= key
+	})
+	return p
+}
+
+// overdueIn lists up to limit overdue keys that an item is about. In a range, they do not count towards the item's size.
+func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []*cell) {
+	switch {
+	case x.Length() > 0:
+	case x.Kind == message.CheckKeys:
+		live := uint64(0)
+		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+			if live == x.Size {
+				return false
+			}
+			if k.overdue(now) {
+				due = append(due, k)
+			} else {
+				live++
+			}
+			return len(due) < limit
+		})
+	default:
+		if k, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found && k.overdue(now) {
+			due = append(due, k)
+		}
+	}
+	return due
+}
+
+// applyTime prepares the items of a CHANGE or PLEDGE for the time of their entry. It sets their deadlines, and removes the
+// overdue keys that they are about (EXPIRY2). Those stay removed even if the request is then refused.
+func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) *Result {
+	if e.now == 0 && hasTTL(items) {
+		r := refuse(message.Retry, "the leader of company %s does not support expiring keys yet; nothing was changed; try again", c.cfg.ID)
+		return &r
+	}
+	setDeadlines(items, e.now)
+	if !c.anyOverdue(e.now) {
+		return nil
+	}
+	budget := message.ReapBatch // for ranges; single keys are bounded by the number of items
+	for i := range items {
+		due := c.overdueIn(&items[i], e.now, budget)
+		for _, k := range due {
+			if p := c.pinnedBy(k.key); p != nil {
+				return waitsFor(p)
+			}
+			c.removeExpired(e, k)
+		}
+		if items[i].Kind != message.CheckKeys {
+			continue
+		}
+		if budget -= len(due); budget == 0 {
+			r := refuse(message.Busy, "company %s is removing expired keys that the transaction has read; nothing was changed; try again", c.cfg.ID)
+			return &r
+		}
+	}
+	return nil
+}
+
+func (c *Company) removeExpired(e *entry, k *cell) {
+	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: []byte(k.key)}, 0, 0)
+	e.Keys[len(e.Keys)-1].Cause = message.CauseExpired
+}
+
+// checkReap requires the items of a REAP to be removals that name a version and a deadline.
+func (Config) checkReap(m *message.Message) *Result {
+	items, err := message.ParseItems(m.Data)
+	if err != nil || len(items) == 0 || len(items) > message.ReapBatch ||
+		slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind != message.DropKey || x.Deadline == 0 }) {
+		return wrong("REAP requires 1 to %d removals, each with a version and a deadline", message.ReapBatch)
+	}
+	return nil
+}
+
+// reap is REAP. It judges each key alone (EXPIRY1, EXPIRY3). Value is the number of keys that it removed.
+func (c *Company) reap(e *entry, m *message.Message) (r Result) {
+	items, _ := message.ParseItems(m.Data) // checkReap has checked them
+	for i := range items {
+		x := &items[i]
+		k, found := c.tables.cells.Get(&cell{key: string(x.Key)})
+		if found && (plantedBlindExpiry || k.version == x.Version && k.deadline() == x.Deadline) && c.pinnedBy(k.key) == nil {
+			c.removeExpired(e, k)
+			r.Value++
+		}
+	}
+	if r.Value > 0 {
+		c.log(e, m, 0, 0)
+	}
+	return r
+}
+
+// Reaps returns up to limit REAP requests for the keys that are overdue at now and can be removed, earliest first. next is the
+// first deadline after now, or 0 if there is none or if the limit was reached. pinned reports that a hold or a prepared
+// transaction keeps some overdue key.
+func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message, next uint64, pinned bool) {
+	if c.hold.token != 0 && c.anyOverdue(now) {
+		return nil, 0, true
+	}
+	n := 0
+	ordered.Ascend(c.tables.deadlines, func(k *cell) bool {
+		switch {
+		case !k.overdue(now):
+			next = k.deadline()
+			return false
+		case c.pinnedBy(k.key) != nil:
+			pinned = true
+			return true
+		case n%message.ReapBatch == 0:
+			reaps = append(reaps, message.New(message.REAP))
+		}
+		m := reaps[len(reaps)-1]
+		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: []byte(k.key), Version: k.version, Deadline: k.deadline()})
+		n++
+		return n < limit*message.ReapBatch
+	})
+	return reaps, next, pinned
+}
+
+// ReadAt is Read at the leader's time now, in Unix milliseconds. It returns nil if the read meets an overdue key: the caller
+// must wait for a later entry and read again (EXPIRY2).
+func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
+	if c.anyOverdue(now) {
+		if k := c.firstOverdue(m, now); k != nil {
+			return nil
+		}
+	}
+	a := c.Read(m)
+	switch {
+	case m.Op == message.GET && a.Token != 0:
+		a.Token = a.Token - now + 1 // the value 1 is taken by live documents
+	case m.Op == message.SCAN && c.tables.deadlines.Len() > 0:
+		a.Token = now
+	}
+	return a
+}
+
+// firstOverdue returns an overdue key that a read meets, or nil.
+func (c *Company) firstOverdue(m *message.Message, now uint64) *cell {
+	var items []message.Item
+	switch m.Op {
+	case message.GET:
+		items = []message.Item{{Kind: message.CheckKey, Key: m.Data}}
+	case message.SCAN, message.LOOK, message.REFRESH:
+		items, _ = message.ParseItems(m.Data) // Read refuses malformed items
+	}
+	for i := range items {
+		if due := c.overdueIn(&items[i], now, 1); len(due) > 0 {
+			return due[0]
+		}
+	}
+	return nil
+}
+
+// verifyDeadlines checks EXPIRY4.
+func (c *Company) verifyDeadlines() (err error) {
+	n := 0
+	ordered.Ascend(c.tables.cells, func(k *cell) bool {
+		if k.deadline() != 0 {
+			n++
+			if indexed, _ := c.tables.deadlines.Get(k); indexed != k {
+				err = defect("EXPIRY4: the deadline %d of a key is not in the index", k.deadline())
+			}
+		}
+		return err == nil
+	})
+	if err == nil && n != c.tables.deadlines.Len() {
+		err = defect("EXPIRY4: %d keys have a deadline, but the index has %d", n, c.tables.deadlines.Len())
+	}
+	return err
+}
