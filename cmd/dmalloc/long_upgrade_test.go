@@ -22,6 +22,9 @@ import (
 // releasedCommit is the last release, which has format 5 and no --peers.
 const releasedCommit = "6d5d00b"
 
+// unoptimized halves the compile time of a copy of dmalloc that shares nothing with the build cache and runs only briefly.
+const unoptimized = "-gcflags=dmalloc/...=-N -l -dwarf=false"
+
 // releasedBinary returns the program of the last release: the one that DMALLOC_RELEASED names, or else one that it builds
 // from the git history.
 func releasedBinary(t *testing.T) string {
@@ -46,7 +49,7 @@ func releasedBinary(t *testing.T) string {
 		err = run(dir, "tar", "-xf", archive)
 	}
 	if err == nil {
-		err = run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./cmd/dmalloc")
+		err = run(dir, "go", "build", "-trimpath", "-buildvcs=false", unoptimized, "-o", program, "./cmd/dmalloc")
 	}
 	if err != nil {
 		t.Fatal(err)

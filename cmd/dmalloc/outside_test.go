@@ -35,8 +35,8 @@ func TestLongOutside(t *testing.T) {
 		outside.run(strings.Fields(strings.ReplaceAll(line, "HOST/PATH", host+"/heap"))...)
 	}
 	outside.run("go", "mod", "tidy") // keeps what the commands added
-	outside.run("go", "install", "dmalloc/cmd/dmalloc")
-	outside.run("go", "build", "-o", filepath.Join(bin, "outside"), ".")
+	outside.run("go", "install", unoptimized, "dmalloc/cmd/dmalloc")
+	outside.run("go", "build", unoptimized, "-o", filepath.Join(bin, "outside"), ".")
 
 	tested := binary
 	t.Cleanup(func() { binary = tested }) // after the cluster has ended
