@@ -461,6 +461,8 @@ type Directory struct {
 	Former    []Former  `json:"former,omitempty"`           // the last MaxTables namespaces that were removed, the oldest first
 	Signers   []Signer  `json:"signers,omitempty"`          // of signed registers: all members that there ever were
 	Writers   []Writer  `json:"writers,omitempty"`          // of signed registers, the oldest first
+	// KeysMoved is set for good by the first move of any table's slots.
+	KeysMoved bool `json:"keys_moved,omitempty"`
 	// Snapshots are those of the whole heap, the oldest first.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil: nobody takes any but users

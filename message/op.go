@@ -171,6 +171,8 @@ const (
 
 	REAP // remove the expired keys in Data, each only if it still has the version and deadline given there: section 17
 
+	TABLEMOVE // directory: step Value of the move of a table's slots that Data describes
+
 	opEnd
 )
 
@@ -226,6 +228,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	REAP:      logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(6, "expiring keys")),
 	TABLEADD:  logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
 	TABLEDROP: logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
+	TABLEMOVE: logged("TABLEMOVE", ToDirectory, FromAnyone, Admin, "move keys", noReceipt, noDoubt, since(6, "moving keys between companies")),
 	LOOK:      unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	GET:       unlogged("GET", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	SCAN:      unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),

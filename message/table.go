@@ -24,8 +24,17 @@ type Table struct {
 	ID    string            `json:"id"`
 	Key   string            `json:"key"`   // kind of the keys: text, int, bytes, content, or several columns
 	Types []json.RawMessage `json:"types"` // of the values, the oldest first. A value keeps the number of its own, which counts from 1
-	// Companies are those that there were when the table was made. Its keys lie in all of them but the first, for ever.
+	// Companies is the number of companies, including the directory, when the table was created. It fixes the table's slots.
 	Companies int `json:"companies"`
+	// Span is the number of companies that the table may use, or 0 before its first move. Use Reach.
+	Span int `json:"span,omitempty"`
+	// Slots has the company of each slot, or is nil before the first move has ended. Use SlotOwner. It is never changed in place.
+	Slots []byte `json:"slots,omitempty"`
+	// Move is the move in progress, or nil. Moves counts those that have begun.
+	Move  *SlotMove `json:"move,omitempty"`
+	Moves uint64    `json:"moves,omitempty"`
+	// Legacy marks a table that predates format 6 and has not moved. Its users may have clients that cannot follow a move.
+	Legacy bool `json:"legacy,omitempty"`
 	// Pager is there if and only if the values are documents. Then the table is a namespace.
 	Pager *Pager `json:"pager,omitempty"`
 }

@@ -93,7 +93,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 		return Recovery{}, nil, message.Errorf(message.Unsupported, "`recover` does not apply to the directory (company 0), because the directory records each recovery; "+
 			"if `status` reports that it has no majority, restart a majority of %s, from backups of their files if necessary", rpc.Nodes(c.OwnerNodes()))
 	}
-	r := Recovery{Company: company, Generation: c.Generation + 1, Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
+	r := Recovery{Company: company, Generation: d.NextGeneration(company), Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0
 	var leads *leaderReport
 	statuses := ac.replicaStatuses(ctx, c)

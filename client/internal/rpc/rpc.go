@@ -82,6 +82,9 @@ func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message
 func Change(ctx context.Context, c Caller, op message.Op, v any) error {
 	m := message.New(op)
 	m.Data = message.JSON(v)
+	if op == message.KEEP || op == message.RESTORE {
+		m.Size = message.KnowsSlots
+	}
 	return c.Commit(ctx, m)
 }
 

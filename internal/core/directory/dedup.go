@@ -170,7 +170,7 @@ func record(d *message.Directory, m *message.Message) (r company.Result, b basis
 		return company.Result{Code: code, Text: string(m.Data)}, b
 	case message.RecordTable:
 		if t := d.Table(string(m.Data)); t != nil {
-			r.Data, b = message.JSON(t), basis{First: 1, Last: message.CompanyID(t.Companies - 1)}
+			r.Data, b = message.JSON(t), basis{First: 1, Last: message.CompanyID(t.Reach() - 1)}
 			b.Generations = b.generations(d)
 		}
 		return r, b

@@ -78,6 +78,9 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 
 // change edits d, a copy, as m asks.
 func change(d *message.Directory, m *message.Message) company.Result {
+	if why := dropsSlotMaps(d, m); why.Code != message.Done {
+		return why
+	}
 	switch m.Op {
 	case message.TERM:
 		return company.Result{}
@@ -130,6 +133,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return addTable(d, m.Data)
 	case message.TABLEDROP:
 		return dropTable(d, m.Data)
+	case message.TABLEMOVE:
+		return moveSlots(d, m.Value, m.Data)
 	case message.BOOT, message.RETIRE, message.REPLACE:
 	default:
 		return refuse(message.Unsupported, "the directory does not know %s", m.Op)

@@ -16,6 +16,7 @@
 //	RESTORE all companies begin anew from a snapshot
 //	MASTER  who leads all companies that it owns
 //	TABLEADD, TABLEDROP  the list of tables
+//	TABLEMOVE  a move of some of a table's slots to another company begins, ends or is cancelled
 //	REGKEY  the writers of signed registers
 //	RECORD  stores or looks up the outcome of a keyed request; the directory itself does not change
 //
@@ -42,13 +43,18 @@
 //	    older program that opens the cluster knows everything in its log.
 //
 //	DIRECTORY14 RESTORE names every company, so the whole heap is of one snapshot or none of it is.
-//	DIRECTORY15 A table keeps its id, its kind of key and its companies. Each of its types takes all values of those before. It
+//	DIRECTORY15 A table keeps its id, its kind of key and its slots. Each of its types takes all values of those before. It
 //	    has a pager if and only if its values are documents, and only the pager changes then.
-//	DIRECTORY16 A namespace that is removed and made again has the companies that it had, unless 256 others were removed since. Versions
-//	    grow only within a company, and copies of a document ignore lesser ones.
+//	DIRECTORY16 A namespace that is removed and made again starts with the placement that it first had, unless 256 others were
+//	    removed since. Versions grow only within a company, and copies of a document ignore lesser ones. If its keys have moved,
+//	    the client that removes it first raises the versions of those first companies.
 //	DIRECTORY17 A member of signed registers has one key for ever, and the directory knows in which epochs it was a member.
 //	DIRECTORY18 Shutting a writer out begins an epoch of the registers.
 //	DIRECTORY19 From format 6 on, a request is applied once. A duplicate within the window (dedup.go) gets the first answer.
+//	DIRECTORY20 A table has at most one move in progress. Its span includes the target before any key moves, and never shrinks.
+//	    Its slot map changes only when a move ends, and only if neither company has been restored or recovered meanwhile.
+//	DIRECTORY21 Once keys have moved, a client that does not know the slot maps cannot drop a moved table, or take or restore
+//	    a snapshot. It would leave keys behind, or lose the maps.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

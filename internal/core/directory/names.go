@@ -127,6 +127,7 @@ func upgrade(d *message.Directory, to uint64) company.Result {
 	case to > Latest:
 		return refuse(message.Unsupported, "this program keeps formats up to %d, and %d was asked for; install the newer program on every host first", Latest, to)
 	case to > uint64(d.Format()):
+		markLegacy(d, int(to))
 		d.Raised = int(to)
 	}
 	return company.Result{Value: uint64(d.Format())}

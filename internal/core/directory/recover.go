@@ -38,10 +38,10 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	if n == nil || n.Gone {
 		return noNode(d, m.Node)
 	}
-	if c.Generation >= maxGeneration {
+	if d.NextGeneration(c.ID) > maxGeneration {
 		return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", c.ID, c.Generation)
 	}
-	c.Generation++
+	c.Generation = d.NextGeneration(c.ID)
 	c.Image = ""
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}

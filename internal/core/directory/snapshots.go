@@ -132,8 +132,10 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
+	old := d.Clone()
 	for i, x := range r.Companies {
-		if why := restoreOne(d, message.CompanyID(i+1), x); why.Code != message.Done {
+		id := message.CompanyID(i + 1)
+		if why := restoreOne(d, id, old.NextGeneration(id), x); why.Code != message.Done {
 			return why
 		}
 	}
@@ -150,10 +152,10 @@ func restore(d *message.Directory, data []byte) company.Result {
 		}
 	}
 	ring.Share(d)
-	return company.Result{}
+	return restorePlacements(d)
 }
 
-func restoreOne(d *message.Directory, id message.CompanyID, x message.Restored) company.Result {
+func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x message.Restored) company.Result {
 	if x.Company != id || x.Image != "" && !isID(x.Image) || len(x.Founders) == 0 || len(x.Founders) > message.MaxReplicas {
 		return refuse(message.InvalidArgument, "a restore names company %s where company %s belongs, or no image, or %d founders", x.Company, id, len(x.Founders))
 	}
@@ -162,12 +164,11 @@ func restoreOne(d *message.Directory, id message.CompanyID, x message.Restored) 
 	}
 	c := message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 1}
 	if old := d.Company(id); old != nil {
-		if old.Generation >= maxGeneration {
+		if generation > maxGeneration {
 			return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", id, old.Generation)
 		}
 		c = *old
-		c.Generation++
-		c.Restored = c.Generation
+		c.Generation, c.Restored = generation, generation
 	}
 	c.Owners, c.Founders, c.Image, c.Tree = nil, nil, x.Image, x.Tree
 	for _, n := range x.Founders {

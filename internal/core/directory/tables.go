@@ -69,6 +69,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if t.IsDocument() && said.Pager == nil {
 		said.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
 	}
+	forgetPlacement(&said)
 	said.Companies = len(d.Companies)
 	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == said.Name }); i >= 0 && said.Pager != nil {
 		said.Companies = d.Former[i].Companies
@@ -134,6 +135,9 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	at, found := d.FindTable(said.Name)
 	if !found || d.Tables[at].ID != said.ID {
 		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(said.Name))
+	}
+	if t := &d.Tables[at]; t.Span != 0 && said.Moves != t.Moves { // DIRECTORY21
+		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", said.Name)
 	}
 	remember(d, &d.Tables[at])
 	d.Tables = slices.Delete(d.Tables, at, at+1)

@@ -1,0 +1,146 @@
+package balance
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+const (
+	fullShare = 0.75 // of its capacity, from which on a company needs relief
+	leastGap  = 0.10 // by how much the target of a relief must be emptier
+	// A table is large in a company if it has largeTable bytes there, or one largeDivisor-th of the capacity.
+	largeTable   = 1 << 20
+	largeDivisor = 16
+)
+
+// Load is how full a company is, in bytes.
+type Load struct {
+	Company          message.CompanyID
+	Stored, Capacity uint64
+}
+
+func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity, 1)) }
+
+// Full reports whether a company is full enough to need relief.
+func (l Load) Full() bool { return l.fill() >= fullShare }
+
+// Large returns the size from which on a table's part in this company is worth spreading.
+func (l Load) Large() uint64 { return min(largeTable, l.Capacity/largeDivisor) }
+
+// Part is what one company stores of a table.
+type Part struct {
+	Table *message.Table
+	Bytes []uint64 // by slot; its length is Table.SlotCount()
+}
+
+func (p Part) total() (sum uint64) {
+	for _, n := range p.Bytes {
+		sum += n
+	}
+	return sum
+}
+
+// Move is a planned move of slots.
+type Move struct {
+	Table *message.Table
+	To    message.CompanyID
+	Slots []int // ascending
+}
+
+// Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now.
+func Next(from Load, others []Load, parts []Part) (Move, bool) {
+	others = slices.SortedFunc(slices.Values(others), func(a, b Load) int {
+		return cmp.Or(cmp.Compare(a.fill(), b.fill()), cmp.Compare(a.Company, b.Company))
+	})
+	parts = slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Table.Move != nil })
+	slices.SortStableFunc(parts, func(a, b Part) int { return cmp.Compare(b.total(), a.total()) })
+	for _, rule := range []func(Load, []Load, Part) (Move, bool){relieve, share} {
+		for _, p := range parts {
+			if m, ok := rule(from, others, p); ok {
+				slices.Sort(m.Slots)
+				return m, true
+			}
+		}
+	}
+	return Move{}, false
+}
+
+// Relievable reports whether the relief rule could apply, whatever the company stores.
+func Relievable(from Load, others []Load) bool {
+	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return from.fill()-to.fill() >= leastGap })
+}
+
+// Uneven reports whether the share rule could move slots of a table out of a company, in a heap of so many companies.
+func Uneven(t *message.Table, from message.CompanyID, companies int) bool {
+	if t.Legacy {
+		return false
+	}
+	for to := 1; to <= companies; to++ {
+		if surplus(t, from, message.CompanyID(to), companies) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// surplus returns how many slots the share rule would move between two companies. A target that has three quarters of its
+// share gets nothing more, so that small differences cause no moves.
+func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
+	fair, has := t.SlotCount()/companies, len(t.SlotsOf(to))
+	if 4*has >= 3*fair {
+		return 0
+	}
+	return min(len(t.SlotsOf(from))-fair, fair-has)
+}
+
+// level returns how many bytes can move before the target is fuller than the source (BALANCE1).
+func level(from, to Load) uint64 {
+	a, b := float64(from.Capacity), float64(to.Capacity)
+	return uint64(max(0, (from.fill()-to.fill())*a*b/max(a+b, 1)))
+}
+
+func relieve(from Load, others []Load, p Part) (Move, bool) {
+	if !Relievable(from, others) {
+		return Move{}, false
+	}
+	all := from
+	for _, l := range others {
+		all.Stored, all.Capacity = all.Stored+l.Stored, all.Capacity+l.Capacity
+	}
+	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
+	to := others[0]
+	wanted := uint64(max(0, min((from.fill()-all.fill())*float64(from.Capacity), (all.fill()-to.fill())*float64(to.Capacity))))
+	m, moved := Move{Table: p.Table, To: to.Company}, uint64(0)
+	for _, slot := range p.Table.SlotsOf(from.Company) {
+		n := p.Bytes[slot]
+		if n > 0 && moved+n <= level(from, to) && (moved == 0 || moved+n/2 <= wanted) {
+			m.Slots, moved = append(m.Slots, slot), moved+n
+		}
+	}
+	// A table that would free next to nothing stays where it is.
+	return m, moved > 0 && moved >= from.Capacity/1000
+}
+
+func share(from Load, others []Load, p Part) (Move, bool) {
+	if p.Table.Legacy || p.total() < from.Large() {
+		return Move{}, false
+	}
+	for _, to := range others {
+		wanted := surplus(p.Table, from.Company, to.Company, len(others)+1)
+		if wanted <= 0 || to.fill() >= from.fill() {
+			continue
+		}
+		m, moved := Move{Table: p.Table, To: to.Company}, uint64(0)
+		for _, slot := range p.Table.SlotsOf(from.Company) {
+			if n := p.Bytes[slot]; len(m.Slots) < wanted && moved+n <= level(from, to) {
+				m.Slots, moved = append(m.Slots, slot), moved+n
+			}
+		}
+		if moved > 0 && 2*len(m.Slots) >= wanted {
+			return m, true
+		}
+	}
+	return Move{}, false
+}

@@ -1,0 +1,150 @@
+package balance
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// heap is a model of a cluster in which moves take effect at once.
+type heap struct {
+	capacity, allocated []uint64 // by company; 0 is the directory
+	tables              []*message.Table
+	bytes               [][]uint64 // by table and slot
+}
+
+func newHeap(companies int, capacity uint64) *heap {
+	h := &heap{capacity: []uint64{0}, allocated: []uint64{0}}
+	for range companies {
+		h.addCompany(capacity)
+	}
+	return h
+}
+
+func (h *heap) addCompany(capacity uint64) {
+	h.capacity, h.allocated = append(h.capacity, capacity), append(h.allocated, 0)
+}
+
+func (h *heap) addTable(size func() uint64) *message.Table {
+	t := &message.Table{Companies: len(h.capacity)}
+	bytes, owners := make([]uint64, t.SlotCount()), make([]byte, t.SlotCount())
+	for slot := range bytes {
+		bytes[slot], owners[slot] = size(), byte(t.SlotOwner(slot))
+	}
+	t.Slots, h.tables, h.bytes = owners, append(h.tables, t), append(h.bytes, bytes)
+	return t
+}
+
+func (h *heap) load(c int) (l Load, parts []Part) {
+	l = Load{message.CompanyID(c), h.allocated[c], h.capacity[c]}
+	for i, t := range h.tables {
+		p := Part{t, make([]uint64, t.SlotCount())}
+		for _, slot := range t.SlotsOf(l.Company) {
+			p.Bytes[slot] = h.bytes[i][slot]
+		}
+		l.Stored, parts = l.Stored+p.total(), append(parts, p)
+	}
+	return l, parts
+}
+
+// settle runs moves until none is planned, and counts them and their slots.
+func (h *heap) settle(t *testing.T) (moves, slots int) {
+	t.Helper()
+	for before := -1; before != moves; {
+		before = moves
+		for c := 1; c < len(h.capacity); c++ {
+			var others []Load
+			for o := 1; o < len(h.capacity); o++ {
+				if l, _ := h.load(o); o != c {
+					others = append(others, l)
+				}
+			}
+			from, parts := h.load(c)
+			m, ok := Next(from, others, parts)
+			if !ok {
+				continue
+			}
+			if !Relievable(from, others) && !Uneven(m.Table, from.Company, len(others)+1) {
+				t.Fatalf("the quick checks would have missed %+v", m)
+			}
+			for _, slot := range m.Slots {
+				if m.Table.SlotOwner(slot) != from.Company {
+					t.Fatalf("company %d gives away slot %d, which it does not have", c, slot)
+				}
+				m.Table.Slots[slot] = byte(m.To)
+			}
+			from, _ = h.load(c)
+			if to, _ := h.load(int(m.To)); to.fill() > from.fill()+1e-9 {
+				t.Fatalf("BALANCE1: %+v is fuller than %+v", to, from)
+			}
+			if moves, slots = moves+1, slots+len(m.Slots); moves > 200 {
+				t.Fatal("the moves do not end")
+			}
+		}
+	}
+	return moves, slots
+}
+
+func each(n uint64) func() uint64 { return func() uint64 { return n } }
+
+func TestNewCompany(t *testing.T) {
+	const capacity = 86 << 20 // a table starts with 86 slots in each of 3 companies
+	for _, c := range []struct {
+		name   string
+		slot   uint64
+		legacy bool
+		moves  int
+	}{
+		{"full", 1 << 20, false, 3},
+		{"large", 100 << 10, false, 3},
+		{"small", 1 << 10, false, 0},
+		{"full and legacy", 1 << 20, true, 3},
+		{"large and legacy", 100 << 10, true, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := newHeap(3, capacity)
+			table := h.addTable(each(c.slot))
+			table.Legacy = c.legacy
+			if moves, _ := h.settle(t); moves != 0 {
+				t.Fatalf("%d moves in an even cluster", moves)
+			}
+			h.addCompany(capacity)
+			moves, slots := h.settle(t)
+			if arrived := len(table.SlotsOf(4)); moves != c.moves || slots != arrived || moves > 0 && (arrived < 60 || arrived > 66) {
+				t.Errorf("%d moves of %d slots, and the new company has %d; want %d moves of a quarter of 258", moves, slots, arrived, c.moves)
+			}
+		})
+	}
+}
+
+func TestKeysLeaveACompanyThatAllocationsFill(t *testing.T) {
+	h := newHeap(3, 100<<20)
+	table := h.addTable(each(200 << 10))
+	h.allocated[2] = 80 << 20
+	h.settle(t)
+	if n := len(table.SlotsOf(2)); n != 0 {
+		t.Errorf("the full company still has %d slots", n)
+	}
+	h.allocated[2] = 0
+	h.settle(t)
+	if n := len(table.SlotsOf(2)); n < 64 {
+		t.Errorf("the company is empty again, but has only %d slots", n)
+	}
+}
+
+func TestMovesEnd(t *testing.T) {
+	for seed := range uint64(40) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		h := newHeap(1+r.IntN(5), 64<<20)
+		for range 1 + r.IntN(3) {
+			most := uint64(1) << (10 + r.IntN(10))
+			h.addTable(func() uint64 { return r.Uint64N(most) * r.Uint64N(3) }).Legacy = r.IntN(4) == 0
+		}
+		for range 3 {
+			h.allocated[1+r.IntN(len(h.capacity)-1)] = r.Uint64N(60 << 20)
+			h.addCompany(32<<20 + r.Uint64N(64<<20))
+			h.settle(t)
+		}
+	}
+}

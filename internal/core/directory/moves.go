@@ -1,0 +1,125 @@
+package directory
+
+import (
+	"encoding/json"
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
+func CanMoveSlots(d *message.Directory) error {
+	return errorOf(lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format))
+}
+
+// moveSlots applies one step of a move (DIRECTORY20). A step that was planned for another state is refused with Stale.
+func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
+	var said message.TableMove
+	if err := json.Unmarshal(data, &said); err != nil || step > message.MoveCancel {
+		return refuse(message.InvalidArgument, "invalid move of slots: the step is unknown, or the description is not valid JSON")
+	}
+	if why := lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format); why.Code != message.Done {
+		return why
+	}
+	t := d.Table(said.Name)
+	if t == nil || t.ID != said.ID {
+		return refuse(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(said.Name))
+	}
+	if step == message.MoveBegin {
+		return beginMove(d, t, said.Move)
+	}
+	if !t.Move.Equal(&said.Move) || said.Generations != d.Company(t.Move.From).Generation+d.Company(t.Move.To).Generation {
+		return refuse(message.Stale, "move %d of table %s has ended or changed; read the directory again", said.Move.ID, t.Name)
+	}
+	if step == message.MoveCancel {
+		said.Move.Cancelled = true
+		t.Move = &said.Move
+		return company.Result{}
+	}
+	if !t.Move.Cancelled {
+		owners := make([]byte, t.SlotCount()) // copies of the directory share the old map
+		for slot := range owners {
+			if owners[slot] = byte(t.SlotOwner(slot)); t.Move.Has(slot) {
+				owners[slot] = byte(t.Move.To)
+			}
+		}
+		t.Slots = owners
+	}
+	t.Move = nil
+	return company.Result{}
+}
+
+func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) company.Result {
+	if t.Move != nil || m.ID != t.Moves+1 {
+		return refuse(message.Stale, "another move of table %s began after this one was planned; plan it again", t.Name)
+	}
+	if m.Cancelled || !validMove(d, t, &m) {
+		return refuse(message.InvalidArgument, "invalid move of table %s: it needs two different companies of the heap, and ascending slots that the first one has", t.Name)
+	}
+	t.Move, t.Moves, t.Span, t.Legacy = &m, m.ID, max(t.Reach(), int(m.To)+1), false
+	d.KeysMoved = true
+	return company.Result{}
+}
+
+// validMove reports whether m takes existing slots from their owner to another company of the heap.
+func validMove(d *message.Directory, t *message.Table, m *message.SlotMove) bool {
+	if m.To == 0 || m.To == m.From || d.Company(m.To) == nil || len(m.Slots) == 0 {
+		return false
+	}
+	for i, slot := range m.Slots {
+		if int(slot) >= t.SlotCount() || t.SlotOwner(int(slot)) != m.From || i > 0 && slot <= m.Slots[i-1] {
+			return false
+		}
+	}
+	return true
+}
+
+// validPlacement reports whether a table's slot map and move name only companies that exist and that the table may use.
+func validPlacement(d *message.Directory, t *message.Table) bool {
+	if t.Span == 0 {
+		return t.Slots == nil && t.Move == nil && t.Moves == 0
+	}
+	outside := func(c byte) bool { return c == 0 || int(c) >= t.Span }
+	return 1 < t.Companies && t.Companies <= t.Span && t.Span <= len(d.Companies) &&
+		(t.Slots == nil || len(t.Slots) == t.SlotCount()) && !slices.ContainsFunc(t.Slots, outside) &&
+		(t.Move == nil || t.Move.ID == t.Moves && int(t.Move.To) < t.Span && validMove(d, t, t.Move))
+}
+
+// restorePlacements checks the placement of the tables that a restore has brought in, which may come from a file.
+func restorePlacements(d *message.Directory) company.Result {
+	for i := range d.Tables {
+		t := &d.Tables[i]
+		if d.Format() < message.TABLEMOVE.Spec().Format {
+			forgetPlacement(t) // as older programs do, which ignore the fields
+		}
+		if !validPlacement(d, t) {
+			return refuse(message.InvalidArgument, "the snapshot has an invalid slot map for table %s", message.Quote(t.Name))
+		}
+		d.KeysMoved = d.KeysMoved || t.Span != 0
+	}
+	return company.Result{}
+}
+
+// dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
+func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
+	copiesTables := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == 0
+	if !copiesTables || !d.KeysMoved || m.Size == message.KnowsSlots {
+		return company.Result{}
+	}
+	return refuse(message.Unsupported, "this client is too old for snapshots of a cluster whose tables have moved; use a current version of dmalloc")
+}
+
+// forgetPlacement clears the fields of a table that format 6 has added.
+func forgetPlacement(t *message.Table) {
+	t.Span, t.Slots, t.Move, t.Moves, t.Legacy = 0, nil, nil, 0, false
+}
+
+// markLegacy marks the existing tables when an upgrade makes moves possible.
+func markLegacy(d *message.Directory, to int) {
+	if first := message.TABLEMOVE.Spec().Format; d.Format() < first && to >= first {
+		for i := range d.Tables {
+			d.Tables[i].Legacy = true
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package message
+
+import (
+	"bytes"
+	"slices"
+)
+
+// A table's keys are hashed into a fixed number of slots, and each slot is stored in one company. The slots refine the placement
+// that the table was created with: each of its first companies starts with SlotsPerCompany consecutive slots. So the first move
+// rehashes nothing. The companies know which keys they own; the directory's map only tells clients where to ask first.
+
+// tableSlots is the least number of slots of a table.
+const tableSlots = 256
+
+// Steps of TABLEMOVE, in its Value.
+const (
+	MoveBegin  = 0 // record the move, and let the table use its target
+	MoveEnd    = 1 // the companies have finished: update the slot map
+	MoveCancel = 2 // the keys that have moved shall go back
+)
+
+// KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps.
+const KnowsSlots = 1
+
+// SlotMove is a transfer of some of a table's slots from one company to another. It is immutable, because copies of the
+// directory share it.
+type SlotMove struct {
+	ID    uint64    `json:"id"` // Table.Moves when the move began
+	From  CompanyID `json:"from"`
+	To    CompanyID `json:"to"`
+	Slots []uint16  `json:"slots"` // ascending
+	// Cancelled means that the slots stay in From, and that the keys which have arrived in To are being moved back.
+	Cancelled bool `json:"cancelled,omitempty"`
+}
+
+// TableMove is the argument of TABLEMOVE.
+type TableMove struct {
+	Name string   `json:"name"`
+	ID   string   `json:"id"` // of the table
+	Move SlotMove `json:"move"`
+	// Generations is the sum of both companies' generations, as the mover saw them before it started. A restore or a recovery may
+	// have undone its work since.
+	Generations uint64 `json:"generations"`
+}
+
+// Reach returns the number of companies, including the directory, that may hold keys of the table: they are 1 to Reach()-1.
+func (t *Table) Reach() int { return max(t.Span, t.Companies) }
+
+// SlotsPerCompany returns the number of slots that each of the table's first companies starts with.
+func (t *Table) SlotsPerCompany() int {
+	n := max(t.Companies-1, 1)
+	return (tableSlots + n - 1) / n
+}
+
+// SlotCount returns the number of the table's slots, which never changes.
+func (t *Table) SlotCount() int { return t.SlotsPerCompany() * max(t.Companies-1, 1) }
+
+// SlotOwner returns the company that had a slot when the last move ended. Some keys of the slots in t.Move are in its target.
+func (t *Table) SlotOwner(slot int) CompanyID {
+	if slot < len(t.Slots) {
+		return CompanyID(t.Slots[slot])
+	}
+	return CompanyID(slot/t.SlotsPerCompany() + 1)
+}
+
+// SlotsOf returns the slots of which a company is the SlotOwner, in ascending order.
+func (t *Table) SlotsOf(c CompanyID) (slots []int) {
+	for slot := range t.SlotCount() {
+		if t.SlotOwner(slot) == c {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
+
+// SamePlacement reports whether two definitions of a table put its keys into the same companies.
+func (t *Table) SamePlacement(u *Table) bool {
+	return t.Companies == u.Companies && t.Span == u.Span && t.Moves == u.Moves && bytes.Equal(t.Slots, u.Slots) && t.Move.Equal(u.Move)
+}
+
+// Equal reports whether two moves are the same, and in the same state. Either may be nil.
+func (m *SlotMove) Equal(n *SlotMove) bool {
+	if m == nil || n == nil {
+		return m == n
+	}
+	return m.ID == n.ID && m.From == n.From && m.To == n.To && m.Cancelled == n.Cancelled && slices.Equal(m.Slots, n.Slots)
+}
+
+// Has reports whether a slot takes part in a move, which may be nil.
+func (m *SlotMove) Has(slot int) bool {
+	if m == nil {
+		return false
+	}
+	_, found := slices.BinarySearch(m.Slots, uint16(slot))
+	return found
+}
+
+// NextGeneration returns the generation in which a company begins after a restore or a recovery. A moved key keeps its version,
+// so a company's versions may stem from another company's generation. Once keys have moved, the new generation therefore exceeds
+// that of every company, which makes its versions greater than all earlier ones.
+func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
+	for i := range d.Companies {
+		if c := &d.Companies[i]; c.ID == id || d.KeysMoved {
+			next = max(next, c.Generation+1)
+		}
+	}
+	return next
+}
