@@ -1,8 +1,7 @@
 package documents
 
 import (
-	"time"
-
+	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
@@ -15,14 +14,7 @@ type DocumentClient struct {
 }
 
 // Transport is what the change feed needs for long polls, which go to one replica and bypass the client's retries.
-type Transport interface {
-	// Start sends m to a node and calls done with the reply. It returns at once; cancel gives up the request.
-	Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
-	// LastHeard returns when anything last arrived from a node.
-	LastHeard(n message.NodeID) time.Time
-	// NodeTimeout returns how long a node may be silent, given its measured round-trip time.
-	NodeTimeout(n message.NodeID) time.Duration
-}
+type Transport = feed.Transport
 
 // Config configures the change feed of a DocumentClient.
 type Config struct {

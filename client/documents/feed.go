@@ -8,23 +8,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
-	pollWait           = time.Second            // how long an owner holds a long poll open
-	pollGrace          = time.Second            // extra time for its reply: a majority must confirm that nothing has changed
-	pingInterval       = 200 * time.Millisecond // an owner that is silent for this long gets a ping
-	silenceTimeout     = 700 * time.Millisecond // after this much silence, the next owner is polled
-	unreachableTimeout = 3 * time.Second        // watchers are notified if no owner replies for this long; an election is shorter
-	minBackoff         = 50 * time.Millisecond  // pause before an owner is polled again; it doubles up to 16 times this
-	maxReadsInFlight   = 4                      // concurrent read requests per poller
-	maxReadBatch       = 512                    // documents per read request
-	maxCheckBatch      = message.MaxItems       // documents per revalidation request
+	readTimeout      = feed.PollWait + feed.UnreachableTimeout
+	maxReadsInFlight = 4                // concurrent read requests per poller
+	maxReadBatch     = 512              // documents per read request
+	maxCheckBatch    = message.MaxItems // documents per revalidation request
 )
 
 // changeFeed is the I/O side of a client's document watches. The state machine watch.Board decides what to read and what to
@@ -35,8 +30,9 @@ const (
 //
 // While there are no watchers, it has no goroutines and sends nothing.
 type changeFeed struct {
-	store *kv.Store
-	cfg   Config
+	store  *kv.Store
+	cfg    Config
+	source feed.Source
 
 	mu               sync.Mutex // guards the fields below
 	board            watch.Board
@@ -56,7 +52,7 @@ type poller struct {
 	cancel           context.CancelFunc
 	tasks            sync.WaitGroup
 	term             atomic.Uint64 // for a live feed, the term of the leader that last reported changes
-	unreachableTimer *time.Timer   // fires when no owner has replied for unreachableTimeout
+	unreachableTimer *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
 	readsInFlight    int           // guarded by changeFeed.mu, like the fields below
 	checking         bool
 	seekKeys         [][]byte // keys of mirrored documents that the leader should fetch
@@ -65,6 +61,7 @@ type poller struct {
 
 func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
 	cf := &changeFeed{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, namespaces: map[string]string{}, pollers: map[message.CompanyID]*poller{}}
+	cf.source = feed.Source{Caller: st, Transport: cfg.Transport, Leaders: cfg.Leaders, Home: cfg.Home, HomeFirst: cfg.HomeFirst}
 	cf.pagers = pagerNotifier{[]DocumentPager{mirrorPager{cf}}, map[string]int{}}
 	if cfg.Pager != nil {
 		cf.pagers.pagers = append(cf.pagers.pagers, cfg.Pager)
@@ -130,7 +127,7 @@ func (cf *changeFeed) startPollers() {
 		}
 		p := &poller{feed: cf, id: id, lastReply: time.Now()}
 		p.ctx, p.cancel = context.WithCancel(context.Background())
-		p.unreachableTimer = time.AfterFunc(unreachableTimeout, p.reportUnreachable)
+		p.unreachableTimer = time.AfterFunc(feed.UnreachableTimeout, p.reportUnreachable)
 		cf.pollers[id] = p
 		p.tasks.Go(p.run)
 	}
@@ -196,49 +193,21 @@ func (p *poller) reportUnreachable() {
 	p.updateBoard(func(b *watch.Board) { b.Silent(p.id, true, p.lastReply.UnixMilli()) })
 }
 
-// run polls for changes until the poller is stopped. After a failure it tries the next owner.
+// run polls for changes until the poller is stopped.
 func (p *poller) run() {
-	st, cursor := p.feed.store, uint64(0)
-	for failed := 0; p.ctx.Err() == nil; {
-		to, ok := p.feed.pickOwner(p.id, failed)
-		if !ok {
-			st.Refresh(p.ctx)
-			wait.Sleep(p.ctx, pollWait)
-			continue
-		}
-		delay := pollWait
-		if failed > 0 { // find out quickly whether this owner works
-			delay = 0
-		}
-		a, err := p.poll(to, cursor, delay)
-		if err == nil {
-			err = a.Err()
-		}
-		var rows []message.FeedRow
-		if err == nil {
-			rows, err = message.ParseFeedRows(a.Data)
-		}
-		if message.CodeOf(err) == message.NotLeader && a.Final != message.NoNode {
-			p.feed.cfg.Leaders.Learn(companyOf(p.id), a.Final, a.Term)
-			failed = 0
-			wait.Sleep(p.ctx, minBackoff/5) // two nodes may briefly redirect to each other
-			continue
-		}
+	q := feed.Request{Company: companyOf(p.id)}
+	if p.live() {
+		q.Kind = message.LiveFeed
+	}
+	handle := func(_ message.NodeID, a *message.Message) error {
+		rows, err := message.ParseFeedRows(a.Data)
 		if err != nil {
-			if message.CodeOf(err) == message.Stale || failed%4 == 3 {
-				st.Refresh(p.ctx)
-			}
-			failed++
-			if n := len(p.feed.ownersOf(p.id)); failed >= n { // every owner has been tried
-				wait.Sleep(p.ctx, min(minBackoff<<min(failed/max(n, 1), 4), pollWait))
-			}
-			continue
+			return err
 		}
-		failed = 0
-		p.unreachableTimer.Reset(unreachableTimeout)
+		p.unreachableTimer.Reset(feed.UnreachableTimeout)
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
-			if b.Silent(p.id, false, 0); cursor == 0 || a.Length == 1 {
+			if b.Silent(p.id, false, 0); q.Cursor == 0 || a.Length == 1 {
 				b.Begin(p.id, a.Value)
 				b.Renewed(p.id, rows)
 			} else {
@@ -246,52 +215,10 @@ func (p *poller) run() {
 			}
 			p.term.Store(a.Term)
 		})
-		cursor = a.Value
-		if a.Epoch > st.Directory().Epoch {
-			st.SetDirectory(rpc.FetchDirectory(p.ctx, st, to))
-		}
-		p.feed.rebindNamespaces()
+		q.Cursor = a.Value
+		return nil
 	}
-}
-
-// poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
-func (p *poller) poll(to message.NodeID, cursor uint64, wait time.Duration) (*message.Message, error) {
-	transport := p.feed.cfg.Transport
-	m := message.New(message.FEED)
-	if m.Company = companyOf(p.id); p.live() {
-		m.Length = 1
-	}
-	m.Value, m.Size, m.Target, m.Final = cursor, uint64(wait.Milliseconds()), to, to
-	type outcome struct {
-		m   *message.Message
-		err error
-	}
-	done := make(chan outcome, 1)
-	begin := time.Now()
-	defer transport.Start(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
-	ping := time.NewTicker(pingInterval)
-	defer ping.Stop()
-	for {
-		select {
-		case o := <-done:
-			return o.m, o.err
-		case <-ping.C:
-			heard := transport.LastHeard(to)
-			if heard.Before(begin) {
-				heard = begin
-			}
-			switch quiet := time.Since(heard); {
-			case quiet > silenceTimeout+transport.NodeTimeout(to), time.Since(begin) > pollWait+pollGrace+transport.NodeTimeout(to):
-				return nil, rpc.ErrSilent
-			case quiet > pingInterval:
-				alive := message.New(message.TEST)
-				alive.Target, alive.Final = to, to
-				defer transport.Start(to, alive, func(*message.Message, error) {})()
-			}
-		case <-p.ctx.Done():
-			return nil, p.ctx.Err()
-		}
-	}
+	p.feed.source.Follow(p.ctx, feed.Stream{Next: func() feed.Request { return q }, Handle: handle, Polled: p.feed.rebindNamespaces})
 }
 
 // liveFeedFlag is set in a company ID to name the feed of that company's live documents. Only the leader serves that feed, with
@@ -333,40 +260,6 @@ func incarnation(s *kv.Schema) string {
 	return s.ID
 }
 
-// ownersOf returns the nodes that have a replica of a company, except those that are still joining.
-func (cf *changeFeed) ownersOf(id message.CompanyID) (all []message.NodeID) {
-	if c := cf.store.Directory().Company(companyOf(id)); c != nil {
-		for _, o := range c.Owners {
-			if !o.Joining {
-				all = append(all, o.Node)
-			}
-		}
-	}
-	return all
-}
-
-// pickOwner returns the owner to poll after a number of consecutive failures. It starts with the home node if that is preferred
-// and the feed is not live, and then with the leader.
-func (cf *changeFeed) pickOwner(id message.CompanyID, failed int) (message.NodeID, bool) {
-	all := cf.ownersOf(id)
-	if len(all) == 0 {
-		return 0, false
-	}
-	first := func(n message.NodeID) {
-		if i := slices.Index(all, n); i > 0 {
-			copy(all[1:i+1], all[:i])
-			all[0] = n
-		}
-	}
-	if l, ok := cf.cfg.Leaders.Get(companyOf(id)); ok {
-		first(l.Node)
-	}
-	if cf.cfg.HomeFirst && companyOf(id) == id {
-		first(cf.cfg.Home)
-	}
-	return all[failed%len(all)], true
-}
-
 // read fetches documents and passes them to the Board.
 func (p *poller) read(all []*watch.Copy) {
 	got, index := make([]*watch.State, len(all)), make([]uint64, len(all))
@@ -378,7 +271,7 @@ func (p *poller) read(all []*watch.Copy) {
 		individually, err = p.readBatch(all, got, index)
 	}
 	if err != nil {
-		wait.Sleep(p.ctx, minBackoff)
+		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {
 		p.readsInFlight--
@@ -399,7 +292,7 @@ func (p *poller) read(all []*watch.Copy) {
 
 func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
 	st := p.feed.store
-	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
@@ -449,7 +342,7 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 
 // refresh asks which keys no longer have the versions in items.
 func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
-	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size
@@ -480,7 +373,7 @@ func (p *poller) revalidate(all []watch.Check) {
 	}
 	a, rows, err := p.refresh(items, 0)
 	if err != nil {
-		wait.Sleep(p.ctx, minBackoff)
+		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {
 		p.checking = false

@@ -62,7 +62,7 @@ func (s mirrorPager) Unwatch(string) {} // the leader itself forgets documents t
 
 // seek asks the leader to fetch mirrored documents. If that fails, the next listing of the namespace finds them.
 func (p *poller) seek(keys [][]byte) {
-	ctx, cancel := context.WithTimeout(p.ctx, pollWait+unreachableTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
 	defer cancel()
 	for some := range slices.Chunk(keys, maxReadBatch) {
 		m := message.New(message.SEEK)
