@@ -1,11 +1,9 @@
 package kv
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"math/rand/v2"
-	"slices"
+	"sort"
 	"time"
 
 	"dmalloc/client/internal/idempotency"
@@ -24,132 +22,172 @@ import (
 // lockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
 const lockBackoff = 2 * time.Millisecond
 
-// keyRange is the half-open range [from, before).
-type keyRange struct{ from, before []byte }
+const (
+	// MaxPage is the largest number of keys on one page of a listing.
+	MaxPage = 4096
+	// MaxPageBytes is the largest size of the values on one page of a listing, as they are stored.
+	MaxPageBytes = 4 << 20
+)
 
-// check is the item that holds while the range begins with these rows, of which there are at most limit.
-func (r keyRange) check(rows []message.Row, limit int) []byte {
-	sum := sha256.New()
-	for _, row := range rows {
-		sum.Write(message.AppendRow(nil, row.Key, row.Version))
-	}
-	return message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: r.from, Last: r.before, Size: uint64(limit), Data: sum.Sum(nil)})
+// ListOptions selects the size and the contents of a page.
+type ListOptions struct {
+	Limit  int  // the largest number of keys, at least 1
+	Values bool // include the values. The page then also ends before they exceed MaxPageBytes
 }
 
-// ListPage returns up to pageSize keys of a table as of one instant, starting at the stored key from. next is the key that
-// follows them, or nil at the end.
+// Page is the beginning of a range as of one instant.
+type Page struct {
+	Entries []message.Entry // in key order; not empty unless Next is nil
+	Next    []byte          // the stored key that follows the entries, or nil at the end of the range
+}
+
+// ListPage returns up to pageSize keys of a table as of one instant, from the stored key from to the end of its key space. next is
+// the key that follows them, or nil at the end.
 func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
-	r := keyRange{from, append([]byte(s.Prefix), from[len(s.Prefix)]+1)} // to the end of the key space of from
-	if scope.Active(ctx) {                                               // a snapshot does not change, and a transaction validates what it has read when it commits
-		rows, err = st.scanMerged(ctx, s, r.from, r.before, pageSize+1)
-	} else {
-		rows, pageSize, err = st.scanAtomic(ctx, s, r, pageSize)
-	}
-	if err != nil || len(rows) <= pageSize {
-		return rows, nil, err
-	}
-	return rows[:pageSize], rows[pageSize].Key, nil
+	page, err := st.ListRange(ctx, s, s.SpaceRange(from[len(s.Prefix)]).StartingAt(from), ListOptions{Limit: pageSize})
+	return rowsOf(page.Entries), page.Next, err
 }
 
-// scanAtomic returns the first pageSize+1 rows of a range as of one instant. size is how many of them make up the page. It is
-// less than pageSize only for a busy page that exceeds one message, in a cluster with a single company.
-func (st *Store) scanAtomic(ctx context.Context, s *Schema, r keyRange, pageSize int) (rows []message.Row, size int, err error) {
-	companies := s.CompanyIDs()
-	if len(companies) == 1 { // one reply is atomic
-		var more bool
-		if rows, more, err = st.scanKeys(ctx, companies[0], r.from, r.before, uint64(pageSize+1)); err != nil || !more || len(rows) > pageSize {
-			return rows, pageSize, err
-		}
+// ListRange returns the first page of a range in the view of ctx. To get the next page, set r.From to the page's Next.
+func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
+	switch {
+	case r.Empty():
+		return Page{}, nil
+	case scope.Active(ctx): // a snapshot does not change, and a transaction validates what it has read when it commits
+		page, _, err = st.merge(ctx, s, r, o)
+		return page, err
+	case len(s.CompanyIDs()) == 1:
+		return st.listOneCompany(ctx, s, r, o)
 	}
-	page, ok, err := st.scanOptimistic(ctx, s, r, pageSize+1)
-	if !ok && err == nil && len(companies) == 1 { // a lock needs a second company as its home
-		return rows, len(rows) - 1, nil
-	}
-	for !ok && err == nil {
-		page, ok, err = st.scanLocked(ctx, s, r, pageSize+1)
-	}
-	return page, pageSize, err
-}
-
-// scanOptimistic scans without locks. ok is false if the rows may never have existed together.
-func (st *Store) scanOptimistic(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
-	parts := make([][]message.Row, len(s.CompanyIDs()))
-	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) (err error) {
-		parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
-		return err
+	err = st.readAtomically(ctx, s, r, func() (checks rangeChecks, err error) {
+		var cursors []*cursor
+		page, cursors, err = st.merge(ctx, s, r, o)
+		return page.checks(r, cursors), err
 	})
-	if err != nil {
-		return nil, false, err
-	}
-	checks := map[message.CompanyID][]byte{}
-	rows = mergeRows(parts, limit)
-	for i, part := range parts {
-		covered := r
-		if len(rows) == limit && len(rows[limit-1].Key) < message.MaxKey { // changes after the page do not matter
-			covered.before = append(slices.Clone(rows[limit-1].Key), 0)
-			part = slices.DeleteFunc(part, func(x message.Row) bool { return bytes.Compare(x.Key, covered.before) >= 0 })
-		}
-		checks[message.CompanyID(i+1)] = covered.check(part, limit)
-	}
-	ok, err = st.ValidateReads(ctx, s.CompanyIDs(), checks)
-	if message.CodeOf(err) == message.Conflict {
-		err = nil
-	}
-	return rows, ok, err
+	return page, err
 }
 
-// scanLocked locks the range in every company, scans it, and releases the locks. ok is false if a lock was lost meanwhile:
+// listOneCompany is ListRange for a table in a single company. It cannot lock, because a lock needs a second company as its home.
+// But one reply is atomic, so a busy page that exceeds one reply is shortened.
+func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListOptions) (Page, error) {
+	page, cursors, err := st.merge(ctx, s, r, o)
+	if err != nil || cursors[0].replies == 1 {
+		return page, err
+	}
+	if ok, err := st.validate(ctx, s, page.checks(r, cursors)); ok || err != nil {
+		return page, err
+	}
+	cur := &cursor{company: cursors[0].company, resume: r.From}
+	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil {
+		return Page{}, err
+	}
+	if page = firstPage([]*cursor{cur}, o); page.Next == nil && cur.resume != nil { // a reply that stops early has two entries or more
+		last := len(page.Entries) - 1
+		page = Page{page.Entries[:last], page.Entries[last].Key}
+	}
+	return page, nil
+}
+
+// rangeChecks has, for each company, the encoded check that holds while what was read there is unchanged.
+type rangeChecks map[message.CompanyID][]byte
+
+func (all rangeChecks) add(c message.CompanyID, x message.Item) {
+	all[c] = message.AppendItem(all[c], &x)
+}
+
+// checks returns the checks of a page of r that was merged from cursors. Changes after the page do not matter.
+func (p Page) checks(r Range, cursors []*cursor) rangeChecks {
+	if p.Next != nil {
+		r.Before = p.Next
+	}
+	all := rangeChecks{}
+	for _, cur := range cursors {
+		n := sort.Search(len(cur.entries), func(i int) bool { return !r.Contains(cur.entries[i].Key) })
+		all.add(cur.company, r.check(digest(cur.entries[:n]), n+1))
+	}
+	return all
+}
+
+// readAtomically calls read, which reads from the start of r in all companies, until its result has existed at one instant.
+func (st *Store) readAtomically(ctx context.Context, s *Schema, r Range, read func() (rangeChecks, error)) error {
+	checks, err := read()
+	if err != nil {
+		return err
+	}
+	ok, err := st.validate(ctx, s, checks)
+	for !ok && err == nil {
+		ok, err = st.readLocked(ctx, s, r, read)
+	}
+	return err
+}
+
+// validate reports whether all checks held at one instant.
+func (st *Store) validate(ctx context.Context, s *Schema, checks rangeChecks) (bool, error) {
+	ok, err := st.ValidateReads(ctx, s.CompanyIDs(), checks)
+	if message.CodeOf(err) == message.Conflict {
+		return false, nil
+	}
+	return ok, err
+}
+
+// readLocked locks the range in every company, reads it, and releases the locks. ok is false if a lock was lost meanwhile:
 // it expires like any prepared transaction, and a snapshot or a restore ends it.
-func (st *Store) scanLocked(ctx context.Context, s *Schema, r keyRange, limit int) (rows []message.Row, ok bool, err error) {
+func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func() (rangeChecks, error)) (ok bool, err error) {
 	st = idempotency.Unkeyed(st)
 	ctx = proofs.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
 	companies := s.CompanyIDs()
-	parts, locks := make([][]message.Row, len(companies)), make([]message.Txn, len(companies))
-	for i := range locks {
-		locks[i] = st.NewTxn()
-	}
-	err = wait.Each(companies, func(c message.CompanyID) (err error) {
+	locks, homes := map[message.CompanyID]message.Txn{}, map[message.CompanyID]message.CompanyID{}
+	for i, c := range companies {
 		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
-		lock := message.New(message.PLEDGE)
-		lock.Txn, lock.Value, lock.Data = locks[c-1], uint64(companies[int(c)%len(companies)]), r.check(nil, 0)
-		if err := st.awaitPrepared(ctx, c, func() (*message.Message, error) { again := *lock; return &again, nil }); err != nil {
+		locks[c], homes[c] = st.NewTxn(), companies[(i+1)%len(companies)]
+	}
+	nothing := r.check(digest(nil), 0)
+	err = wait.Each(companies, func(c message.CompanyID) error {
+		return awaitPrepared(ctx, func() error {
+			lock := message.New(message.PLEDGE)
+			lock.Txn, lock.Value, lock.Data = locks[c], uint64(homes[c]), message.AppendItem(nil, &nothing)
+			_, err := st.SendTxPart(ctx, c, lock)
 			return err
-		}
-		// Transactions that were prepared before the lock can still commit. The check passes once none is left.
-		return st.awaitPrepared(ctx, c, func() (*message.Message, error) {
-			look := message.New(message.LOOK)
-			parts[c-1], err = st.ScanCompany(ctx, s, c, r.from, r.before, limit)
-			look.Data = r.check(parts[c-1], limit)
-			return look, err
 		})
 	})
 	if err == nil {
-		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c-1]) })
+		// Transactions that were prepared before the locks can still commit. The checks pass once none is left.
+		err = awaitPrepared(ctx, func() error {
+			checks, err := read()
+			if err != nil {
+				return err
+			}
+			return wait.Each(companies, func(c message.CompanyID) error {
+				look := message.New(message.LOOK)
+				look.Data = checks[c]
+				_, err := st.SendTxPart(ctx, c, look)
+				return err
+			})
+		})
 	}
 	if err == nil {
-		return mergeRows(parts, limit), true, nil
+		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c]) })
+	}
+	if err == nil {
+		return true, nil
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
-	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c-1]) }) // the rest expires
+	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c]) }) // the rest expires
 	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
 		err = nil
 	}
-	return nil, false, err
+	return false, err
 }
 
-// awaitPrepared sends the messages that next makes until one does not conflict with a prepared transaction.
-func (st *Store) awaitPrepared(ctx context.Context, c message.CompanyID, next func() (*message.Message, error)) error {
+// awaitPrepared calls try until it does not conflict with a prepared transaction.
+func awaitPrepared(ctx context.Context, try func() error) error {
 	for {
-		m, err := next()
-		if err == nil {
-			_, err = st.SendTxPart(ctx, c, m)
-		}
-		if message.CodeOf(err) != message.Conflict {
+		if err := try(); message.CodeOf(err) != message.Conflict {
 			return err
 		}
 		if !wait.Sleep(ctx, rand.N(lockBackoff)) {
-			return rpc.Expired(ctx, "waiting for transactions in company "+c.String()+" to finish", "nothing was changed")
+			return rpc.Expired(ctx, "waiting for transactions on the listed keys to finish", "nothing was changed")
 		}
 	}
 }
@@ -166,11 +204,4 @@ func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock mess
 		return message.Errorf(message.Aborted, "the lock in company %s has expired", c)
 	}
 	return a.Err()
-}
-
-// mergeRows merges the rows of several companies and returns the first limit of them.
-func mergeRows(parts [][]message.Row, limit int) []message.Row {
-	all := slices.Concat(parts...)
-	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
-	return all[:min(len(all), limit)]
 }

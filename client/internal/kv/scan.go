@@ -3,62 +3,182 @@ package kv
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"slices"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// MaxPage is the largest number of keys on one page of a listing.
-const MaxPage = 4096
+// The functions in this file scan one company, or merge the scans of several. They do not make them atomic: listing.go does.
 
-// scanMerged scans all companies, and returns the first limit keys of a range in order. It does not make the scans atomic.
-func (st *Store) scanMerged(ctx context.Context, s *Schema, from, before []byte, limit int) ([]message.Row, error) {
-	companies := make([]message.CompanyID, s.Companies-1)
-	for i := range companies {
-		companies[i] = message.CompanyID(i + 1)
+// scanRequest asks one company for the first keys of a range.
+type scanRequest struct {
+	Range
+	mode   message.ScanMode
+	limit  int
+	budget uint64 // for the values, in bytes
+}
+
+// sendScan sends one SCAN, to the snapshot in ctx if there is one. ctx must not carry a transaction.
+func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanRequest) (*message.Message, error) {
+	m := message.NewScan(q.mode, q.From, q.Before, uint64(q.limit), q.budget)
+	if p := SnapshotOf(ctx); p != nil {
+		return p.Scan(c, m)
 	}
-	parts := make([][]message.Row, len(companies))
-	one := func(c message.CompanyID) (err error) {
-		parts[c-1], err = st.ScanCompany(ctx, s, c, from, before, limit)
-		return err
+	a, err := st.Do(ctx, c, m)
+	if err == nil {
+		err = a.Err()
 	}
-	var err error
-	if !st.InTx(ctx) && SnapshotOf(ctx) == nil {
-		err = wait.Each(companies, one)
-	} else { // a transaction or a snapshot allows only one goroutine
-		for _, c := range companies {
-			if err = one(c); err != nil {
-				break
+	if err == nil && a.Token != m.Value && q.mode != message.ScanEntries { // an older node has no deadlines, so its rows will do as entries
+		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
+	}
+	return a, err
+}
+
+// scanStored returns the first entries of a range. resume is where the part of the range begins that they do not cover, or nil.
+func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequest) (entries []message.Entry, resume []byte, err error) {
+	a, err := st.sendScan(ctx, c, q)
+	if err != nil {
+		return nil, nil, err
+	}
+	if entries, err = message.ParseEntries(message.ScanMode(a.Token), a.Data); err == nil && a.Length == 1 && len(entries) > 0 {
+		resume = message.KeyAfter(entries[len(entries)-1].Key)
+	}
+	return entries, resume, err
+}
+
+// cursor is the state of a scan of one company.
+type cursor struct {
+	company message.CompanyID
+	entries []message.Entry // only the last can lack a value that was asked for
+	resume  []byte          // where the scan continues; nil at the end of the range
+	lacking bool            // the last entry lacks its value, and resume is its key
+	replies int
+}
+
+// advance reads the next entries in the view of ctx. q.From is ignored.
+func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequest) (err error) {
+	q.From = cur.resume
+	if cur.lacking {
+		last := len(cur.entries) - 1
+		q.budget, cur.entries = max(q.budget, cur.entries[last].Size), cur.entries[:last]
+	}
+	var entries []message.Entry
+	if tx := st.Tx(ctx); tx != nil {
+		entries, cur.resume, err = tx.scanEntries(s, cur.company, q)
+	} else {
+		entries, cur.resume, err = st.scanStored(ctx, cur.company, q)
+	}
+	if cur.lacking = q.mode == message.ScanValues && len(entries) > 0 && !entries[len(entries)-1].Complete(); cur.lacking {
+		cur.resume = entries[len(entries)-1].Key
+	}
+	cur.entries = append(cur.entries, entries...)
+	cur.replies++
+	return err
+}
+
+// each calls f for all elements: concurrently, unless ctx carries a transaction or a snapshot, which allow only one goroutine.
+func each[T any](ctx context.Context, all []T, f func(T) error) error {
+	if !scope.Active(ctx) && len(all) > 1 {
+		return wait.Each(all, f)
+	}
+	for _, x := range all {
+		if err := f(x); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// request returns the first request for a page to one of n companies. Hashing spreads keys evenly, so it asks for a little more than
+// the company's share.
+func (o ListOptions) request(r Range, n int) scanRequest {
+	share := o.Limit / n
+	q := scanRequest{Range: r, mode: message.ScanEntries, limit: min(share+share/4+16, o.Limit+1)}
+	if o.Values {
+		q.mode, q.budget = message.ScanValues, uint64(MaxPageBytes/n)
+	}
+	return q
+}
+
+// merge reads one page from all companies. After the first round, it continues in those that may have more keys before the end of
+// the page.
+func (st *Store) merge(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, cursors []*cursor, err error) {
+	for _, c := range s.CompanyIDs() {
+		cursors = append(cursors, &cursor{company: c, resume: r.From})
+	}
+	q := o.request(r, len(cursors))
+	for behind := cursors; len(behind) > 0; q.limit = min(2*q.limit, o.Limit+1) {
+		if err := each(ctx, behind, func(cur *cursor) error { return st.advance(ctx, s, cur, q) }); err != nil {
+			return Page{}, nil, err
+		}
+		page, behind = firstPage(cursors, o), nil
+		for _, cur := range cursors {
+			if cur.resume != nil && (page.Next == nil || bytes.Compare(cur.resume, page.Next) < 0) {
+				behind = append(behind, cur)
 			}
 		}
 	}
-	if err != nil {
-		return nil, err
+	return page, cursors, nil
+}
+
+// firstPage merges the entries that have been read so far, and cuts them off at the limits of a page.
+func firstPage(cursors []*cursor, o ListOptions) Page {
+	var all []message.Entry
+	for _, cur := range cursors {
+		all = append(all, cur.entries...)
 	}
-	return mergeRows(parts, limit), nil
+	slices.SortFunc(all, func(a, b message.Entry) int { return bytes.Compare(a.Key, b.Key) })
+	var size uint64
+	for i := range all {
+		if size += all[i].Size; i == o.Limit || o.Values && size > MaxPageBytes {
+			return Page{all[:i], all[i].Key}
+		}
+	}
+	return Page{Entries: all}
+}
+
+// digest sums up keys and their versions, for a CheckKeys.
+func digest(entries []message.Entry) []byte {
+	var row []byte
+	sum := sha256.New()
+	for i := range entries {
+		row = message.AppendRow(row[:0], entries[i].Key, entries[i].Version)
+		sum.Write(row)
+	}
+	return sum.Sum(nil)
+}
+
+func rowsOf(entries []message.Entry) []message.Row {
+	rows := make([]message.Row, len(entries))
+	for i := range entries {
+		rows[i] = entries[i].Row
+	}
+	return rows
 }
 
 // ScanCompany returns up to limit keys in [from, before) that one company has, in the view of ctx.
-func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) (all []message.Row, err error) {
-	v := st.viewOf(ctx)
-	for {
-		rows, more, err := v.scan(ctx, s, c, from, before, uint64(limit-len(all)))
-		if all = append(all, rows...); err != nil || !more || len(all) >= limit || len(rows) == 0 {
-			return all, err
+func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) ([]message.Row, error) {
+	cur := &cursor{company: c, resume: from}
+	for cur.resume != nil && len(cur.entries) < limit {
+		if err := st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanEntries, limit: limit - len(cur.entries)}); err != nil {
+			return nil, err
 		}
-		from = append(slices.Clone(rows[len(rows)-1].Key), 0)
 	}
+	return rowsOf(cur.entries[:min(limit, len(cur.entries))]), nil
 }
 
-// ScanSpace returns all keys in one key space of a table. It does not make the scans atomic.
+// ScanSpace returns all keys in one key space of a table. Each page of them is from one instant, so it misses no key that exists
+// during the whole call.
 func (st *Store) ScanSpace(ctx context.Context, s *Schema, space byte) (all []message.Row, err error) {
-	from, before := append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)
-	for {
-		rows, err := st.scanMerged(ctx, s, from, before, MaxPage)
-		if all = append(all, rows...); err != nil || len(rows) < MaxPage {
-			return all, err
+	for r := s.SpaceRange(space); r.From != nil; {
+		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
+		if err != nil {
+			return nil, err
 		}
-		from = append(bytes.Clone(rows[len(rows)-1].Key), 0)
+		all, r.From = append(all, rowsOf(page.Entries)...), page.Next
 	}
+	return all, nil
 }

@@ -41,3 +41,32 @@ func (h *Heap) Keys(id message.CompanyID, from, before []byte, most uint64) (row
 	rows, err = message.ParseRows(a.Data)
 	return rows, a.Length == 1, err
 }
+
+// Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
+func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return nil, err
+	}
+	m.Company = id
+	a := p.state.Read(m)
+	if err := a.Err(); err != nil || message.ScanMode(a.Token) != message.ScanValues {
+		return a, err
+	}
+	// The state has no pages, so its values are zero. They share the memory of the reply, and are filled in there.
+	entries, err := message.ParseEntries(message.ScanValues, a.Data)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if len(e.Value) == 0 {
+			continue
+		}
+		value, _, _, err := h.Get(id, e.Key)
+		if err != nil {
+			return nil, err
+		}
+		copy(e.Value, value)
+	}
+	return a, nil
+}

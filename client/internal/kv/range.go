@@ -1,0 +1,60 @@
+package kv
+
+import (
+	"bytes"
+
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+// Range is the half-open range [From, Before) of stored keys.
+type Range struct{ From, Before []byte }
+
+// Contains reports whether a stored key is in the range.
+func (r Range) Contains(key []byte) bool {
+	return bytes.Compare(r.From, key) <= 0 && bytes.Compare(key, r.Before) < 0
+}
+
+// Empty reports whether no key can be in the range.
+func (r Range) Empty() bool { return bytes.Compare(r.From, r.Before) >= 0 }
+
+// StartingAt returns the part of the range that is not less than a stored key.
+func (r Range) StartingAt(key []byte) Range {
+	if bytes.Compare(key, r.From) > 0 {
+		r.From = key
+	}
+	return r
+}
+
+// SpaceRange returns all keys in one key space of the table.
+func (s *Schema) SpaceRange(space byte) Range {
+	return Range{append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)}
+}
+
+// PrefixRange returns the rows whose keys begin with a prefix: see [table.Key.Prefix]. The empty prefix selects all rows.
+func (s *Schema) PrefixRange(prefix string) (Range, error) {
+	span, err := s.KeyCodec.Prefix(prefix)
+	if err != nil {
+		return Range{}, err
+	}
+	return s.SpanRange(span)
+}
+
+// SpanRange returns the rows whose encoded keys are in a span.
+func (s *Schema) SpanRange(span table.Span) (r Range, err error) {
+	r = s.SpaceRange(SpaceKeys)
+	if r.From, err = s.StoredKey(SpaceKeys, span.From); err == nil && span.Before != nil {
+		r.Before, err = s.StoredKey(SpaceKeys, span.Before)
+	}
+	return r, err
+}
+
+// KeyText returns the text of a stored key, as users write it.
+func (s *Schema) KeyText(stored []byte) (string, error) {
+	return s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+}
+
+// check returns the item that holds while the first limit keys of the range have this digest.
+func (r Range) check(digest []byte, limit int) message.Item {
+	return message.Item{Kind: message.CheckKeys, Key: r.From, Last: r.Before, Size: uint64(limit), Data: digest}
+}
