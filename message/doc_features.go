@@ -101,7 +101,8 @@
 //	GET     company, data             the value of the key in data; value: its type; length: its version. Where there
 //	                                  is none that is 0, and value is the newest version of all keys
 //	SCAN    company, data             a CheckKeys item: rows of the keys from one on and before another, size of them at most;
-//	                                  length 1: more follow
+//	                                  bit 0 of length: more follow. value is a ScanMode, which the other bits of length repeat: rows
+//	                                  with deadlines; rows with values of at most size bytes together; or only a count (Tally)
 //
 // Both are answered Retry, with transactions behind the value or rows, as a READ is. size says where those begin.
 //

@@ -304,40 +304,5 @@ func ParseDoubts(b []byte) (all []Doubt, err error) {
 	return all, nil
 }
 
-// Row is a key in the answer to a SCAN.
-type Row struct {
-	Key      []byte
-	Version  uint64
-	Kind     uint64 // the type of its value
-	Size     uint64 // of its value
-	Deadline uint64 // in Unix milliseconds; 0: the key does not expire
-}
-
-// AppendRow encodes a key and its version: a CheckKeys has the SHA-256 of all rows.
-func AppendRow(b, key []byte, version uint64) []byte {
-	b = binary.AppendUvarint(b, uint64(len(key)))
-	return binary.AppendUvarint(append(b, key...), version)
-}
-
-// ParseRows reads the rows of a SCAN, each with type and size of its value behind it.
-func ParseRows(b []byte) (all []Row, err error) {
-	for len(b) > 0 {
-		var r Row
-		size, n := binary.Uvarint(b)
-		if n <= 0 || size > uint64(len(b)-n) {
-			return nil, Errorf(Internal, "the list of keys is truncated")
-		}
-		r.Key, b = b[n:n+int(size)], b[n+int(size):]
-		for _, v := range [...]*uint64{&r.Version, &r.Kind, &r.Size} {
-			if *v, n = binary.Uvarint(b); n <= 0 {
-				return nil, Errorf(Internal, "the list of keys is truncated")
-			}
-			b = b[n:]
-		}
-		all = append(all, r)
-	}
-	return all, nil
-}
-
 // ExistingVersion, as the Value of a CheckKey in a CHANGE, accepts every version of a key that exists. It needs format 6.
 const ExistingVersion = 1<<64 - 3

@@ -4,18 +4,31 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+	"time"
 )
 
-// ScanMode is the Value of a SCAN, and selects what the reply contains. The reply's Token repeats it. A node that predates the
-// modes ignores Value and leaves Token 0, so a client can tell how to parse the reply.
+// ScanMode is the Value of a SCAN, and selects what the reply contains. The reply repeats it: see [ScanReply].
 type ScanMode uint64
 
 const (
-	ScanRows    ScanMode = iota // rows, for ParseRows
-	ScanEntries                 // entries without values, for ParseEntries
-	ScanValues                  // entries with values; the request's Size limits the bytes of all values together
-	ScanCount                   // a Tally, for ParseTally
+	ScanPlain  ScanMode = iota // rows without deadlines, which is all that released clients and nodes know
+	ScanKeys                   // rows
+	ScanValues                 // rows with values; the request's Size limits the bytes of all values together
+	ScanCount                  // a Tally
 )
+
+// ScanLength is the Length of a reply to a SCAN. more says that the reply ends before the range does.
+func ScanLength(mode ScanMode, more bool) uint64 {
+	if more {
+		return uint64(mode)<<1 | 1
+	}
+	return uint64(mode) << 1
+}
+
+// ScanReply is the inverse of ScanLength. A node that predates the modes replies with ScanPlain to every request.
+func ScanReply(a *Message) (mode ScanMode, more bool) {
+	return ScanMode(a.Length >> 1), a.Length&1 == 1
+}
 
 // NewScan returns a SCAN for up to limit keys in [from, before). budget matters only with ScanValues.
 func NewScan(mode ScanMode, from, before []byte, limit, budget uint64) *Message {
@@ -25,43 +38,54 @@ func NewScan(mode ScanMode, from, before []byte, limit, budget uint64) *Message 
 	return m
 }
 
-// Entry is a key in the reply to a SCAN, with its expiry and, if the SCAN asked for it, its value.
-type Entry struct {
-	Row
-	Deadline uint64 // when the key expires, in Unix milliseconds; 0: never
-	TTL      uint64 // the milliseconds until Deadline on the clock of the node that replied; 0: no deadline
-	Value    []byte
+// Row is a key in the reply to a SCAN.
+type Row struct {
+	Key      []byte
+	Version  uint64
+	Kind     uint64        // the type of its value
+	Size     uint64        // of its value
+	Deadline uint64        // in Unix milliseconds; 0: the key does not expire
+	TTL      time.Duration // the time left until Deadline. It is not encoded: the client computes it from the reply's Token
+	Value    []byte        // only with ScanValues
 }
 
-// Complete reports whether the entry has its value. With ScanValues only the last entry of a reply can lack it, because it did not
-// fit. That entry tells the client where to continue, and what budget it needs.
-func (e *Entry) Complete() bool { return uint64(len(e.Value)) == e.Size }
+// Complete reports whether the row has its value. With ScanValues only the last row of a reply can lack it, because it did not
+// fit. That row tells the client where to continue, and what budget it needs.
+func (r *Row) Complete() bool { return uint64(len(r.Value)) == r.Size }
 
-// AppendEntry encodes an entry.
-func AppendEntry(b []byte, e *Entry) []byte {
-	b = AppendRow(b, e.Key, e.Version)
-	for _, v := range [...]uint64{e.Kind, e.Size, e.Deadline, e.TTL, uint64(len(e.Value))} {
-		b = binary.AppendUvarint(b, v)
+// AppendRow encodes a key and its version. A CheckKeys has the SHA-256 of these encodings.
+func AppendRow(b, key []byte, version uint64) []byte {
+	b = binary.AppendUvarint(b, uint64(len(key)))
+	return binary.AppendUvarint(append(b, key...), version)
+}
+
+// AppendScanRow encodes a row of the reply to a SCAN.
+func AppendScanRow(b []byte, mode ScanMode, r *Row) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(AppendRow(b, r.Key, r.Version), r.Kind), r.Size)
+	if mode != ScanPlain {
+		b = binary.AppendUvarint(b, r.Deadline)
 	}
-	return append(b, e.Value...)
+	if mode == ScanValues {
+		b = append(binary.AppendUvarint(b, uint64(len(r.Value))), r.Value...)
+	}
+	return b
 }
 
-// ParseEntries decodes the reply to a SCAN whose Token is mode. The keys and values share the memory of b.
-func ParseEntries(mode ScanMode, b []byte) (all []Entry, err error) {
-	if mode == ScanRows {
-		rows, err := ParseRows(b)
-		for _, r := range rows {
-			all = append(all, Entry{Row: r})
+// ParseRows decodes the rows of the reply to a SCAN. Their keys and values share the memory of b.
+func ParseRows(mode ScanMode, b []byte) (all []Row, err error) {
+	in := varintReader{rest: b}
+	for len(in.rest) > 0 {
+		r := Row{Key: in.bytes(), Version: in.number(), Kind: in.number(), Size: in.number()}
+		if mode != ScanPlain {
+			r.Deadline = in.number()
 		}
-		return all, err
-	}
-	r := varintReader{rest: b}
-	for len(r.rest) > 0 {
-		e := Entry{Row: Row{Key: r.bytes(), Version: r.number(), Kind: r.number(), Size: r.number()}, Deadline: r.number(), TTL: r.number(), Value: r.bytes()}
-		if r.failed || len(e.Value) > 0 && !e.Complete() {
+		if mode == ScanValues {
+			r.Value = in.bytes()
+		}
+		if in.failed || len(r.Value) > 0 && !r.Complete() {
 			return nil, Errorf(Internal, "the list of keys is truncated")
 		}
-		all = append(all, e)
+		all = append(all, r)
 	}
 	return all, nil
 }

@@ -32,7 +32,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (total uint64, e
 func (st *Store) countPart(ctx context.Context, s *Schema, r Range) (n uint64, next []byte, err error) {
 	if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key
 		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
-		return uint64(len(page.Entries)), page.Next, err
+		return uint64(len(page.Rows)), page.Next, err
 	}
 	read := func() (checks rangeChecks, err error) {
 		n, next, checks, err = st.tally(ctx, s.CompanyIDs(), r)

@@ -85,7 +85,7 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 	}
 	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
 	for {
-		rows, _, err := st.scanKeys(ctx, c, from, before, dropBatch)
+		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: dropBatch})
 		if err != nil || len(rows) == 0 {
 			return err
 		}

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"context"
-	"crypto/sha256"
 	"time"
 
 	"dmalloc/message"
@@ -35,23 +34,6 @@ func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (
 		k.TTL = time.Duration(a.Token-1) * time.Millisecond
 	}
 	return k, nil
-}
-
-// scanKeys sends a SCAN for up to limit keys in [from, before). more reports that it stopped before the end.
-func (st *Store) scanKeys(ctx context.Context, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
-	m := message.New(message.SCAN)
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)})
-	a, err := st.Do(ctx, c, m)
-	if err == nil {
-		err = a.Err()
-	}
-	if err == nil {
-		rows, err = message.ParseRows(a.Data)
-	}
-	if err != nil {
-		return nil, false, err
-	}
-	return rows, a.Length == 1, nil
 }
 
 // ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version.

@@ -37,15 +37,15 @@ type ListOptions struct {
 
 // Page is the beginning of a range as of one instant.
 type Page struct {
-	Entries []message.Entry // in key order; not empty unless Next is nil
-	Next    []byte          // the stored key that follows the entries, or nil at the end of the range
+	Rows []message.Row // in key order; not empty unless Next is nil
+	Next []byte        // the stored key that follows the rows, or nil at the end of the range
 }
 
 // ListPage returns up to pageSize keys of a table as of one instant, from the stored key from to the end of its key space. next is
 // the key that follows them, or nil at the end.
 func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
 	page, err := st.ListRange(ctx, s, s.SpaceRange(from[len(s.Prefix)]).StartingAt(from), ListOptions{Limit: pageSize})
-	return rowsOf(page.Entries), page.Next, err
+	return page.Rows, page.Next, err
 }
 
 // ListRange returns the first page of a range in the view of ctx. To get the next page, set r.From to the page's Next.
@@ -81,9 +81,9 @@ func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListO
 	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil {
 		return Page{}, err
 	}
-	if page = firstPage([]*cursor{cur}, o); page.Next == nil && cur.resume != nil { // a reply that stops early has two entries or more
-		last := len(page.Entries) - 1
-		page = Page{page.Entries[:last], page.Entries[last].Key}
+	if page = firstPage([]*cursor{cur}, o); page.Next == nil && cur.resume != nil { // a reply that stops early has two rows or more
+		last := len(page.Rows) - 1
+		page = Page{page.Rows[:last], page.Rows[last].Key}
 	}
 	return page, nil
 }
@@ -102,8 +102,8 @@ func (p Page) checks(r Range, cursors []*cursor) rangeChecks {
 	}
 	all := rangeChecks{}
 	for _, cur := range cursors {
-		n := sort.Search(len(cur.entries), func(i int) bool { return !r.Contains(cur.entries[i].Key) })
-		all.add(cur.company, r.check(digest(cur.entries[:n]), n+1))
+		n := sort.Search(len(cur.rows), func(i int) bool { return !r.Contains(cur.rows[i].Key) })
+		all.add(cur.company, r.check(digest(cur.rows[:n]), n+1))
 	}
 	return all
 }

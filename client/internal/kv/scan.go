@@ -2,9 +2,11 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"slices"
+	"time"
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
@@ -31,50 +33,61 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if err == nil {
 		err = a.Err()
 	}
-	if err == nil && a.Token != m.Value && q.mode != message.ScanEntries { // an older node has no deadlines, so its rows will do as entries
+	if err != nil {
+		return nil, err
+	}
+	if mode, _ := message.ScanReply(a); mode != q.mode && q.mode != message.ScanKeys { // an older node has no deadlines, so its plain rows will do
 		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
 	}
 	return a, err
 }
 
-// scanStored returns the first entries of a range. resume is where the part of the range begins that they do not cover, or nil.
-func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequest) (entries []message.Entry, resume []byte, err error) {
+// scanStored returns the first rows of a range. resume is where the part of the range begins that they do not cover, or nil.
+func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequest) (rows []message.Row, resume []byte, err error) {
 	a, err := st.sendScan(ctx, c, q)
 	if err != nil {
 		return nil, nil, err
 	}
-	if entries, err = message.ParseEntries(message.ScanMode(a.Token), a.Data); err == nil && a.Length == 1 && len(entries) > 0 {
-		resume = message.KeyAfter(entries[len(entries)-1].Key)
+	mode, more := message.ScanReply(a)
+	if rows, err = message.ParseRows(mode, a.Data); err != nil {
+		return nil, nil, err
 	}
-	return entries, resume, err
+	now := cmp.Or(a.Token, uint64(time.Now().UnixMilli())) // the leader's clock; a snapshot has none
+	for i := range rows {
+		rows[i].TTL = message.TimeLeft(rows[i].Deadline, now)
+	}
+	if more && len(rows) > 0 {
+		resume = message.KeyAfter(rows[len(rows)-1].Key)
+	}
+	return rows, resume, nil
 }
 
 // cursor is the state of a scan of one company.
 type cursor struct {
 	company message.CompanyID
-	entries []message.Entry // only the last can lack a value that was asked for
-	resume  []byte          // where the scan continues; nil at the end of the range
-	lacking bool            // the last entry lacks its value, and resume is its key
+	rows    []message.Row // only the last can lack a value that was asked for
+	resume  []byte        // where the scan continues; nil at the end of the range
+	lacking bool          // the last row lacks its value, and resume is its key
 	replies int
 }
 
-// advance reads the next entries in the view of ctx. q.From is ignored.
+// advance reads the next rows in the view of ctx. q.From is ignored.
 func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequest) (err error) {
 	q.From = cur.resume
 	if cur.lacking {
-		last := len(cur.entries) - 1
-		q.budget, cur.entries = max(q.budget, cur.entries[last].Size), cur.entries[:last]
+		last := len(cur.rows) - 1
+		q.budget, cur.rows = max(q.budget, cur.rows[last].Size), cur.rows[:last]
 	}
-	var entries []message.Entry
+	var rows []message.Row
 	if tx := st.Tx(ctx); tx != nil {
-		entries, cur.resume, err = tx.scanEntries(s, cur.company, q)
+		rows, cur.resume, err = tx.scanRows(s, cur.company, q)
 	} else {
-		entries, cur.resume, err = st.scanStored(ctx, cur.company, q)
+		rows, cur.resume, err = st.scanStored(ctx, cur.company, q)
 	}
-	if cur.lacking = q.mode == message.ScanValues && len(entries) > 0 && !entries[len(entries)-1].Complete(); cur.lacking {
-		cur.resume = entries[len(entries)-1].Key
+	if cur.lacking = q.mode == message.ScanValues && len(rows) > 0 && !rows[len(rows)-1].Complete(); cur.lacking {
+		cur.resume = rows[len(rows)-1].Key
 	}
-	cur.entries = append(cur.entries, entries...)
+	cur.rows = append(cur.rows, rows...)
 	cur.replies++
 	return err
 }
@@ -96,7 +109,7 @@ func each[T any](ctx context.Context, all []T, f func(T) error) error {
 // the company's share.
 func (o ListOptions) request(r Range, n int) scanRequest {
 	share := o.Limit / n
-	q := scanRequest{Range: r, mode: message.ScanEntries, limit: min(share+share/4+16, o.Limit+1)}
+	q := scanRequest{Range: r, mode: message.ScanKeys, limit: min(share+share/4+16, o.Limit+1)}
 	if o.Values {
 		q.mode, q.budget = message.ScanValues, uint64(MaxPageBytes/n)
 	}
@@ -124,50 +137,42 @@ func (st *Store) merge(ctx context.Context, s *Schema, r Range, o ListOptions) (
 	return page, cursors, nil
 }
 
-// firstPage merges the entries that have been read so far, and cuts them off at the limits of a page.
+// firstPage merges the rows that have been read so far, and cuts them off at the limits of a page.
 func firstPage(cursors []*cursor, o ListOptions) Page {
-	var all []message.Entry
+	var all []message.Row
 	for _, cur := range cursors {
-		all = append(all, cur.entries...)
+		all = append(all, cur.rows...)
 	}
-	slices.SortFunc(all, func(a, b message.Entry) int { return bytes.Compare(a.Key, b.Key) })
+	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
 	var size uint64
 	for i := range all {
 		if size += all[i].Size; i == o.Limit || o.Values && size > MaxPageBytes {
 			return Page{all[:i], all[i].Key}
 		}
 	}
-	return Page{Entries: all}
+	return Page{Rows: all}
 }
 
 // digest sums up keys and their versions, for a CheckKeys.
-func digest(entries []message.Entry) []byte {
+func digest(rows []message.Row) []byte {
 	var row []byte
 	sum := sha256.New()
-	for i := range entries {
-		row = message.AppendRow(row[:0], entries[i].Key, entries[i].Version)
+	for i := range rows {
+		row = message.AppendRow(row[:0], rows[i].Key, rows[i].Version)
 		sum.Write(row)
 	}
 	return sum.Sum(nil)
 }
 
-func rowsOf(entries []message.Entry) []message.Row {
-	rows := make([]message.Row, len(entries))
-	for i := range entries {
-		rows[i] = entries[i].Row
-	}
-	return rows
-}
-
 // ScanCompany returns up to limit keys in [from, before) that one company has, in the view of ctx.
 func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) ([]message.Row, error) {
 	cur := &cursor{company: c, resume: from}
-	for cur.resume != nil && len(cur.entries) < limit {
-		if err := st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanEntries, limit: limit - len(cur.entries)}); err != nil {
+	for cur.resume != nil && len(cur.rows) < limit {
+		if err := st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanKeys, limit: limit - len(cur.rows)}); err != nil {
 			return nil, err
 		}
 	}
-	return rowsOf(cur.entries[:min(limit, len(cur.entries))]), nil
+	return cur.rows[:min(limit, len(cur.rows))], nil
 }
 
 // ScanSpace returns all keys in one key space of a table. Each page of them is from one instant, so it misses no key that exists
@@ -178,7 +183,7 @@ func (st *Store) ScanSpace(ctx context.Context, s *Schema, space byte) (all []me
 		if err != nil {
 			return nil, err
 		}
-		all, r.From = append(all, rowsOf(page.Entries)...), page.Next
+		all, r.From = append(all, page.Rows...), page.Next
 	}
 	return all, nil
 }

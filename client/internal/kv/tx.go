@@ -3,7 +3,6 @@ package kv
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"slices"
 	"strings"
 	"time"
@@ -63,11 +62,6 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, when uint64) (ui
 	return 0, nil
 }
 
-func (tx *Tx) scan(_ context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
-	tx.checkMarker(c, s)
-	return tx.scanKeys(c, from, before, limit)
-}
-
 // lastWrite returns the transaction's last change of a key.
 func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 	for i := tx.log.Len() - 1; i >= 0; i-- {
@@ -108,48 +102,6 @@ func (tx *Tx) DropKey(c message.CompanyID, key []byte) {
 func (tx *Tx) add(c message.CompanyID, x message.Item) {
 	x.Key, x.Data = slices.Clone(x.Key), slices.Clone(x.Data)
 	tx.log.Append(c, x)
-}
-
-// scanKeys is Store.scanKeys with the transaction's own changes applied. The row of a key that it has set has version 0. The
-// range is validated at commit, which prevents phantoms.
-func (tx *Tx) scanKeys(c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
-	rows, more, err := tx.store.scanKeys(tx.log.Context(), c, from, before, limit)
-	if err != nil {
-		return nil, false, err
-	}
-	h, end := sha256.New(), before
-	for _, r := range rows {
-		h.Write(message.AppendRow(nil, r.Key, r.Version))
-	}
-	x := message.Item{Kind: message.CheckKeys, Key: from, Last: slices.Clone(before), Size: uint64(len(rows)) + 1, Data: h.Sum(nil)}
-	if more { // the scan covers the range only up to the last row
-		x.Size = uint64(len(rows))
-		end = append(slices.Clone(rows[len(rows)-1].Key), 0)
-	}
-	earlier := tx.log.Len()
-	if x.Size > 0 {
-		tx.add(c, x)
-	}
-	for i := range earlier {
-		company, y := tx.log.At(i)
-		if (y.Kind != message.SetKey && y.Kind != message.DropKey) || company != c || string(y.Key) < string(from) || string(y.Key) >= string(end) {
-			continue
-		}
-		at, found := slices.BinarySearchFunc(rows, string(y.Key), func(r message.Row, key string) int { return strings.Compare(string(r.Key), key) })
-		switch r := (message.Row{Key: y.Key, Kind: y.Value, Size: uint64(len(y.Data))}); {
-		case y.Kind == message.DropKey && found:
-			rows = slices.Delete(rows, at, at+1)
-		case y.Kind == message.DropKey:
-		case found:
-			rows[at] = r
-		default:
-			rows = slices.Insert(rows, at, r)
-		}
-	}
-	if len(rows) == 0 && more { // the transaction has removed all of them, and an empty result would end the listing
-		return tx.scanKeys(c, end, before, limit)
-	}
-	return rows, more, nil
 }
 
 // checkMarker makes the commit fail if a table that the transaction uses is dropped or becomes read-only.

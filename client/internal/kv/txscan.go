@@ -3,46 +3,47 @@ package kv
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"dmalloc/message"
 )
 
-// scanEntries is Store.scanStored with the transaction's own changes applied. The entry of a key that it has set has version 0. The
+// scanRows is Store.scanStored with the transaction's own changes applied. The row of a key that it has set has version 0. The
 // range is validated at commit, which prevents phantoms.
-func (tx *Tx) scanEntries(s *Schema, c message.CompanyID, q scanRequest) (entries []message.Entry, resume []byte, err error) {
+func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []message.Row, resume []byte, err error) {
 	tx.checkMarker(c, s)
-	if entries, resume, err = tx.store.scanStored(tx.log.Context(), c, q); err != nil {
+	if rows, resume, err = tx.store.scanStored(tx.log.Context(), c, q); err != nil {
 		return nil, nil, err
 	}
 	covered := Range{q.From, slices.Clone(q.Before)}
 	if resume != nil {
 		covered.Before = resume
 	}
-	tx.add(c, covered.check(digest(entries), len(entries)+1))
+	tx.add(c, covered.check(digest(rows), len(rows)+1))
 	for i := range tx.log.Len() {
 		company, x := tx.log.At(i)
 		if company != c || x.Kind != message.SetKey && x.Kind != message.DropKey || !covered.Contains(x.Key) {
 			continue
 		}
-		at, found := slices.BinarySearchFunc(entries, x.Key, func(e message.Entry, key []byte) int { return bytes.Compare(e.Key, key) })
+		at, found := slices.BinarySearchFunc(rows, x.Key, func(r message.Row, key []byte) int { return bytes.Compare(r.Key, key) })
 		switch {
 		case x.Kind == message.DropKey && found:
-			entries = slices.Delete(entries, at, at+1)
+			rows = slices.Delete(rows, at, at+1)
 		case x.Kind == message.DropKey:
 		case found:
-			entries[at] = pendingEntry(x, q.mode)
+			rows[at] = pendingRow(x, q.mode)
 		default:
-			entries = slices.Insert(entries, at, pendingEntry(x, q.mode))
+			rows = slices.Insert(rows, at, pendingRow(x, q.mode))
 		}
 	}
-	return entries, resume, nil
+	return rows, resume, nil
 }
 
-// pendingEntry describes a key that the transaction will set.
-func pendingEntry(x *message.Item, mode message.ScanMode) message.Entry {
-	e := message.Entry{Row: message.Row{Key: x.Key, Kind: x.Value, Size: uint64(len(x.Data))}}
+// pendingRow describes a key that the transaction will set.
+func pendingRow(x *message.Item, mode message.ScanMode) message.Row {
+	r := message.Row{Key: x.Key, Kind: x.Value, Size: uint64(len(x.Data)), Deadline: x.Deadline, TTL: time.Duration(x.TTL) * time.Millisecond}
 	if mode == message.ScanValues {
-		e.Value = slices.Clone(x.Data)
+		r.Value = slices.Clone(x.Data)
 	}
-	return e
+	return r
 }

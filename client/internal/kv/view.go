@@ -16,8 +16,6 @@ type view interface {
 	get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	// put applies a SetKey or a DropKey to a key that meets the condition when.
 	put(ctx context.Context, s *Schema, x message.Item, when uint64) (version uint64, err error)
-	// scan lists up to limit keys of one company in [from, before). more reports that it stopped before the end.
-	scan(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error)
 }
 
 // viewOf returns the view that ctx selects (SCOPE1).
@@ -85,10 +83,6 @@ func (v heapView) put(ctx context.Context, s *Schema, x message.Item, when uint6
 	return version, err
 }
 
-func (v heapView) scan(ctx context.Context, _ *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
-	return v.st.scanKeys(ctx, c, from, before, limit)
-}
-
 // ErrSnapshot is the error of a change whose context carries a snapshot.
 var ErrSnapshot = message.Errorf(message.InvalidArgument, "snapshots are read-only; restore the snapshot to change its data")
 
@@ -108,8 +102,4 @@ func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, erro
 
 func (snapshotView) put(context.Context, *Schema, message.Item, uint64) (uint64, error) {
 	return 0, ErrSnapshot
-}
-
-func (v snapshotView) scan(_ context.Context, _ *Schema, c message.CompanyID, from, before []byte, limit uint64) ([]message.Row, bool, error) {
-	return v.snapshot.Keys(c, from, before, limit)
 }

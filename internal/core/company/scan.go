@@ -1,6 +1,7 @@
 package company
 
 import (
+	"cmp"
 	"crypto/sha256"
 
 	"dmalloc/message"
@@ -9,69 +10,59 @@ import (
 // scanBytes is the size after which a reply to a SCAN ends. The rest of a message is for the prepared transactions that follow.
 const scanBytes = message.MaxData / 2
 
-// serveScan is SCAN. In the reply, Value is the number of keys, Length is 1 if it stops early, and Token is the mode.
-func (c *Company) serveScan(m *message.Message) *message.Message {
-	mode := message.ScanMode(m.Value)
-	if mode == message.ScanRows || mode > message.ScanCount {
-		return c.scan(m)
-	}
+// scan is SCAN. The reply's Value is the number of keys, and its Length is a message.ScanLength.
+func (c *Company) scan(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // exactly one: see changeable
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
-	var before string // the reply describes the keys up to here
-	if mode == message.ScanCount {
-		before = c.countKeys(a, x)
-	} else {
-		before = c.listEntries(a, x, mode == message.ScanValues, m.Size)
+	mode := message.ScanMode(m.Value)
+	if mode > message.ScanCount { // of a newer client, which sees from the reply that this node does not know it
+		mode = message.ScanPlain
 	}
-	a.Token, a.Size = m.Value, uint64(len(a.Data))
-	c.doubtKeys(a, string(x.Key), before)
+	var stop string // where the reply ends, if that is before the end of the range
+	if mode == message.ScanCount {
+		stop = c.countKeys(a, x)
+	} else {
+		stop = c.listRows(a, x, mode, m.Size)
+	}
+	a.Size, a.Length = uint64(len(a.Data)), message.ScanLength(mode, stop != "")
+	c.doubtKeys(a, string(x.Key), cmp.Or(stop, string(x.Last)))
 	return a
 }
 
-// entryOf describes a cell, without its value.
-func (c *Company) entryOf(k *cell) message.Entry {
-	return message.Entry{Row: message.Row{Key: []byte(k.key), Version: k.version, Kind: k.kind, Size: k.size}}
-}
-
-// listEntries fills a reply with entries, and returns the end of the range that they cover. The first value may exceed scanBytes,
-// because it could not be listed otherwise. A second entry always follows it, so that the client learns the next key.
-func (c *Company) listEntries(a *message.Message, x *message.Item, values bool, budget uint64) (before string) {
-	var value []byte
+// listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row
+// always follows it, so that the client learns the next key.
+func (c *Company) listRows(a *message.Message, x *message.Item, mode message.ScanMode, budget uint64) (stop string) {
+	var r message.Row
 	last := string(x.Key)
 	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
 		if a.Value == x.Size || a.Value > 1 && len(a.Data) > scanBytes {
-			a.Length = 1
+			stop = last + "\x00"
 			return false
 		}
-		e := c.entryOf(k)
+		r = message.Row{Key: append(r.Key[:0], k.key...), Version: k.version, Kind: k.kind, Size: k.size(), Deadline: k.deadline(), Value: r.Value[:0]}
 		switch {
-		case !values || k.size == 0:
-		case k.size > budget || a.Value > 0 && uint64(len(a.Data))+k.size > scanBytes:
-			a.Length = 1
+		case mode != message.ScanValues || r.Size == 0:
+		case r.Size > budget || a.Value > 0 && uint64(len(a.Data))+r.Size > scanBytes:
+			stop = k.key + "\x00"
 		default:
-			value = append(value[:0], make([]byte, k.size)...)
-			c.pages.ReadAt(c.off(k.at), value)
-			e.Value, budget = value, budget-k.size
+			r.Value, budget = append(r.Value, make([]byte, r.Size)...), budget-r.Size
+			c.pages.ReadAt(c.off(k.at), r.Value)
 		}
-		a.Data, last = message.AppendEntry(a.Data, &e), k.key
+		a.Data, last = message.AppendScanRow(a.Data, mode, &r), k.key
 		a.Value++
-		return a.Length == 0
+		return stop == ""
 	})
-	if a.Length == 1 {
-		return last + "\x00"
-	}
-	return string(x.Last)
+	return stop
 }
 
-// countKeys puts a tally into a reply, and returns the end of the range that it covers.
-func (c *Company) countKeys(a *message.Message, x *message.Item) (before string) {
+// countKeys puts a tally into a reply.
+func (c *Company) countKeys(a *message.Message, x *message.Item) (stop string) {
 	var t message.Tally
 	var row []byte
 	sum := sha256.New()
-	before = string(x.Last)
-	c.keysFrom(string(x.Key), before, func(k *cell) bool {
+	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
 		if t.Count == x.Size {
-			t.Next, before, a.Length = []byte(k.key), k.key, 1
+			t.Next, stop = []byte(k.key), k.key
 			return false
 		}
 		row = message.AppendRow(row[:0], []byte(k.key), k.version)
@@ -81,5 +72,5 @@ func (c *Company) countKeys(a *message.Message, x *message.Item) (before string)
 	})
 	t.Digest = sum.Sum(nil)
 	a.Value, a.Data = t.Count, message.AppendTally(nil, t)
-	return before
+	return stop
 }

@@ -2,7 +2,6 @@ package company
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"math"
 	"strings"
 
@@ -412,32 +411,6 @@ func (c *Company) get(m *message.Message) *message.Message {
 		c.pages.ReadAt(c.off(k.at), a.Data)
 	}
 	c.doubtKeys(a, string(m.Data), string(m.Data)+"\x00")
-	return a
-}
-
-// scan is SCAN: the keys from one on and before another, at most Size of them and as many as fit. Value says how many there are, and
-// Length is 1 if more follow.
-func (c *Company) scan(m *message.Message) *message.Message {
-	items, _ := message.ParseItems(m.Data) // one: see changeable
-	x, a := items[0], (&Result{Index: c.index}).Answer(m)
-	last := string(x.Key)
-	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
-		row := message.AppendRow(nil, []byte(k.key), k.version)
-		row = binary.AppendUvarint(binary.AppendUvarint(row, k.kind), k.size())
-		if a.Value == x.Size || len(a.Data)+len(row) > message.MaxData/2 {
-			a.Length = 1
-			return false
-		}
-		a.Data, last = append(a.Data, row...), k.key
-		a.Value++
-		return true
-	})
-	a.Size = uint64(len(a.Data))
-	before := string(x.Last)
-	if a.Length == 1 {
-		before = last + "\x00"
-	}
-	c.doubtKeys(a, string(x.Key), before)
 	return a
 }
 

@@ -1,8 +1,6 @@
 package past
 
 import (
-	"crypto/sha256"
-
 	"dmalloc/message"
 )
 
@@ -25,23 +23,6 @@ func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, versio
 	return value, a.Value, a.Length, err
 }
 
-// Keys lists the keys that a company had from one on and before another, most of them at most. more says that there were others.
-func (h *Heap) Keys(id message.CompanyID, from, before []byte, most uint64) (rows []message.Row, more bool, err error) {
-	p, err := h.part(id)
-	if err != nil {
-		return nil, false, err
-	}
-	m := message.New(message.SCAN)
-	m.Company = id
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: from, Last: before, Size: most, Data: make([]byte, sha256.Size)})
-	a := p.state.Read(m)
-	if err := a.Err(); err != nil {
-		return nil, false, err
-	}
-	rows, err = message.ParseRows(a.Data)
-	return rows, a.Length == 1, err
-}
-
 // Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
 func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message, error) {
 	p, err := h.part(id)
@@ -50,23 +31,23 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 	}
 	m.Company = id
 	a := p.state.Read(m)
-	if err := a.Err(); err != nil || message.ScanMode(a.Token) != message.ScanValues {
+	if err := a.Err(); err != nil || message.ScanMode(m.Value) != message.ScanValues {
 		return a, err
 	}
 	// The state has no pages, so its values are zero. They share the memory of the reply, and are filled in there.
-	entries, err := message.ParseEntries(message.ScanValues, a.Data)
+	rows, err := message.ParseRows(message.ScanValues, a.Data)
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range entries {
-		if len(e.Value) == 0 {
+	for _, r := range rows {
+		if len(r.Value) == 0 {
 			continue
 		}
-		value, _, _, err := h.Get(id, e.Key)
+		value, _, _, err := h.Get(id, r.Key)
 		if err != nil {
 			return nil, err
 		}
-		copy(e.Value, value)
+		copy(r.Value, value)
 	}
 	return a, nil
 }
