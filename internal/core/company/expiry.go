@@ -201,21 +201,18 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	return r
 }
 
-// Reaps returns up to limit REAP requests for the keys that are overdue at now and can be removed, earliest first. next is the
-// first deadline after now, or 0 if there is none or if the limit was reached. pinned reports that a hold or a prepared
-// transaction keeps some overdue key.
-func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message, next uint64, pinned bool) {
-	if c.hold.token != 0 && c.anyOverdue(now) {
-		return nil, 0, true
+// Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a hold or
+// a prepared transaction keeps.
+func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
+	if c.hold.token != 0 {
+		return nil
 	}
 	n := 0
 	ordered.Ascend(c.tables.deadlines, func(k *cell) bool {
 		switch {
 		case !k.overdue(now):
-			next = k.deadline()
 			return false
 		case c.pinnedBy(k.key) != nil:
-			pinned = true
 			return true
 		case n%message.ReapBatch == 0:
 			reaps = append(reaps, message.New(message.REAP))
@@ -225,7 +222,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message, next u
 		n++
 		return n < limit*message.ReapBatch
 	})
-	return reaps, next, pinned
+	return reaps
 }
 
 // ReadAt is Read at the leader's time now, in Unix milliseconds. It returns nil if the read meets an overdue key: the caller

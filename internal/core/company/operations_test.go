@@ -71,6 +71,7 @@ var decisions = map[message.Op]struct {
 	message.PAGEOUT:  {never, never},
 	message.MAP:      {sometimes, never}, // to join, expire or return
 	message.TAG:      {never, never},
+	message.REAP:     {never, never},
 }
 
 func TestEveryLoggedOperationIsDecided(t *testing.T) {

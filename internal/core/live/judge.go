@@ -16,7 +16,7 @@ func Change(items []message.Item) (at int, ok bool) {
 		switch items[i].Kind {
 		case message.CheckKey:
 		case message.SetKey, message.DropKey, message.EditKey:
-			if at >= 0 {
+			if x := &items[i]; at >= 0 || x.TTL != 0 || x.Deadline != 0 || x.Version != 0 { // only the log has deadlines and moves
 				return 0, false
 			}
 			at = i

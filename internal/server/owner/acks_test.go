@@ -46,6 +46,7 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 		message.MAP:      never,
 		message.TAG:      never,
 		message.SNAP:     never,
+		message.REAP:     never,
 	}
 	r, directory := &Replica{ID: 1, host: &Host{}}, &Replica{host: &Host{}}
 	for op := message.NONE; op.Valid(); op++ {

@@ -35,7 +35,7 @@
 // Raft's clock is not Dragonboat's: pacer.go ticks for the replicas that have work, and lets the others rest. So every request to
 // Dragonboat goes between begin and end, and takes its timeout from ticks.go.
 //
-// Goroutines: each Replica has its lanes, ended by Stop; the Host has one that ticks, one that asks for snapshots and one that
+// Goroutines: each Replica has its lanes and one for expiry, ended by Stop; the Host has one that ticks, one that asks for snapshots and one that
 // waits for the disk to fail; what Dragonboat starts ends with Close. After a failure of the disk Close leaves
 // Dragonboat as it is, for goroutines that are held there end only with the process.
 //

@@ -145,15 +145,17 @@ func confirm(m *message.Message) bool { return m.Flags&message.Confirm != 0 }
 func (r *Replica) readTogether(batch []request) {
 	l := r.lead.Load()
 	if !slices.ContainsFunc(batch, func(q request) bool { return confirm(q.m) }) && r.leads() {
-		answers := make([]*message.Message, len(batch))
+		answers := make([]struct {
+			reply *message.Message
+			now   uint64
+		}, len(batch))
 		for i, q := range batch {
-			answers[i] = r.machine.read(q.m)
+			answers[i].reply, answers[i].now = r.readNow(q.m)
 		}
 		if r.leads() { // still: nobody else can have changed what was read
 			r.host.cfg.Together(func() {
 				for i, q := range batch {
-					answers[i].Term = l.term
-					q.reply(answers[i])
+					r.answerRead(l, q, answers[i].reply, answers[i].now)
 				}
 			})
 			r.renew(r.left(r.hold.Load()))
@@ -165,9 +167,8 @@ func (r *Replica) readTogether(batch []request) {
 		for _, q := range batch {
 			switch {
 			case ok:
-				a := r.machine.read(q.m)
-				a.Term = l.term
-				q.reply(a)
+				a, now := r.readNow(q.m)
+				r.answerRead(l, q, a, now)
 			case !l.mine:
 				q.reply(r.notLeader(q.m, l))
 			default:

@@ -110,6 +110,9 @@ type machine struct {
 	recent  recent        // under mu
 	saving  saving        // which snapshots are being written; under mu
 
+	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
+	expiry   expiry
+
 	arrivals arrivals
 	keep     sums // for VERIFY
 	space    spaces
@@ -194,6 +197,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		}
 		c.did.Unasked = !mine
 		c.state.ApplyTo(&c.did, index, b)
+		c.noteDeadline()
 		c.keep.applied(index, c.state)
 		size := uint64(len(e.Cmd)) + entryOverhead
 		c.recent.add(size)
@@ -220,13 +224,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 
 const entryOverhead = 64 // bytes of log an entry costs besides its command
 
-func (c *machine) read(m *message.Message) *message.Message {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.state.Read(m)
-}
-
-// tryRead is read where nothing is being applied, and nil otherwise.
+// tryRead answers a read of bytes if nothing is being applied, and returns nil otherwise.
 func (c *machine) tryRead(m *message.Message) *message.Message {
 	if !c.mu.TryRLock() {
 		return nil
@@ -288,6 +286,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	}
 	c.mu.Lock()
 	install()
+	c.noteDeadline()
 	c.applied.Store(rawIndex(c.generation, c.state.Index()))
 	c.mu.Unlock()
 	c.arrived()

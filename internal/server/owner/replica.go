@@ -33,6 +33,7 @@ type leadership struct {
 	mine  bool // this replica does
 	over  chan struct{}
 	since time.Time
+	begun atomic.Bool // this replica leads, and has applied the first entry of its term
 }
 
 // Replica is one owner of a company on this node.
@@ -80,10 +81,14 @@ func (r *Replica) shard() uint64 { return shardOf(r.ID, r.Generation) }
 
 func (r *Replica) start() {
 	r.session = r.host.nh.GetNoOPSession(r.shard())
+	r.machine.expiry.wake = make(chan struct{}, 1)
 	for range proposeLanes {
 		r.lanes.Go(func() { r.lane(r.writes, r.propose) })
 	}
 	r.lanes.Go(r.renewals)
+	if r.ID != 0 {
+		r.lanes.Go(r.expire)
+	}
 	for range readLanes {
 		r.lanes.Go(func() { r.lane(r.reads, r.readTogether) })
 	}
@@ -185,7 +190,7 @@ func (r *Replica) propose(batch []request) {
 	}
 	begin := time.Now()
 	b := message.Batch{Origin: r.host.origin, Number: r.number.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(r.host.cfg.Now()),
-		Format: r.host.cfg.Format()}
+		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
 	entry, err := encode(&b, batch)
 	if err != nil { // a message that came in decoded cannot fail to encode
 		for _, q := range batch {
@@ -377,7 +382,9 @@ func (r *Replica) beginTerm(l *leadership) {
 	m := message.New(message.TERM)
 	m.Term, m.Final, m.Company = l.term, l.node, r.ID
 	r.writes.putFirst(request{m, func(a *message.Message) {
-		if a.Status != message.Done && r.lead.Load() == l {
+		if a.Status == message.Done {
+			l.begun.Store(true)
+		} else if r.lead.Load() == l {
 			time.AfterFunc(termAgain, func() {
 				if r.lead.Load() == l {
 					r.beginTerm(l)

@@ -1,0 +1,218 @@
+package owner
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// The company stores deadlines but reads no clock. This file supplies the leader's: it stamps entries, proposes the removal of
+// overdue keys, and delays the reads that meet one. docs/design/expiry.md has the design.
+
+const (
+	// reapsAtOnce is how many REAP requests are in flight together, so that a slow disk or link still removes keys quickly.
+	reapsAtOnce = 4
+	// clockRecheck is the longest sleep before a deadline. Timers ignore steps of the wall clock, so this bounds how late a step
+	// forward is noticed. Waking up sends nothing, and the company stays idle.
+	clockRecheck = 5 * time.Second
+	// While overdue keys cannot be removed, the leader tries again with exponential backoff between these bounds.
+	minReapBackoff, maxReapBackoff = 2 * time.Millisecond, 200 * time.Millisecond
+	// maxDelayedReads is how many reads of a company may wait for removals. Further ones get Busy.
+	maxDelayedReads = 4096
+	// delayedReadTimeout is how long a read waits before it gets Busy, and the client sends it again.
+	delayedReadTimeout = time.Second
+)
+
+// expiry is the part of a replica that waits for deadlines.
+type expiry struct {
+	wake chan struct{} // has room for one signal
+
+	mu      sync.Mutex // guards the fields below
+	delayed []delayedRead
+	closed  bool
+}
+
+// delayedRead is a read that has met an overdue key. The leadership was already confirmed for it, so every later state of this
+// replica is fresh enough.
+type delayedRead struct {
+	request
+	leader *leadership
+	// now is the time of the first attempt. Judging later attempts by it keeps a scan from starving while keys keep expiring.
+	now   uint64
+	since time.Time
+}
+
+// wallClock returns the node's time in Unix milliseconds.
+func (r *Replica) wallClock() uint64 {
+	return uint64(min(max(r.host.cfg.Now().UnixMilli(), 1), message.LastDeadline))
+}
+
+// stamp returns the time for an entry, or 0 if applying it cannot depend on the time.
+func (r *Replica) stamp(l *leadership, batch []request) uint64 {
+	if !slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.CHANGE || q.m.Op == message.PLEDGE }) {
+		return 0
+	}
+	// Until its first entry is applied, a new leader may not know all deadlines.
+	if !l.begun.Load() || slices.ContainsFunc(batch, func(q request) bool { return q.m.NeedsFormat6() }) {
+		return r.wallClock()
+	}
+	if next := r.machine.deadline.Load(); next != 0 {
+		if now := r.wallClock(); next <= now {
+			return now
+		}
+	}
+	return 0
+}
+
+// noteDeadline publishes the earliest deadline, and wakes the timer if it has become earlier. The caller holds c.mu.
+func (c *machine) noteDeadline() {
+	h, ok := c.state.(*Heap)
+	if !ok {
+		return
+	}
+	if next, old := h.NextDeadline(), c.deadline.Load(); next != old {
+		c.deadline.Store(next)
+		if next != 0 && (old == 0 || next < old) {
+			wait.Signal(c.expiry.wake)
+		}
+	}
+}
+
+// readNow answers a read at the present time. If the read meets an overdue key, it returns nil and that time.
+func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
+	c := r.machine
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.deadline.Load() == 0 {
+		return c.state.Read(m), 0
+	}
+	now = r.wallClock()
+	return c.state.(*Heap).ReadAt(m, now), now
+}
+
+// answerRead sends the result of readNow, or delays the read if there is none.
+func (r *Replica) answerRead(l *leadership, q request, a *message.Message, now uint64) {
+	if a == nil {
+		r.delay(delayedRead{q, l, now, time.Now()})
+		wait.Signal(r.machine.expiry.wake)
+		return
+	}
+	a.Term = l.term
+	q.reply(a)
+}
+
+// delay queues a read until the next removal.
+func (r *Replica) delay(d delayedRead) {
+	x := &r.machine.expiry
+	x.mu.Lock()
+	accepted := !x.closed && len(x.delayed) < maxDelayedReads
+	if accepted {
+		x.delayed = append(x.delayed, d)
+	}
+	x.mu.Unlock()
+	if !accepted {
+		d.reply(r.stillExpiring(d.m))
+	}
+}
+
+func (r *Replica) stillExpiring(m *message.Message) *message.Message {
+	return m.Answer(message.Busy, fmt.Sprintf("company %s has not removed an expired key yet; try again", r.ID))
+}
+
+// takeDelayed empties the queue of delayed reads. After last, it stays empty.
+func (x *expiry) takeDelayed(last bool) []delayedRead {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	all := x.delayed
+	x.delayed, x.closed = nil, last
+	return all
+}
+
+// retryReads answers the delayed reads that need not wait any longer, and reports whether others remain.
+func (r *Replica) retryReads() (remain bool) {
+	all := r.machine.expiry.takeDelayed(false)
+	if len(all) == 0 {
+		return false
+	}
+	r.host.cfg.Together(func() {
+		for _, d := range all {
+			var a *message.Message
+			r.View(func(m Machine) { a = m.(*Heap).ReadAt(d.m, d.now) })
+			switch l := r.lead.Load(); {
+			case a != nil:
+				r.answerRead(d.leader, d.request, a, d.now)
+			case !l.mine:
+				d.reply(r.notLeader(d.m, l))
+			case time.Since(d.since) > delayedReadTimeout:
+				d.reply(r.stillExpiring(d.m))
+			default:
+				r.delay(d)
+				remain = true
+			}
+		}
+	})
+	return remain
+}
+
+// reap proposes the removal of overdue keys, and waits for the outcome. blocked reports overdue keys that may still be there.
+func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
+	var reaps []*message.Message
+	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(now, reapsAtOnce) })
+	replies := make(chan *message.Message, len(reaps))
+	for _, m := range reaps {
+		m.Company = r.ID
+		r.enqueue(r.writes, m, func(a *message.Message) { replies <- a })
+	}
+	for range reaps {
+		if a := <-replies; a.Status == message.Done { // a replica that stops answers all its requests
+			removed += a.Value
+		}
+	}
+	next := r.machine.deadline.Load()
+	return removed, next != 0 && next <= now
+}
+
+// expire removes overdue keys while this replica leads, until the replica stops. It has one timer, for the earliest deadline.
+func (r *Replica) expire() {
+	x := &r.machine.expiry
+	defer func() {
+		for _, d := range x.takeDelayed(true) {
+			d.reply(d.m.Answer(message.Retry, "the node is stopping"))
+		}
+	}()
+	timer := time.NewTimer(clockRecheck)
+	defer timer.Stop()
+	for backoff := minReapBackoff; ; {
+		timer.Stop()
+		l := r.lead.Load()
+		var removed uint64
+		var blocked bool
+		if next := r.machine.deadline.Load(); l.mine && next != 0 {
+			if now := r.wallClock(); next <= now {
+				removed, blocked = r.reap(now)
+			}
+		}
+		blocked = r.retryReads() || blocked
+		switch next := r.machine.deadline.Load(); {
+		case blocked && removed == 0: // by a prepared transaction, a snapshot's hold, or a log that takes no entries
+			timer.Reset(backoff)
+			backoff = min(2*backoff, maxReapBackoff)
+		case l.mine && next != 0:
+			timer.Reset(time.Duration(min(int64(next)-int64(r.wallClock()), clockRecheck.Milliseconds())) * time.Millisecond)
+			fallthrough
+		default:
+			backoff = minReapBackoff
+		}
+		select {
+		case <-timer.C:
+		case <-x.wake:
+		case <-l.over:
+		case <-r.ended:
+			return
+		}
+	}
+}
