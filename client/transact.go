@@ -44,7 +44,8 @@ type TxChange struct {
 	Delta   uint64       // of TxAdd, to the 8 bytes at Address
 	Size    uint64       // of TxMalloc
 
-	Table, Key string // of TxPut and TxRemove
+	Table, Key string        // of TxPut and TxRemove
+	TTL        time.Duration // of TxPut: the key expires after this time; 0: it does not expire
 }
 
 // TxKind is what a TxChange does.
@@ -259,7 +260,11 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 	case TxPut:
 		var row TableRow
-		row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
+		if x.TTL == 0 {
+			row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
+		} else {
+			row, err = tx.h.TablePutTTL(tx, x.Table, x.Key, x.Data, AnyVersion, x.TTL)
+		}
 		r = TxResult{Key: row.Key}
 		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // else its content is there already
 			r.item = last

@@ -2,6 +2,8 @@ package message
 
 import (
 	"encoding/binary"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -29,9 +31,23 @@ func TTLMillis(ttl time.Duration) (uint64, error) {
 	case ttl <= 0:
 		return 0, Errorf(InvalidArgument, "invalid TTL %s: it must be positive; omit it if the key should not expire", ttl)
 	case ttl > MaxTTL:
-		return 0, Errorf(InvalidArgument, "invalid TTL %s: the limit is 10 years (87600h); omit it if the key should not expire", ttl)
+		return 0, Errorf(InvalidArgument, "invalid TTL %s: the limit is 3650 days; omit it if the key should not expire", ttl)
 	}
 	return uint64((ttl + time.Millisecond - 1) / time.Millisecond), nil
+}
+
+// ParseTTL reads a time to live as users write it: a Go duration such as 1h30m, or a whole number of days such as 7d.
+func ParseTTL(text string) (time.Duration, error) {
+	ttl, err := time.ParseDuration(text)
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		var days uint64
+		days, err = strconv.ParseUint(number, 10, 16)
+		ttl = time.Duration(days) * 24 * time.Hour
+	}
+	if err != nil || ttl < time.Millisecond || ttl > MaxTTL {
+		return 0, Errorf(InvalidArgument, "invalid TTL %s: expected a duration from 1ms to 3650d with a unit, such as 500ms, 30s, 15m, 12h or 7d", Quote(text))
+	}
+	return ttl, nil
 }
 
 // TimeLeft returns how long a key lives after now. Both arguments are Unix milliseconds. The result is 0 only for a key

@@ -3,6 +3,7 @@ package repl
 import (
 	"context"
 	"io"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -40,6 +41,22 @@ func (b *begun) TableGet(ctx context.Context, table, key string) (row client.Tab
 func (b *begun) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (row client.TableRow, err error) {
 	err = b.within(ctx, true, func(ctx context.Context) error {
 		row, err = b.Heap.TablePut(ctx, table, key, value, when)
+		return err
+	})
+	return row, err
+}
+
+func (b *begun) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+	err = b.within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TablePutTTL(ctx, table, key, value, when, ttl)
+		return err
+	})
+	return row, err
+}
+
+func (b *begun) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+	err = b.within(ctx, true, func(ctx context.Context) error {
+		row, err = b.Heap.TableLoadTTL(ctx, table, key, from, when, ttl)
 		return err
 	})
 	return row, err

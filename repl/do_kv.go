@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
@@ -20,6 +21,8 @@ type Keys interface {
 	Tables(ctx context.Context) ([]message.Table, error)
 	TableGet(ctx context.Context, table, key string) (client.TableRow, error)
 	TablePut(ctx context.Context, table, key string, value []byte, when uint64) (client.TableRow, error)
+	TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
 	TableRemove(ctx context.Context, table, key string, when uint64) error
 	TableList(ctx context.Context, table, from string, most int) (rows []client.TableRow, next string, err error)
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
@@ -31,9 +34,9 @@ type Keys interface {
 func kvForms() []subcommand {
 	return []subcommand{
 		{"tables", "list the tables", noChange, (*Shell).listTables},
-		{"put TABLE KEY [--if VERSION] JSON", "set a key to a JSON value", provable, (*Shell).putKey},
+		{"put TABLE KEY [--if VERSION] [--ttl TTL] JSON", "set a key to a JSON value", provable, (*Shell).putKey},
 		{"get TABLE KEY", "print the value of a key", noChange, (*Shell).getKey},
-		{"put TABLE KEY [--if VERSION] FILE", "set a key to a file's contents", provable, (*Shell).putKey},
+		{"put TABLE KEY [--if VERSION] [--ttl TTL] FILE", "set a key to a file's contents", provable, (*Shell).putKey},
 		{"put TABLE JSON", "store a value or file under its hash", provable, (*Shell).putKey},
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", unprovable, (*Shell).makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", noChange, (*Shell).getKey},
@@ -48,11 +51,11 @@ func kvForms() []subcommand {
 func kvVerb() verb {
 	return verb{name: "kv", run: (*Shell).labeledSubcommand, whole: true, long: true,
 		does: "store and read values in key-value tables",
-		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. " +
+		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline. " +
 			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
 			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			"kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
+			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {
@@ -125,7 +128,25 @@ func inKey(err error, name, key string) error {
 }
 
 func rowFields(name string, row client.TableRow) []field {
-	return []field{{"table", name}, {"key", row.Key}, {"version", row.Version}, {"type", row.Type}, {"size", row.Size}}
+	fields := []field{{"table", name}, {"key", row.Key}, {"version", row.Version}, {"type", row.Type}, {"size", row.Size}}
+	if row.LeftMS != 0 {
+		fields = append(fields, field{"ms_left", row.LeftMS})
+	}
+	return fields
+}
+
+// expiresIn says when a key expires, after prefix. It returns "" for a key that does not.
+func expiresIn(prefix string, row client.TableRow) string {
+	left := time.Duration(row.LeftMS) * time.Millisecond
+	switch {
+	case left == 0:
+		return ""
+	case left >= 72*time.Hour:
+		return fmt.Sprintf("%sexpires in %d days", prefix, left.Round(24*time.Hour)/(24*time.Hour))
+	case left >= 10*time.Second:
+		left = left.Round(time.Second)
+	}
+	return prefix + "expires in " + short(left)
 }
 
 func (s *Shell) getKey(c *call) (result, error) {
@@ -144,7 +165,7 @@ func (s *Shell) getKey(c *call) (result, error) {
 		return result{}, err
 	}
 	r := result{fields: append(rowFields(name, row), field{"value", row.Value}), columns: []string{"key", "value", "version"},
-		rows: [][]string{{row.Key, string(row.Value), plain(row.Version)}}}
+		rows: [][]string{{row.Key, string(row.Value), plain(row.Version)}}, note: expiresIn("", row)}
 	switch {
 	case s.output != "table":
 	case row.Bytes == nil:
@@ -174,7 +195,7 @@ func (s *Shell) saveKey(c *call, name, key string) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	return result{text: fmt.Sprintf("read %s/%s into %s\n", name, escape(key, false), escape(file, false)),
+	return result{text: fmt.Sprintf("read %s/%s into %s\n", name, escape(key, false), escape(file, false)), note: expiresIn("", row),
 		fields: append(rowFields(name, row), field{"file", file})}, nil
 }
 
@@ -276,7 +297,7 @@ func (s *Shell) inspectKey(c *call) (result, error) {
 	for i, n := range owners {
 		ids[i] = n.String()
 	}
-	return result{text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %s, %s, company %s, owners %s\n", name, t.ID, t.Key, row.Type, t.Types[row.Type-1], message.IndexText(row.Version), message.SizeText(row.Size), at, strings.Join(ids, ",")),
+	return result{text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %s, %s, company %s, owners %s%s\n", name, t.ID, t.Key, row.Type, t.Types[row.Type-1], message.IndexText(row.Version), message.SizeText(row.Size), at, strings.Join(ids, ","), expiresIn("; ", row)),
 		fields: append(rowFields(name, row), field{"company", at}, field{"owners", owners})}, nil
 }
 

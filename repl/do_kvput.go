@@ -20,6 +20,12 @@ func (s *Shell) putKey(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
+	var ttl time.Duration
+	if w, ok := c.option("--ttl"); ok {
+		if ttl, err = message.ParseTTL(w.text); err != nil {
+			return result{}, err
+		}
+	}
 	t := s.tableNow(c, name)
 	switch hasKey := len(c.args) > 3; {
 	case t == nil && !hasKey: // the cluster reports what is wrong
@@ -40,12 +46,15 @@ func (s *Shell) putKey(c *call) (result, error) {
 		return result{}, err
 	}
 	var row client.TableRow
-	if file != "" {
-		row, err = s.putFile(c, name, key, file, when)
-	} else {
-		ctx, cancel := c.once()
-		defer cancel()
+	ctx, cancel := c.once()
+	defer cancel()
+	switch {
+	case file != "":
+		row, err = s.putFile(c, name, key, file, when, ttl)
+	case ttl == 0:
 		row, err = s.heap.TablePut(ctx, name, key, []byte(value.json()), when)
+	default:
+		row, err = s.heap.TablePutTTL(ctx, name, key, []byte(value.json()), when, ttl)
 	}
 	if err != nil {
 		return result{}, inKey(err, name, key)
@@ -100,7 +109,7 @@ func valueSource(w word, stringsFit bool) (file, note string, err error) {
 }
 
 // putFile stores the contents of a file.
-func (s *Shell) putFile(c *call, table, key, file string, when uint64) (client.TableRow, error) {
+func (s *Shell) putFile(c *call, table, key, file string, when uint64, ttl time.Duration) (client.TableRow, error) {
 	f, err := openRegular(file)
 	if err != nil {
 		return client.TableRow{}, err
@@ -112,6 +121,11 @@ func (s *Shell) putFile(c *call, table, key, file string, when uint64) (client.T
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, time.Duration(1+info.Size()/message.MaxValue)*s.timeout)
 	defer cancel()
-	row, err := s.heap.TableLoad(ctx, table, key, f, when)
+	var row client.TableRow
+	if ttl == 0 {
+		row, err = s.heap.TableLoad(ctx, table, key, f, when)
+	} else {
+		row, err = s.heap.TableLoadTTL(ctx, table, key, f, when, ttl)
+	}
 	return row, inFile(file, err)
 }

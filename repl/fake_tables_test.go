@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
@@ -44,6 +45,14 @@ func (f *fakeTables) TablePut(_ context.Context, table, key string, value []byte
 	}
 	f.record(when, "put", table, key, string(value))
 	return client.TableRow{Key: key}, nil
+}
+
+func (f *fakeTables) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, _ time.Duration) (client.TableRow, error) {
+	return f.TablePut(ctx, table, key, value, when)
+}
+
+func (f *fakeTables) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, _ time.Duration) (client.TableRow, error) {
+	return f.TableLoad(ctx, table, key, from, when)
 }
 
 func (f *fakeTables) TableLoad(_ context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error) {

@@ -82,6 +82,7 @@ var values = map[string]string{
 	"KEY":        "a key, such as alice, or op,3 for a key with several columns. A content key can be abbreviated to its first digits",
 	"VERSION":    "the expected version of the key, such as 812 or 1:17, or 0 if the key must not exist",
 	"--if":       "make the change only if the key is at VERSION",
+	"TTL":        "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
 	"FROM":       "the key or key prefix to start at (not a pattern)",
 	"NOTE":       "a description of the snapshot",
 	"COUNT":      "a positive integer",

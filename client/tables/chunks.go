@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -85,7 +86,12 @@ func checkFileSize(from io.Reader) error {
 
 // TableLoad is TablePut for a value that is read from a stream. The stream holds raw bytes if the table's values have the type
 // bytes, and JSON otherwise. In a content-addressed table of bytes, a value may have up to [MaxContentSize] bytes (31 GB).
-func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (row TableRow, err error) {
+func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (TableRow, error) {
+	return tc.load(ctx, name, key, from, when, 0)
+}
+
+// load is TableLoad with a TTL, or 0 for none.
+func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reader, when uint64, ttl time.Duration) (row TableRow, err error) {
 	if err := checkFileSize(from); err != nil {
 		return row, err
 	}
@@ -100,7 +106,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 	}
 	begun := false // the stream can be read only once, so an upload must not start again
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
-		if err := s.RefuseNamespace(); err != nil {
+		if err := cmp.Or(s.RefuseNamespace(), checkExpirable(s, ttl)); err != nil {
 			return err
 		}
 		t, kind := s.NewestType()
@@ -118,7 +124,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 			if err != nil {
 				return err
 			}
-			row, err = putValue(ctx, st, s, key, v, kind, when)
+			row, err = putValue(ctx, st, s, key, v, kind, when, ttl)
 			return err
 		case len(first) > message.MaxValue:
 			if begun {
@@ -128,7 +134,7 @@ func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.
 			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
 			return err
 		}
-		row, err = putValue(ctx, st, s, key, first, kind, when)
+		row, err = putValue(ctx, st, s, key, first, kind, when, ttl)
 		return err
 	})
 	return row, err

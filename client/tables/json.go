@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"time"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
@@ -14,10 +15,11 @@ import (
 // TableRow is one row of a table, with its key as text and its value as JSON.
 type TableRow struct {
 	Key     string          `json:"key"`
-	Value   json.RawMessage `json:"value,omitempty"` // omitted in listings
-	Version uint64          `json:"version"`         // grows with each change; 0 if the caller's transaction will set the key
-	Type    uint64          `json:"type"`            // the number of the value's type in the table
-	Size    uint64          `json:"size"`            // stored size of the value in bytes
+	Value   json.RawMessage `json:"value,omitempty"`   // omitted in listings
+	Version uint64          `json:"version"`           // grows with each change; 0 if the caller's transaction will set the key
+	Type    uint64          `json:"type"`              // the number of the value's type in the table
+	Size    uint64          `json:"size"`              // stored size of the value in bytes
+	LeftMS  uint64          `json:"ms_left,omitempty"` // milliseconds until the key expires; 0 if it does not
 
 	Bytes    []byte    `json:"-"` // the raw value if its type is bytes; Value then has it in base64
 	manifest *manifest // nil unless the value is chunked
@@ -65,7 +67,7 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 	if k.Version == 0 && !k.Pending {
 		return k, row, missingKeyError(s.Name, key)
 	}
-	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data))}
+	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data)), LeftMS: uint64(k.TTL.Milliseconds())}
 	if k.Kind&chunkedFlag != 0 {
 		m, err := parseManifest(k.Data)
 		if err != nil {
@@ -80,7 +82,12 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 // TablePut sets a key to a JSON value if the key meets the condition when: client.AnyVersion, client.ExistingVersion,
 // client.NoVersion, or a version that was read. Otherwise it fails with Conflict, and the row has the key's actual version. In a
 // content-addressed table, key must be empty or the hash of the value.
-func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (row TableRow, err error) {
+func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (TableRow, error) {
+	return tc.putJSON(ctx, name, key, value, when, 0)
+}
+
+// putJSON is TablePut with a TTL, or 0 for none.
+func (tc *TableClient) putJSON(ctx context.Context, name, key string, value []byte, when uint64, ttl time.Duration) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
@@ -90,7 +97,7 @@ func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []b
 		if err != nil {
 			return err
 		}
-		row, err = putValue(ctx, tc.store, s, key, v, kind, when)
+		row, err = putValue(ctx, tc.store, s, key, v, kind, when, ttl)
 		return err
 	})
 	return row, err
@@ -101,7 +108,7 @@ func valueTooLargeError(size int) error {
 }
 
 // putValue stores a value that is already encoded.
-func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64) (row TableRow, err error) {
+func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (row TableRow, err error) {
 	if len(v) > message.MaxValue {
 		return row, valueTooLargeError(len(v))
 	}
@@ -123,13 +130,13 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 	if err != nil {
 		return row, err
 	}
-	row = TableRow{Key: key, Type: kind, Size: uint64(len(v))}
+	row = TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((ttl + time.Millisecond - 1).Milliseconds())}
 	v = nonNil(v)
-	if s.KeyCodec.Content && when == kv.AnyVersion { // equal values are stored once
+	if s.KeyCodec.Content && when == kv.AnyVersion && ttl == 0 { // equal values are stored once
 		row.Version, err = putContent(ctx, st, s, stored, v, kind)
 		return row, err
 	}
-	row.Version, err = st.Put(ctx, s, stored, v, kind, when)
+	row.Version, err = setKey(ctx, st, s, stored, v, kind, when, ttl)
 	return row, err
 }
 

@@ -65,7 +65,7 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 			if _, err = putChunked(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion); err != nil {
 				return err
 			}
-		} else if _, err = putValue(ctx, c.tc.store, s, "", b, kind, kv.AnyVersion); err != nil {
+		} else if _, err = putValue(ctx, c.tc.store, s, "", b, kind, kv.AnyVersion, 0); err != nil {
 			return err
 		}
 		r = Ref[V]{sha256.Sum256(b), c}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"reflect"
+	"time"
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
@@ -32,17 +33,9 @@ func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
 // GetVersion is Get, but also returns the version to pass to PutIf.
 func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		stored, err := storedKey(s, key)
+		k, err := t.read(ctx, s, key)
 		if err != nil {
 			return err
-		}
-		k, err := t.tc.store.Get(ctx, s, stored)
-		if err != nil {
-			return err
-		}
-		if k.Version == 0 && !k.Pending {
-			text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
-			return missingKeyError(s.Name, text)
 		}
 		x, err := s.TypeOf(k.Kind)
 		if err != nil {
@@ -58,6 +51,20 @@ func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint6
 	return v, version, err
 }
 
+// read returns the stored value of a key, or fails with Missing.
+func (t *Table[K, V]) read(ctx context.Context, s *kv.Schema, key K) (kv.Value, error) {
+	stored, err := storedKey(s, key)
+	if err != nil {
+		return kv.Value{}, err
+	}
+	k, err := t.tc.store.Get(ctx, s, stored)
+	if err == nil && k.Version == 0 && !k.Pending {
+		text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+		err = missingKeyError(s.Name, text)
+	}
+	return k, err
+}
+
 // Put sets a key unconditionally.
 func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 	_, err := t.PutIf(ctx, key, v, kv.AnyVersion)
@@ -67,6 +74,11 @@ func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 // PutIf sets a key if it has the version when, or if it does not exist and when is client.NoVersion. It returns the new version,
 // or fails with Conflict. In a transaction it returns 0, because versions are assigned at commit.
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
+	return t.put(ctx, key, v, when, 0)
+}
+
+// put is PutIf with a TTL, or 0 for none.
+func (t *Table[K, V]) put(ctx context.Context, key K, v V, when uint64, ttl time.Duration) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
 		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
@@ -80,7 +92,7 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 		if len(b) > message.MaxValue {
 			return valueTooLargeError(len(b))
 		}
-		version, err = t.tc.store.Put(ctx, s, stored, nonNil(b), kind, when)
+		version, err = setKey(ctx, t.tc.store, s, stored, nonNil(b), kind, when, ttl)
 		return err
 	})
 	return version, err

@@ -97,7 +97,11 @@ type snapshotView struct{ snapshot *past.Heap }
 
 func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	data, kind, version, err := v.snapshot.Get(s.CompanyOf(key), key)
-	return Value{Data: data, Kind: kind, Version: version}, err
+	if err != nil {
+		return Value{}, err
+	}
+	ttl, err := v.snapshot.TimeLeft(s.CompanyOf(key), key)
+	return Value{Data: data, Kind: kind, Version: version, TTL: ttl}, err
 }
 
 func (snapshotView) put(context.Context, *Schema, message.Item, uint64) (uint64, error) {

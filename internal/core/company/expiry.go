@@ -201,11 +201,15 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	return r
 }
 
-// Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a hold or
-// a prepared transaction keeps.
+// Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a
+// prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
+	most := limit * message.ReapBatch
 	if c.hold.token != 0 {
-		return nil
+		if c.hold.until == 0 {
+			return nil
+		}
+		most = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
 	}
 	n := 0
 	ordered.Ascend(c.tables.deadlines, func(k *cell) bool {
@@ -220,7 +224,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		m := reaps[len(reaps)-1]
 		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: []byte(k.key), Version: k.version, Deadline: k.deadline()})
 		n++
-		return n < limit*message.ReapBatch
+		return n < most
 	})
 	return reaps
 }

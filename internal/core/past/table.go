@@ -1,6 +1,8 @@
 package past
 
 import (
+	"time"
+
 	"dmalloc/message"
 )
 
@@ -23,6 +25,19 @@ func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, versio
 	return value, a.Value, a.Length, err
 }
 
+// TimeLeft returns how long a key had left when the snapshot was taken, or 0 if it had no deadline.
+func (h *Heap) TimeLeft(id message.CompanyID, key []byte) (time.Duration, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return 0, err
+	}
+	rows := p.state.Keys(string(key), string(key)+"\x00", 1)
+	if len(rows) == 0 {
+		return 0, nil
+	}
+	return message.TimeLeft(rows[0].Deadline, uint64(h.Record.TakenMS)), nil
+}
+
 // Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
 func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message, error) {
 	p, err := h.part(id)
@@ -31,6 +46,7 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 	}
 	m.Company = id
 	a := p.state.Read(m)
+	a.Token = uint64(h.Record.TakenMS) // the time left counts from then
 	if err := a.Err(); err != nil || message.ScanMode(m.Value) != message.ScanValues {
 		return a, err
 	}

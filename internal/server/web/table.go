@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -22,6 +23,7 @@ type Keys interface {
 	TableList(ctx context.Context, table, from string, most int) (rows []client.TableRow, next string, err error)
 	// TableLoad puts a value as a file has it. Its key is empty where that follows from the content.
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
+	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
 	// TableSend calls begin before it writes the value.
 	TableSend(ctx context.Context, table, key string, begin func(client.TableRow), w io.Writer) (client.TableRow, error)
 	TableRemove(ctx context.Context, table, key string, when uint64) error
@@ -36,6 +38,12 @@ type tablePage struct {
 	Keys []client.TableRow `json:"keys"`
 	Next string            `json:"next"`
 }
+
+const (
+	ttlAbout = "the time after which the key expires, such as 500ms, 30s, 12h or 7d. Without it, the key does not expire"
+	// timeLeftHeader has the milliseconds until the key of a value expires.
+	timeLeftHeader = "Ms-Left"
+)
 
 var tableCodes = []message.Code{message.Missing, message.Unsupported}
 
@@ -55,10 +63,11 @@ func tableRoutes() []route {
 			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},
 		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "delete a table and all its keys",
 			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: (*call).dropTable},
-		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version", versioned: true,
+		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
 			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: (*call).getValue},
 		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
-			status: http.StatusOK, answer: client.TableRow{}, codes: valueCodes, handle: (*call).putValue},
+			query:  []param{{"ttl", ttlAbout}},
+			status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: (*call).putValue},
 		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
 			status: http.StatusNoContent, codes: valueCodes[:2], handle: (*call).removeKey},
 	}
@@ -165,7 +174,9 @@ func (c *call) sendValue() (need int, err error) {
 	var refused error
 	send := true
 	_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(found client.TableRow) {
-		row = found
+		if row = found; row.LeftMS != 0 {
+			c.answer.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
+		}
 		send, refused = c.readAllowed(valueResource(row))
 	}, writerFunc(func(p []byte) (int, error) {
 		if send && c.answer.status == 0 {
@@ -228,7 +239,16 @@ func (c *call) putValue() error {
 	if len(c.vars) > 1 {
 		key, status = c.vars[1], http.StatusOK
 	}
-	heap, err := c.heap(c.conditions())
+	var ttl time.Duration
+	arguments := []any{c.conditions()}
+	if c.query.Has("ttl") {
+		var err error
+		if ttl, err = message.ParseTTL(c.query.Get("ttl")); err != nil {
+			return err
+		}
+		arguments = append(arguments, ttl)
+	}
+	heap, err := c.heap(arguments...)
 	if err != nil {
 		return err
 	}
@@ -250,7 +270,11 @@ func (c *call) putValue() error {
 		if streamed = len(start) > message.MaxValue; streamed { // the rest cannot be read twice
 			value, start = io.MultiReader(value, body), nil
 		}
-		row, err = heap.TableLoad(ctx, c.vars[0], key, value, when)
+		if ttl == 0 {
+			row, err = heap.TableLoad(ctx, c.vars[0], key, value, when)
+		} else {
+			row, err = heap.TableLoadTTL(ctx, c.vars[0], key, value, when, ttl)
+		}
 		return err
 	})
 	if body.err != nil {

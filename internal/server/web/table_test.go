@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -42,6 +43,10 @@ func (f *fakeKeys) TableList(_ context.Context, _, from string, most int) (rows 
 		return rows[:most], rows[most].Key, nil
 	}
 	return rows, "", nil
+}
+
+func (f *fakeKeys) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, _ time.Duration) (client.TableRow, error) {
+	return f.TableLoad(ctx, table, key, from, when)
 }
 
 func (f *fakeKeys) TableLoad(_ context.Context, _, key string, from io.Reader, when uint64) (client.TableRow, error) {

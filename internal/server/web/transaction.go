@@ -38,7 +38,7 @@ var parts = map[string][]field{
 	"add":    {place, {"delta", delta, must, "the number to add; it may be negative"}},
 	"malloc": {{"size", count, must, "the number of bytes, at least 1"}, {"as", text, may, "a label that later changes can use in place of the address"}},
 	"free":   {place},
-	"put":    {entry[0], entry[1], {"value", anything, must, "the new value"}},
+	"put":    {entry[0], entry[1], {"value", anything, must, "the new value"}, {"ttl", text, may, ttlAbout}},
 	"remove": entry,
 }
 
@@ -166,7 +166,12 @@ func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
 		}
 	case "put":
 		x.Kind, x.Data = client.TxPut, got["value"]
-		x.Table, x.Key, err = l.entry(got)
+		if x.Table, x.Key, err = l.entry(got); err == nil && got["ttl"] != nil {
+			var ttl []byte
+			if ttl, err = f.of()[3].string(got); err == nil {
+				x.TTL, err = message.ParseTTL(string(ttl))
+			}
+		}
 	case "remove":
 		x.Kind = client.TxRemove
 		x.Table, x.Key, err = l.entry(got)
