@@ -150,6 +150,12 @@ func (b *Board) Join(w *Watcher, seen []Seen) {
 func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	f := b.feed(company)
 	c := b.copies[key]
+	if c != nil && c.Company != company { // the document has moved, and the caller's company is only a hint
+		if len(c.items) == 0 {
+			b.transfer(c, company)
+		}
+		f = b.feeds[c.Company]
+	}
 	if c == nil {
 		c = &Copy{Company: company, Key: key, place: len(f.copies), need: f.cursor}
 		b.copies[key], f.copies = c, append(f.copies, c)

@@ -91,6 +91,8 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	for i := range rows {
 		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
 			b.change(c, &rows[i])
+		} else if isPlacement(rows[i].Key) {
+			b.placementChanged(f, &rows[i])
 		}
 	}
 }
@@ -117,6 +119,7 @@ func (b *Board) change(c *Copy, r *message.FeedRow) {
 	}
 	var next *State
 	switch {
+	case r.Cause == message.CauseMoved: // the read will tell where it is
 	case r.Version == 0:
 		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // the same entry may make it again
 	case r.Edit != nil:

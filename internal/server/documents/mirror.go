@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"sync"
 	"time"
 
@@ -23,9 +24,11 @@ type mirrorManager struct {
 	tasks map[mirrorKey]*mirrorTask
 }
 
-// mirrorKey identifies a mirror. A change of the pager's options replaces the mirror.
+// mirrorKey identifies a mirror. A change of the pager's options replaces the mirror, and so does a change of the company's
+// slots. During a move, both companies mirror the documents that have moved, which is harmless.
 type mirrorKey struct {
 	table, options string
+	slots          string
 	company        message.CompanyID
 }
 
@@ -52,10 +55,10 @@ func (s *mirrorManager) reconcile() {
 			continue
 		}
 		for _, r := range s.host.Replicas() {
-			if r.ID == 0 || int(r.ID) >= t.Companies || !r.Leads() || !s.cfg.Current(r) {
+			if r.ID == 0 || int(r.ID) >= t.Reach() || !r.Leads() || !s.cfg.Current(r) {
 				continue
 			}
-			of := mirrorKey{t.ID, string(t.Pager.Options), r.ID}
+			of := mirrorKey{t.ID, string(t.Pager.Options), fmt.Sprint(t.SlotsOf(r.ID)), r.ID}
 			if wanted[of] = true; s.tasks[of] == nil {
 				s.start(of, t, r)
 			}
