@@ -106,3 +106,53 @@ func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 	}
 	return next
 }
+
+// Placement summarizes where a table is stored, for people and for the HTTP API.
+type Placement struct {
+	Companies []SlotShare `json:"companies"` // those that have slots, in ascending order
+	Moving    *SlotFlow   `json:"moving,omitempty"`
+}
+
+// SlotShare is the number of a table's slots that one company has.
+type SlotShare struct {
+	Company CompanyID `json:"company"`
+	Slots   int       `json:"slots"`
+}
+
+// SlotFlow is the number of slots whose keys are on their way between two companies.
+type SlotFlow struct {
+	From  CompanyID `json:"from"`
+	To    CompanyID `json:"to"`
+	Slots int       `json:"slots"`
+}
+
+// Placement counts the table's slots by company.
+func (t *Table) Placement() Placement {
+	p := Placement{Companies: []SlotShare{}}
+	for c := CompanyID(1); int(c) < t.Reach(); c++ {
+		if n := len(t.SlotsOf(c)); n > 0 {
+			p.Companies = append(p.Companies, SlotShare{c, n})
+		}
+	}
+	if m := t.Move; m != nil && m.Cancelled {
+		p.Moving = &SlotFlow{m.To, m.From, len(m.Slots)}
+	} else if m != nil {
+		p.Moving = &SlotFlow{m.From, m.To, len(m.Slots)}
+	}
+	return p
+}
+
+// PlacedTable is a table with the summary of its placement, as listings show it.
+type PlacedTable struct {
+	Table
+	Placement Placement `json:"placement"`
+}
+
+// Placed adds their placement to tables. The result is not nil.
+func Placed(tables []Table) []PlacedTable {
+	all := make([]PlacedTable, len(tables))
+	for i := range tables {
+		all[i] = PlacedTable{tables[i], tables[i].Placement()}
+	}
+	return all
+}

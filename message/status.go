@@ -21,6 +21,8 @@ type ReplicaStatus struct {
 	// SinceMS is for how many milliseconds this owner has known this leader, or of none.
 	SinceMS int64  `json:"since_ms,omitempty"`
 	Changes uint64 `json:"changes,omitempty"` // that it has applied since its process began
+	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
+	Stored uint64 `json:"stored,omitempty"`
 }
 
 // NodeStatus is what a node knows of itself: the answer to STATUS.

@@ -308,10 +308,11 @@ func (s *Shell) listTables(c *call) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	r := result{fields: []field{{"tables", some(all)}}, columns: []string{"table", "keys", "type"}, empty: "no tables; create one with `kv table LABEL KEYS TYPE`"}
+	r := result{fields: []field{{"tables", message.Placed(all)}}, columns: []string{"table", "keys", "type"}, empty: "no tables; create one with `kv table LABEL KEYS TYPE`"}
 	for _, t := range all {
 		r.rows = append(r.rows, []string{t.Name, t.Key, string(t.Types[len(t.Types)-1])})
 	}
+	s.addPlacement(c, &r, all)
 	return r, nil
 }
 

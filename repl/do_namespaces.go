@@ -31,6 +31,8 @@ type namespace struct {
 	Pager   string          `json:"pager"`
 	Options json.RawMessage `json:"options,omitempty"`
 	Unsent  *int            `json:"unsent,omitempty"` // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+
+	Placement *message.Placement `json:"placement,omitempty"` // only in listings
 }
 
 func (n *namespace) mirrors() bool { return (&message.Pager{Kind: n.Pager}).Mirrors() }
@@ -83,6 +85,7 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 	}
 	for i := range all {
 		n := &all[i]
+		n.Placement = new(tables[i].Placement())
 		row := []string{n.Name, n.Pager, string(n.Options)}
 		if n.mirrors() {
 			unsent, err := s.heap.Unsent(ctx, n.Name)
@@ -96,6 +99,7 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 		}
 		r.rows = append(r.rows, row)
 	}
+	s.addPlacement(c, &r, tables)
 	return r, nil
 }
 

@@ -30,6 +30,8 @@ type Company struct {
 	// Missing is how many more owners should be answering. Moves lists the membership changes in progress.
 	Missing int      `json:"missing,omitempty"`
 	Moves   []Moving `json:"moves,omitempty"`
+	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
+	Stored uint64 `json:"stored,omitempty"`
 }
 
 // Moving describes a replica that is joining or leaving a company.
@@ -182,7 +184,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				}
 				x.Alive++
 				if r.Applied >= applied {
-					applied, x.Used, x.Room, x.Allocations = r.Applied, r.Used, r.Room, r.Count
+					applied, x.Used, x.Stored, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.Room, r.Count
 				}
 				// Trust only the leader's own claim: a follower may not have noticed its death yet.
 				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {

@@ -56,6 +56,7 @@ func (r *Recorder) Observe(v View) {
 	if r.directory != nil && r.directory != v.Directory {
 		r.nodes(r.directory, v.Directory)
 		r.placement(r.directory, v.Directory)
+		r.moves(r.directory, v.Directory)
 	}
 	if r.directory != nil || v.Admitted { // EVENTS2
 		r.directory = v.Directory

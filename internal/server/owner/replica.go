@@ -431,6 +431,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
 			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.Room, c.Count, c.Resident
+			s.Stored = h.Company.Stored()
 		}
 	})
 	return s

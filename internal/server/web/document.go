@@ -35,6 +35,8 @@ type namespace struct {
 	Name    string          `json:"name"`
 	Pager   string          `json:"pager"`
 	Options json.RawMessage `json:"options,omitempty"`
+
+	Placement *message.Placement `json:"placement,omitempty"` // only in listings
 }
 
 type namespaceList struct {
@@ -118,6 +120,7 @@ func (c *call) namespaces() error {
 	out := namespaceList{make([]namespace, len(all))}
 	for i, t := range all {
 		out.Namespaces[i] = namespaceOf(t)
+		out.Namespaces[i].Placement = new(t.Placement())
 	}
 	return c.json(http.StatusOK, out)
 }

@@ -229,6 +229,9 @@ func schema(t reflect.Type) object {
 	case reflect.Pointer:
 		return object{"anyOf": []object{schema(t.Elem()), {"type": "null"}}}
 	case reflect.Slice:
+		if t.Elem().Kind() == reflect.Uint8 {
+			return object{"type": "string", "contentEncoding": "base64"}
+		}
 		return object{"type": "array", "items": schema(t.Elem())}
 	case reflect.Struct:
 		properties, required := object{}, []string{}
@@ -244,7 +247,7 @@ func schema(t reflect.Type) object {
 		return object{"type": "string"}
 	case reflect.Int, reflect.Int64:
 		return object{"type": "integer"}
-	case reflect.Uint32, reflect.Uint64:
+	case reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return object{"type": "integer", "minimum": 0}
 	}
 	return object{} // anything; a test sees to it that no answer has such a part

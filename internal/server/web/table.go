@@ -30,7 +30,7 @@ type Keys interface {
 }
 
 type tableList struct {
-	Tables []message.Table `json:"tables"`
+	Tables []message.PlacedTable `json:"tables"`
 }
 
 // tablePage is a part of a table's keys. Next is where to go on, and empty at the end.
@@ -80,7 +80,7 @@ func (c *call) tables() error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, tableList{list(all)})
+	return c.json(http.StatusOK, tableList{message.Placed(all)})
 }
 
 func (c *call) makeTable() error {
