@@ -5,15 +5,22 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/tables"
 	"dmalloc/message"
 )
 
-// bindTables connects the table methods to h. A derived Heap shares no state with its origin.
-func (h *Heap) bindTables(*Heap) {
-	h.keys.Host = caller{h}
-	h.TableClient = tables.New(&h.keys)
+// bindTables connects the table methods to h. A derived Heap shares the watches of from.
+func (h *Heap) bindTables(from *Heap) {
+	c := caller{h}
+	if h.keys.Host = c; from != nil {
+		h.watches = from.watches
+	} else {
+		h.watches = keywatch.New(&h.keys, feed.Source{Caller: c, Transport: c, Leaders: h.leaders, Home: h.cfg.Home, HomeFirst: h.cfg.HomeFirst})
+	}
+	h.TableClient = tables.New(&h.keys, h.watches)
 }
 
 // The types of package [tables], which documents their methods: see [tables.Table.Put], for example. The method [Heap.Table] is

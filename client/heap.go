@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/admin"
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/jobs"
@@ -129,7 +130,8 @@ type Heap struct {
 	waits   atomic.Bool           // a notice has said that a call waits, and none since has gone on
 	instead atomic.Uint32         // the node that answers for the user's, and one more; 0: that one does
 
-	keys kv.Store // the key-value layer below tables and documents
+	keys    kv.Store      // the key-value layer below tables and documents
+	watches *keywatch.Hub // shared with derived Heaps
 
 	mu     sync.Mutex // guards what follows
 	rooms  map[message.CompanyID]room

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -11,11 +12,14 @@ import (
 // TableClient has the methods for tables. client.Heap embeds it.
 type TableClient struct {
 	store    *kv.Store
+	watches  *keywatch.Hub
 	contents sync.Map // by value type, the *Content that references inside decoded values are bound to
 }
 
 // New returns a TableClient that works through store. It is for package client.
-func New(store *kv.Store) TableClient { return TableClient{store: store} }
+func New(store *kv.Store, watches *keywatch.Hub) TableClient {
+	return TableClient{store: store, watches: watches}
+}
 
 // MakeTable creates a table, or adds a newer value type to an existing one. t needs Name, Key and one element of Types. It fails
 // with Taken if a table of that name has other keys or incompatible values.

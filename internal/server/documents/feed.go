@@ -50,6 +50,8 @@ type feed struct {
 	changed    chan struct{} // closed by the next change; nil while nobody waits
 	closed     bool          // the feed was replaced or removed
 
+	valuesWanted map[string]time.Time // when a KeyFeed last asked for each table
+
 	renewals []byte // the versions that live documents had when this leader took over
 }
 
@@ -58,7 +60,10 @@ type feedChange struct {
 	index uint64
 	table string // the table ID at the start of the key
 	row   []byte
+	full  []byte // the row for a KeyFeed, with the value; nil if that is row
 }
+
+func (x *feedChange) size() int { return len(x.row) + len(x.full) + feedRowOverhead }
 
 func newFeedTable() *feedTable { return &feedTable{slots: make(chan struct{}, maxPolls)} }
 
@@ -132,6 +137,7 @@ func (s *feedTable) closeIdle() {
 	for id, f := range *all {
 		f.mu.Lock()
 		idle := time.Since(f.lastPolled) > feedIdleTimeout
+		f.forgetIdleTables()
 		f.mu.Unlock()
 		if idle {
 			s.reset(id)
@@ -158,7 +164,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 		if len(k.Edit) <= maxFeedEdit {
 			r.Edit = k.Edit
 		}
-		f.push(&r)
+		f.push(&r, f.rowWithValue(r, &k))
 	}
 	if len(a.Keys) > 0 {
 		f.notify()
@@ -166,13 +172,13 @@ func (f *feed) recordEntry(a *company.Applied) {
 }
 
 // push appends a change, and evicts the oldest ones beyond maxFeedBytes. The caller holds f.mu.
-func (f *feed) push(r *message.FeedRow) {
-	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r)}
+func (f *feed) push(r *message.FeedRow, full []byte) {
+	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r), full}
 	f.rows = append(f.rows, x)
-	f.bytes += len(x.row) + feedRowOverhead
+	f.bytes += x.size()
 	for f.bytes > maxFeedBytes {
 		f.begin, f.renewals = f.rows[0].index, nil
-		f.bytes -= len(f.rows[0].row) + feedRowOverhead
+		f.bytes -= f.rows[0].size()
 		f.rows[0] = feedChange{}
 		f.rows = f.rows[1:]
 	}
@@ -186,7 +192,7 @@ func (f *feed) recordLive(r *message.FeedRow) {
 	if len(r.Edit) > maxFeedEdit {
 		r.Edit = nil
 	}
-	f.push(r)
+	f.push(r, nil)
 	f.notify()
 }
 
@@ -224,6 +230,11 @@ func (f *feed) notify() {
 // since returns the changes after cursor that fit into one reply, and the next cursor. lost means that the feed cannot
 // tell what has changed. If there are no changes, the next one closes more.
 func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
+	return f.collect(cursor, tables, false)
+}
+
+// collect is since, optionally with the rows of a KeyFeed.
+func (f *feed) collect(cursor uint64, tables []string, values bool) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed || cursor < f.begin {
@@ -239,13 +250,17 @@ func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, 
 		if len(tables) > 0 && !slices.Contains(tables, x.table) {
 			continue
 		}
-		if len(rows)+len(x.row) > message.MaxData {
+		row := x.row
+		if values && x.full != nil {
+			row = x.full
+		}
+		if len(rows)+len(row) > message.MaxData {
 			if end == 0 {
 				return nil, f.last, true, nil // one entry's changes exceed a reply
 			}
 			return rows[:end], next, false, nil
 		}
-		rows = append(rows, x.row...)
+		rows = append(rows, row...)
 	}
 	next = max(cursor, f.last)
 	if len(rows) == 0 {

@@ -18,7 +18,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	if r == nil {
 		return
 	}
-	if m.Length == 1 {
+	if m.Length == message.LiveFeed {
 		s.handleLiveFeed(r, m, reply)
 		return
 	}
@@ -33,6 +33,9 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: m.Value}
 	for id := range slices.Chunk(m.Data, message.TableID) {
 		q.tables = append(q.tables, string(id))
+	}
+	if m.Length == message.KeyFeed {
+		q.f.wantValues(q.tables)
 	}
 	a, more := q.try()
 	if a != nil {
@@ -72,7 +75,11 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 		defer q.f.mu.Unlock()
 		return q.response(nil, q.f.last, false), nil
 	}
-	rows, next, lost, more := q.f.since(q.cursor, q.tables)
+	values := q.m.Length == message.KeyFeed
+	rows, next, lost, more := q.f.collect(q.cursor, q.tables, values)
+	if lost && values { // one entry's changes may fit into a reply without their values
+		rows, next, lost, more = q.f.since(q.cursor, q.tables)
+	}
 	if lost || len(rows) > 0 {
 		return q.response(rows, next, lost), nil
 	}
@@ -86,6 +93,9 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 	}
 	a := q.m.Answer(message.Done, "")
 	a.Data, a.Value, a.Epoch = rows, next, q.host.Directory().Epoch
+	if q.m.Length == message.KeyFeed {
+		a.Token = q.r.WallClock()
+	}
 	if lost {
 		a.Length = 1
 	}

@@ -46,8 +46,8 @@ type delayedRead struct {
 	since time.Time
 }
 
-// wallClock returns the node's time in Unix milliseconds.
-func (r *Replica) wallClock() uint64 {
+// WallClock returns the node's time in Unix milliseconds.
+func (r *Replica) WallClock() uint64 {
 	return uint64(min(max(r.host.cfg.Now().UnixMilli(), 1), message.LastDeadline))
 }
 
@@ -58,10 +58,10 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	}
 	// Until its first entry is applied, a new leader may not know all deadlines.
 	if !l.begun.Load() || slices.ContainsFunc(batch, func(q request) bool { return q.m.NeedsFormat6() }) {
-		return r.wallClock()
+		return r.WallClock()
 	}
 	if next := r.machine.deadline.Load(); next != 0 {
-		if now := r.wallClock(); next <= now {
+		if now := r.WallClock(); next <= now {
 			return now
 		}
 	}
@@ -90,7 +90,7 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	if c.deadline.Load() == 0 {
 		return c.state.Read(m), 0
 	}
-	now = r.wallClock()
+	now = r.WallClock()
 	return c.state.(*Heap).ReadAt(m, now), now
 }
 
@@ -192,7 +192,7 @@ func (r *Replica) expire() {
 		var removed uint64
 		var blocked bool
 		if next := r.machine.deadline.Load(); l.mine && next != 0 {
-			if now := r.wallClock(); next <= now {
+			if now := r.WallClock(); next <= now {
 				removed, blocked = r.reap(now)
 			}
 		}
@@ -202,7 +202,7 @@ func (r *Replica) expire() {
 			timer.Reset(backoff)
 			backoff = min(2*backoff, maxReapBackoff)
 		case l.mine && next != 0:
-			timer.Reset(time.Duration(min(int64(next)-int64(r.wallClock()), clockRecheck.Milliseconds())) * time.Millisecond)
+			timer.Reset(time.Duration(min(int64(next)-int64(r.WallClock()), clockRecheck.Milliseconds())) * time.Millisecond)
 			fallthrough
 		default:
 			backoff = minReapBackoff

@@ -1,0 +1,158 @@
+package keywatch
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// moveBarrierInterval is the pause before a barrier that only a move needs.
+	moveBarrierInterval = 20 * time.Millisecond
+	// catchUpPause is the pause after an owner had nothing new, although the leader is ahead.
+	catchUpPause = 5 * time.Millisecond
+)
+
+// barrier brings the feeds of a table's companies up to the present. All callers that arrive before it begins share it.
+type barrier struct{ done chan struct{} }
+
+// awaitBarrier returns when the Board has heard all changes of a table that were made before the call.
+func (h *Hub) awaitBarrier(ctx context.Context, t *table) error {
+	h.mu.Lock()
+	if t.nextBarrier == nil {
+		t.nextBarrier = &barrier{make(chan struct{})}
+	}
+	b := t.nextBarrier
+	h.startBarriers(t)
+	h.mu.Unlock()
+	select {
+	case <-b.done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// startBarriers makes sure that runBarriers is running. h.mu must be held.
+func (h *Hub) startBarriers(t *table) {
+	if !t.inBarrier {
+		t.inBarrier = true
+		go h.runBarriers(t)
+	}
+}
+
+// runBarriers runs one barrier after another, while callers wait for one or the table moves.
+func (h *Hub) runBarriers(t *table) {
+	for {
+		h.mu.Lock()
+		b := t.nextBarrier
+		if t.nextBarrier = nil; t.ctx.Err() != nil || b == nil && !h.board.Moving(t.id) {
+			t.inBarrier = false
+			h.mu.Unlock()
+			return
+		}
+		end := h.board.BeginBarrier(t.id)
+		h.mu.Unlock()
+		for pause := feed.MinBackoff; h.drainFeeds(t) != nil; pause = min(2*pause, feed.PollWait) {
+			if !wait.Sleep(t.ctx, pause) {
+				return
+			}
+		}
+		h.mu.Lock()
+		end()
+		h.mu.Unlock()
+		if b != nil {
+			close(b.done)
+		} else {
+			wait.Sleep(t.ctx, moveBarrierInterval)
+		}
+	}
+}
+
+// drainFeeds is one attempt of a barrier. It reads the table's marker in each company, because the reply has the company's log
+// index, and also shows whether the table is being dropped.
+func (h *Hub) drainFeeds(t *table) error {
+	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
+	defer cancel()
+	s, err := h.schema(rpc.CurrentDirectory(ctx, h.store), t)
+	h.mu.Lock()
+	h.reconcile()
+	var pollers []*poller
+	if err == nil {
+		for _, c := range s.CompanyIDs() {
+			if p := h.pollers[c]; p != nil {
+				pollers = append(pollers, p)
+			}
+		}
+	}
+	h.mu.Unlock()
+	for _, p := range pollers {
+		select {
+		case <-p.begun:
+		case <-p.ctx.Done():
+			return p.ctx.Err()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if err == nil {
+		err = wait.Each(pollers, func(p *poller) error {
+			m := message.New(message.GET)
+			m.Data = s.MarkerKey()
+			a, err := rpc.Ask(ctx, h.store, p.company, m)
+			switch {
+			case err != nil:
+				return err
+			case a.Length != 0:
+				return t.droppedError()
+			}
+			return p.catchUp(ctx, a.Index)
+		})
+	}
+	if isFatal(err) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		t.fail(err)
+		return nil
+	}
+	return err
+}
+
+// catchUp waits until the feed has reached an index. The long poll does not return for entries that concern other tables, so it
+// asks the owner itself.
+func (p *poller) catchUp(ctx context.Context, index uint64) error {
+	h := p.hub
+	for last := uint64(0); p.ctx.Err() == nil; {
+		h.mu.Lock()
+		q, owner := p.nextPoll(), p.owner
+		h.mu.Unlock()
+		if q.Cursor >= index {
+			return nil
+		}
+		if q.Cursor == last && !wait.Sleep(ctx, catchUpPause) {
+			return ctx.Err()
+		}
+		last = q.Cursor
+		a, err := h.source.Fetch(ctx, owner, q.Request)
+		if err == nil && a.Length == 0 { // the poller handles a lost cursor
+			err = p.take(q, owner, a)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return p.ctx.Err()
+}
+
+// isFatal reports whether an error ends a watch, because trying again would not help.
+func isFatal(err error) bool {
+	switch message.CodeOf(err) {
+	case message.Missing, message.Forbidden, message.InvalidArgument, message.Unsupported, message.Corrupt:
+		return true
+	}
+	return false
+}

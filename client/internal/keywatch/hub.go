@@ -1,0 +1,177 @@
+package keywatch
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// linger is how long a table stays in the polls after its last subscriber has left. An abandoned poll occupies its owner for
+	// up to a second, so a program that waits for one lock after another must not start new polls each time.
+	linger = 250 * time.Millisecond
+	// maxReads bounds the pages and the replays that a Hub reads at once.
+	maxReads = 8
+	// requestTimeout limits one attempt of a read. A watch retries until it is closed.
+	requestTimeout = 30 * time.Second
+)
+
+// Hub holds the watches of one client. It is safe for concurrent use.
+type Hub struct {
+	store  *kv.Store
+	source feed.Source
+
+	mu      sync.Mutex // guards the fields below, and the mutable fields of pollers, tables, watches and notifiers
+	reads   chan struct{}
+	board   fanout.Board
+	tables  map[string]*table // by binary ID
+	filter  []byte            // the IDs in tables
+	filters int               // grows when a table is added: replies to earlier polls lack its changes
+	pollers map[message.CompanyID]*poller
+	checked *message.Directory // the last directory that reconcile has seen
+	watches int
+}
+
+// table is a table that has subscribers, or had some until a moment ago.
+type table struct {
+	id, name  string
+	ctx       context.Context // ends when the table leaves the Hub
+	cancel    context.CancelFunc
+	watches   map[*Watch]bool
+	notifiers map[string]map[*Notifier]bool // by stored key
+	companies []message.CompanyID
+	idle      *time.Timer // runs while there are no subscribers
+
+	unreachableSince time.Time // of the company that has been silent for longest; zero if all reply
+
+	nextBarrier *barrier // the one that callers wait for, if it has not begun
+	inBarrier   bool     // runBarriers is running
+}
+
+// New returns a Hub that reads through store and polls through source. It sends nothing.
+func New(store *kv.Store, source feed.Source) *Hub { return &Hub{store: store, source: source} }
+
+// retain returns the entry of a table, to which the caller then adds a subscriber. h.mu must be held.
+func (h *Hub) retain(s *kv.Schema) *table {
+	t := h.tables[s.Prefix]
+	if t == nil {
+		if h.tables == nil {
+			h.tables, h.pollers, h.reads = map[string]*table{}, map[message.CompanyID]*poller{}, make(chan struct{}, maxReads)
+		}
+		t = &table{id: s.Prefix, name: s.Name, watches: map[*Watch]bool{}, notifiers: map[string]map[*Notifier]bool{}}
+		t.ctx, t.cancel = context.WithCancel(context.Background())
+		h.tables[t.id] = t
+		h.filters++
+		for _, p := range h.pollers {
+			wait.Signal(p.interrupt)
+		}
+		h.tablesChanged()
+	}
+	if t.idle != nil {
+		t.idle.Stop()
+		t.idle = nil
+	}
+	return t
+}
+
+// release schedules the removal of a table that has no subscribers left. h.mu must be held.
+func (h *Hub) release(t *table) {
+	if len(t.watches)+len(t.notifiers) > 0 {
+		return
+	}
+	var idle *time.Timer
+	idle = time.AfterFunc(linger, func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if t.idle == idle {
+			t.cancel()
+			delete(h.tables, t.id)
+			h.tablesChanged()
+		}
+	})
+	t.idle = idle
+}
+
+func (h *Hub) tablesChanged() {
+	h.filter = []byte(strings.Join(slices.Sorted(maps.Keys(h.tables)), ""))
+	if len(h.tables) > message.MaxTables { // some have been dropped; a poll cannot name them all, so it asks for everything
+		h.filter = nil
+	}
+	h.checked = nil
+	h.reconcile()
+}
+
+// reconcile adapts the Hub to the cached directory: it starts and stops pollers, and ends the watches of dropped tables. It polls
+// every company, so that a feed is already running when a table spreads to it. h.mu must be held.
+func (h *Hub) reconcile() {
+	d := h.store.Directory()
+	if d == h.checked {
+		return
+	}
+	h.checked = d
+	for id, p := range h.pollers {
+		if len(h.tables) == 0 || d.Company(id) == nil {
+			h.stopPoller(p)
+		}
+	}
+	for _, c := range d.Companies {
+		if c.ID != 0 && len(h.tables) > 0 && h.pollers[c.ID] == nil {
+			h.startPoller(c.ID)
+		}
+	}
+	for _, t := range h.tables {
+		if s, err := h.schema(d, t); err != nil {
+			t.fail(err)
+		} else {
+			t.companies = s.CompanyIDs()
+		}
+	}
+	h.checkReach()
+}
+
+// schema returns the schema of a table in d. It fails if the table has been dropped, even if its name is in use again.
+func (h *Hub) schema(d *message.Directory, t *table) (*kv.Schema, error) {
+	s, err := h.store.FindTable(d, t.name)
+	if err != nil || s.Prefix != t.id {
+		return nil, t.droppedError()
+	}
+	return s, nil
+}
+
+func (t *table) droppedError() error {
+	return message.Errorf(message.Missing, "the watch has ended because table %s was dropped; run `kv tables` to list the tables", t.name)
+}
+
+// fail ends all watches of the table. h.mu must be held.
+func (t *table) fail(err error) {
+	for w := range t.watches {
+		w.fail(err)
+	}
+}
+
+// checkReach wakes the watches of the tables whose companies have become silent, or reply again. h.mu must be held.
+func (h *Hub) checkReach() {
+	for _, t := range h.tables {
+		var since time.Time
+		for _, c := range t.companies {
+			if p := h.pollers[c]; p != nil && p.unreachable && (since.IsZero() || p.lastReply.Before(since)) {
+				since = p.lastReply
+			}
+		}
+		if since.IsZero() != t.unreachableSince.IsZero() {
+			for w := range t.watches {
+				wait.Signal(w.wake)
+			}
+		}
+		t.unreachableSince = since
+	}
+}

@@ -1,0 +1,218 @@
+package keywatch
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/fanout"
+	"dmalloc/message"
+)
+
+// poller follows the feed of one company.
+type poller struct {
+	hub       *Hub
+	company   message.CompanyID
+	ctx       context.Context
+	cancel    context.CancelFunc
+	interrupt chan struct{}
+	begun     chan struct{} // closed when the feed has its first cursor
+	silence   *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
+
+	owner       message.NodeID // the last one that replied
+	restarts    int            // how often the cursor was set without the changes that lead to it
+	lastReply   time.Time
+	unreachable bool
+}
+
+// poll is a request, with what is needed to tell whether its reply still applies.
+type poll struct {
+	feed.Request
+	filters, restarts int
+}
+
+// startPoller starts to follow a company. h.mu must be held.
+func (h *Hub) startPoller(c message.CompanyID) {
+	p := &poller{hub: h, company: c, interrupt: make(chan struct{}, 1), begun: make(chan struct{}), lastReply: time.Now()}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.silence = time.AfterFunc(feed.UnreachableTimeout, func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		p.unreachable = time.Since(p.lastReply) >= feed.UnreachableTimeout
+		h.checkReach()
+	})
+	h.pollers[c] = p
+	go p.run()
+}
+
+// stopPoller ends a poller. Its goroutine exits promptly, and no longer touches the Hub. h.mu must be held.
+func (h *Hub) stopPoller(p *poller) {
+	p.cancel()
+	p.silence.Stop()
+	delete(h.pollers, p.company)
+	h.board.Advance(p.company, 0)
+}
+
+func (p *poller) run() {
+	h := p.hub
+	var q poll
+	h.source.Follow(p.ctx, feed.Stream{
+		Interrupt: p.interrupt,
+		Next: func() feed.Request {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			select {
+			case <-p.interrupt: // this poll has the new tables
+			default:
+			}
+			q = p.nextPoll()
+			return q.Request
+		},
+		Handle: func(from message.NodeID, a *message.Message) error {
+			if q.Cursor == 0 || a.Length == 1 {
+				p.restart(q, from, a.Value)
+				return nil
+			}
+			return p.take(q, from, a)
+		},
+		Polled: func() {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.reconcile()
+		},
+	})
+}
+
+// nextPoll returns the request for the changes after the cursor. h.mu must be held.
+func (p *poller) nextPoll() poll {
+	h := p.hub
+	return poll{feed.Request{Company: p.company, Kind: message.KeyFeed, Cursor: h.board.Cursor(p.company), Tables: h.filter}, h.filters, p.restarts}
+}
+
+// replied records a sign of life. h.mu must be held.
+func (p *poller) replied(from message.NodeID) {
+	p.owner, p.lastReply = from, time.Now()
+	if p.silence.Reset(feed.UnreachableTimeout); p.unreachable {
+		p.unreachable = false
+		p.hub.checkReach()
+	}
+}
+
+// restart continues the feed at a cursor without knowing the changes before it. The tables that may have keys in the company must
+// be read again.
+func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
+	h := p.hub
+	d := p.directoryAfterGap()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p.ctx.Err() != nil || h.board.Cursor(p.company) != q.Cursor { // a barrier has fetched the changes meanwhile
+		return
+	}
+	p.replied(from)
+	p.restarts++
+	h.board.Advance(p.company, cursor)
+	for _, t := range h.tables {
+		t.notifyAll()
+		if d != nil {
+			if s, err := h.schema(d, t); err == nil && !slices.Contains(s.CompanyIDs(), p.company) {
+				continue
+			}
+		}
+		h.board.Lost(t.id)
+	}
+	if q.Cursor == 0 {
+		close(p.begun)
+	}
+}
+
+// directoryAfterGap returns the current directory if that can spare a watched table from being read again, and otherwise nil. The
+// directory lists a company for a table before the first key moves there.
+func (p *poller) directoryAfterGap() *message.Directory {
+	h, useful := p.hub, false
+	h.mu.Lock()
+	for _, t := range h.tables {
+		useful = useful || len(t.watches) > 0 && !slices.Contains(t.companies, p.company)
+	}
+	h.mu.Unlock()
+	if !useful {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, feed.PollWait)
+	defer cancel()
+	d, err := h.store.Decided(ctx)
+	if err != nil {
+		return nil
+	}
+	return d
+}
+
+// take distributes the changes in a reply. A barrier may have fetched some of them already.
+func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
+	rows, err := message.ParseFeedRows(a.Data)
+	if err != nil {
+		return err
+	}
+	h, now := p.hub, time.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p.ctx.Err() != nil || q.filters != h.filters || q.restarts != p.restarts {
+		return nil
+	}
+	p.replied(from)
+	cursor := h.board.Cursor(p.company)
+	for i := range rows {
+		r := &rows[i]
+		if r.Index <= cursor || len(r.Key) <= message.TableID {
+			continue
+		}
+		t := h.tables[string(r.Key[:message.TableID])]
+		switch space := r.Key[message.TableID]; {
+		case t == nil:
+		case space == kv.SpaceKeys:
+			if c := changeOf(r, a, now); c != nil {
+				t.notify(c)
+				h.board.Heard(t.id, c)
+			}
+		case space == kv.SpaceChunks:
+		case len(r.Key) == message.TableID+1: // the marker, which only a drop sets in a table
+			t.notifyAll()
+			t.fail(t.droppedError())
+		default: // the placement record
+			h.board.Moved(t.id)
+			h.startBarriers(t)
+		}
+	}
+	h.board.Advance(p.company, max(cursor, a.Value))
+	return nil
+}
+
+// changeOf converts a row of the reply a, which arrived at the time now. It returns nil if the key has only moved.
+func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Change {
+	if r.Cause == message.CauseMoved {
+		return nil
+	}
+	c := &fanout.Change{Key: string(r.Key), Version: r.Version}
+	if r.Version == 0 {
+		c.Before, c.Expired = r.Before, r.Cause == message.CauseExpired
+		return c
+	}
+	v, ok := message.ParseFeedValue(r.Edit)
+	if !ok || a.Token == 0 { // the owner had not been asked for values yet, or is of a release that has none
+		c.Partial = true
+		return c
+	}
+	c.Kind, c.Size, c.Partial = v.Kind, int(v.Size), !v.Complete()
+	c.Value, c.Expires = bytes.Clone(v.Data), expires(now, message.TimeLeft(v.Deadline, a.Token)) // a queue must not pin the reply
+	return c
+}
+
+// expires converts the time that a key has left into a Change's Expires.
+func expires(now time.Time, ttl time.Duration) int64 {
+	if ttl == 0 {
+		return 0
+	}
+	return now.Add(ttl).UnixMilli()
+}

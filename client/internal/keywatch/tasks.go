@@ -1,0 +1,232 @@
+package keywatch
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	firstPageRows = 64        // later pages adapt to the size of the rows
+	minPageBytes  = 16 << 10  // the size of a page if there are very many watches
+	maxPageBytes  = 512 << 10 // and if there are few
+	rowOverhead   = 200       // bytes of memory for a queued row, besides its key and value
+)
+
+// start runs a task of the Board in the background, and retries it until it succeeds or the watch ends. h.mu must be held.
+func (w *Watch) start(t fanout.Task) {
+	run := map[fanout.TaskKind]func(*Watch, context.Context, *fanout.Task) error{
+		fanout.Sync: (*Watch).sync, fanout.Page: (*Watch).readPage, fanout.Load: (*Watch).load, fanout.Replay: (*Watch).replay}[t.Kind]
+	w.tasks.Go(func() {
+		for pause := feed.MinBackoff; ; pause = min(2*pause, feed.PollWait) {
+			ctx, cancel := context.WithTimeout(w.ctx, requestTimeout)
+			err := run(w, ctx, &t)
+			cancel()
+			if isFatal(err) {
+				if message.CodeOf(err) == message.Missing {
+					err = w.table.droppedError()
+				}
+				w.hub.locked(func(*fanout.Board) { w.fail(err) })
+			}
+			if err == nil || !wait.Sleep(w.ctx, pause) {
+				return
+			}
+		}
+	})
+}
+
+func (h *Hub) locked(do func(*fanout.Board)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	do(&h.board)
+}
+
+// limited calls read as one of at most maxReads.
+func (h *Hub) limited(ctx context.Context, read func() error) error {
+	select {
+	case h.reads <- struct{}{}:
+		defer func() { <-h.reads }()
+		return read()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// withSchema calls f with the current schema of the watched table.
+func (w *Watch) withSchema(ctx context.Context, f func(*kv.Schema) error) error {
+	return w.hub.store.WithTable(ctx, w.table.name, func(s *kv.Schema) error {
+		if s.Prefix != w.table.id {
+			return w.table.droppedError()
+		}
+		return f(s)
+	})
+}
+
+func (w *Watch) sync(ctx context.Context, t *fanout.Task) error {
+	err := w.hub.awaitBarrier(ctx, w.table)
+	if err == nil {
+		w.hub.locked(func(b *fanout.Board) { b.Synced(t) })
+	}
+	return err
+}
+
+func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
+	var rows []*fanout.Change
+	end := t.Range.Before
+	if t.Range.Single() {
+		var c *fanout.Change
+		if c, err = w.readKey(ctx, t.Range.From); c != nil {
+			rows = append(rows, c)
+		}
+	} else {
+		err = w.hub.limited(ctx, func() (err error) {
+			rows, end, err = w.listRange(ctx, t.Range)
+			return err
+		})
+	}
+	if err == nil {
+		err = w.hub.awaitBarrier(ctx, w.table)
+	}
+	if err == nil {
+		w.hub.locked(func(b *fanout.Board) { b.Paged(t, rows, end) })
+	}
+	return err
+}
+
+// listRange reads the keys of r that precede end. It sizes the page so that the pages of all watches together take a quarter of the
+// Board's memory.
+func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.Change, end string, err error) {
+	h := w.hub
+	var page kv.Page
+	err = w.withSchema(ctx, func(s *kv.Schema) (err error) {
+		page, err = h.store.ListRange(ctx, s, kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, kv.ListOptions{Limit: w.rowsPerPage, Values: true})
+		return err
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	if end = r.Before; page.Next != nil {
+		end = string(page.Next)
+	}
+	var budget int
+	h.locked(func(*fanout.Board) { budget = min(max(fanout.DefaultLimit/4/max(h.watches, 1), minPageBytes), maxPageBytes) })
+	size, now := 0, time.Now()
+	for _, row := range page.Rows {
+		if size >= budget {
+			end = string(row.Key)
+			break
+		}
+		size += rowOverhead + len(row.Key) + len(row.Value)
+		rows = append(rows, &fanout.Change{Key: string(row.Key), Version: row.Version, Kind: row.Kind, Value: bytes.Clone(row.Value),
+			Size: len(row.Value), Expires: expires(now, row.TTL)})
+	}
+	if size > 0 {
+		w.rowsPerPage = min(max(budget*len(rows)/size, 1), kv.MaxPage)
+	}
+	return rows, end, nil
+}
+
+// readKey returns the state of a key, or nil if it does not exist.
+func (w *Watch) readKey(ctx context.Context, key string) (c *fanout.Change, err error) {
+	err = w.withSchema(ctx, func(s *kv.Schema) error {
+		v, err := w.hub.store.Get(ctx, s, []byte(key))
+		if err == nil && v.Version != 0 {
+			c = &fanout.Change{Key: key, Version: v.Version, Kind: v.Kind, Value: v.Data, Size: len(v.Data), Expires: expires(time.Now(), v.TTL)}
+		}
+		return err
+	})
+	return c, err
+}
+
+// load reads a key whose value the feed has omitted. One watch reads it for all that have the same change.
+func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
+	h := w.hub
+	for {
+		h.mu.Lock()
+		s := sharedOf(t.Change)
+		if s.loaded {
+			h.board.Loaded(t, s.state)
+			h.mu.Unlock()
+			return nil
+		}
+		other := s.loading
+		if other == nil {
+			s.loading = make(chan struct{})
+		}
+		h.mu.Unlock()
+		if other != nil {
+			select {
+			case <-other:
+				continue
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		c, err := w.readKey(ctx, t.Change.Key)
+		h.mu.Lock()
+		close(s.loading)
+		s.loading, s.loaded, s.state = nil, err == nil, c
+		h.mu.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// replay fetches the changes that an earlier watch has missed from the buffers of the owners.
+func (w *Watch) replay(ctx context.Context, t *fanout.Task) error {
+	h := w.hub
+	var companies []message.CompanyID
+	h.locked(func(*fanout.Board) { companies = w.table.companies })
+	err := h.limited(ctx, func() error {
+		return wait.Each(companies, func(c message.CompanyID) error { return w.replayCompany(ctx, t, c) })
+	})
+	h.locked(func(b *fanout.Board) { b.Resumed(t, err == nil) })
+	return nil
+}
+
+var errForgotten = message.Errorf(message.Stale, "no owner has the changes since the position")
+
+// replayCompany tries each owner in turn, because only those that have been polled lately buffer changes.
+func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.CompanyID) error {
+	h := w.hub
+	q := feed.Request{Company: c, Kind: message.KeyFeed, Cursor: t.From[c], Tables: []byte(w.table.id)}
+	if q.Cursor == 0 || q.Cursor > t.To[c] {
+		return errForgotten
+	}
+	for _, owner := range h.source.Owners(q) {
+		for q.Cursor < t.To[c] {
+			a, err := h.source.Fetch(ctx, owner, q)
+			if err != nil || a.Length == 1 || a.Value <= q.Cursor {
+				break
+			}
+			rows, err := message.ParseFeedRows(a.Data)
+			if err != nil {
+				break
+			}
+			now, void := time.Now(), false
+			h.locked(func(b *fanout.Board) {
+				for i := range rows {
+					if change := changeOf(&rows[i], a, now); change != nil && rows[i].Index <= t.To[c] {
+						b.Replayed(t, change)
+					}
+				}
+				void = t.Void()
+			})
+			if void {
+				return errForgotten
+			}
+			q.Cursor = a.Value
+		}
+	}
+	if q.Cursor < t.To[c] {
+		return errForgotten
+	}
+	return nil
+}

@@ -1,0 +1,233 @@
+package fanout
+
+import (
+	"maps"
+	"slices"
+
+	"dmalloc/message"
+)
+
+const (
+	// DefaultLimit is the memory, in bytes, that the queues of a Board may use.
+	DefaultLimit = 64 << 20
+	// entryCost is the memory of a map entry or a Change, without its key and value.
+	entryCost = 96
+	// maxMarks bounds the keys of one table whose order is tracked while it moves.
+	maxMarks = 1 << 16
+)
+
+// Change is a state of one key. Watchers share it.
+type Change struct {
+	Key     string // the stored key
+	Version uint64 // 0 if the key is gone
+	Before  uint64 // the last version of a key that is gone
+	Expired bool   // the key is gone because its deadline has passed
+
+	Kind    uint64 // the number of the value's type
+	Value   []byte
+	Expires int64 // in Unix milliseconds of the local clock; 0 if the key does not expire
+	Partial bool  // the three fields above are unknown, so the key must be read
+	Size    int   // of the value, also if the change is partial
+
+	Memo any // belongs to the caller
+
+	queues int // the number of queues that hold the change
+}
+
+// Order sorts the states of one key by time, whichever company reported them. A removal follows the version that it removed.
+func (c *Change) Order() uint64 {
+	if c.Version == 0 {
+		return 2*c.Before + 1
+	}
+	return 2 * c.Version
+}
+
+func (c *Change) cost() int { return entryCost + len(c.Key) + c.Size }
+
+// Cursors holds a position in the feed of each company.
+type Cursors map[message.CompanyID]uint64
+
+// Board holds the watchers of one client. The zero value is ready to use.
+type Board struct {
+	// Limit replaces DefaultLimit if it is not 0.
+	Limit int
+
+	cursors    Cursors
+	encoded    string // cursors as text; empty after they have changed
+	tables     map[string]*table
+	queued     int // bytes in all queues
+	remembered int // bytes in the known sets of all watchers
+}
+
+// table holds the watchers of one table.
+type table struct {
+	byKey  map[string][]*Watcher
+	ranges []*Watcher
+
+	// The feeds of two companies are not ordered against each other. After a slot has moved, the old company's feed may still
+	// report states that are older than those from the new one. marks filters them out until a barrier has drained that feed.
+	marks    map[string]mark // nil unless a move was heard since the last barrier began
+	barriers uint64          // the number of barriers that have begun
+	lastMove uint64          // the value of barriers when a move was last heard
+}
+
+// mark is the newest state that was heard of a key.
+type mark struct{ order, barriers uint64 }
+
+// watchers returns all watchers of the table, in an order that does not depend on a map's.
+func (t *table) watchers() []*Watcher {
+	all := slices.Clone(t.ranges)
+	for _, key := range slices.Sorted(maps.Keys(t.byKey)) {
+		all = append(all, t.byKey[key]...)
+	}
+	return all
+}
+
+// Cursor returns the position in a company's feed, or 0 if that feed has not begun.
+func (b *Board) Cursor(c message.CompanyID) uint64 { return b.cursors[c] }
+
+// Advance sets the position in a company's feed; 0 forgets the company. The caller has passed the changes up to there to Heard,
+// or calls Lost for the tables whose changes it has missed.
+func (b *Board) Advance(c message.CompanyID, cursor uint64) {
+	if b.cursors[c] == cursor {
+		return
+	}
+	if b.cursors == nil {
+		b.cursors = Cursors{}
+	}
+	if b.cursors[c], b.encoded = cursor, ""; cursor == 0 {
+		delete(b.cursors, c)
+	}
+}
+
+// Heard passes a change from a feed to the watchers of its key. The caller omits the changes that only move a key (FANOUT3).
+func (b *Board) Heard(tableID string, c *Change) {
+	t := b.tables[tableID]
+	if t == nil {
+		return
+	}
+	if t.marks != nil {
+		if t.marks[c.Key].order >= c.Order() {
+			return
+		}
+		if t.marks[c.Key] = (mark{c.Order(), t.barriers}); len(t.marks) > maxMarks { // a company has been unreachable for long
+			clear(t.marks)
+			b.Lost(tableID)
+			return
+		}
+	}
+	for _, w := range t.byKey[c.Key] {
+		b.offer(w, c)
+	}
+	for _, w := range t.ranges {
+		if w.Range.Contains(c.Key) {
+			b.offer(w, c)
+		}
+	}
+	b.evict()
+}
+
+// Moved records that a feed has reported a change of the table's placement. The caller must then run a barrier.
+func (b *Board) Moved(tableID string) {
+	if t := b.tables[tableID]; t != nil {
+		if t.lastMove = t.barriers; t.marks == nil {
+			t.marks = map[string]mark{}
+		}
+	}
+}
+
+// Moving reports whether the table needs a barrier because of a move.
+func (b *Board) Moving(tableID string) bool {
+	t := b.tables[tableID]
+	return t != nil && t.marks != nil
+}
+
+// BeginBarrier starts a barrier: the caller reads the log index of each of the table's companies linearizably, waits until their
+// feeds have reached it, and calls end.
+func (b *Board) BeginBarrier(tableID string) (end func()) {
+	t := b.tables[tableID]
+	if t == nil {
+		return func() {}
+	}
+	t.barriers++
+	n := t.barriers
+	return func() {
+		if t.lastMove < n {
+			t.marks = nil
+		}
+		maps.DeleteFunc(t.marks, func(_ string, m mark) bool { return m.barriers < n })
+	}
+}
+
+// Lost makes the watchers of a table read its state again, because changes may have been missed.
+func (b *Board) Lost(tableID string) {
+	if t := b.tables[tableID]; t != nil {
+		for _, w := range t.watchers() {
+			b.restart(w)
+		}
+	}
+}
+
+// Queued returns the bytes in all queues.
+func (b *Board) Queued() int { return b.queued }
+
+func (b *Board) limit() int {
+	if b.Limit == 0 {
+		return DefaultLimit
+	}
+	return b.Limit
+}
+
+// evict enforces FANOUT4. It frees a quarter of the limit at a time, because it has to sort the watchers.
+func (b *Board) evict() {
+	if b.queued <= b.limit() {
+		return
+	}
+	var all []*Watcher
+	for _, id := range slices.Sorted(maps.Keys(b.tables)) {
+		all = append(all, b.tables[id].watchers()...)
+	}
+	slices.SortStableFunc(all, func(x, y *Watcher) int { return y.bytes - x.bytes })
+	for _, w := range all {
+		if b.queued <= b.limit()/4*3 {
+			return
+		}
+		w.resume = nil // replaying would fill the queue again
+		b.restart(w)
+	}
+}
+
+// hold charges for a change that enters one of a watcher's queues. A change that several watchers hold is charged once.
+func (b *Board) hold(w *Watcher, c *Change) {
+	w.bytes += entryCost + c.cost()
+	b.queued += entryCost
+	if c.queues++; c.queues == 1 {
+		b.queued += c.cost()
+	}
+}
+
+// release undoes hold.
+func (b *Board) release(w *Watcher, c *Change) {
+	w.bytes -= entryCost + c.cost()
+	b.queued -= entryCost
+	if c.queues--; c.queues == 0 {
+		b.queued -= c.cost()
+	}
+}
+
+// keepNewest stores c in states, unless the key has a newer state there. It reports whether the key is new.
+func (b *Board) keepNewest(w *Watcher, states *map[string]*Change, c *Change) (added bool) {
+	old := (*states)[c.Key]
+	if old != nil && old.Order() >= c.Order() {
+		return false
+	}
+	if old != nil {
+		b.release(w, old)
+	}
+	if *states == nil {
+		*states = map[string]*Change{}
+	}
+	(*states)[c.Key] = c
+	b.hold(w, c)
+	return old == nil
+}

@@ -1,0 +1,255 @@
+package fanout
+
+import "slices"
+
+// maxKnownBytes bounds a watcher's record of the keys that it has delivered: about 1,000 short keys.
+const maxKnownBytes = 128 << 10
+
+// Range is the stored keys from From up to, but not including, Before.
+type Range struct{ From, Before string }
+
+// KeyRange returns the range that contains only key.
+func KeyRange(key string) Range { return Range{key, key + "\x00"} }
+
+// Contains reports whether key is in the range.
+func (r Range) Contains(key string) bool { return r.From <= key && key < r.Before }
+
+// Single reports whether the range contains only the key From.
+func (r Range) Single() bool { return r == KeyRange(r.From) }
+
+// phase is what a watcher is waiting for.
+type phase int
+
+const (
+	syncing   phase = iota // a barrier, before it reads
+	reading                // the pages of the state
+	replaying              // the changes since the position that it resumes at
+	following              // changes
+)
+
+// Watcher is one watch. The caller sets the exported fields before Join.
+type Watcher struct {
+	Table string // the table's ID
+	Range Range
+	Wake  func() // called when Next or Task may have something new; it must not call the Board
+
+	table    *table
+	id       string // identifies Table and Range in a position
+	phase    phase
+	attempt  int     // grows with each restart, which voids a running task
+	busy     bool    // a task is running
+	resume   Cursors // the position to resume at; nil if the state must be read
+	readUpTo string  // the keys before this one have been read, so their changes are queued
+
+	keys  []string           // the queue
+	queue map[string]*Change // the newest undelivered state of each element of keys
+	early map[string]*Change // changes of unread keys that arrived while a page was being read
+	bytes int                // in queue and early
+	due   int                // the entries at the front of the queue that precede the next page, or the event Ready
+
+	oweReset, oweReady bool
+
+	partial *Change           // the next change to deliver, which must be read first
+	loaded  *Change           // the result of that read
+	ahead   map[string]uint64 // the order of delivered states that a read returned before the feed reported them
+
+	// known holds the versions that the consumer has. With it, a restart delivers only the differences, and no Reset. It is nil
+	// if there are too many keys, or if the consumer got them from an earlier watch.
+	known      map[string]uint64
+	knownBytes int
+	comparing  bool // the current reading of the state relies on known
+}
+
+// EventKind is the kind of an Event.
+type EventKind int
+
+// The kinds of events.
+const (
+	Changed EventKind = iota // a key was set or is gone
+	Reset                    // the consumer must forget all keys; the whole state follows
+	Ready                    // the consumer has the whole state
+)
+
+// Event is what a watcher delivers.
+type Event struct {
+	Kind   EventKind
+	Change *Change // for Changed; never partial
+}
+
+// Join adds a watcher. If position comes from Position of a watcher with the same table and range, the new one tries to continue
+// there. Otherwise it begins with a Reset.
+func (b *Board) Join(w *Watcher, position string) {
+	t := b.tables[w.Table]
+	if t == nil {
+		t = &table{byKey: map[string][]*Watcher{}}
+		if b.tables == nil {
+			b.tables = map[string]*table{}
+		}
+		b.tables[w.Table] = t
+	}
+	if w.table = t; w.Range.Single() {
+		t.byKey[w.Range.From] = append(t.byKey[w.Range.From], w)
+	} else {
+		t.ranges = append(t.ranges, w)
+	}
+	w.id = watchID(w.Table, w.Range)
+	w.resume, w.oweReady = parsePosition(w.id, position), true
+	b.restart(w)
+}
+
+// Leave removes a watcher. Its running task becomes void.
+func (b *Board) Leave(w *Watcher) {
+	t := w.table
+	if t == nil {
+		return
+	}
+	b.discard(w)
+	b.forget(w)
+	w.table = nil
+	same := func(x *Watcher) bool { return x == w }
+	if key := w.Range.From; !w.Range.Single() {
+		t.ranges = slices.DeleteFunc(t.ranges, same)
+	} else if t.byKey[key] = slices.DeleteFunc(t.byKey[key], same); len(t.byKey[key]) == 0 {
+		delete(t.byKey, key)
+	}
+	if len(t.ranges)+len(t.byKey) == 0 {
+		delete(b.tables, w.Table)
+	}
+}
+
+// discard drops everything that a watcher has not delivered.
+func (b *Board) discard(w *Watcher) {
+	for _, states := range []map[string]*Change{w.queue, w.early} {
+		for _, c := range states {
+			b.release(w, c)
+		}
+	}
+	w.keys, w.queue, w.early, w.due = nil, nil, nil, 0
+	w.partial, w.loaded, w.ahead = nil, nil, nil
+	w.attempt++
+	w.phase, w.readUpTo = syncing, w.Range.From
+}
+
+// restart makes a watcher begin again with a barrier.
+func (b *Board) restart(w *Watcher) {
+	b.discard(w)
+	if w.comparing = len(w.known) > 0; w.known == nil && w.resume == nil {
+		w.oweReset, w.oweReady, w.known = true, true, map[string]uint64{}
+	}
+	w.Wake()
+}
+
+func (b *Board) forget(w *Watcher) {
+	b.remembered -= w.knownBytes
+	w.known, w.knownBytes = nil, 0
+}
+
+// offer gives a watcher a change in its range. A change of a key that will be read later is not needed.
+func (b *Board) offer(w *Watcher, c *Change) {
+	switch {
+	case c.Key < w.readUpTo:
+		b.enqueue(w, c)
+	case w.phase == reading && w.early != nil:
+		b.keepNewest(w, &w.early, c)
+	}
+}
+
+// enqueue adds a change to the queue. A key that is already there keeps its place, so that a busy key is not starved.
+func (b *Board) enqueue(w *Watcher, c *Change) {
+	if b.keepNewest(w, &w.queue, c) {
+		if w.keys = append(w.keys, c.Key); len(w.keys) == 1 {
+			w.Wake()
+		}
+	}
+}
+
+func (b *Board) dequeue(w *Watcher) *Change {
+	c := w.queue[w.keys[0]]
+	delete(w.queue, c.Key)
+	b.release(w, c)
+	w.keys[0], w.keys, w.due = "", w.keys[1:], max(w.due-1, 0)
+	if len(w.keys) == 0 { // a map never shrinks
+		w.keys, w.queue = nil, nil
+	}
+	return c
+}
+
+// Next returns a watcher's next event. If there is none, the caller asks for a Task, and then waits for Wake.
+func (b *Board) Next(w *Watcher) (Event, bool) {
+	for w.table != nil {
+		var c *Change
+		switch {
+		case w.oweReset:
+			w.oweReset = false
+			return Event{Kind: Reset}, true
+		case w.partial != nil, w.phase == replaying:
+			return Event{}, false
+		case w.loaded != nil:
+			c, w.loaded = w.loaded, nil
+		case w.oweReady && w.phase == following && w.due == 0:
+			w.oweReady = false
+			return Event{Kind: Ready}, true
+		case len(w.keys) == 0:
+			return Event{}, false
+		default:
+			if c = b.dequeue(w); w.overtaken(c) {
+				continue
+			}
+		}
+		switch {
+		case w.redundant(c):
+		case c.Partial:
+			w.partial = c
+		default:
+			b.remember(w, c)
+			return Event{Change: c}, true
+		}
+	}
+	return Event{}, false
+}
+
+// overtaken reports whether a read has already delivered this state or a newer one.
+func (w *Watcher) overtaken(c *Change) bool {
+	order := w.ahead[c.Key]
+	if c.Order() >= order {
+		delete(w.ahead, c.Key)
+	}
+	return c.Order() <= order
+}
+
+// redundant reports whether the consumer is known to have this state.
+func (w *Watcher) redundant(c *Change) bool {
+	version, has := w.known[c.Key]
+	return w.known != nil && (c.Order() <= 2*version || c.Version == 0 && !has)
+}
+
+// remember records a delivered change in known, or gives that record up if it has become too large.
+func (b *Board) remember(w *Watcher, c *Change) {
+	if w.known == nil {
+		return
+	}
+	before := len(w.known)
+	if w.known[c.Key] = c.Version; c.Version == 0 {
+		delete(w.known, c.Key)
+	}
+	grown := (len(w.known) - before) * (entryCost + len(c.Key))
+	w.knownBytes += grown
+	b.remembered += grown
+	if grown > 0 && (w.knownBytes > min(maxKnownBytes, b.limit()/8) || b.remembered > b.limit()/2) {
+		if b.forget(w); w.comparing {
+			b.restart(w)
+		}
+	}
+}
+
+// Position returns the text with which another watcher can continue after the events that Next has returned. It is empty while
+// there are undelivered changes, and while the table moves: the feeds' cursors may then not describe one instant.
+func (b *Board) Position(w *Watcher) string {
+	if w.table == nil || w.table.marks != nil || w.phase != following || w.oweReady || len(w.keys) > 0 || w.partial != nil || w.loaded != nil {
+		return ""
+	}
+	if b.encoded == "" {
+		b.encoded = encodeCursors(b.cursors)
+	}
+	return w.id + b.encoded
+}

@@ -1,0 +1,49 @@
+package documents
+
+import (
+	"maps"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// A KeyFeed carries small values, which saves its watchers a read for each change. A feed records values only for the tables that
+// such a poll has recently named.
+
+const (
+	maxFeedValue   = 16 << 10              // a larger value is omitted, and watchers read it instead
+	maxValueTables = 2 * message.MaxTables // more than can exist, because a dropped table stays for feedIdleTimeout
+)
+
+// wantValues makes the feed record the values of tables, until nobody has asked for them for feedIdleTimeout.
+func (f *feed) wantValues(tables []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.valuesWanted == nil {
+		f.valuesWanted = map[string]time.Time{}
+	}
+	for _, id := range tables {
+		if _, ok := f.valuesWanted[id]; ok || len(f.valuesWanted) < maxValueTables {
+			f.valuesWanted[id] = f.lastPolled
+		}
+	}
+}
+
+// forgetIdleTables undoes wantValues. The caller holds f.mu.
+func (f *feed) forgetIdleTables() {
+	maps.DeleteFunc(f.valuesWanted, func(_ string, asked time.Time) bool { return time.Since(asked) > feedIdleTimeout })
+}
+
+// rowWithValue encodes a change for a KeyFeed. It returns nil if the plain row will do. The caller holds f.mu.
+func (f *feed) rowWithValue(r message.FeedRow, k *company.KeyChange) []byte {
+	if _, ok := f.valuesWanted[k.Key[:min(len(k.Key), message.TableID)]]; !ok || k.Version == 0 || k.Cause != message.CauseRequest || k.Edit != nil {
+		return nil
+	}
+	v := message.FeedValue{Kind: k.Kind, Deadline: k.Deadline, Size: uint64(len(k.Value))}
+	if len(k.Value) <= maxFeedValue {
+		v.Data = k.Value
+	}
+	r.Edit = message.AppendFeedValue(nil, &v)
+	return message.AppendFeedRow(nil, &r)
+}
