@@ -21,7 +21,8 @@ const pageIntro = `# Scaling
 
 This page shows how throughput, latency and resource use change with the number of clients, companies (shards, each
 replicated by one Raft group), nodes, allocations and replicas. [Scalability limits](design/scaling.md) explains the
-results, and [Performance](performance.md) compares dmalloc with other systems.
+results, and [Performance](performance.md) compares dmalloc with other systems. When you add nodes, existing tables
+[spread onto their companies](tables.md#growing-with-the-cluster).
 
 All nodes and the client process run on one machine and share its CPUs. The results therefore show the combined cost of
 the nodes, not the throughput that they would reach on separate machines.
