@@ -71,8 +71,11 @@ func AppendScanRow(b []byte, mode ScanMode, r *Row) []byte {
 	return b
 }
 
-// ParseRows decodes the rows of the reply to a SCAN. Their keys and values share the memory of b.
-func ParseRows(mode ScanMode, b []byte) (all []Row, err error) {
+// ParseRows is ParseScanRows for a reply with the mode ScanPlain.
+func ParseRows(b []byte) (all []Row, err error) { return ParseScanRows(ScanPlain, b) }
+
+// ParseScanRows decodes the rows of the reply to a SCAN. Their keys and values share the memory of b.
+func ParseScanRows(mode ScanMode, b []byte) (all []Row, err error) {
 	in := varintReader{rest: b}
 	for len(in.rest) > 0 {
 		r := Row{Key: in.bytes(), Version: in.number(), Kind: in.number(), Size: in.number()}

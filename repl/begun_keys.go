@@ -66,12 +66,28 @@ func (b *begun) TableRemove(ctx context.Context, table, key string, when uint64)
 	return b.within(ctx, true, func(ctx context.Context) error { return b.Heap.TableRemove(ctx, table, key, when) })
 }
 
-func (b *begun) TableList(ctx context.Context, table, from string, most int) (rows []client.TableRow, next string, err error) {
+func (b *begun) TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
 	err = b.within(ctx, false, func(ctx context.Context) error {
-		rows, next, err = b.Heap.TableList(ctx, table, from, most)
+		rows, next, err = b.Heap.TableScan(ctx, table, q)
 		return err
 	})
 	return rows, next, err
+}
+
+func (b *begun) TableCount(ctx context.Context, table, prefix string) (n uint64, err error) {
+	err = b.within(ctx, false, func(ctx context.Context) error {
+		n, err = b.Heap.TableCount(ctx, table, prefix)
+		return err
+	})
+	return n, err
+}
+
+func (b *begun) TableRemovePrefix(ctx context.Context, table, prefix string) (n uint64, err error) {
+	err = b.within(ctx, true, func(ctx context.Context) error {
+		n, err = b.Heap.TableRemovePrefix(ctx, table, prefix)
+		return err
+	})
+	return n, err
 }
 
 func (b *begun) TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (row client.TableRow, err error) {

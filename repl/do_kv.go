@@ -24,7 +24,7 @@ type Keys interface {
 	TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error)
 	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
 	TableRemove(ctx context.Context, table, key string, when uint64) error
-	TableList(ctx context.Context, table, from string, most int) (rows []client.TableRow, next string, err error)
+	KeyRanges
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
 	TableSave(ctx context.Context, table, key string, w io.Writer) (client.TableRow, error)
 	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
@@ -40,8 +40,10 @@ func kvForms() []subcommand {
 		{"put TABLE JSON", "store a value or file under its hash", provable, (*Shell).putKey},
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", unprovable, (*Shell).makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", noChange, (*Shell).getKey},
-		{"ls TABLE [FROM] [COUNT]", "list keys in order, 100 by default", noChange, (*Shell).listKeys},
+		{"ls TABLE [FROM] [COUNT] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", noChange, (*Shell).listKeys},
+		{"count TABLE [--prefix PREFIX]", "count the keys", noChange, (*Shell).countKeys},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", provable, (*Shell).removeKey},
+		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", unprovable, (*Shell).removeKey},
 		{"inspect TABLE KEY", "show a key's type, version, size and owners", noChange, (*Shell).inspectKey},
 		{"drop TABLE [--yes]", "delete a table and all its keys", unprovable, (*Shell).dropTable},
 		{"gc TABLE", "delete the leftovers of failed uploads", unprovable, (*Shell).tidyTable},
@@ -55,7 +57,7 @@ func kvVerb() verb {
 			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
 			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv inspect accounts alice", "kv rm accounts bob", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
+			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts --prefix a --values", "kv count accounts", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {
@@ -94,7 +96,7 @@ func (s *Shell) keyWord(ctx context.Context, c *call) (string, error) {
 	if t := s.tableNow(c, name); t == nil || t.Key != "content" || len(key) >= 64 || key == "" {
 		return key, nil
 	}
-	rows, _, err := s.heap.TableList(ctx, name, key, 2)
+	rows, _, err := s.heap.TableScan(ctx, name, client.TableQuery{From: key, Limit: 2})
 	switch {
 	case err != nil:
 		return "", err
@@ -217,29 +219,6 @@ func (c *call) fromAndCount() (from string, most int, err error) {
 	return from, most, err
 }
 
-func (s *Shell) listKeys(c *call) (result, error) {
-	name := c.args[1].text
-	from, most, err := c.fromAndCount()
-	if err != nil {
-		return result{}, err
-	}
-	ctx, cancel := c.once()
-	defer cancel()
-	rows, next, err := s.heap.TableList(ctx, name, from, min(most, client.MaxTableList))
-	if err != nil {
-		return result{}, err
-	}
-	r := result{fields: []field{{"table", name}, {"keys", some(rows)}, {"next", next}}, columns: []string{"key", "version", "size"}, right: []bool{false, true, true},
-		show: s.sizeColumn(), empty: "no keys"}
-	for _, x := range rows {
-		r.rows = append(r.rows, []string{x.Key, plain(x.Version), plain(x.Size)})
-	}
-	if next != "" {
-		r.note = fmt.Sprintf("more keys follow; continue with `kv ls %s %s`", name, quoted(next))
-	}
-	return r, nil
-}
-
 // quoted is a word as it has to be typed.
 func quoted(s string) string {
 	if strings.ContainsAny(s, blanks+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(straight(s), "-") {
@@ -249,6 +228,9 @@ func quoted(s string) string {
 }
 
 func (s *Shell) removeKey(c *call) (result, error) {
+	if c.flag("--prefix") {
+		return s.removePrefix(c)
+	}
 	name := c.args[1].text
 	when, err := c.version()
 	if err != nil {

@@ -3,6 +3,7 @@ package repl
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -56,6 +57,9 @@ func (s *Shell) putKey(c *call) (result, error) {
 	default:
 		row, err = s.heap.TablePutTTL(ctx, name, key, []byte(value.json()), when, ttl)
 	}
+	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
+		return result{}, noTableError(name, key != "", file != "")
+	}
 	if err != nil {
 		return result{}, inKey(err, name, key)
 	}
@@ -65,6 +69,18 @@ func (s *Shell) putKey(c *call) (result, error) {
 	}
 	return result{text: escape(line, false) + "\n", note: note, fields: rowFields(name, row), columns: []string{"table", "key", "version", "size"},
 		rows: [][]string{{name, row.Key, plain(row.Version), plain(row.Size)}}}, nil
+}
+
+// noTableError suggests a table that would have accepted a put.
+func noTableError(name string, hasKey, isFile bool) error {
+	keys, values := "content", "any"
+	if hasKey {
+		keys = "text"
+	}
+	if isFile {
+		values = "bytes"
+	}
+	return message.Errorf(message.Missing, "table %s does not exist; run `kv table %s %s %s` to create it, or `kv tables` to list the tables", message.Quote(name), name, keys, values)
 }
 
 // holdsStrings reports whether a table's values may be arbitrary JSON strings. It assumes so of an unknown table.

@@ -71,9 +71,16 @@ func (f *fakeTables) TableRemove(_ context.Context, table, key string, when uint
 	return nil
 }
 
-func (f *fakeTables) TableList(_ context.Context, table, from string, _ int) ([]client.TableRow, string, error) {
-	f.record(client.AnyVersion, "ls", table, from)
+func (f *fakeTables) TableScan(_ context.Context, table string, q client.TableQuery) ([]client.TableRow, string, error) {
+	f.record(client.AnyVersion, "ls", table, q.From)
 	return nil, "", nil
+}
+
+func (f *fakeTables) TableCount(context.Context, string, string) (uint64, error) { return 2, nil }
+
+func (f *fakeTables) TableRemovePrefix(_ context.Context, table, prefix string) (uint64, error) {
+	f.record(client.AnyVersion, "rm prefix", table, prefix)
+	return 2, nil
 }
 
 func (f *fakeTables) TableGet(_ context.Context, _, key string) (client.TableRow, error) {

@@ -93,7 +93,7 @@ func prompt(home message.NodeID, leaderless, begun bool, con *console) string {
 
 // confirm asks before something that is hard to undo. A script, --yes and `set yes on` are never asked.
 func (s *Shell) confirm(c *call, what string) error {
-	if s.ask == nil || s.yes || c.flag("--yes") {
+	if !s.asks(c) {
 		return nil
 	}
 	c.meter.pause()
@@ -105,3 +105,6 @@ func (s *Shell) confirm(c *call, what string) error {
 	}
 	return message.Errorf(message.Canceled, "canceled; nothing was changed")
 }
+
+// asks reports whether confirm would ask the user.
+func (s *Shell) asks(c *call) bool { return s.ask != nil && !s.yes && !c.flag("--yes") }

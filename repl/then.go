@@ -97,10 +97,10 @@ func (t *then) TableGet(ctx context.Context, table, key string) (client.TableRow
 	return row, t.where(err)
 }
 
-func (t *then) TableList(ctx context.Context, table, from string, most int) ([]client.TableRow, string, error) {
+func (t *then) TableScan(ctx context.Context, table string, q client.TableQuery) ([]client.TableRow, string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	rows, next, err := t.Heap.TableList(client.WithPast(ctx, t.past), table, from, most)
+	rows, next, err := t.Heap.TableScan(client.WithPast(ctx, t.past), table, q)
 	return rows, next, t.where(err)
 }
 

@@ -7,8 +7,8 @@
 // companies (shards, each replicated by one Raft group). Every key has a version, and a change can be made conditional on it
 // (compare-and-swap). There are three interfaces to the same data:
 //
-//	TableGet, TablePut, TableList, …    keys as text and values as JSON, for the shell and HTTP (json.go)
-//	Table[K, V]                         keys and values as Go types (typed.go)
+//	TableGet, TablePut, TableScan, …    keys as text and values as JSON, for the shell and HTTP (json.go, list.go, remove.go)
+//	Table[K, V]                         keys and values as Go types (typed.go, typedlist.go)
 //	Content[V], Ref[V]                  immutable objects under their SHA-256, loaded lazily and cached (ref.go)
 //
 // A read or change of one key is linearizable, and each page of a listing shows one instant. A call takes part in a transaction

@@ -15,7 +15,7 @@ import (
 // TableRow is one row of a table, with its key as text and its value as JSON.
 type TableRow struct {
 	Key     string          `json:"key"`
-	Value   json.RawMessage `json:"value,omitempty"`   // omitted in listings
+	Value   json.RawMessage `json:"value,omitempty"`   // a listing has it only on request
 	Version uint64          `json:"version"`           // grows with each change; 0 if the caller's transaction will set the key
 	Type    uint64          `json:"type"`              // the number of the value's type in the table
 	Size    uint64          `json:"size"`              // stored size of the value in bytes
@@ -196,45 +196,6 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 	})
 }
 
-// MaxTableList is the largest number of keys on one page of a listing.
-const MaxTableList = kv.MaxPage
-
-// TableList lists up to limit keys in order, starting at the first key that is not less than from; "" starts at the beginning.
-// The rows have no values. next is the key that follows the page, or empty at the end. Each page shows the table as it was at one
-// instant.
-func (tc *TableClient) TableList(ctx context.Context, name, from string, limit int) (rows []TableRow, next string, err error) {
-	if limit < 1 || limit > MaxTableList {
-		return nil, "", message.Errorf(message.InvalidArgument, "the limit of a listing must be between 1 and %d keys, not %d", MaxTableList, limit)
-	}
-	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		b, err := s.KeyCodec.From(from)
-		if err != nil {
-			return err
-		}
-		begin, err := s.StoredKey(kv.SpaceKeys, b)
-		if err != nil {
-			return err
-		}
-		all, after, err := listWithSizes(ctx, tc.store, s, begin, limit)
-		if err != nil {
-			return err
-		}
-		rows, next = make([]TableRow, len(all)), ""
-		for i, r := range all {
-			key, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
-			if err != nil {
-				return err
-			}
-			rows[i] = TableRow{Key: key, Version: r.Version, Type: r.Kind, Size: r.Size}
-		}
-		if after != nil {
-			next, err = s.KeyCodec.Text(after[len(s.Prefix)+1:])
-		}
-		return err
-	})
-	return rows, next, err
-}
-
 // TablePlace returns the company that stores a key, whether or not the key exists.
 func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c message.CompanyID, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
@@ -268,33 +229,4 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 		return err
 	}
 	return deleteUnreferencedChunks(ctx, st, s, stored, &m)
-}
-
-// listWithSizes is ListPage with the total size and the plain type number of each chunked value.
-func listWithSizes(ctx context.Context, st *kv.Store, s *kv.Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
-page:
-	for {
-		if rows, next, err = st.ListPage(ctx, s, from, pageSize); err != nil {
-			return nil, nil, err
-		}
-		for i := range rows {
-			r := &rows[i]
-			if r.Kind&chunkedFlag == 0 {
-				continue
-			}
-			k, err := st.Get(ctx, s, r.Key) // the key is the value's hash, so every version has the same size
-			if err != nil {
-				return nil, nil, err
-			}
-			if k.Version == 0 { // removed after the page was read
-				continue page
-			}
-			m, err := parseManifest(k.Data)
-			if err != nil {
-				return nil, nil, err
-			}
-			r.Kind, r.Size = r.Kind&^chunkedFlag, m.size
-		}
-		return rows, next, nil
-	}
 }

@@ -2,7 +2,9 @@ package kv
 
 import (
 	"bytes"
+	"context"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
@@ -57,4 +59,17 @@ func (s *Schema) KeyText(stored []byte) (string, error) {
 // check returns the item that holds while the first limit keys of the range have this digest.
 func (r Range) check(digest []byte, limit int) message.Item {
 	return message.Item{Kind: message.CheckKeys, Key: r.From, Last: r.Before, Size: uint64(limit), Data: digest}
+}
+
+// CheckExists fails with Missing if the table has been dropped. The range of a dropped table is just empty, so without this check a
+// client with a stale schema would not notice that the table is gone, or has been created again.
+func (st *Store) CheckExists(ctx context.Context, s *Schema) error {
+	if scope.Active(ctx) { // a snapshot has its own schemas, and a transaction checks the marker when it commits
+		return nil
+	}
+	marker, err := st.ReadKey(ctx, s.CompanyIDs()[0], s.MarkerKey())
+	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
+		return s.droppedError()
+	}
+	return err
 }

@@ -49,7 +49,7 @@ func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequ
 		return nil, nil, err
 	}
 	mode, more := message.ScanReply(a)
-	if rows, err = message.ParseRows(mode, a.Data); err != nil {
+	if rows, err = message.ParseScanRows(mode, a.Data); err != nil {
 		return nil, nil, err
 	}
 	now := cmp.Or(a.Token, uint64(time.Now().UnixMilli())) // the leader's clock; a snapshot has none

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 
@@ -73,11 +74,18 @@ func (st *Store) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller 
 	return st.Host.WithCommitPoint(p).(Host).Store()
 }
 
+// ErrNoTable matches, with errors.Is, the Missing error for a table that does not exist.
+var ErrNoTable = errors.New("the table does not exist")
+
+type noTableError struct{ error }
+
+func (e noTableError) Unwrap() []error { return []error{e.error, ErrNoTable} }
+
 // findSchema returns the schema of a table or a namespace in d. It returns the same pointer while the definition is unchanged.
 func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) {
 	t := d.Table(name)
 	if t == nil {
-		return nil, message.Errorf(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(name))
+		return nil, noTableError{message.Errorf(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(name))}
 	}
 	if old, ok := st.schemas.Load(name); ok {
 		if s := old.(*Schema); s.ID == t.ID && s.Companies == t.Companies && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {

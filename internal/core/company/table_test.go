@@ -151,7 +151,7 @@ func TestTables(t *testing.T) {
 				refreshed(t, d, slices.Sorted(maps.Keys(all)), func(key string) (string, uint64) { return all[key].value, all[key].version }, len(pledged) > 0)
 				look := message.Item{Kind: message.CheckKeys, Key: []byte("k"), Last: []byte("l"), Size: 100, Data: sum.Sum(nil)}
 				r := d.Read(msg(message.SCAN, func(m *message.Message) { m.Data = items(look) }))
-				rows, err := message.ParseRows(message.ScanPlain, r.Data[:r.Size])
+				rows, err := message.ParseRows(r.Data[:r.Size])
 				if err != nil || len(rows) != len(all) {
 					t.Fatalf("%d keys are listed, there are %d: %v", len(rows), len(all), err)
 				}

@@ -38,6 +38,17 @@ func (h *Heap) TimeLeft(id message.CompanyID, key []byte) (time.Duration, error)
 	return message.TimeLeft(rows[0].Deadline, uint64(h.Record.TakenMS)), nil
 }
 
+// Keys lists up to limit keys that a company had in [from, before). more reports that there were others.
+func (h *Heap) Keys(id message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
+	a, err := h.Scan(id, message.NewScan(message.ScanKeys, from, before, limit, 0))
+	if err != nil {
+		return nil, false, err
+	}
+	mode, more := message.ScanReply(a)
+	rows, err = message.ParseScanRows(mode, a.Data)
+	return rows, more, err
+}
+
 // Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
 func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message, error) {
 	p, err := h.part(id)
@@ -51,7 +62,7 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 		return a, err
 	}
 	// The state has no pages, so its values are zero. They share the memory of the reply, and are filled in there.
-	rows, err := message.ParseRows(message.ScanValues, a.Data)
+	rows, err := message.ParseScanRows(message.ScanValues, a.Data)
 	if err != nil {
 		return nil, err
 	}

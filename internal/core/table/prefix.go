@@ -69,7 +69,7 @@ func (k Key) Prefix(s string) (Span, error) {
 	return spanOf(unterminated(b)), nil
 }
 
-// PrefixOf is Prefix for the values of the leading columns: string, int64 or []byte.
+// PrefixOf is Prefix for the values of the leading columns: string, int64 or []byte. The last may be nil, which matches everything.
 func (k Key) PrefixOf(columns ...any) (Span, error) {
 	switch {
 	case len(columns) == 0:
@@ -79,11 +79,16 @@ func (k Key) PrefixOf(columns ...any) (Span, error) {
 	case k.Content || len(columns) > len(k.Columns):
 		return Span{}, invalid("a prefix with %d columns does not match the key type %s", len(columns), k)
 	}
+	last := len(columns) - 1
+	if columns[last] == nil {
+		b, err := Key{Columns: k.Columns[:last]}.Encode(columns[:last]...)
+		return spanOf(b), err
+	}
 	b, err := Key{Columns: k.Columns[:len(columns)]}.Encode(columns...)
 	if err != nil {
 		return Span{}, err
 	}
-	if k.Columns[len(columns)-1].Type != "int" {
+	if k.Columns[last].Type != "int" {
 		b = unterminated(b)
 	}
 	return spanOf(b), nil

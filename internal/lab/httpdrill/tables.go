@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	routeGetValue = "GET /v1/tables/{name}/{key}"
-	numberTable   = `{"keys":"text","type":"int"}`
+	routeRemovePrefix = "POST /v1/tables/{name}/remove"
+	routeGetValue     = "GET /v1/tables/{name}/{key}"
+	numberTable       = `{"keys":"text","type":"int"}`
 )
 
 // makeTable makes a table that is dropped at the end of the round.
@@ -53,6 +54,15 @@ func table(s *session) {
 	s.repeat(exists)
 	s.repeat(updated)
 	s.verify()
+
+	s.change(put(6), http.StatusOK)
+	value = "6"
+	cleared := s.change(to(routeRemovePrefix, name).with(`{"prefix":"k"}`), http.StatusOK)
+	value = ""
+	s.verify()
+	s.change(put(7), http.StatusOK)
+	value = "7"
+	s.repeat(cleared)
 
 	dropped := s.change(to(routeDropTable, name), http.StatusNoContent)
 	if s.err == nil { // in a round that ended early, the table still exists

@@ -21,7 +21,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"malloc", "free", "write", "compareAndSwap", "fetchAdd", "transact", "setName", "dropName", "lease", "release", "sync",
 		"writeRegister",
 		"makeNamespace", "dropNamespace", "postDocument", "putDocument", "patchDocument", "dropDocument",
-		"makeTable", "dropTable", "putContent", "putValue", "removeKey",
+		"makeTable", "dropTable", "putContent", "putValue", "removeKey", "removePrefix",
 		"runJob", "addJob", "dropJob",
 	},
 	message.Admin: {

@@ -42,6 +42,9 @@ func (c *call) parseQuery() (err error) {
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
 		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.r.URL.RawQuery), err)
 	}
+	if rt.name == "dropTable" && c.query.Has("prefix") {
+		return errDropWithPrefix
+	}
 	for name, values := range c.query {
 		if name != "timeout" && !slices.ContainsFunc(rt.query, func(p param) bool { return p.name == name }) {
 			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.path, message.Quote(name), rt.parameters())

@@ -20,7 +20,7 @@ type Keys interface {
 	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
-	TableList(ctx context.Context, table, from string, most int) (rows []client.TableRow, next string, err error)
+	KeyRanges
 	// TableLoad puts a value as a file has it. Its key is empty where that follows from the content.
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
 	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
@@ -31,12 +31,6 @@ type Keys interface {
 
 type tableList struct {
 	Tables []message.PlacedTable `json:"tables"`
-}
-
-// tablePage is a part of a table's keys. Next is where to go on, and empty at the end.
-type tablePage struct {
-	Keys []client.TableRow `json:"keys"`
-	Next string            `json:"next"`
 }
 
 const (
@@ -56,9 +50,10 @@ func tableRoutes() []route {
 		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
 			body:   []field{{"keys", text, must, "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"}, {"type", anything, must, "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
 			status: http.StatusOK, answer: message.Table{}, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: (*call).makeTable},
-		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time",
-			query:  []param{{"from", "the key or key prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
-			status: http.StatusOK, answer: tablePage{}, codes: tableCodes[:1], handle: (*call).listKeys},
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time, or count them",
+			query:  listParams(),
+			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: (*call).listKeys},
+		removePrefixRoute(),
 		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
 			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},
 		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "delete a table and all its keys",
@@ -125,20 +120,6 @@ func (c *call) dropTable() error {
 	}
 	c.answer.WriteHeader(http.StatusNoContent)
 	return nil
-}
-
-func (c *call) listKeys() error {
-	most, err := c.number("limit", 100, 1, 1000)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	rows, next, err := c.s.cfg.Heap.TableList(ctx, c.vars[0], c.query.Get("from"), int(most))
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, tablePage{list(rows), next})
 }
 
 // The ETag of a value is its version.
@@ -281,7 +262,7 @@ func (c *call) putValue() error {
 		return body.err
 	}
 	if err != nil {
-		return err
+		return explainNoTable(err, c.vars[0], key == "")
 	}
 	c.answer.Header().Set("ETag", etag(row.Version))
 	return c.json(status, row)

@@ -32,17 +32,30 @@ func (f *fakeKeys) DropTable(context.Context, string) error {
 
 func (f *fakeKeys) Tables(context.Context) ([]message.Table, error) { return f.made, nil }
 
-func (f *fakeKeys) TableList(_ context.Context, _, from string, most int) (rows []client.TableRow, next string, err error) {
+func (f *fakeKeys) TableScan(_ context.Context, _ string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
 	for _, r := range f.rows {
-		if r.Key >= from {
-			r.Value = nil
+		if r.Key >= q.From && strings.HasPrefix(r.Key, q.Prefix) {
+			if !q.Values {
+				r.Value = nil
+			}
 			rows = append(rows, r)
 		}
 	}
-	if len(rows) > most {
-		return rows[:most], rows[most].Key, nil
+	if len(rows) > q.Limit {
+		return rows[:q.Limit], rows[q.Limit].Key, nil
 	}
 	return rows, "", nil
+}
+
+func (f *fakeKeys) TableCount(ctx context.Context, table, prefix string) (uint64, error) {
+	rows, _, err := f.TableScan(ctx, table, client.TableQuery{Prefix: prefix, Limit: len(f.rows)})
+	return uint64(len(rows)), err
+}
+
+func (f *fakeKeys) TableRemovePrefix(_ context.Context, _, prefix string) (uint64, error) {
+	before := len(f.rows)
+	f.rows = slices.DeleteFunc(f.rows, func(r client.TableRow) bool { return strings.HasPrefix(r.Key, prefix) })
+	return uint64(before - len(f.rows)), nil
 }
 
 func (f *fakeKeys) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, _ time.Duration) (client.TableRow, error) {
@@ -111,6 +124,9 @@ var goodTableRequests = []goodRequest{
 	{"putContent", "POST", "/v1/tables/accounts", `{"a":3}`, 201, `{"key":"00",…`},
 	{"getValue", "GET", "/v1/tables/accounts/alice", "", 200, `{"a":2}`},
 	{"listKeys", "GET", "/v1/tables/accounts?from=a&limit=1", "", 200, `{"keys":[{"key":"alice","version":2,"type":1,"size":7}],"next":"bob"}`},
+	{"listKeys", "GET", "/v1/tables/accounts?prefix=b&values=true", "", 200, `{"keys":[{"key":"bob","value":{"a":1},"version":1,"type":1,"size":7}],"next":""}`},
+	{"listKeys", "GET", "/v1/tables/accounts?count=true", "", 200, `{"keys":[],"next":"","count":3}`},
+	{"removePrefix", "POST", "/v1/tables/accounts/remove", `{"prefix":"b"}`, 200, `{"removed":1}`},
 	{"removeKey", "DELETE", "/v1/tables/accounts/alice", "", 204, ""},
 	{"dropTable", "DELETE", "/v1/tables/accounts", "", 204, ""},
 }

@@ -1,0 +1,208 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// A range is removed page by page: the client lists a page, and sends each company its keys in batches. So the removal is not
+// atomic, but it removes every key that existed when it began.
+//
+// Under an idempotency key the directory stores the result, and an attempt that finds one stops. An attempt that was delayed must not
+// remove what the caller wrote after another attempt had answered. So it lists a key, then looks for the result, and then removes
+// only the version that it listed.
+
+// RemoveHook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
+// a failure. Its Store has no idempotency key.
+type RemoveHook func(st *Store, rows []message.Row) (after func() error, err error)
+
+// errAnswered stops an attempt of a keyed removal, because another attempt has stored its result.
+var errAnswered = errors.New("another attempt has finished the removal")
+
+// removal is one attempt to remove a range.
+type removal struct {
+	st      *Store // has no idempotency key
+	keyed   *Store // nil unless the request has a key
+	schema  *Schema
+	removed atomic.Uint64
+	recall  sync.Mutex // the companies' goroutines share one request number to look for the result
+}
+
+// RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
+// transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
+func (st *Store) RemoveRange(ctx context.Context, s *Schema, r Range, hook RemoveHook) (uint64, error) {
+	x := &removal{st: idempotency.Unkeyed(st), schema: s}
+	if idempotency.CanPin(st) {
+		x.keyed = st
+	}
+	return idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (uint64, error) {
+		err := x.checkAnswered(ctx) // before listing, so that a repetition does not depend on the table's companies
+		if err == nil {
+			err = x.run(ctx, r, hook)
+		}
+		if errors.Is(err, errAnswered) { // Pin returns the stored result
+			err = nil
+		}
+		return x.removed.Load(), err
+	})
+}
+
+func (x *removal) run(ctx context.Context, r Range, hook RemoveHook) error {
+	for limit := MaxPage; r.From != nil; {
+		page, err := x.st.ListRange(ctx, x.schema, r, ListOptions{Limit: limit})
+		if err != nil {
+			return err
+		}
+		if len(page.Rows) == 0 {
+			return x.st.CheckExists(ctx, x.schema)
+		}
+		if err := x.checkAnswered(ctx); err != nil {
+			return err
+		}
+		after, err := hook(x.st, page.Rows)
+		if err != nil {
+			return err
+		}
+		complete, err := x.removePage(ctx, page.Rows)
+		if err = cmp.Or(err, after()); err != nil {
+			return err
+		}
+		if complete {
+			r.From, limit = page.Next, min(2*limit, MaxPage)
+		} else { // a smaller page is less likely to change before it is removed
+			r.From, limit = page.Rows[0].Key, max(limit/2, 1)
+		}
+	}
+	return nil
+}
+
+// checkAnswered fails with errAnswered if the request has a stored outcome.
+func (x *removal) checkAnswered(ctx context.Context) error {
+	if x.keyed == nil {
+		return nil
+	}
+	x.recall.Lock()
+	defer x.recall.Unlock()
+	_, found, err := idempotency.Recall[uint64](ctx, x.keyed, idempotency.ResultLabel)
+	if found {
+		return errAnswered
+	}
+	return err
+}
+
+// removePage removes listed keys. complete is false if some are left, because others have changed them meanwhile.
+func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete bool, err error) {
+	parts := map[message.CompanyID][]message.Row{}
+	for _, r := range rows {
+		c := x.schema.CompanyOf(r.Key)
+		parts[c] = append(parts[c], r)
+	}
+	var left atomic.Bool
+	err = wait.Each(slices.Collect(maps.Keys(parts)), func(c message.CompanyID) error {
+		for batch := range slices.Chunk(parts[c], keysPerRemoval) {
+			changed, err := x.removeBatch(ctx, c, batch)
+			if err == nil && changed != nil { // removing at least this key ensures progress
+				left.Store(true)
+				return x.removeBusy(ctx, c, changed)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return !left.Load(), err
+}
+
+// keysPerRemoval is the number of keys that one log entry removes. With their checks, the longest keys still fit into a message.
+const keysPerRemoval = 500
+
+// removeBatch removes keys of one company atomically. If one of them has changed since it was listed, it removes none and returns that key.
+func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, rows []message.Row) (changed []byte, err error) {
+	anyVersion := x.keyed == nil && x.st.Directory().Format() >= 6 // the check then only keeps the count exact
+	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
+	for _, r := range rows {
+		if anyVersion {
+			r.Version = ExistingVersion
+		}
+		items = append(items, message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}, message.Item{Kind: message.DropKey, Key: r.Key})
+	}
+	_, failed, err := x.st.changeChecked(ctx, c, x.schema, items)
+	if failed > 0 && failed <= uint64(len(items)) {
+		return items[failed-1].Key, nil
+	}
+	if err == nil {
+		x.removed.Add(uint64(len(rows)))
+	}
+	return nil, err
+}
+
+// removeBusy removes a single key by compare-and-swap, unless it is gone.
+func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byte) error {
+	for key != nil {
+		k, err := x.st.ReadKey(ctx, c, key)
+		if err != nil || k.Version == 0 {
+			return err
+		}
+		if err := x.checkAnswered(ctx); err != nil {
+			return err
+		}
+		if key, err = x.removeBatch(ctx, c, []message.Row{{Key: key, Version: k.Version}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveRange buffers the removal of all keys of a range, and returns their number. check may refuse a key. After a failure the
+// transaction has no new changes.
+func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(message.Row) error) (uint64, error) {
+	var keys [][]byte
+	drops := map[message.CompanyID]int{}
+	for r.From != nil {
+		page, err := tx.store.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
+		if err != nil {
+			return 0, err
+		}
+		for _, row := range page.Rows {
+			if err := check(row); err != nil {
+				return 0, err
+			}
+			keys = append(keys, row.Key)
+			drops[s.CompanyOf(row.Key)]++
+		}
+		if !tx.hasSpaceFor(drops) {
+			return 0, message.Errorf(message.InvalidArgument, "too many keys to remove in a transaction, which can have at most %d checks and changes in each company; nothing was changed; "+
+				"use a longer prefix, or remove the keys outside the transaction", message.MaxItems)
+		}
+		r.From = page.Next
+	}
+	for _, key := range keys {
+		tx.DropKey(s.CompanyOf(key), key)
+	}
+	return uint64(len(keys)), nil
+}
+
+// hasSpaceFor reports whether the transaction can take so many more items in each company.
+func (tx *Tx) hasSpaceFor(more map[message.CompanyID]int) bool {
+	total := maps.Clone(more)
+	for i := range tx.log.Len() {
+		c, _ := tx.log.At(i)
+		total[c]++
+	}
+	for c := range more {
+		if total[c] > message.MaxItems {
+			return false
+		}
+	}
+	return true
+}

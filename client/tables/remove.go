@@ -1,0 +1,91 @@
+package tables
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// TableRemovePrefix deletes the keys that begin with a prefix (see [TableQuery]), and returns their number. It refuses a prefix that
+// selects the whole table.
+//
+// It deletes every key that existed when the call began; one that is put during the call may remain. It works in batches, so others
+// can see a partial result, and after a failure some keys may be gone: call it again. In a transaction it is atomic, but limited to
+// about 4,000 keys in each company.
+func (tc *TableClient) TableRemovePrefix(ctx context.Context, name, prefix string) (removed uint64, err error) {
+	return tc.removeRange(ctx, name, TableQuery{Prefix: prefix}.keyRange)
+}
+
+func (tc *TableClient) removeRange(ctx context.Context, name string, keys selector) (removed uint64, err error) {
+	if kv.SnapshotOf(ctx) != nil {
+		return 0, kv.ErrSnapshot
+	}
+	st := tc.store
+	if st.MayRepeat(ctx) { // without a stored result, a repetition would remove newer keys
+		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
+			return 0, err
+		}
+	}
+	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
+		r, err := keys(s)
+		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
+			return err
+		}
+		if all := s.SpaceRange(kv.SpaceKeys); bytes.Equal(r.From, all.From) && bytes.Equal(r.Before, all.Before) {
+			return message.Errorf(message.InvalidArgument, "the prefix is empty, and would match every key; nothing was changed; to delete the whole table, run `kv drop %s`", s.Name)
+		}
+		var n uint64
+		if tx := st.Tx(ctx); tx != nil {
+			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
+		} else {
+			n, err = st.RemoveRange(ctx, s, r, func(st *kv.Store, rows []message.Row) (func() error, error) {
+				return chunkCleanup(ctx, st, s, rows)
+			})
+		}
+		removed += n
+		return err
+	})
+	if err != nil && removed > 0 {
+		err = fmt.Errorf("removed %d of the keys, but the next batch failed: %w", removed, err)
+	}
+	return removed, err
+}
+
+func refuseChunked(s *kv.Schema, x message.Row) error {
+	if x.Kind&chunkedFlag == 0 {
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument, "cannot remove %s inside a transaction, because its value is larger than %d bytes; remove it after the commit", s.DescribeKey(x.Key), message.MaxValue)
+}
+
+// chunkCleanup reads the manifests of the chunked values among rows. It returns a function that deletes the chunks of those that
+// have been removed since. TableTidy collects what a failure leaves.
+func chunkCleanup(ctx context.Context, st *kv.Store, s *kv.Schema, rows []message.Row) (func() error, error) {
+	manifests := map[string]manifest{}
+	for _, x := range rows {
+		if x.Kind&chunkedFlag == 0 {
+			continue
+		}
+		k, err := st.Get(ctx, s, x.Key)
+		if err == nil && k.Version != 0 {
+			manifests[string(x.Key)], err = parseManifest(k.Data)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return func() error {
+		for key, m := range manifests {
+			if err := deleteUnreferencedChunks(ctx, st, s, []byte(key), &m); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, nil
+}

@@ -1,0 +1,101 @@
+package tables
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"reflect"
+	"time"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/message"
+)
+
+// TableEntry is a key of a [Table] with its value.
+type TableEntry[K, V any] struct {
+	Key     K
+	Value   V
+	Version uint64        // to pass to PutIf; 0 if the caller's transaction will set the key
+	TTL     time.Duration // the time that the key had left; 0 if it does not expire
+}
+
+// Scan iterates in order over the keys that begin with a prefix, and their values. The prefix is the values of the leading key columns;
+// none selects all keys. If the last one is a string or a []byte, it matches every column value that begins with it. To match
+// it exactly instead, follow it with nil:
+//
+//	steps.Scan(ctx, "build")       // the jobs build and builder
+//	steps.Scan(ctx, "build", nil)  // only the job build
+//
+// Keys that are a single integer have no prefixes. Each page of up to MaxTableList keys is from one instant; in a transaction or a
+// snapshot, all are.
+func (t *Table[K, V]) Scan(ctx context.Context, prefix ...any) iter.Seq2[TableEntry[K, V], error] {
+	return iterate(ctx, t.tc.store, t.name, prefixSelector[K](prefix), func(s *kv.Schema, r kv.Range) ([]TableEntry[K, V], []byte, error) {
+		page, err := listRange(ctx, t.tc.store, s, r, kv.ListOptions{Limit: MaxTableList, Values: true})
+		if err != nil {
+			return nil, nil, err
+		}
+		entries := make([]TableEntry[K, V], len(page.Rows))
+		for i, x := range page.Rows {
+			if err := t.decodeEntry(s, x, &entries[i]); err != nil {
+				return nil, nil, err
+			}
+		}
+		return entries, page.Next, nil
+	})
+}
+
+// Count returns the number of keys that begin with a prefix, which is given as for Scan. See [TableClient.TableCount].
+func (t *Table[K, V]) Count(ctx context.Context, prefix ...any) (uint64, error) {
+	return t.tc.count(ctx, t.name, prefixSelector[K](prefix))
+}
+
+// RemovePrefix deletes the keys that begin with a prefix, which is given as for Scan, and returns their number. It refuses an
+// empty prefix. [TableClient.TableRemovePrefix] says how atomic it is.
+func (t *Table[K, V]) RemovePrefix(ctx context.Context, prefix ...any) (uint64, error) {
+	return t.tc.removeRange(ctx, t.name, prefixSelector[K](prefix))
+}
+
+func (t *Table[K, V]) decodeEntry(s *kv.Schema, x message.Row, e *TableEntry[K, V]) error {
+	columns, err := s.KeyCodec.Decode(x.Key[len(s.Prefix)+1:])
+	if err != nil {
+		return err
+	}
+	key, fits := keyOf[K](columns)
+	if !fits {
+		return message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(x.Key), key)
+	}
+	valueType, err := s.TypeOf(x.Kind)
+	if err != nil {
+		return err
+	}
+	e.Key, e.Version, e.TTL = key, x.Version, x.TTL
+	if err := valueType.Decode(x.Value, &e.Value); err != nil {
+		return fmt.Errorf("%s: %w", s.DescribeKey(x.Key), err)
+	}
+	t.tc.bindRefs(reflect.ValueOf(&e.Value).Elem())
+	return nil
+}
+
+// prefixSelector selects the keys that begin with the values of some columns. It also checks that K matches the table's keys.
+func prefixSelector[K any](prefix []any) selector {
+	return func(s *kv.Schema) (kv.Range, error) {
+		if reflect.TypeFor[K]().Kind() == reflect.Interface {
+			return kv.Range{}, keyTypeError(reflect.TypeFor[K]())
+		}
+		if _, err := storedKey(s, *new(K)); err != nil {
+			return kv.Range{}, err
+		}
+		columns := make([]any, len(prefix))
+		for i, x := range prefix {
+			var ok bool
+			if columns[i], ok = columnOf(reflect.ValueOf(x)); !ok && x != nil {
+				return kv.Range{}, message.Errorf(message.InvalidArgument, "column %d of the prefix has the type %T: expected a string, an integer that fits in int64, or []byte", i+1, x)
+			}
+		}
+		span, err := s.KeyCodec.PrefixOf(columns...)
+		if err != nil {
+			return kv.Range{}, err
+		}
+		return s.SpanRange(span)
+	}
+}
