@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/locks"
 	"dmalloc/message"
 )
 
@@ -77,6 +78,7 @@ func (a *afterwards) told(txn message.Txn, n int) {
 
 // Rest ends what this client does by itself. Nothing is lost: the cluster goes on with it.
 func (f ForNodes) Rest() {
+	locks.Close(f.h.LockClient)
 	f.h.after.end()
 	f.h.after.all.Wait()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/locks"
 	"dmalloc/client/registers"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/seeds"
@@ -25,8 +26,9 @@ type Conn struct {
 	early   bool // the dialled node was still starting, so the addresses that it gave may be out of date
 }
 
-// Close ends the connections.
+// Close releases the locks that were acquired with Lock, and ends the connections.
 func (c *Conn) Close() error {
+	locks.Close(c.LockClient)
 	c.carrier.seeker.close()
 	registers.Close(c.RegisterClient)
 	c.after.all.Wait() // two seconds at most

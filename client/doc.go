@@ -47,6 +47,10 @@
 //
 //	Lease Sync Release Leases
 //
+// [locks.LockClient] has named locks with fencing tokens. [Heap.Lock] returns one that renews itself.
+//
+//	Lock AcquireLock RenewLock ReleaseLock RequireLock GetLock Locks
+//
 // [mapped.MapClient] manages distributed shared memory, which programs open with package mem.
 //
 //	Map MapAt Unmap AcceptLoss Maps Page Hot
@@ -101,7 +105,7 @@
 // it, either takes part or fails with InvalidArgument and does nothing. These take part:
 //
 //	in both        ReadAt, and reads of table keys and documents
-//	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free, and changes of table keys and documents
+//	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free RequireLock, and changes of table keys and documents
 //	snapshot       Lookup Table Named Names Tables Namespaces
 //
 // All others refuse, including Atomically, Begin, leases, registers, Control and the packages mem and copy. To call one of them

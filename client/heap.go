@@ -16,6 +16,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/jobs"
 	"dmalloc/client/leases"
+	"dmalloc/client/locks"
 	"dmalloc/client/mapped"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
@@ -116,6 +117,7 @@ type Heap struct {
 	admin.AdminClient
 	names.NameClient
 	leases.LeaseClient
+	locks.LockClient
 	mapped.MapClient
 	jobs.JobClient
 	proofs.ProofClient
@@ -178,6 +180,7 @@ func (h *Heap) bind(from *Heap) {
 	h.NameClient, h.LeaseClient, h.MapClient = names.New(c), leases.New(c), mapped.New(c)
 	h.JobClient, h.ProofClient = jobs.New(c), proofs.New(c)
 	h.bindTables(from)
+	h.bindLocks(from)
 	h.bindDocuments(from)
 	h.bindSnapshots(from)
 	h.bindRegisters(from)

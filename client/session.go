@@ -15,6 +15,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/locks"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -275,6 +276,9 @@ const giveBackTime = 2 * time.Second
 
 // explain says what others have changed of what was read, where it still shows.
 func (tx *Tx) explain(x txItem, err error) error {
+	if name, token, ok := locks.Required(&x.Item); ok {
+		return locks.Lost(name, token)
+	}
 	if x.Kind == message.CheckKey || x.Kind == message.CheckKeys {
 		return tx.h.keys.ExplainConflict(tx.ctx, x.company, x.Item, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/client/locks"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
@@ -27,12 +28,14 @@ type Transaction struct {
 }
 
 // TxCheck is a condition of a transaction: the bytes at Address are Data or, if there is a Table, its Key has the Version, and NoVersion
-// that it is not there.
+// that it is not there. If there is a Lock, Token must hold it.
 type TxCheck struct {
 	Address    message.Addr
 	Data       []byte
 	Table, Key string
 	Version    uint64
+	Lock       string
+	Token      uint64
 }
 
 // TxChange is one change of a transaction. Which fields count depends on Kind.
@@ -218,6 +221,9 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 
 // check adds a check, and reads nothing: what it finds must not depend on when a repetition comes.
 func (tx *Tx) check(c TxCheck) error {
+	if c.Lock != "" {
+		return tx.h.RequireLock(tx, c.Lock, c.Token)
+	}
 	if c.Table != "" {
 		return tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
 			b, err := s.KeyCodec.Parse(c.Key)
@@ -295,6 +301,9 @@ func (tx *Tx) removeKey(name, key string) error {
 
 // unlike says how a check failed.
 func (tx *Tx) unlike(ctx context.Context, c TxCheck) error {
+	if c.Lock != "" {
+		return &message.Error{Code: message.Conflict, Text: "the lock is not held", Err: locks.Lost(c.Lock, c.Token)}
+	}
 	if c.Table != "" {
 		row, err := tx.h.TableGet(ctx, c.Table, c.Key)
 		if err == nil && c.Version == 0 {

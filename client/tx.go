@@ -76,6 +76,9 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			}
 			return err
 		}
+		if lost := tx.lostLock(); lost != nil {
+			return lost
+		}
 		if !wait.Sleep(ctx, rand.N(pauseFor)) {
 			return err
 		}

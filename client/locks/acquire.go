@@ -1,0 +1,163 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/message"
+)
+
+const (
+	maxCleanups    = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
+	cleanupTimeout = 10 * time.Second // outlasts an election
+)
+
+// AcquireLock takes a lock and returns its token. The caller must renew it; Heap.Lock does that by itself.
+//
+// If the lock is still held when o.Wait is over, the error is a [*HeldError]. Busy means that MaxWaiters calls are waiting. If ctx
+// ends while the outcome is unknown, the client finds it out in the background and releases the lock. Under an idempotency key it
+// leaves the lock for the retry instead.
+func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (Info, error) {
+	begin := boottime.Exact()
+	if err := cmp.Or(scope.Refuse(ctx), o.Check(name)); err != nil {
+		return Info{}, err
+	}
+	if err := lc.supported(ctx); err != nil {
+		return Info{}, err
+	}
+	o.TTL, o.Holder = cmp.Or(o.TTL, DefaultTTL), cmp.Or(o.Holder, defaultHolder())
+	a := &acquisition{Options: o, shared: lc.shared, store: lc.store, name: name, request: rand.Uint64(), begin: begin}
+	if lc.store.Key() != nil {
+		return a.runKeyed(ctx)
+	}
+	return a.run(ctx)
+}
+
+// acquisition is one call of AcquireLock.
+type acquisition struct {
+	Options
+	shared  *shared
+	store   *kv.Store
+	name    string
+	request uint64
+	keyed   bool          // other attempts at the same request may run, on any node
+	begin   time.Duration // on the clock of package boottime
+}
+
+func (a *acquisition) run(ctx context.Context) (Info, error) {
+	if a.Wait >= 0 {
+		if got, err := a.wait(ctx); !errors.Is(err, errWaitOver) {
+			return got, err
+		}
+	}
+	return a.try(ctx, nil)
+}
+
+// outcome is what the directory stores for an acquisition with an idempotency key.
+type outcome struct {
+	Info
+	Refused bool
+}
+
+// runKeyed gives all attempts one outcome. The company's stored replies cannot do that alone, because the number of requests that an
+// attempt sends depends on when the lock is released.
+func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
+	a.store, a.keyed = idempotency.Subkey(a.store, "lock"), true
+	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:])
+	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
+	if !found && err == nil {
+		var won uint64
+		first, err = idempotency.Pin(ctx, a.store, idempotency.ResultLabel, func() (outcome, error) {
+			got, err := a.run(ctx)
+			if held, ok := errors.AsType[*HeldError](err); ok {
+				return outcome{held.Info, true}, nil
+			}
+			won = got.Token
+			return outcome{Info: got}, err
+		})
+		if won != 0 && idempotency.IsFinal(err) && (first.Refused || first.Token != won) { // another attempt has answered otherwise
+			a.abandon()
+		}
+	}
+	switch {
+	case err != nil:
+		return Info{}, err
+	case first.Refused:
+		return Info{}, &HeldError{first.Info}
+	}
+	return first.Info, nil
+}
+
+// try acquires the lock or returns a *HeldError. refused, which may be nil, is called before it reads who holds the lock.
+func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
+	key := keyOf(a.name)
+	set := message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: encode(a.request, a.Holder), TTL: millis(a.TTL)}
+	for {
+		sent := boottime.Exact()
+		reply, ok, err := change(ctx, a.store, key, 0, set)
+		switch {
+		case ok:
+			return a.won(reply.Length, sent), nil
+		case message.CodeOf(err) == message.OutOfMemory:
+			return Info{}, message.Errorf(message.OutOfMemory, "cannot acquire lock %s: company %s, which stores the locks, is full; nothing was changed; free some space in that company (`companies` shows its usage)", message.Quote(a.name), message.LockCompany)
+		case err != nil:
+			if reply == nil && !a.keyed {
+				a.abandon()
+			}
+			return Info{}, err
+		case refused != nil:
+			refused()
+		}
+		switch r, err := read(ctx, a.store, a.name); {
+		case err != nil:
+			return Info{}, err
+		case r.Token == 0: // it was released meanwhile
+		case r.request == a.request:
+			return a.won(r.Token, a.begin), nil
+		default:
+			return Info{}, &HeldError{r.Info}
+		}
+	}
+}
+
+// won returns the result of a request that was sent at the given time.
+func (a *acquisition) won(token uint64, sent time.Duration) Info {
+	got := Info{Name: a.name, Token: token, Holder: a.Holder, Left: a.TTL}
+	if !a.keyed { // an earlier attempt may have sent the request, at any time after the caller's first try
+		got.Waited = sent - a.begin
+	}
+	return got
+}
+
+// abandon releases the lock in the background if this acquisition has taken it.
+func (a *acquisition) abandon() {
+	s := a.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || s.cleanups == maxCleanups {
+		return
+	}
+	s.cleanups++
+	s.workers.Go(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, min(a.TTL, cleanupTimeout))
+		defer cancel()
+		// A read could overtake the abandoned request. A logged check is ordered after it.
+		key := keyOf(a.name)
+		if _, free, err := change(ctx, s.store, key, 0); err == nil && !free {
+			if r, err := read(ctx, s.store, a.name); err == nil && r.Token != 0 && r.request == a.request {
+				_, _, _ = change(ctx, s.store, key, r.Token, message.Item{Kind: message.DropKey, Key: key}) // otherwise it expires
+			}
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.cleanups--
+	})
+}

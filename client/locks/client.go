@@ -1,0 +1,170 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/keywatch"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// LockClient has the lock methods of a Heap.
+type LockClient struct {
+	store  *kv.Store
+	shared *shared
+}
+
+// Config is what package client provides.
+type Config struct {
+	Store   *kv.Store
+	Watches *keywatch.Hub
+	From    *LockClient // of the Heap that this one is derived from, or nil
+}
+
+// New returns the LockClient of a Heap.
+func New(c Config) LockClient {
+	if c.From != nil {
+		return LockClient{c.Store, c.From.shared}
+	}
+	s := &shared{store: c.Store, watches: c.Watches, queues: map[string]*queue{}, handles: map[*Handle]struct{}{}}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return LockClient{c.Store, s}
+}
+
+// shared is the state that a client shares with the clients derived from it.
+type shared struct {
+	store   *kv.Store // without an idempotency key
+	watches *keywatch.Hub
+	ctx     context.Context //nolint:containedctx // it ends with the client
+	cancel  context.CancelFunc
+	workers sync.WaitGroup
+
+	mu       sync.Mutex // guards what follows
+	queues   map[string]*queue
+	waiters  int
+	handles  map[*Handle]struct{}
+	cleanups int
+	closed   bool
+}
+
+var errClosed = message.Errorf(message.Canceled, "the connection was closed")
+
+// Close releases the locks that the client renews, and ends its waits. It takes at most rpc.CleanupTimeout.
+func Close(lc LockClient) {
+	s := lc.shared
+	s.mu.Lock()
+	s.closed = true
+	var held []*Handle
+	for h := range s.handles {
+		held = append(held, h)
+	}
+	s.mu.Unlock()
+	defer s.cancel()
+	defer time.AfterFunc(rpc.CleanupTimeout, s.cancel).Stop()
+	_ = wait.Each(held, func(h *Handle) error { return h.Unlock(s.ctx) }) // the others expire
+	s.workers.Wait()
+}
+
+// supported refuses a cluster whose format has no locks.
+func (lc LockClient) supported(ctx context.Context) error {
+	return rpc.Supports(scope.Without(ctx), lc.store, directory.CanLock)
+}
+
+// change sends a CHANGE of one lock. ok is false if the lock's version is not the expected one, where 0 means that it is free. If
+// there is no reply, the outcome is unknown.
+func change(ctx context.Context, st *kv.Store, key []byte, expected uint64, do ...message.Item) (reply *message.Message, ok bool, err error) {
+	items := append([]message.Item{{Kind: message.CheckKey, Key: key, Value: expected}}, do...)
+	for {
+		reply, err = st.ChangeKeys(ctx, message.LockCompany, items...)
+		switch {
+		case message.CodeOf(err) != message.Conflict:
+			return reply, err == nil, err
+		case reply.Txn.IsZero():
+			return reply, false, nil
+		case !st.AwaitTx(ctx, message.LockCompany, reply.Txn): // this package prepares none there, but the protocol allows it
+			return reply, false, kv.StillBlocked(err)
+		}
+	}
+}
+
+// read returns the state of a lock. Its token is 0 if it is free.
+func read(ctx context.Context, st *kv.Store, name string) (record, error) {
+	v, err := st.ReadKey(ctx, message.LockCompany, keyOf(name))
+	return decode(name, v.Data, v.Version, v.TTL), err
+}
+
+// RenewLock makes a lock expire ttl from now; 0 means DefaultTTL. The token stays the same. It fails with [ErrLost] if the token
+// no longer holds the lock.
+func (lc LockClient) RenewLock(ctx context.Context, name string, token uint64, ttl time.Duration) error {
+	ttl, err := checkTTL(ttl)
+	if err != nil {
+		return err
+	}
+	return lc.changeHeld(ctx, name, token, message.Item{Kind: message.ExtendKey, TTL: millis(ttl)})
+}
+
+// ReleaseLock frees a lock. It fails with [ErrLost] if the token no longer holds the lock.
+func (lc LockClient) ReleaseLock(ctx context.Context, name string, token uint64) error {
+	return lc.changeHeld(ctx, name, token, message.Item{Kind: message.DropKey})
+}
+
+func (lc LockClient) changeHeld(ctx context.Context, name string, token uint64, x message.Item) error {
+	if err := lc.checkToken(ctx, name, token); err != nil {
+		return err
+	}
+	x.Key = keyOf(name)
+	_, ok, err := change(ctx, lc.store, x.Key, token, x)
+	if err == nil && !ok {
+		return Lost(name, token)
+	}
+	return err
+}
+
+// GetLock returns who holds a lock. It fails with Missing if the lock is free.
+func (lc LockClient) GetLock(ctx context.Context, name string) (Info, error) {
+	if err := checkName(name); err != nil {
+		return Info{}, err
+	}
+	if err := lc.supported(ctx); err != nil {
+		return Info{}, err
+	}
+	r, err := read(ctx, lc.store, name)
+	if err == nil && r.Token == 0 {
+		return Info{}, message.Errorf(message.Missing, "lock %s is not held", message.Quote(name))
+	}
+	return r.Info, err
+}
+
+// Locks lists up to limit held locks in the order of their names, starting at the name from. The limit is at most MaxList, which
+// 0 also selects. next is the name at which the following page starts, or "" at the end.
+func (lc LockClient) Locks(ctx context.Context, from string, limit int) (all []Info, next string, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, "", err
+	}
+	if limit < 0 || limit > MaxList || len(from) > MaxName {
+		return nil, "", message.Errorf(message.InvalidArgument, "cannot list locks: a page has at most %d of them, and starts at a name of at most %d bytes", MaxList, MaxName)
+	}
+	if err := lc.supported(ctx); err != nil {
+		return nil, "", err
+	}
+	r := schema.SpaceRange(kv.SpaceKeys)
+	r.From = keyOf(from)
+	page, err := lc.store.ListRange(ctx, schema, r, kv.ListOptions{Limit: cmp.Or(limit, MaxList), Values: true})
+	if err != nil {
+		return nil, "", err
+	}
+	for _, e := range page.Rows {
+		all = append(all, decode(nameOf(e.Key), e.Value, e.Version, e.TTL).Info)
+	}
+	if page.Next != nil {
+		next = nameOf(page.Next)
+	}
+	return all, next, nil
+}

@@ -1,0 +1,22 @@
+// Package locks is the client of named locks with fencing tokens.
+//
+// A lock is an expiring key in a system table, and its token is the key's version:
+//
+//	acquire   CHANGE: the key does not exist; set it with a TTL
+//	renew     CHANGE: the key has the token's version; extend it, which keeps the version
+//	release   CHANGE: the key has the token's version; remove it
+//	require   one more check in a transaction: the key has the token's version
+//
+// The table has a reserved ID and no entry in the directory, so nothing has to create it, and `kv` cannot reach it. All its keys
+// are in company 1 (a shard, replicated by one Raft group), which gives three properties:
+//
+//   - Tokens grow. A company's versions never decrease, and a restore or a recovery renews them all.
+//   - A transaction's home is its lowest company. So the token is checked by the log entry that commits the transaction, and no
+//     prepared transaction delays a renewal, a release or an expiry.
+//   - One scan lists the locks as of one instant.
+//
+// The waiters of one client form a queue for each lock (queue.go). Only the first of them sends requests, and the change feed
+// tells it when. A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
+//
+// Goroutines: one for each Handle, and one for each acquisition that was given up with an unknown outcome. [Close] waits for them.
+package locks

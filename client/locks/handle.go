@@ -1,0 +1,188 @@
+package locks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	renewalsPerTTL = 3
+	// marginShare is the part of the TTL by which a Handle's context ends early: a tenth. It covers timers that fire late and
+	// clocks that run at slightly different speeds.
+	marginShare = 10
+	// clockCheck is the longest sleep of a Handle. Go's timers stand still while the machine is suspended.
+	clockCheck = 250 * time.Millisecond
+)
+
+// Handle is a held lock that renews itself. It is safe for concurrent use.
+type Handle struct {
+	client LockClient
+	name   string
+	token  uint64
+	ttl    time.Duration
+	ctx    context.Context //nolint:containedctx // it lasts as long as the lock
+	cancel context.CancelCauseFunc
+	now    func() time.Duration // boottime.Exact, except in tests
+
+	mu      sync.Mutex    // guards what follows
+	expiry  time.Duration // the TTL after the last successful request was sent; the cluster's deadline is no earlier
+	watcher *time.Timer   // ends ctx in time, even while a renewal hangs
+
+	unlocking sync.Mutex // serializes Unlock, and guards unlocked
+	unlocked  bool
+}
+
+// Hold acquires a lock and keeps renewing it. See Heap.Lock.
+func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, error) {
+	lc.store = lc.shared.store // a stored reply would say nothing about the time that is left
+	sent := boottime.Exact()
+	got, err := lc.AcquireLock(ctx, name, o)
+	if err != nil {
+		return nil, err
+	}
+	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left, now: boottime.Exact}
+	if sent += got.Waited; h.now()-sent > h.ttl/renewalsPerTTL { // the reply was slow, as during an election
+		sent = h.now()
+		err = lc.RenewLock(ctx, name, h.token, h.ttl)
+	}
+	if err == nil {
+		err = h.start(sent, func(ctx context.Context) error { return lc.RenewLock(ctx, name, h.token, h.ttl) })
+	}
+	if err != nil {
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		defer cancel()
+		_ = lc.ReleaseLock(cleanup, name, h.token) // otherwise it expires
+		return nil, err
+	}
+	return h, nil
+}
+
+// start begins to renew a lock whose last request was sent at the given time.
+func (h *Handle) start(sent time.Duration, renew func(context.Context) error) error {
+	s := h.client.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errClosed
+	}
+	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.expiry = sent + h.ttl
+	h.watcher = time.AfterFunc(h.nextCheck(), func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.checkLocked() {
+			h.watcher.Reset(h.nextCheck())
+		}
+	})
+	s.handles[h] = struct{}{}
+	s.workers.Go(func() {
+		h.keep(renew)
+		h.watcher.Stop()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.handles, h)
+	})
+	return nil
+}
+
+// safeFor returns how long the context may still last. The caller holds h.mu.
+func (h *Handle) safeFor() time.Duration { return h.expiry - h.ttl/marginShare - h.now() }
+
+func (h *Handle) nextCheck() time.Duration { return min(h.safeFor(), clockCheck) }
+
+// checkLocked ends the context if its time is up, and reports whether it still lasts. The caller holds h.mu.
+func (h *Handle) checkLocked() bool {
+	if h.ctx.Err() == nil && h.safeFor() <= 0 {
+		h.cancel(lostError(fmt.Sprintf("lock %s was not renewed within its TTL of %v: the cluster was unreachable, or this process was paused; acquire the lock again", message.Quote(h.name), h.ttl)))
+	}
+	return h.ctx.Err() == nil
+}
+
+func (h *Handle) check() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.checkLocked()
+}
+
+// keep renews the lock until its context ends.
+func (h *Handle) keep(renew func(context.Context) error) {
+	for h.check() {
+		if due := h.Left() - (h.ttl - h.ttl/renewalsPerTTL); due > 0 {
+			wait.Sleep(h.ctx, min(due, clockCheck))
+			continue
+		}
+		sent := h.now()
+		switch err := renew(h.ctx); {
+		case err == nil:
+			h.mu.Lock()
+			if h.checkLocked() {
+				h.expiry = sent + h.ttl
+			}
+			h.mu.Unlock()
+		case errors.Is(err, ErrLost):
+			h.cancel(lostError(fmt.Sprintf("lock %s was lost: it has expired, another client released it, or the heap was restored; acquire the lock again", message.Quote(h.name))))
+		default:
+			wait.Sleep(h.ctx, min(h.ttl/20, clockCheck))
+		}
+	}
+}
+
+// Name returns the lock's name.
+func (h *Handle) Name() string { return h.name }
+
+// Token returns the fencing token. Other systems can refuse a former holder by remembering the largest token that they have seen.
+func (h *Handle) Token() uint64 { return h.token }
+
+// Left returns the time before which the lock does not expire, even if no further renewal succeeds.
+func (h *Handle) Left() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return max(h.expiry-h.now(), 0)
+}
+
+// Context returns a context that ends before the lock can expire, when a renewal finds it gone, and at Unlock. Its
+// [context.Cause] then matches [ErrLost]. Its Err and Done read the clock, so they are right even just after a pause of the process.
+func (h *Handle) Context() context.Context { return lockContext{h.ctx, h} }
+
+type lockContext struct {
+	context.Context //nolint:containedctx // it is a context
+	h               *Handle
+}
+
+func (c lockContext) Done() <-chan struct{} { c.h.check(); return c.Context.Done() }
+func (c lockContext) Err() error            { c.h.check(); return c.Context.Err() }
+
+// Unlock ends the lock's context and releases the lock. It fails with [ErrLost] if the lock had been lost. If it fails otherwise, it
+// may be called again, and the lock expires anyway. Further calls do nothing.
+//
+// ctx may be derived from the lock's context. If ctx has ended or ends with the lock, the release still gets 2 seconds.
+func (h *Handle) Unlock(ctx context.Context) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	h.unlocking.Lock()
+	defer h.unlocking.Unlock()
+	if h.unlocked {
+		return nil
+	}
+	h.cancel(lostError("lock " + message.Quote(h.name) + " was released; acquire it again"))
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		defer cancel()
+	}
+	err := h.client.ReleaseLock(ctx, h.name, h.token)
+	h.unlocked = err == nil || errors.Is(err, ErrLost)
+	return err
+}

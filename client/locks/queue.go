@@ -1,0 +1,198 @@
+package locks
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"time"
+
+	"dmalloc/client/internal/keywatch"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// The client nearest to the leader would win every race for a busy lock. So after longestStreak hand-overs among its own waiters,
+// a client lets the others go first.
+const (
+	longestStreak = 16
+	yieldTime     = 2 * time.Millisecond
+)
+
+// errWaitOver means that Options.Wait has passed.
+var errWaitOver = errors.New("the wait is over")
+
+// queue holds one client's waiters for one lock, in order of arrival.
+type queue struct {
+	// shared.mu guards these.
+	waiters list.List // of *waiter
+	keyed   int       // how many of them have an idempotency key
+
+	// Only the first waiter uses these, and passes them on.
+	changes *keywatch.Notifier // nil until the lock has been found held, so that an uncontended lock starts no feed
+	blocked bool               // the lock was held, and changes will report its release
+	streak  int
+}
+
+type waiter struct {
+	request uint64
+	place   *list.Element
+	first   chan struct{} // closed when it becomes the first
+	granted chan uint64   // receives the token if another attempt at its keyed request gets the lock; nil without a key
+}
+
+// join appends a waiter to the lock's queue.
+func (a *acquisition) join() (*queue, *waiter, error) {
+	s := a.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.waiters == MaxWaiters {
+		return nil, nil, message.Errorf(message.Busy, "cannot wait for lock %s: %d requests are already waiting for locks through this client or node; nothing was changed; try again later", message.Quote(a.name), MaxWaiters)
+	}
+	q := s.queues[a.name]
+	w := &waiter{request: a.request, first: make(chan struct{})}
+	if q == nil {
+		q = &queue{}
+		s.queues[a.name] = q
+		close(w.first)
+	}
+	if a.keyed {
+		w.granted = make(chan uint64, 1)
+		q.keyed++
+	}
+	w.place = q.waiters.PushBack(w)
+	s.waiters++
+	return q, w, nil
+}
+
+func (a *acquisition) leave(q *queue, w *waiter) {
+	s := a.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wasFirst := q.waiters.Front() == w.place
+	q.waiters.Remove(w.place)
+	s.waiters--
+	if a.keyed {
+		q.keyed--
+	}
+	switch next := q.waiters.Front(); {
+	case next == nil:
+		delete(s.queues, a.name)
+		if q.changes != nil {
+			q.changes.Close()
+		}
+	case wasFirst:
+		close(next.Value.(*waiter).first)
+	}
+}
+
+// wait queues for the lock until it gets it, Options.Wait has passed, or ctx ends.
+func (a *acquisition) wait(ctx context.Context) (Info, error) {
+	q, w, err := a.join()
+	if err != nil {
+		return Info{}, err
+	}
+	defer a.leave(q, w)
+	var over <-chan time.Time
+	if a.Wait > 0 {
+		t := time.NewTimer(a.Wait)
+		defer t.Stop()
+		over = t.C
+	}
+	turn := w.first
+	var changed <-chan struct{}
+	for looked := false; ; { // whether the present holder has been compared with the keyed waiters
+		if turn != nil && isClosed(turn) {
+			turn = nil
+		}
+		if turn == nil && !q.blocked {
+			got, err := a.compete(ctx, q)
+			held, ok := errors.AsType[*HeldError](err)
+			if !ok {
+				return got, err
+			}
+			a.announce(held.Info)
+			looked = false
+		}
+		if !looked && (a.Waiting != nil || a.shared.hasKeyed(q)) {
+			a.look(ctx, q)
+		}
+		if looked = true; turn == nil {
+			changed = q.changes.C
+		}
+		select {
+		case <-turn:
+		case <-changed:
+			q.blocked, looked = q.changes.Held(), false
+		case token := <-w.granted:
+			return a.won(token, a.begin), nil
+		case <-over:
+			return Info{}, errWaitOver
+		case <-ctx.Done():
+			return Info{}, rpc.Expired(ctx, "waiting for lock "+message.Quote(a.name), "the lock was not acquired")
+		case <-a.shared.ctx.Done():
+			return Info{}, errClosed
+		}
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// compete is one attempt of the first waiter.
+func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
+	if q.streak++; q.streak > longestStreak {
+		q.streak = 0
+		wait.Sleep(ctx, yieldTime)
+	}
+	got, err := a.try(ctx, func() {
+		if q.streak = 0; q.changes == nil {
+			q.changes = a.shared.watches.Notify(schema, keyOf(a.name))
+		}
+	})
+	// The success of a keyed request may be the stored reply to an earlier attempt, whose lock is gone.
+	q.blocked = message.CodeOf(err) == message.Taken || err == nil && q.changes != nil && !a.keyed
+	return got, err
+}
+
+// announce calls Options.Waiting, once.
+func (a *acquisition) announce(held Info) {
+	if f := a.Waiting; f != nil {
+		a.Waiting = nil
+		f(held)
+	}
+}
+
+func (s *shared) hasKeyed(q *queue) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return q.keyed > 0
+}
+
+// look reads who holds the lock, and wakes the waiters that are retries of the request that got it. They would otherwise wait for
+// their own lock to expire.
+func (a *acquisition) look(ctx context.Context, q *queue) {
+	r, err := read(ctx, a.store, a.name)
+	if err != nil || r.Token == 0 { // an error shows again in the next attempt
+		return
+	}
+	if r.request != a.request {
+		a.announce(r.Info)
+	}
+	a.shared.mu.Lock()
+	defer a.shared.mu.Unlock()
+	for e := q.waiters.Front(); e != nil && q.keyed > 0; e = e.Next() {
+		if w := e.Value.(*waiter); w.request == r.request {
+			select {
+			case w.granted <- r.Token:
+			default:
+			}
+		}
+	}
+}

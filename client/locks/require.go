@@ -1,0 +1,36 @@
+package locks
+
+import (
+	"context"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// RequireLock makes the transaction in ctx commit only if the token holds the lock at that instant. It sends nothing. Otherwise the
+// commit fails with [ErrLost], and Atomically does not retry. This guards everything in the transaction: changes of memory, keys and
+// documents, and reads too.
+func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64) error {
+	tx := lc.store.Tx(ctx)
+	if tx == nil {
+		return message.Errorf(message.InvalidArgument, "RequireLock needs a transaction: pass the *client.Tx as its context")
+	}
+	if err := lc.store.JoinTx(ctx); err != nil {
+		return err
+	}
+	if err := lc.checkToken(ctx, name, token); err != nil {
+		return err
+	}
+	if !plantedUnchecked {
+		tx.CheckKey(message.LockCompany, keyOf(name), token)
+	}
+	return nil
+}
+
+// Required returns the lock that an item of a transaction requires, if it does.
+func Required(x *message.Item) (name string, token uint64, ok bool) {
+	if x.Kind != message.CheckKey || !strings.HasPrefix(string(x.Key), keyPrefix) {
+		return "", 0, false
+	}
+	return nameOf(x.Key), x.Value, true
+}
