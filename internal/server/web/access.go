@@ -9,7 +9,7 @@ import (
 // role. message.Spec has the same for the message port.
 var routeAccess = byName(map[message.Access][]string{
 	message.ReadOnly: {
-		"listAllocations", "getAllocation", "read", "listNames", "listLeases",
+		"listAllocations", "getAllocation", "read", "listNames", "listLeases", "listLocks", "getLock",
 		"readRegister", "storedRegister", "listRegisters", "registerPlace", "registerMembers",
 		"listNamespaces", "listDocuments", "getDocument", "watchDocument", "watchDocuments", "documentTool", "origins",
 		"listTables", "listKeys", "getValue", "receipt", "keys", "listJobs",
@@ -18,6 +18,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"index", "openapi", "metrics", "status", "readyz",
 	},
 	message.ReadWrite: {
+		"acquireLock", "renewLock", "releaseLock",
 		"malloc", "free", "write", "compareAndSwap", "fetchAdd", "transact", "setName", "dropName", "lease", "release", "sync",
 		"writeRegister",
 		"makeNamespace", "dropNamespace", "postDocument", "putDocument", "patchDocument", "dropDocument",

@@ -74,6 +74,7 @@ type Heap interface {
 	DocumentStore
 	DocumentWatches
 	Proofs
+	Locks
 	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:
 	// done once, however often it is asked.
 	Idempotent(id message.ClientID) Heap

@@ -20,6 +20,7 @@ type fakeHeap struct {
 	fakeKeys
 	fakeDocuments
 	fakeProofs
+	fakeLocks
 	fakeRegisters
 	mu          sync.Mutex // guards what follows
 	all         []message.Allocation

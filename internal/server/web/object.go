@@ -27,6 +27,7 @@ const (
 	addresses             // an array of what message.ParseJobAddress reads
 	anything              // any JSON value
 	spot                  // an address in the heap, or a word for one
+	duration              // a string such as "10s"
 	inner                 // an object of fields of its own
 	several               // an array of such objects
 )
@@ -47,6 +48,7 @@ var kinds = [...]struct {
 	addresses: {object{"type": "array", "items": object{"type": []string{"integer", "string"}}, "maxItems": message.MaxJobAddresses}, "an array of up to " + strconv.Itoa(message.MaxJobAddresses) + " addresses", `[1, "heap:0x500000001000"]`},
 	anything:  {object{}, "any JSON value", "null"},
 	spot:      {object{"type": []string{"integer", "string"}}, "an address or a name", `"0x500000001000"`},
+	duration:  {object{"type": "string"}, `a duration with a unit, such as "10s" or "500ms"`, `"10s"`},
 	inner:     {object{"type": "object"}, "an object", "{}"},
 	several:   {object{"type": "array", "maxItems": mostSteps}, "an array of up to " + strconv.Itoa(mostSteps) + " objects", "[{}]"},
 }

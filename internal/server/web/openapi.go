@@ -44,7 +44,9 @@ func describeAPI(routes []route) ([]byte, error) {
 			"type": "object", "required": []string{"error"},
 			"properties": object{"error": object{
 				"type": "object", "required": []string{"code", "message"},
-				"properties": object{"code": object{"type": "string", "enum": codes}, "message": text},
+				"properties": object{"code": object{"type": "string", "enum": codes}, "message": text,
+					"holder":  object{"type": "string", "description": "who holds the lock that could not be acquired"},
+					"ms_left": object{"type": "integer", "description": "when that lock expires, unless it is renewed"}},
 			}},
 		}}},
 	}, "", " ")
@@ -122,6 +124,9 @@ func parameters(rt *route) []object {
 		case "{ns}":
 			all = append(all, object{"name": "ns", "in": "path", "required": true,
 				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, "description": "a namespace, as listed by GET /v1/namespaces"})
+		case "{lock}":
+			all = append(all, object{"name": "lock", "in": "path", "required": true,
+				"schema": object{"type": "string", "minLength": 1, "maxLength": client.MaxLockName}, "description": "the lock's name: any text without control characters"})
 		case "{tool}":
 			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "the tool to run"})
 		case "{name}":

@@ -150,9 +150,10 @@ func (s *Server) fail(a *answer, err error) {
 		Error struct {
 			Code    string `json:"code"`
 			Message string `json:"message"`
+			lockObstacle
 		} `json:"error"`
 	}
-	body.Error.Code, body.Error.Message = f.code, f.text
+	body.Error.Code, body.Error.Message, body.Error.lockObstacle = f.code, f.text, obstacleOf(err)
 	_ = writeJSON(a, f.status, body) // who does not take an error cannot be told one
 }
 

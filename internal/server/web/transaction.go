@@ -25,7 +25,7 @@ var (
 // parts are the fields of the objects in a transaction, by the name of the field that holds them.
 var parts = map[string][]field{
 	"if": {{"address", spot, may, "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
-		{"table", text, may, "the table of the key to check; use this with key and version instead of address"}, {"key", text, may, "the key in text form"}, version},
+		{"table", text, may, "the table of the key to check; use this with key and version instead of address"}, {"key", text, may, "the key in text form"}, version, lockCondition[0], lockCondition[1]},
 	"do": {
 		{"write", inner, may, "write bytes"},
 		{"add", inner, may, "add to a 64-bit little-endian integer. The address must be a multiple of 8"},
@@ -52,7 +52,7 @@ type transacted struct {
 func transactionRoutes() []route {
 	return []route{
 		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
-			body:   []field{{"if", several, may, "the conditions; each compares bytes or the version of a key"}, {"do", several, may, "the changes, in order; each is an object with exactly one field"}},
+			body:   []field{{"if", several, may, "the conditions; each compares bytes or the version of a key, or requires a lock"}, {"do", several, may, "the changes, in order; each is an object with exactly one field"}},
 			status: http.StatusOK, answer: transacted{}, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: (*call).transact},
 	}
 }
@@ -107,8 +107,10 @@ func (l *txList) check(got members) (err error) {
 		if x.Table, x.Key, err = l.entry(got); err == nil {
 			x.Version, err = version.bits(got)
 		}
+	case got["lock"] != nil && got["token"] != nil && len(got) == 2:
+		x, err = lockCheck(got)
 	case got["address"] == nil || len(got) != 2:
-		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version"`)
+		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
 	default:
 		if x.Address, _, err = l.address(got, false); err != nil {
 			return err
