@@ -17,7 +17,7 @@ func aliasVerbs() []verb {
 				"list the aliases",
 				"define WORD as an alias for LINE",
 			},
-			more:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
+			more:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one, except `lock`, `unlock` and `locks`. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
 			examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
 		{name: "unalias", whole: true, forms: []string{"WORD"}, run: (*Shell).unalias, effects: []effect{noChange},
 			does:     "remove an alias",
@@ -34,7 +34,7 @@ func isAlias(w string) error {
 	}
 	all := verbs()
 	if i := slices.IndexFunc(all, func(v verb) bool {
-		return strings.HasPrefix(v.name, w) || slices.Contains(v.aliases, w)
+		return !v.yields && strings.HasPrefix(v.name, w) || slices.Contains(v.aliases, w)
 	}); i >= 0 {
 		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), all[i].name)
 	}

@@ -12,9 +12,9 @@ import (
 
 func transactionVerbs() []verb {
 	return []verb{
-		{name: "begin", whole: true, forms: []string{""}, run: (*Shell).begin, effects: []effect{noChange},
+		{name: "begin", whole: true, forms: []string{"[--lock LOCK] [--token TOKEN]"}, run: (*Shell).begin, effects: []effect{noChange},
 			does: "start a transaction",
-			more: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees that memory again. No locks are held before the commit. " +
+			more: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees that memory again. Nothing is blocked before the commit. The commit requires the locks that this shell has acquired with `lock`, and the one that --lock names. " +
 				"Cluster commands work as usual. Changes that `abort` could not undo, such as `reg w`, are rejected. A transaction on one line: begin; add counter -5; add other 5; commit",
 			examples: []string{"begin"}},
 		{name: "commit", whole: true, forms: []string{""}, run: (*Shell).commit, effects: []effect{provable},
@@ -44,7 +44,7 @@ func (s *Shell) begin(c *call) (result, error) {
 	s.begun = &begun{Heap: s.heap, tx: tx}
 	s.heap = s.begun
 	s.inside.Store(true)
-	return result{}, nil
+	return result{}, s.requireLocks(c)
 }
 
 // ended goes on without the transaction.

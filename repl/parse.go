@@ -30,6 +30,7 @@ type command struct {
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
 	words   string   // what follows the name, verbatim; all of it behind a word that is no command
+	after   string   // the whole line after the name
 	tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	has     bool     // whether the form ends in such a tail, empty or not
 	next    string   // what follows the ';' that ended the command
@@ -81,7 +82,7 @@ func parseNext(line string) (c command, err error) {
 	if err := checkSeparator(line, rest); err != nil {
 		return c, err
 	}
-	c.name = first.text
+	c.name, c.after = first.text, rest
 	if c.verb, err = find(first.text); err != nil {
 		if c.words = rest; strings.HasPrefix(rest, ";") {
 			c.ends(rest)

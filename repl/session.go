@@ -28,6 +28,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	con := newConsole(reader.Stdout(), reader.Stderr(), o.Out, o.Err)
 	s := newShell(o, con)
 	defer s.unfollow()
+	defer s.unlockAll()
 	s.renamed = live.alias
 	reader.hints(con.colours)
 	s.past, s.ask, s.lend = kept, reader.Ask, reader.lend

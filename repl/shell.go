@@ -40,6 +40,7 @@ type Shell struct {
 
 	followed map[string]func() // ends the following of a file that graph --follow keeps current
 	watches  map[string]func() // ends the watching of a document
+	locks    map[string]*heldLock
 	leaving  bool
 
 	begun  *begun       // the transaction that commands are part of; nil: there is none
@@ -73,6 +74,7 @@ func Run(ctx context.Context, o Options) int {
 	defer done()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.unfollow()
+	defer s.unlockAll()
 	s.startUp(ctx, false)
 	s.reserveOutputForRun()
 	for _, c := range o.Commands {
@@ -115,7 +117,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 
 func newShell(o Options, con *console) *Shell {
 	s := &Shell{opt: o, heap: o.Heap, con: con, output: o.Output, timeout: o.Timeout, colour: o.Color, stop: o.StopOnError, yes: o.Yes,
-		past: &past{}, followed: map[string]func(){}, inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
+		past: &past{}, followed: map[string]func(){}, locks: map[string]*heldLock{}, inside: new(atomic.Bool), habits: usualHabits(), rest: func() func() { return func() {} }}
 	con.setColour(s.colour)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.say("", text) })
@@ -212,9 +214,9 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		start := s.opt.now()
 		var err error
 		c, err = parseNext(rest)
-		if full := s.aliases[c.name]; err != nil && c.verb == nil && full != "" && len(rest) <= behind {
-			behind = len(c.words)
-			rest = full + c.words
+		if full := s.aliases[c.name]; (c.verb == nil || c.verb.yields) && full != "" && len(rest) <= behind {
+			behind = len(c.after)
+			rest = full + c.after
 			c, err = parseNext(rest)
 		}
 		if c.verb == nil && err == nil {

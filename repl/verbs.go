@@ -27,6 +27,7 @@ type verb struct {
 	effects  []effect // what it changes: one element for each form, or one for all
 	long     bool     // takes the time it needs; its pieces have deadlines of their own
 	whole    bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
+	yields   bool     // an alias may have its name, because startup files had such aliases before the command existed
 
 	subcommands []subcommand // set by with
 }
@@ -82,6 +83,13 @@ var values = map[string]string{
 	"KEY":        "a key, such as alice, or op,3 for a key with several columns. A content key can be abbreviated to its first digits",
 	"VERSION":    "the expected version of the key, such as 812 or 1:17, or 0 if the key must not exist",
 	"--if":       "make the change only if the key is at VERSION",
+	"LOCK":       "a lock name: any text of up to 255 bytes",
+	"TOKEN":      "a fencing token, as printed by `lock` and `locks`",
+	"HOLDER":     "any text of up to 255 bytes",
+	"--holder":   "the name that others see as the lock's holder; the default is HOST:PID",
+	"--wait":     "if the lock is held, wait for up to DURATION",
+	"--lock":     "commit only if this lock is still held",
+	"--token":    "the token of a lock that another client has acquired",
 	"TTL":        "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
 	"FROM":       "the key or key prefix to start at (not a pattern)",
 	"PREFIX":     "the beginning of a key: text, hexadecimal digits, or leading columns. With several columns, op also matches open,3; write op, to match the column exactly",
@@ -177,6 +185,6 @@ const (
 // It is a function, because help walks the table that holds it.
 func verbs() []verb {
 	return slices.Concat([]verb{helpVerb()}, heapVerbs(), []verb{nameVerb(), snapVerb(), kvVerb()}, documentVerbs(),
-		transactionVerbs(), againVerbs(), leaseVerbs(), mapVerbs(), []verb{registerVerb(), jobVerb()}, clusterVerbs(),
+		transactionVerbs(), lockVerbs(), againVerbs(), leaseVerbs(), mapVerbs(), []verb{registerVerb(), jobVerb()}, clusterVerbs(),
 		viewVerbs(), memberVerbs(), faultVerbs(), drillVerbs(), receiptVerbs(), aliasVerbs(), shellVerbs())
 }
