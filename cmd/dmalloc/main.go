@@ -65,7 +65,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand(), superviseCommand()) // hidden
+	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand(), superviseCommand(), watchdogCommand()) // hidden
 	cmd.SetHelpCommandGroupID(manuals)
 	cmd.SetCompletionCommandGroupID(manuals)
 	cmd.InitDefaultHelpCmd()
@@ -99,7 +99,7 @@ func groups() []group {
 	docs.AddCommand(manCommand())
 	return []group{
 		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), downCommand(), nodeCommand(), certsCommand()}},
-		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand()}},
+		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand(), lockCommand()}},
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},
 		{"Test and benchmark", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},

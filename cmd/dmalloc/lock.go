@@ -1,0 +1,219 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/watchdog"
+	"dmalloc/message"
+)
+
+const (
+	exitLockLost = 4
+	exitSignal   = 128 // plus the signal's number, as in shells
+
+	// minCommandTTL leaves time to start a command, and to stop it in two steps.
+	minCommandTTL = time.Second
+)
+
+type lockFlags struct {
+	client.LockOptions
+	where   target
+	noWait  bool
+	timeout time.Duration
+}
+
+func lockCommand() *cobra.Command {
+	var f lockFlags
+	cmd := &cobra.Command{
+		Use:   "lock NAME [--wait DURATION | --no-wait] -- COMMAND [ARG...]",
+		Short: "run a command while holding a cluster-wide lock",
+		Long: `Wait for a lock, run a command while renewing the lock, and release it when the command ends. This is flock(1) for a cluster.
+
+  dmalloc lock migrate -- ./migrate.sh             wait for as long as it takes
+  dmalloc lock backup --no-wait -- ./backup.sh     fail at once if the lock is held
+  dmalloc lock deploy --wait 1m -- make deploy     wait for at most a minute
+
+The command gets the lock's name in DMALLOC_LOCK and its fencing token in DMALLOC_LOCK_TOKEN. Signals are forwarded to it.
+If the lock cannot be renewed, the command and its children get SIGTERM when 30% of the TTL is left, and SIGKILL when 10%
+is left. They are also killed if dmalloc lock is killed.
+
+The exit status is the command's, or 128 plus the number of the signal that ended it. Otherwise it is 1 if the lock was
+not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the command was stopped because of the lock, and
+126 or 127 if the command cannot be run. See docs/locks.md.`,
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) == 0 { // a lock's name is not a file
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return nil, cobra.ShellCompDirectiveDefault
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.check(cmd, args); err != nil {
+				return err
+			}
+			return f.run(cmd.Context(), args[0], args[1:])
+		},
+	}
+	fl := cmd.Flags()
+	fl.DurationVar(&f.TTL, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that has died")
+	fl.DurationVarP(&f.Wait, "wait", "w", 0, "give up after waiting this long for the lock (default: no limit)")
+	fl.BoolVarP(&f.noWait, "no-wait", "n", false, "give up at once if the lock is held")
+	fl.StringVar(&f.Holder, "holder", "", "the name that others see as the lock's holder (default: HOST:PID)")
+	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting and for releasing, and for an answer after --wait or --no-wait")
+	f.where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
+	return cmd
+}
+
+func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
+	limited := cmd.Flags().Changed("wait")
+	switch {
+	case cmd.ArgsLenAtDash() != 1 || len(args) < 2:
+		return usage("expected a lock name, then --, then a command; for example: dmalloc lock backup -- ./backup.sh")
+	case f.TTL < minCommandTTL || f.TTL > client.MaxLockTTL:
+		return usage("invalid --ttl %v: expected %v to %v", f.TTL, minCommandTTL, client.MaxLockTTL)
+	case f.Wait < 0:
+		return usage("invalid --wait %v: expected a duration such as 30s", f.Wait)
+	case f.timeout < time.Millisecond:
+		return usage("--timeout %v is too short; use at least 1ms, for example 5s", f.timeout)
+	case limited && f.noWait:
+		return usage("--wait cannot be combined with --no-wait; use one of them")
+	case f.noWait || limited && f.Wait == 0:
+		f.Wait = client.NoWait
+	}
+	if err := f.Check(args[0]); err != nil {
+		return exit{exitUsage, err}
+	}
+	return f.where.check(cmd, usualAddress)
+}
+
+func (f *lockFlags) run(ctx context.Context, name string, argv []string) error {
+	switch _, err := exec.LookPath(argv[0]); { // before the wait, which may be long
+	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist):
+		return exit{exitNotFound, fmt.Errorf("command %s not found; give its path, or install it", message.Quote(argv[0]))}
+	case err != nil:
+		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(argv[0]), errors.Unwrap(err))}
+	}
+	c, _, _, err := f.where.attach(ctx, f.timeout)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, watchdog.Signals()...)
+	defer signal.Stop(signals)
+	lock, err := f.acquire(ctx, c.Heap, name, signals)
+	if err != nil {
+		return err
+	}
+	err = f.supervise(lock, argv, signals)
+	release, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	var e exit
+	if failed := lock.Unlock(release); failed != nil && (!errors.As(err, &e) || e.err == nil) {
+		tell("dmalloc: warning: cannot release lock %s: %v", message.Quote(name), failed)
+	}
+	return err
+}
+
+// acquire waits for the lock, until a signal arrives.
+func (f *lockFlags) acquire(ctx context.Context, heap *client.Heap, name string, signals <-chan os.Signal) (lock *client.Lock, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if f.Wait != 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, max(f.Wait, 0)+f.timeout)
+		defer stop()
+	}
+	o := f.LockOptions
+	if term.IsTerminal(int(os.Stderr.Fd())) { // cron would mail the note
+		o.Waiting = func(held client.LockInfo) { tell("dmalloc: %v; waiting", &client.LockHeldError{Info: held}) }
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		lock, err = heap.Lock(ctx, name, o)
+	}()
+	select {
+	case s := <-signals:
+		cancel()
+		<-done // closing the connection releases a lock that was acquired at the last moment
+		return nil, exit{status: exitSignal + int(s.(syscall.Signal))}
+	case <-done:
+	}
+	switch message.CodeOf(err) {
+	case message.Done:
+		return lock, nil
+	case message.Unavailable:
+		return nil, exit{exitNone, err}
+	}
+	return nil, exit{exitFailed, err}
+}
+
+// supervise runs the command, and keeps telling its watchdog how long the lock is safe.
+func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan os.Signal) error {
+	deadline := func() watchdog.Deadline {
+		now := boottime.Exact() // first, so that a pause between the two readings shortens the deadline
+		expiry := now + lock.Left()
+		return watchdog.Deadline{Term: expiry - f.TTL*3/10, Kill: expiry - f.TTL/10}
+	}
+	env := append(os.Environ(), "DMALLOC_LOCK="+lock.Name(), "DMALLOC_LOCK_TOKEN="+strconv.FormatUint(lock.Token(), 10))
+	p, err := watchdog.Start(argv, env, deadline())
+	if err != nil {
+		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(argv[0]), err)}
+	}
+	tick := time.NewTicker(min(f.TTL/20, time.Second))
+	defer tick.Stop()
+	for lost := lock.Context().Done(); ; {
+		select {
+		case s := <-signals:
+			p.Forward(s.(syscall.Signal))
+		case <-tick.C:
+			p.SetDeadline(deadline())
+		case <-lost: // before its time, if it was released by force or the heap was restored
+			tick.Stop()
+			now := boottime.Exact()
+			p.SetDeadline(watchdog.Deadline{Term: now, Kill: now + min(f.TTL/5, time.Second)})
+			lost = nil
+		case <-p.Done():
+			return commandExit(p, lock, argv[0])
+		}
+	}
+}
+
+// commandExit returns the exit of `dmalloc lock` for a command that has ended.
+func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
+	switch out, err := p.Wait(); {
+	case err != nil:
+		return exit{exitLockLost, fmt.Errorf("killed %s: %w", message.Quote(command), err)}
+	case out.StartError != "":
+		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %s", message.Quote(command), out.StartError)}
+	case out.Expired:
+		why := cmp.Or(context.Cause(lock.Context()), fmt.Errorf("lock %s was not renewed in time", message.Quote(lock.Name())))
+		return exit{exitLockLost, fmt.Errorf("stopped %s: %w", message.Quote(command), why)}
+	case out.Status.Signaled():
+		return exit{status: exitSignal + int(out.Status.Signal())}
+	case out.Status.ExitStatus() != 0:
+		return exit{status: out.Status.ExitStatus()}
+	}
+	return nil
+}
+
+func watchdogCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: watchdog.Verb, Short: "stop a command at a deadline (started by lock)", Hidden: true,
+		RunE: func(_ *cobra.Command, args []string) error { return watchdog.Serve(args) },
+	}
+}

@@ -1,0 +1,88 @@
+package watchdog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/sys/platform"
+)
+
+// killWait bounds the wait for processes that SIGKILL does not end, such as those of another user.
+const killWait = 5 * time.Second
+
+// family is the descendants of this process.
+type family struct {
+	command int // the process whose status counts
+	ended   bool
+	status  syscall.WaitStatus
+}
+
+// reap collects the children that have ended, and reports whether any are left.
+func (f *family) reap() (left bool) {
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
+		switch {
+		case errors.Is(err, syscall.EINTR):
+		case pid <= 0:
+			return err == nil
+		case pid == f.command && !f.ended:
+			f.ended, f.status = true, status
+		}
+	}
+}
+
+// signal sends s to all descendants, parents first.
+func (f *family) signal(s syscall.Signal) {
+	children := processTree()
+	for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
+		pid := next[0]
+		_ = syscall.Kill(pid, s) // it may have ended
+		next = append(next, children[pid]...)
+		delete(children, pid) // the table is not from one instant, so it could have a cycle
+	}
+}
+
+// kill ends all descendants. It repeats, because they can fork meanwhile.
+func (f *family) kill() {
+	for begin := time.Now(); f.reap() && time.Since(begin) < killWait; time.Sleep(5 * time.Millisecond) {
+		f.signal(syscall.SIGKILL)
+	}
+}
+
+// processTree returns the children of each process.
+func processTree() map[int][]int {
+	children := map[int][]int{}
+	if !platform.Native {
+		ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=")
+		out, _ := ps.Output() // without it, nothing can be signalled
+		for line := range strings.Lines(string(out)) {
+			var pid, parent int
+			if _, err := fmt.Sscan(line, &pid, &parent); err == nil && pid != ps.Process.Pid {
+				children[parent] = append(children[parent], pid)
+			}
+		}
+		return children
+	}
+	entries, _ := os.ReadDir("/proc")
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat") // "PID (NAME) STATE PARENT …", or nothing if it has ended
+		var state string
+		var parent int
+		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent); err == nil {
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	return children
+}

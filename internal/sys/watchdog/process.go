@@ -1,0 +1,124 @@
+package watchdog
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/platform"
+)
+
+// Verb is the hidden subcommand that calls Serve.
+const Verb = "watchdog"
+
+// Deadline says when the command and its descendants get SIGTERM, and when SIGKILL. Both are readings of boottime.Exact.
+type Deadline struct{ Term, Kill time.Duration }
+
+// order is a message to the watchdog. The first one has a deadline.
+type order struct {
+	Deadline    *Deadline
+	Interrupted bool           // the caller has received a signal that asks it to end
+	Signal      syscall.Signal // for the command; 0 is none
+}
+
+// Outcome says how a command ended.
+type Outcome struct {
+	Status     syscall.WaitStatus
+	Expired    bool   // it was stopped at its deadline
+	StartError string // why it could not be started
+}
+
+// Process is a command that runs under a watchdog.
+type Process struct {
+	orders  *json.Encoder
+	done    chan struct{} // closed when the fields below are set
+	outcome Outcome
+	err     error
+}
+
+// Start runs a command with the caller's descriptors. The caller must have no other child processes.
+func Start(argv, env []string, d Deadline) (*Process, error) {
+	self, err := platform.Executable()
+	if err == nil {
+		err = platform.AdoptOrphans() // in case the watchdog is killed
+	}
+	if err != nil {
+		return nil, err
+	}
+	// The socket is inherited under its own number. ExtraFiles would replace descriptor 3, which the command may need.
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return nil, err
+	}
+	syscall.CloseOnExec(fds[0])
+	socket := os.NewFile(uintptr(fds[0]), "watchdog")
+	cmd := exec.Command(self, append([]string{Verb, "--", strconv.Itoa(fds[1]), strconv.Itoa(syscall.Getpgrp())}, argv...)...)
+	cmd.Args[0], cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Args[0], env, os.Stdin, os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	err = cmd.Start()
+	_ = syscall.Close(fds[1]) // the watchdog has its own copy
+	if err != nil {
+		return nil, errors.Join(err, socket.Close())
+	}
+	p := &Process{orders: json.NewEncoder(socket), done: make(chan struct{})}
+	p.SetDeadline(d)
+	go func() { // Wait waits for it
+		defer close(p.done)
+		err := json.NewDecoder(socket).Decode(&p.outcome)
+		exit := cmd.Wait()
+		_ = socket.Close()
+		if err != nil {
+			p.err = fmt.Errorf("its watchdog process ended unexpectedly (%v)", exit)
+			new(family).kill()
+		}
+	}()
+	return p, nil
+}
+
+// send ignores errors, because they only mean that the command has ended.
+func (p *Process) send(o order) { _ = p.orders.Encode(o) }
+
+// SetDeadline replaces the deadline. Once the command has been told to stop, it can only bring SIGKILL forward.
+func (p *Process) SetDeadline(d Deadline) { p.send(order{Deadline: &d}) }
+
+// Signals returns the signals that a caller should pass to Forward. It omits those that are ignored, as under nohup(1), so that the
+// command ignores them too.
+func Signals() []os.Signal {
+	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2)
+}
+
+// Forward passes a signal that the caller has received on to the command.
+func (p *Process) Forward(s syscall.Signal) {
+	o := order{Signal: s, Interrupted: s != syscall.SIGUSR1 && s != syscall.SIGUSR2}
+	if (s == syscall.SIGINT || s == syscall.SIGQUIT) && inForeground() {
+		o.Signal = 0 // the terminal has sent it to the command too, and many programs take a second one as "abort now"
+	}
+	p.send(o)
+}
+
+// inForeground reports whether the terminal sends its keyboard signals to this process.
+func inForeground() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	defer tty.Close()
+	group, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
+	return err == nil && group == syscall.Getpgrp()
+}
+
+// Done is closed when the command has ended. If it was interrupted or stopped, its descendants have ended too.
+func (p *Process) Done() <-chan struct{} { return p.done }
+
+// Wait waits for Done. After an error, the command has been killed.
+func (p *Process) Wait() (Outcome, error) {
+	<-p.done
+	return p.outcome, p.err
+}
