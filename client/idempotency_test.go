@@ -76,6 +76,7 @@ func keyedCases() []keyedCase {
 		{"putValue", list(table("k4")), "PUT /v1/tables/k4/a 1", "", 200, list("DELETE /v1/tables/k4", table("k4")), "GET /v1/tables/k4"},
 		{"putValue", list("PUT /v1/tables/k4/b 1"), "PUT /v1/tables/k4/b 2", "If-None-Match: *", 412, list("DELETE /v1/tables/k4/b"), "GET /v1/tables/k4"},
 		{"putValue", list("PUT /v1/tables/k4/c 1"), "PUT /v1/tables/k4/c 2", "If-Match: *", 200, list("DELETE /v1/tables/k4/c"), "GET /v1/tables/k4"},
+		{"putValue", nil, "PUT /v1/tables/k4/d?timeout=30s&ttl=1h 1", "", 200, list("PUT /v1/tables/k4/d 2"), "GET /v1/tables/k4"},
 		{"putValue", nil, "PUT /v1/tables/k5/a 1", "", 404, list(table("k5")), "GET /v1/tables/k5"},
 		{"removeKey", list("PUT /v1/tables/k4/d 1"), "DELETE /v1/tables/k4/d", "", 204, list("PUT /v1/tables/k4/d 2"), "GET /v1/tables/k4"},
 		{"removeKey", nil, "DELETE /v1/tables/k4/e", "", 404, list("PUT /v1/tables/k4/e 2"), "GET /v1/tables/k4"},

@@ -3,6 +3,7 @@ package message
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -18,6 +19,11 @@ var someItems = []Item{
 	{Kind: TakeBlock, Address: 0x500000001000, Size: 100, Of: Txn{Client: ClientID{7}, Seq: 300}},
 	{Kind: FreeBlock, Address: 0x500000001000, Size: 1 << 30},
 	{Kind: EditKey, Key: []byte("k"), Value: 1, Data: []byte("edit")},
+	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), TTL: 30_000},
+	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), Deadline: LastDeadline},
+	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), Version: 812},
+	{Kind: DropKey, Key: []byte("k"), Version: 812, Deadline: 1e12},
+	{Kind: ExtendKey, Key: []byte("k"), TTL: 1},
 }
 
 func encodeItems(all []Item) (b []byte) {
@@ -39,13 +45,18 @@ func TestItems(t *testing.T) {
 		}
 	}
 	for what, x := range map[string]Item{
-		"no bytes to check":   {Kind: CheckBytes, Address: 8},
-		"a short digest":      {Kind: CheckBytes, Address: 8, Size: 100, Data: []byte("x")},
-		"nothing to write":    {Kind: SetBytes, Address: 8},
-		"an odd word":         {Kind: AddWord, Address: 9},
-		"no key":              {Kind: DropKey},
-		"a key that is large": {Kind: DropKey, Key: make([]byte, MaxKey+1)},
-		"an unknown kind":     {Kind: itemEnd},
+		"no bytes to check":    {Kind: CheckBytes, Address: 8},
+		"a short digest":       {Kind: CheckBytes, Address: 8, Size: 100, Data: []byte("x")},
+		"nothing to write":     {Kind: SetBytes, Address: 8},
+		"an odd word":          {Kind: AddWord, Address: 9},
+		"no key":               {Kind: DropKey},
+		"a key that is large":  {Kind: DropKey, Key: make([]byte, MaxKey+1)},
+		"no TTL to extend by":  {Kind: ExtendKey, Key: []byte("k")},
+		"a TTL on a removal":   {Kind: DropKey, Key: []byte("k"), TTL: 1},
+		"a TTL and a deadline": {Kind: SetKey, Key: []byte("k"), TTL: 1, Deadline: 1},
+		"an absurd TTL":        {Kind: SetKey, Key: []byte("k"), TTL: 1 << 60},
+		"an absurd deadline":   {Kind: SetKey, Key: []byte("k"), Deadline: LastDeadline + 1},
+		"an unknown kind":      {Kind: itemEnd},
 	} {
 		if _, err := ParseItems(AppendItem(nil, &x)); CodeOf(err) != InvalidArgument {
 			t.Errorf("%s: %v", what, err)
@@ -58,11 +69,17 @@ func TestItems(t *testing.T) {
 
 // An item has one encoding: owners compare logs, and receipts name them.
 func FuzzItems(f *testing.F) {
-	f.Add(encodeItems(someItems))
+	for i := range someItems {
+		f.Add(encodeItems(someItems[:i+1]))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		all, err := ParseItems(b)
 		if err == nil && !bytes.Equal(encodeItems(all), b) {
 			t.Errorf("%x is written as %x", b, encodeItems(all))
+		}
+		want := slices.ContainsFunc(all, func(x Item) bool { return x.TTL != 0 || x.Version != 0 || x.Deadline != 0 })
+		if got := (&Message{Op: CHANGE, Data: b}).NeedsFormat6(); err == nil && got != want {
+			t.Errorf("%x: NeedsFormat6 is %v", b, got)
 		}
 	})
 }

@@ -37,6 +37,7 @@
 //	COMPANY6  A client's kept answers lie in [low, low+MaxWindow). A request with a kept answer changes nothing.
 //
 // tag.go has the rules for the tags of named allocations, and keyspace.go those for the memory of keys and for a full company.
+// expiry.go has those for keys with a deadline.
 //
 // Verify checks them all. Apply and Snapshot need the company for themselves. Read, Status, Extent, Extents, Pending, Lead and
 // String may run beside each other.

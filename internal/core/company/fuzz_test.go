@@ -72,6 +72,8 @@ func FuzzLoad(f *testing.F) {
 	d.do(claimOf(3, 7, number, 5, 20))
 	d.do(msg(message.SETTLE, func(m *message.Message) { m.Final, m.Value = 4, 9 }))
 	f.Add(payload(save(f, d.Company)))
+	d.applyAt(noon, changeOf(expiring("a", 100), setItem("b")), prepare(9, extension("a", 200)))
+	f.Add(payload(save(f, d.Company)))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		if _, err := Load(bytes.NewReader(p), cfg); err == nil && len(p) == 0 {
 			t.Fatal("nothing was loaded")

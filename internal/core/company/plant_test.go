@@ -19,5 +19,6 @@ func TestPlantedBugsFail(t *testing.T) {
 		{Name: "short-snapshot", Test: "TestStories"},
 		{Name: "revive-commit", Test: "TestStories"},
 		{Name: "revive-commit", Test: "TestEveryInterleaving"},
+		{Name: "blind-expiry", Test: "TestLateReapSparesRenewedKeys"},
 	})
 }

@@ -154,6 +154,9 @@ func tableLimits() area {
 		{what: "key size, including 2 bytes of overhead per text column", source: "message MaxKey-9", unit: inBytes, spare: 2, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put anything %s 1", letters(n))
 		}},
+		{what: "time to live of a key", source: "message MaxTTL", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("kv put anything expiring 1 --ttl %dms", n)
+		}},
 		{what: "columns per key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table columns%d %s int", n, listOf("c#:int", ",", n))
 		}},
