@@ -4,10 +4,10 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"dmalloc/internal/core/tablefile"
 )
 
 // csvWriter writes all CSV of the shell. It keeps users' text from acting as a formula in a spreadsheet or as a control
@@ -59,38 +59,12 @@ func (c *base64Cell) Write(p []byte) (int, error) {
 }
 
 // csvCell encodes one cell. docs/output.md describes the rules.
-func csvCell(s string) string {
-	if s = escapeControls(s); looksLikeFormula(s) {
-		s = "'" + s
-	}
-	if first, _ := utf8.DecodeRuneInString(s); unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") || innerFormula.MatchString(s) {
-		return `"` + strings.ReplaceAll(s, `"`, `""`) + `"`
-	}
-	return s
-}
-
-const formulaStarts = "-=+@－＝＋＠"
-
-var (
-	negativeNumber = regexp.MustCompile(`^-[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$`)
-	// Spreadsheets may also split unquoted text at semicolons and tabs.
-	innerFormula = regexp.MustCompile(`[;\t] *[` + formulaStarts + `]`)
-)
-
-// looksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
-// apostrophe from the user's own.
-func looksLikeFormula(s string) bool {
-	if s == "-" {
-		return false
-	}
-	first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(s, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) }))
-	return strings.HasPrefix(s, "\t") || strings.ContainsRune(formulaStarts, first) && !negativeNumber.MatchString(s)
-}
+func csvCell(s string) string { return tablefile.Cell(escapeControls(s)) }
 
 // escapeControls escapes the characters that control a terminal. CSV is data, so unlike escape it keeps other invisible
 // characters, such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
 func escapeControls(s string) string {
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, isControl) {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, tablefile.IsControl) {
 		return s
 	}
 	var b strings.Builder
@@ -99,7 +73,7 @@ func escapeControls(s string) string {
 		switch {
 		case r == utf8.RuneError && n == 1:
 			b.WriteString(hexEscape(s[:1]))
-		case isControl(r):
+		case tablefile.IsControl(r):
 			fmt.Fprintf(&b, `\u%04x`, r)
 		default:
 			b.WriteString(s[:n])
@@ -107,11 +81,6 @@ func escapeControls(s string) string {
 		s = s[n:]
 	}
 	return b.String()
-}
-
-// isControl reports C0 and C1 controls except newline and tab, line separators, and bidirectional overrides and isolates.
-func isControl(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' || r >= 0x2028 && r <= 0x202e || r >= 0x2066 && r <= 0x2069
 }
 
 // writeCSV prints a result as a header and rows. Without columns, its fields make one row.

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/core/tablefile"
 )
 
 func TestCSVCells(t *testing.T) {
@@ -46,7 +48,7 @@ func FuzzCSV(f *testing.F) {
 		if err := writeCSV(&b, result{columns: []string{"a", "b"}, rows: [][]string{{text, string(encode([]string{text}))}}}); err != nil {
 			t.Fatal(err)
 		}
-		if strings.ContainsFunc(b.String(), isControl) {
+		if strings.ContainsFunc(b.String(), tablefile.IsControl) {
 			t.Fatalf("%q: %q", text, &b)
 		}
 		rows, err := csv.NewReader(&b).ReadAll()

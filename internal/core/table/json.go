@@ -32,13 +32,16 @@ func parseJSON(input []byte) (any, error) {
 }
 
 // decodeJSON is parseJSON without the check for unpaired surrogates, which become U+FFFD.
-func decodeJSON(input []byte) (any, error) {
+func decodeJSON(input []byte) (any, error) { return decodeNested(input, maxNest) }
+
+// decodeNested is decodeJSON for lists and objects that are nested up to depth.
+func decodeNested(input []byte, depth int) (any, error) {
 	if !utf8.Valid(input) {
 		return nil, loggedError{text.CheckJSON(input), "the value is no JSON: it is not in UTF-8"}
 	}
 	p := parser{input, json.NewDecoder(bytes.NewReader(input))}
 	p.UseNumber()
-	v, err := p.value(maxNest)
+	v, err := p.value(depth)
 	if _, located := err.(loggedError); located || err == nil && p.skip("") == len(input) {
 		return v, err
 	}

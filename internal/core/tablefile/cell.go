@@ -1,0 +1,107 @@
+package tablefile
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"dmalloc/internal/core/table"
+)
+
+const formulaStarts = "-=+@－＝＋＠"
+
+var (
+	negativeNumber = regexp.MustCompile(`^-[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$`)
+	// Spreadsheets may also split unquoted text at semicolons and tabs.
+	innerFormula = regexp.MustCompile(`[;\t] *[` + formulaStarts + `]`)
+)
+
+// Cell encodes a CSV cell, and guards it with an apostrophe if a spreadsheet would run it as a formula. It does its own quoting,
+// because encoding/csv cannot be told to quote a cell.
+func Cell(s string) string { return quote(guard(s)) }
+
+func guard(s string) string {
+	if looksLikeFormula(s) {
+		return "'" + s
+	}
+	return s
+}
+
+func quote(s string) string {
+	if first, _ := utf8.DecodeRuneInString(s); unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") || strings.ContainsAny(s, ";\t") && innerFormula.MatchString(s) {
+		return `"` + strings.ReplaceAll(s, `"`, `""`) + `"`
+	}
+	return s
+}
+
+// looksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
+// apostrophe from the user's own.
+func looksLikeFormula(s string) bool {
+	if s == "-" {
+		return false
+	}
+	first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(s, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) }))
+	return strings.HasPrefix(s, "\t") || strings.ContainsRune(formulaStarts, first) && !negativeNumber.MatchString(s)
+}
+
+// IsControl reports C0 and C1 controls except newline and tab, line separators, and bidirectional overrides and isolates.
+func IsControl(r rune) bool {
+	return unicode.IsControl(r) && r != '\n' && r != '\t' || r >= 0x2028 && r <= 0x202e || r >= 0x2066 && r <= 0x2069
+}
+
+// safeJSON writes JSON without the control characters that JSON allows in strings.
+func safeJSON(v any) (string, error) {
+	b, err := table.FileJSON(v)
+	return escapeJSON(string(b)), err
+}
+
+func escapeJSON(s string) string {
+	if !strings.ContainsFunc(s, IsControl) {
+		return s
+	}
+	var b strings.Builder
+	for _, r := range s {
+		if IsControl(r) {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
+
+// textCell encodes text so that cellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
+// string. That covers control characters, CR among them, and blank text unless blankIsText says that a blank cell means it.
+func textCell(s string, blankIsText bool) string {
+	if g := guard(s); cellText(g) == s && !strings.ContainsFunc(s, IsControl) && (blankIsText || !isBlank(s)) {
+		return quote(g)
+	}
+	return literalCell(s)
+}
+
+func literalCell(s string) string {
+	literal, _ := safeJSON(s) // strings always encode
+	return quote("'" + literal)
+}
+
+// cellText undoes the guard or the literal of a cell. Any other apostrophe is the user's.
+func cellText(cell string) string {
+	rest, marked := strings.CutPrefix(cell, "'")
+	if !marked {
+		return cell
+	}
+	if strings.HasPrefix(rest, `"`) && json.Valid([]byte(rest)) {
+		if v, err := table.ParseFileJSON([]byte(rest)); err == nil {
+			return v.(string)
+		}
+	}
+	if looksLikeFormula(rest) {
+		return rest
+	}
+	return cell
+}
+
+func isBlank(s string) bool { return strings.TrimSpace(s) == "" }

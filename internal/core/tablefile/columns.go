@@ -1,0 +1,200 @@
+package tablefile
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+// The names of the columns, and of the members in JSON Lines, that are not fields.
+const (
+	keyName      = "key"
+	valueName    = "value"
+	deadlineName = "expires"
+)
+
+type role int
+
+const (
+	keyPart role = iota
+	field
+	wholeValue
+	deadline
+)
+
+// column is a column that a table's CSV file can have.
+type column struct {
+	name     string
+	role     role
+	optional bool
+	keyType  string      // of a keyPart: text, int, bytes or content
+	typ      *table.Type // of a field or the wholeValue
+}
+
+// columnsOf lists the key's columns, the value's, and last the deadline. Fields keep their names, and other columns that would
+// collide with one get underscores in front.
+func columnsOf(s Schema) []column {
+	var keys, values []column
+	for _, name := range s.Type.Fields() {
+		t := s.Type.Field(name)
+		values = append(values, column{name: name, role: field, optional: t.Optional(), typ: t})
+	}
+	unique := func(name string) string {
+		for slices.ContainsFunc(slices.Concat(keys, values), func(c column) bool { return loosely(c.name) == loosely(name) }) {
+			name = "_" + name
+		}
+		return name
+	}
+	if s.Key.Content {
+		keys = []column{{name: unique(keyName), optional: true, keyType: "content"}}
+	}
+	for i, c := range s.Key.Columns {
+		name := c.Name
+		if name == "" {
+			if name = keyName; len(s.Key.Columns) > 1 {
+				name += strconv.Itoa(i + 1)
+			}
+		}
+		keys = append(keys, column{name: unique(name), keyType: c.Type})
+	}
+	if s.Type.Kind() != "object" {
+		values = []column{{name: unique(valueName), role: wholeValue, optional: s.Type.Kind() == "null", typ: s.Type}}
+	}
+	return slices.Concat(keys, values, []column{{name: unique(deadlineName), role: deadline, optional: true}})
+}
+
+func exactly(name string) string { return name }
+
+func loosely(name string) string { return strings.ToLower(norm.NFC.String(strings.TrimSpace(name))) }
+
+// roughly keeps only letters and digits, so that "First Name" finds first_name.
+func roughly(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return r
+		}
+		return -1
+	}, loosely(name))
+}
+
+var spellings = []func(string) string{exactly, loosely, roughly}
+
+// findName returns the index of a name in a header, or -1.
+func findName(header []string, name string) int {
+	for _, spell := range spellings {
+		if i := slices.IndexFunc(header, func(h string) bool { return spell(h) == spell(name) && spell(h) != "" }); i >= 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// layout assigns the cells of a file's rows to a table's columns.
+type layout struct {
+	columns []column
+	at      []int  // for each column, the index of its cell, or -1
+	used    []bool // for each cell of the header
+	matches int    // columns that were found by name
+	notes   []string
+}
+
+// matchHeader finds a table's columns in a header. The layout counts the matches even if there is an error.
+func matchHeader(header []string, line int, s Schema, key []string) (*layout, error) {
+	l := &layout{columns: columnsOf(s), used: make([]bool, len(header))}
+	l.at = slices.Repeat([]int{-1}, len(l.columns))
+	for i, name := range key {
+		l.columns[i].name, l.columns[i].optional = name, false
+		if l.at[i] = findName(header, name); l.at[i] >= 0 {
+			l.matches++
+		}
+	}
+	for _, spell := range spellings {
+		l.matchBy(spell, header, len(key))
+	}
+	for _, at := range l.at[:len(key)] { // last, because a field may share its cell with the key
+		if at >= 0 {
+			l.used[at] = true
+		}
+	}
+	l.matchRest(header, s, key)
+	for i, name := range header {
+		if l.used[i] || isBlank(name) {
+			continue
+		}
+		if first := slices.IndexFunc(header, func(h string) bool { return loosely(h) == loosely(name) }); first < i && l.used[first] {
+			return l, invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(name))
+		}
+		return l, invalid("%s: the table has no column %s; its columns are %s; rename or remove the column, or name it with the option `key` if it holds the key",
+			Position(line, i+1), message.Quote(name), l.names())
+	}
+	for i, c := range l.columns {
+		if l.at[i] < 0 && !c.optional {
+			hint := "add it"
+			if c.role == keyPart && key == nil {
+				hint = "add it, or name the column that holds the key with the option `key`"
+			}
+			return l, invalid("line %d: the header lacks the column %s; %s", line, message.Quote(c.name), hint)
+		}
+	}
+	return l, nil
+}
+
+// matchBy assigns the free cells whose spelling fits exactly one free column. It leaves out the first skip columns.
+func (l *layout) matchBy(spell func(string) string, header []string, skip int) {
+	free := map[string][]int{}
+	for i := skip; i < len(l.columns); i++ {
+		if name := spell(l.columns[i].name); l.at[i] < 0 && name != "" {
+			free[name] = append(free[name], i)
+		}
+	}
+	for at, name := range header {
+		if c := free[spell(name)]; len(c) == 1 && !l.used[at] && l.at[c[0]] < 0 {
+			l.at[c[0]], l.used[at] = at, true
+			l.matches++
+		}
+	}
+}
+
+// matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
+func (l *layout) matchRest(header []string, s Schema, key []string) {
+	var unknown []int
+	for i, name := range header {
+		if !l.used[i] && !isBlank(name) {
+			unknown = append(unknown, i)
+		}
+	}
+	if l.matches == 0 || len(unknown) != 1 {
+		return
+	}
+	at, c, what := unknown[0], slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue }), "value"
+	if at == 0 && key == nil && l.at[0] < 0 && len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == "" {
+		c, what = 0, "key"
+	}
+	if c >= 0 && l.at[c] < 0 {
+		l.at[c], l.used[at] = at, true
+		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), what))
+	}
+}
+
+func (l *layout) names() string {
+	var all []string
+	for _, c := range l.columns[:len(l.columns)-1] {
+		all = append(all, message.Quote(c.name))
+	}
+	return strings.Join(all, ", ")
+}
+
+// checkKeyOption refuses an option that names more or fewer columns than the key has.
+func checkKeyOption(s Schema, key []string) error {
+	if want := max(len(s.Key.Columns), 1); key != nil && len(key) != want {
+		return invalid("the option `key` names %d columns, but the table's key has %d (%s)", len(key), want, s.Key)
+	}
+	return nil
+}

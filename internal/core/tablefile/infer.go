@@ -1,0 +1,239 @@
+package tablefile
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+// Definition is a table that fits a file.
+type Definition struct {
+	Keys       string          // the key type
+	Type       json.RawMessage // the value type
+	KeyColumns []string        // the value of Options.Key for reading the file
+}
+
+// Infer reads a whole file, and returns the definition of a table that can hold it. A column gets a type other than text only if
+// all its cells keep their meaning in that type.
+func Infer(r io.Reader, o Options) (Definition, error) {
+	in, err := open(r, o)
+	switch {
+	case err != nil:
+		return Definition{}, err
+	case in.empty:
+		return Definition{}, invalid("cannot create a table from an empty file; add a header")
+	case in.format == JSONLines:
+		return inferJSONLines(in, o)
+	}
+	return inferCSV(in, o)
+}
+
+// inferJSONLines gives the values the type any, because JSON values carry their own types.
+func inferJSONLines(in *input, o Options) (Definition, error) {
+	names := o.Key
+	if names == nil {
+		names = []string{keyName}
+	}
+	types := slices.Repeat([]string{"int"}, len(names))
+	err := in.eachLine(func(line []byte, number int) error {
+		object, err := parseObject(line, number)
+		for i, name := range names {
+			if n, ok := object[name].(json.Number); !ok || !isInt64(string(n)) {
+				types[i] = "text"
+			}
+		}
+		return err
+	})
+	return Definition{keyType(names, types), json.RawMessage(`"any"`), o.Key}, err
+}
+
+func isInt64(s string) bool {
+	_, err := strconv.ParseInt(s, 10, 64)
+	return err == nil && isPlainInteger(s)
+}
+
+// keyType names the key's columns as the file does, where the rules for names allow that.
+func keyType(names, types []string) string {
+	parts := slices.Clone(types)
+	for i, name := range names {
+		if name = strings.Join(strings.Fields(name), "_"); message.IsName(name) && roughly(name) != keyName {
+			parts[i] = name + ":" + types[i]
+		}
+	}
+	return strings.Join(parts, ",")
+}
+
+// evidence is what the cells of one column have in common.
+type evidence struct {
+	cells, blanks           int
+	plainInts, ints, floats int // cells that fit each type
+	bools, deadlines        int
+	numbers                 numbers
+}
+
+// identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
+var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[0-9]+){2,}$|^[0-9]+( [0-9]+)+$`)
+
+var floatType, _ = table.ParseType([]byte("float"))
+
+func (e *evidence) add(cell string, where func() string) {
+	if isBlank(cell) {
+		e.blanks++
+		return
+	}
+	seen := e.cells
+	e.cells++
+	s := strings.TrimSpace(cell)
+	if isInt64(s) {
+		e.plainInts, e.ints = e.plainInts+1, e.ints+1
+		if len(s) <= 15 {
+			e.floats++
+		}
+		return
+	}
+	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
+		e.bools++
+	}
+	if e.deadlines == seen {
+		if _, err := parseDeadline(s); err == nil {
+			e.deadlines++
+		}
+	}
+	if e.ints < seen && e.floats < seen || isPlainInteger(s) || identifier.MatchString(s) {
+		return
+	}
+	if e.numbers.commaFile && e.numbers.mark == "" && readNumber(s, ".") == "" { // "1,2" may be a list
+		return
+	}
+	if n := e.numbers.read(s, true, where); n != "" {
+		if isInt64(n) {
+			e.ints++
+		}
+		if _, err := floatType.Import(json.Number(n)); err == nil {
+			e.floats++
+		}
+	}
+}
+
+func (e *evidence) kind() string {
+	switch e.cells {
+	case 0:
+	case e.bools:
+		return "bool"
+	case e.ints:
+		return "int"
+	case e.floats:
+		return "float"
+	}
+	return "text"
+}
+
+func inferCSV(in *input, o Options) (d Definition, err error) {
+	header, err := in.guessHeader()
+	if err != nil {
+		return d, err
+	}
+	key, err := findKeyColumns(header, o.Key)
+	if err != nil {
+		return d, err
+	}
+	all := numbers{mark: o.Decimal, commaFile: header.delimiter == ','}
+	columns := slices.Repeat([]evidence{{numbers: all}}, len(header.cells))
+	for r := in.records(header); ; {
+		if err := r.next(); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return d, err
+		}
+		for i := range columns {
+			cell := ""
+			if i < len(r.cells) {
+				cell = r.cells[i]
+			}
+			columns[i].add(cell, func() string { return r.where(i) })
+		}
+	}
+	for i, e := range columns {
+		if kind := e.kind(); (kind == "int" || kind == "float") && !slices.Contains(key, i) {
+			all.merge(e.numbers)
+		}
+	}
+	if err := all.end(); err != nil {
+		return d, err
+	}
+	var types []string
+	for _, i := range key {
+		kind := "text"
+		if e := columns[i]; e.cells > 0 && e.plainInts == e.cells && (e.blanks == 0 || len(key) == 1) {
+			kind = "int"
+		}
+		d.KeyColumns, types = append(d.KeyColumns, header.cells[i]), append(types, kind)
+	}
+	d.Keys = keyType(d.KeyColumns, types)
+	d.Type, err = valueType(header, columns, key)
+	return d, err
+}
+
+// merge adds what another column has shown.
+func (n *numbers) merge(other numbers) {
+	n.point, n.comma = n.point || other.point, n.comma || other.comma
+	if n.open == nil {
+		n.open = other.open
+	}
+	if n.assumed == nil {
+		n.assumed = other.assumed
+	}
+}
+
+// findKeyColumns returns the indexes of the named columns. The default is the column called key, or else the first one.
+func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
+	if !slices.ContainsFunc(header.cells, func(name string) bool { return !isBlank(name) && !isNumeric(name) }) ||
+		filled(header.cells) == 2 && isNumeric(header.cells[len(header.cells)-1]) {
+		return nil, invalid("line %d: the row looks like data, not like a header; add a line that names the columns", header.line)
+	}
+	for _, name := range names {
+		i := findName(header.cells, name)
+		if i < 0 {
+			return nil, invalid("line %d: the header lacks the column %s, which the option `key` names", header.line, message.Quote(name))
+		}
+		key = append(key, i)
+	}
+	if key != nil {
+		return key, nil
+	}
+	i := slices.IndexFunc(header.cells, func(name string) bool { return roughly(name) == keyName })
+	if i < 0 {
+		i = slices.IndexFunc(header.cells, func(name string) bool { return !isBlank(name) })
+	}
+	return []int{max(i, 0)}, nil
+}
+
+func valueType(header sampledRow, columns []evidence, key []int) (json.RawMessage, error) {
+	fields := map[string]string{}
+	for i, name := range header.cells {
+		e := columns[i]
+		// Only in an export is this column the deadline. Elsewhere it is data, which must not make rows disappear.
+		isDeadline := i == len(header.cells)-1 && strings.TrimLeft(name, "_") == deadlineName && e.deadlines == e.cells && roughly(header.cells[key[0]]) == keyName
+		if isBlank(name) || slices.Contains(key, i) || isDeadline {
+			continue
+		}
+		name = strings.TrimSpace(strings.TrimRight(strings.TrimSpace(name), "?")) // which marks an optional field
+		if name == "" || name == "*" || fields[name] != "" {
+			return nil, invalid("%s: %s is not a valid field name, or appears twice; rename the column", Position(header.line, i+1), message.Quote(header.cells[i]))
+		}
+		if fields[name] = e.kind(); e.blanks > 0 {
+			fields[name] += "?"
+		}
+	}
+	if kind := fields[valueName]; len(fields) == 1 && kind != "" && !strings.HasSuffix(kind, "?") {
+		return table.FileJSON(kind)
+	}
+	return table.FileJSON(fields)
+}

@@ -1,0 +1,128 @@
+package tablefile
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
+
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// sampleSize is how much of a file's beginning decides its format, its delimiter and its header.
+const sampleSize = 64 << 10
+
+// input is a file as UTF-8.
+type input struct {
+	*bufio.Reader
+	sample   []byte // a copy of the beginning, with LF for each line end that is a CR
+	whole    bool   // the sample is the whole file
+	empty    bool   // the file has only white space
+	format   string
+	crEnds   bool   // lines end with a lone CR, as in old Macintosh files
+	encoding string // the legacy encoding that is being decoded, or ""
+}
+
+// signatures begin files that users mistake for CSV.
+var signatures = []struct{ prefix, problem string }{
+	{"PK\x03\x04", "the file is a spreadsheet workbook or a ZIP archive; save the sheet as CSV"},
+	{"\xd0\xcf\x11\xe0", "the file is an Excel workbook; save the sheet as CSV"},
+	{"\x1f\x8b", "the file is compressed with gzip; decompress it first"},
+	{"\x28\xb5\x2f\xfd", "the file is compressed with zstd; decompress it first"},
+}
+
+var jsonArray = regexp.MustCompile(`^\[\s*[{\]]`)
+
+// lookUpEncoding returns nil for the default: Unicode, in the form that the file shows.
+func lookUpEncoding(name string) (encoding.Encoding, error) {
+	if name == "" {
+		return nil, nil
+	}
+	e, err := htmlindex.Get(name)
+	if err != nil || e == encoding.Replacement {
+		return nil, invalid("unknown encoding %s: expected a name such as utf-8, windows-1252, windows-1251, macintosh, shift_jis or gbk", message.Quote(name))
+	}
+	if e == unicode.UTF8 {
+		return nil, nil
+	}
+	return e, nil
+}
+
+func open(r io.Reader, o Options) (*input, error) {
+	legacy, err := lookUpEncoding(o.Encoding)
+	if err != nil {
+		return nil, err
+	}
+	raw := bufio.NewReader(r)
+	head, err := raw.Peek(4)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	for _, s := range signatures {
+		if bytes.HasPrefix(head, []byte(s.prefix)) {
+			return nil, invalid("%s", s.problem)
+		}
+	}
+	in := &input{format: CSV}
+	if r = text.NewReader(raw); legacy != nil && !hasByteOrderMark(string(head)) {
+		r, in.encoding = legacy.NewDecoder().Reader(raw), o.Encoding
+	}
+	in.Reader = bufio.NewReaderSize(r, sampleSize)
+	sample, err := in.Peek(sampleSize)
+	if in.whole = errors.Is(err, io.EOF); err != nil && !in.whole {
+		return nil, err
+	}
+	in.sample = bytes.Clone(sample)
+	if i := bytes.IndexAny(sample, "\r\n"); i >= 0 && sample[i] == '\r' && (i+1 < len(sample) && sample[i+1] != '\n') {
+		in.crEnds, in.sample = true, bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
+	}
+	start := bytes.TrimSpace(sample)
+	switch {
+	case len(start) == 0:
+		in.empty = in.whole
+	case start[0] == '{':
+		in.format = JSONLines
+	case jsonArray.Match(start):
+		return nil, invalid("the file is a JSON array, but JSON Lines has one object on each line; convert it with jq -c '.[]'")
+	}
+	return in, nil
+}
+
+func hasByteOrderMark(head string) bool {
+	return strings.HasPrefix(head, "\ufeff") || strings.HasPrefix(head, "\xff\xfe") || strings.HasPrefix(head, "\xfe\xff")
+}
+
+// checkText refuses text that was not decoded correctly. Decoders of legacy encodings mark such places with U+FFFD.
+func (in *input) checkText(s string, line, column int) error {
+	if in.encoding != "" && strings.ContainsRune(s, utf8.RuneError) {
+		return invalid("%s: the text is not valid in the encoding %s; name another encoding, or save the file as UTF-8", Position(line, column), in.encoding)
+	}
+	if utf8.ValidString(s) {
+		return nil
+	}
+	at := len(s) - len(strings.TrimLeftFunc(s, func(r rune) bool { return r != utf8.RuneError }))
+	from := max(at-20, strings.LastIndexAny(s[:at], " ,;\t\"")+1)
+	word := s[from:min(len(s), at+20)]
+	if end := strings.IndexAny(word, " ,;\t\"\r\n"); end > 0 {
+		word = word[:end]
+	}
+	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding", Option: "encoding"}
+	for _, name := range []string{"windows-1252", "windows-1250", "windows-1251", "macintosh"} {
+		e, _ := htmlindex.Get(name)
+		decoded, _ := e.NewDecoder().String(word)
+		q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
+	}
+	return q
+}
+
+func rowTooLong(line int) error {
+	return invalid("line %d: the row is longer than the limit of %s; check it for a missing closing quote", line, message.SizeText(MaxRow))
+}

@@ -1,0 +1,317 @@
+package tablefile
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/table"
+	"dmalloc/message"
+)
+
+func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
+	if s.Type.IsDocument() {
+		text, err := s.Type.ToJSON(r.Value)
+		if err != nil {
+			return nil, err
+		}
+		var line bytes.Buffer // the body of an entry may have line breaks between its tokens
+		if err := json.Compact(&line, text); err != nil {
+			return nil, message.Errorf(message.Corrupt, "a stored document is corrupt: %v", err)
+		}
+		return append(append(b, escapeJSON(line.String())...), '\n'), nil
+	}
+	key, err := s.Key.Text(r.Key)
+	if err != nil {
+		return nil, err
+	}
+	value, err := s.Type.Export(r.Value)
+	if err != nil {
+		return nil, err
+	}
+	line := struct {
+		Key     string `json:"key"`
+		Value   any    `json:"value"`
+		Expires string `json:"expires,omitempty"`
+	}{Key: key, Value: value}
+	if r.Deadline != 0 {
+		line.Expires = string(appendDeadline(nil, r.Deadline))
+	}
+	text, err := safeJSON(line)
+	return append(append(b, text...), '\n'), err
+}
+
+// eachLine calls f with each line that is not blank.
+func (in *input) eachLine(f func(line []byte, number int) error) error {
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, MaxRow+1)
+	if in.crEnds {
+		lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+			if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
+				return i + 1, data[:i], nil
+			}
+			return bufio.ScanLines(data, atEOF)
+		})
+	}
+	number := 1
+	for ; lines.Scan() && lines.Err() == nil; number++ { // after a read error, the last line is incomplete
+		line := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")) // concatenated files have several marks
+		if len(bytes.TrimSpace(line)) == 0 {
+			continue
+		}
+		if err := in.checkText(string(line), number, 0); err != nil {
+			return err
+		}
+		if err := f(line, number); err != nil {
+			return err
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return rowTooLong(number)
+	}
+	return lines.Err()
+}
+
+var positionSuffix = regexp.MustCompile(` \(line \d+, column (\d+)\)`)
+
+// splitPosition separates a JSON error from its position, which counts from the beginning of a line or a cell.
+func splitPosition(err error) (problem string, column int) {
+	problem = err.Error()
+	all := positionSuffix.FindAllStringSubmatchIndex(problem, -1)
+	if all == nil {
+		return problem, 0
+	}
+	m := all[len(all)-1]
+	column, _ = strconv.Atoi(problem[m[2]:m[3]])
+	return problem[:m[0]] + problem[m[1]:], column
+}
+
+func lineError(err error, line int) error {
+	problem, column := splitPosition(err)
+	if strings.HasSuffix(problem, "unexpected end of the text") {
+		problem += "; each object must be on a single line"
+	}
+	return invalid("%s: %s", Position(line, column), problem)
+}
+
+func parseObject(line []byte, number int) (map[string]any, error) {
+	v, err := table.ParseFileJSON(line)
+	if err != nil {
+		return nil, lineError(err, number)
+	}
+	object, ok := v.(map[string]any)
+	if !ok {
+		return nil, invalid(`%s: expected a JSON object, such as {"key":"alice","value":100}`, Position(number, 1))
+	}
+	return object, nil
+}
+
+// memberColumn returns the column at which the value of a member of a valid line begins, or 1.
+func memberColumn(line []byte, name string) int {
+	d := json.NewDecoder(bytes.NewReader(line))
+	for _, err := d.Token(); err == nil && d.More(); {
+		member, _ := d.Token()
+		var value json.RawMessage
+		if err = d.Decode(&value); err == nil && member == name {
+			return 1 + len(bytes.Runes(line[:int(d.InputOffset())-len(value)]))
+		}
+	}
+	return 1
+}
+
+// isWrapped reports whether the first object of a file has the form that a Writer produces. Otherwise the objects are flat: each is
+// a value, with its key among its members.
+func isWrapped(first map[string]any, o Options) bool {
+	_, has := first[valueName]
+	return has && o.Key == nil && unknownMember(first) == ""
+}
+
+// unknownMember returns a member that a wrapped row cannot have, or "". The rows of a listing can be imported, too.
+func unknownMember(object map[string]any) (first string) {
+	for name := range object {
+		switch name {
+		case keyName, valueName, deadlineName, "version", "type", "size":
+		default:
+			if q := message.Quote(name); first == "" || q < first {
+				first = q
+			}
+		}
+	}
+	return first
+}
+
+// jsonReader converts lines to rows.
+type jsonReader struct {
+	schema  Schema
+	wrapped bool
+	key     []string // the members that hold the key of a flat object
+	line    []byte
+	number  int
+}
+
+func readJSONLines(in *input, s Schema, o Options, f func(Row) error) error {
+	if err := checkKeyOption(s, o.Key); err != nil {
+		return err
+	}
+	r := &jsonReader{schema: s, key: o.Key}
+	for _, c := range columnsOf(s) {
+		if o.Key == nil && c.role == keyPart && !s.Key.Content {
+			r.key = append(r.key, c.name)
+		}
+	}
+	first := true
+	return in.eachLine(func(line []byte, number int) (err error) {
+		var row Row
+		if r.line, r.number = line, number; s.Type.IsDocument() {
+			row, err = r.document()
+		} else {
+			var object map[string]any
+			if object, err = parseObject(line, number); err != nil {
+				return err
+			}
+			if first {
+				first, r.wrapped = false, isWrapped(object, o)
+			}
+			row, err = r.row(object)
+		}
+		if err != nil {
+			return err
+		}
+		return f(row)
+	})
+}
+
+func (r *jsonReader) errorAt(member string, err error) error {
+	return fmt.Errorf("%s: %w", Position(r.number, memberColumn(r.line, member)), err)
+}
+
+func (r *jsonReader) row(object map[string]any) (row Row, err error) {
+	row.Line = r.number
+	var value any = object
+	if r.wrapped {
+		value, err = r.unwrap(object, &row)
+	} else {
+		row.Key, err = r.takeKey(object)
+	}
+	if err != nil {
+		return row, err
+	}
+	if row.Value, err = r.schema.Type.Import(value); err != nil {
+		return row, r.blame(err)
+	}
+	return row, row.complete(r.schema)
+}
+
+// blame finds the member that made a value invalid.
+func (r *jsonReader) blame(err error) error {
+	if r.wrapped {
+		return r.errorAt(valueName, err)
+	}
+	object, _ := parseObject(r.line, r.number) // again, because Import has modified the first result
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		if t := r.schema.Type.Field(name); t != nil && object[name] != nil {
+			if _, wrong := t.Import(object[name]); wrong != nil {
+				return r.errorAt(name, fmt.Errorf("field %s: %w", message.Quote(name), wrong))
+			}
+		}
+	}
+	return fmt.Errorf("line %d: %w", r.number, err)
+}
+
+func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err error) {
+	value, has := object[valueName]
+	if name := unknownMember(object); name != "" {
+		return nil, invalid(`line %d: unknown member %s; a row has "key", "value" and optionally "expires"`, r.number, name)
+	}
+	if !has {
+		return nil, invalid(`line %d: the member "value" is missing; add it`, r.number)
+	}
+	switch key := object[keyName]; {
+	case r.schema.Key.Content && (key == nil || key == ""):
+	case key == nil:
+		return nil, invalid(`line %d: the member "key" is missing; add it`, r.number)
+	default:
+		if row.Key, err = r.parseKey(key); err != nil {
+			return nil, r.errorAt(keyName, err)
+		}
+	}
+	if expires := object[deadlineName]; expires != nil {
+		if row.Deadline, err = parseDeadline(fmt.Sprint(expires)); err != nil {
+			return nil, r.errorAt(deadlineName, err)
+		}
+	}
+	return value, nil
+}
+
+// takeKey returns the key of a flat object, and removes the members that are not also fields of the value.
+func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
+	if r.key == nil {
+		return nil, nil
+	}
+	parts := make([]any, len(r.key))
+	for i, name := range r.key {
+		if parts[i] = object[name]; parts[i] == nil {
+			return nil, invalid("line %d: the member %s is missing; add it, or name the member that holds the key with the option `key`", r.number, message.Quote(name))
+		}
+	}
+	var v any = parts
+	if len(parts) == 1 {
+		v = parts[0]
+	}
+	if key, err = r.parseKey(v); err != nil {
+		return nil, r.errorAt(r.key[0], err)
+	}
+	for _, name := range r.key {
+		if r.schema.Type.Field(name) == nil {
+			delete(object, name)
+		}
+	}
+	return key, nil
+}
+
+func (r *jsonReader) parseKey(v any) ([]byte, error) {
+	switch v := v.(type) {
+	case string:
+		return r.schema.Key.Parse(v)
+	case json.Number:
+		return r.schema.Key.Parse(string(v))
+	case []any:
+		if text, err := table.FileJSON(v); err == nil && len(r.schema.Key.Columns) > 1 {
+			return r.schema.Key.Parse(string(text))
+		}
+	}
+	return nil, invalid("the key must be a string or a number, or a list of them if it has several columns")
+}
+
+// document checks everything that a put of the document would check.
+func (r *jsonReader) document() (row Row, err error) {
+	d, err := document.Parse(r.line)
+	if err != nil {
+		return row, lineError(err, r.number)
+	}
+	if d.ID == "" {
+		return row, invalid(`line %d: the member "_id" is missing; add the document's ID`, r.number)
+	}
+	if _, _, err := document.SplitName("namespace/" + d.ID); err != nil {
+		return row, r.errorAt("_id", err)
+	}
+	drawn := 0
+	signed := document.Sign(d.Copy(), nil, func() string { drawn++; return fmt.Sprintf("x%011d", drawn) }) // as long as real IDs
+	if err = signed.Check(); err == nil {
+		_, err = document.Put(nil, signed)
+	}
+	if err != nil {
+		return row, lineError(err, r.number)
+	}
+	row = Row{Value: r.line, Line: r.number}
+	row.Key, err = r.schema.Key.Encode(d.ID)
+	return row, err
+}

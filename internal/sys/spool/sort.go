@@ -1,0 +1,155 @@
+package spool
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"container/heap"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"slices"
+)
+
+const (
+	// runMemory is how much a Sorter collects before it writes a sorted run.
+	runMemory = 8 << 20
+	// mergeMemory is shared by the read buffers of all runs, of which each gets at least minBuffer.
+	mergeMemory = 4 << 20
+	minBuffer   = 1 << 10
+	maxBuffer   = 64 << 10
+	recordSize  = 12
+)
+
+// record locates a key and the value after it in the Sorter's buffer.
+type record struct{ at, key, value uint32 }
+
+// Sorter sorts pairs of a key and a value by key. Pairs with equal keys keep their order. The zero value is empty. It must be closed.
+type Sorter struct {
+	buffer  []byte
+	records []record
+	file    File
+	ends    []int64 // of the runs in file
+	memory  int     // replaces runMemory in tests
+}
+
+// Add copies a pair. The value is the concatenation of its parts.
+func (s *Sorter) Add(key []byte, value ...[]byte) error {
+	at := len(s.buffer)
+	s.buffer = append(s.buffer, key...)
+	for _, part := range value {
+		s.buffer = append(s.buffer, part...)
+	}
+	s.records = append(s.records, record{uint32(at), uint32(len(key)), uint32(len(s.buffer) - at - len(key))})
+	if len(s.buffer)+recordSize*len(s.records) < cmp.Or(s.memory, runMemory) {
+		return nil
+	}
+	return s.writeRun()
+}
+
+func (s *Sorter) writeRun() error {
+	if len(s.records) == 0 {
+		return nil
+	}
+	slices.SortFunc(s.records, func(a, b record) int {
+		if c := bytes.Compare(s.buffer[a.at:a.at+a.key], s.buffer[b.at:b.at+b.key]); c != 0 {
+			return c
+		}
+		return cmp.Compare(a.at, b.at)
+	})
+	w := bufio.NewWriterSize(&s.file, maxBuffer)
+	for _, r := range s.records { // Flush reports the first error
+		_, _ = w.Write(binary.AppendUvarint(binary.AppendUvarint(w.AvailableBuffer(), uint64(r.key)), uint64(r.value)))
+		_, _ = w.Write(s.buffer[r.at : r.at+r.key+r.value])
+	}
+	err := w.Flush()
+	s.buffer, s.records, s.ends = s.buffer[:0], s.records[:0], append(s.ends, s.file.Size())
+	return err
+}
+
+// Each calls f with all pairs in order, until f fails. The slices are valid until f returns. Each can be called again.
+func (s *Sorter) Each(f func(key, value []byte) error) error {
+	if err := s.writeRun(); err != nil {
+		return err
+	}
+	s.buffer, s.records = nil, nil
+	var runs cursors
+	var begin int64
+	for i, end := range s.ends {
+		c := &cursor{run: i, in: bufio.NewReaderSize(s.file.Section(begin, end-begin), min(max(mergeMemory/len(s.ends), minBuffer), maxBuffer))}
+		if err := c.advance(); err != nil {
+			return readError(err)
+		}
+		runs, begin = append(runs, c), end
+	}
+	heap.Init(&runs)
+	var value []byte
+	for len(runs) > 0 {
+		c := runs[0]
+		value = slices.Grow(value[:0], c.valueSize)[:c.valueSize]
+		if _, err := io.ReadFull(c.in, value); err != nil {
+			return readError(err)
+		}
+		if err := f(c.key, value); err != nil {
+			return err
+		}
+		switch err := c.advance(); err {
+		case nil:
+			heap.Fix(&runs, 0)
+		case io.EOF:
+			heap.Pop(&runs)
+		default:
+			return readError(err)
+		}
+	}
+	return nil
+}
+
+func readError(err error) error { return fmt.Errorf("cannot read a temporary file: %v", err) }
+
+// Close releases the pairs, and leaves the Sorter empty.
+func (s *Sorter) Close() {
+	s.file.Close()
+	s.buffer, s.records, s.ends = nil, nil, nil
+}
+
+// cursor is the next pair of a run. Its value is still unread, so that large values take memory only one at a time.
+type cursor struct {
+	run       int
+	in        *bufio.Reader
+	key       []byte
+	valueSize int
+}
+
+func (c *cursor) advance() error {
+	keySize, err := binary.ReadUvarint(c.in)
+	if err != nil {
+		return err
+	}
+	valueSize, err := binary.ReadUvarint(c.in)
+	if err == nil {
+		c.key, c.valueSize = slices.Grow(c.key[:0], int(keySize))[:keySize], int(valueSize)
+		_, err = io.ReadFull(c.in, c.key)
+	}
+	if err == io.EOF {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// cursors is a heap with the smallest key on top.
+type cursors []*cursor
+
+func (h cursors) Len() int      { return len(h) }
+func (h cursors) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *cursors) Push(x any)   { *h = append(*h, x.(*cursor)) }
+
+func (h cursors) Less(i, j int) bool {
+	return cmp.Or(bytes.Compare(h[i].key, h[j].key), h[i].run-h[j].run) < 0
+}
+
+func (h *cursors) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
