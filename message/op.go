@@ -173,6 +173,8 @@ const (
 
 	TABLEMOVE // directory: step Value of the move of a table's slots that Data describes
 
+	PIN // do step Value with a point-in-time view of a range of the keys of Company: see PinOpen
+
 	opEnd
 )
 
@@ -234,6 +236,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	SCAN:      unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	REFRESH:   unlogged("REFRESH", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	FEED:      unlogged("FEED", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	PIN:       unlogged("PIN", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	SEEK:      unlogged("SEEK", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Receipts.

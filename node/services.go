@@ -4,6 +4,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/server/job"
 	"dmalloc/internal/server/job/dispatch"
+	"dmalloc/internal/server/keyviews"
 	"dmalloc/internal/server/naming"
 	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/service"
@@ -46,6 +47,7 @@ func (n *Node) openServices() (err error) {
 		n.runs.RecoveryService(),
 		n.names.Service(n.documents.Change),
 		jobs.Service(),
+		keyviews.New(host{n}),
 		n.statusWatch.Service(),
 		n.newDiscovery().Service(),
 		orders,

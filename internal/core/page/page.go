@@ -170,20 +170,30 @@ func (s *Store) All() iter.Seq2[uint64, []byte] { return all(s, s.book, s.top) }
 
 // ReadAt fills p. What was never written is zero.
 func (s *Store) ReadAt(off uint64, p []byte) {
-	if s.book != nil {
-		s.book.ahead(s.top, off/size, uint64(len(p))/size)
+	readAt(s.book, s.top, off, p)
+	runtime.KeepAlive(s)
+}
+
+// ReadAt fills p with the bytes as they were.
+func (s *Snapshot) ReadAt(off uint64, p []byte) {
+	readAt(s.lender(), s.top, off, p)
+	runtime.KeepAlive(s)
+}
+
+func readAt(b *book, top []*chunk, off uint64, p []byte) {
+	if b != nil {
+		b.ahead(top, off/size, uint64(len(p))/size)
 	}
 	for len(p) > 0 {
 		at := off % size
 		n := min(uint64(len(p)), size-at)
-		if page := find(s.top, off/size); page != nil {
+		if page := find(top, off/size); page != nil {
 			copy(p[:n], page[at:])
 		} else {
 			clear(p[:n])
 		}
 		p, off = p[n:], off+n
 	}
-	runtime.KeepAlive(s)
 }
 
 // WriteAt writes p, all of it or, where it would leave the window, nothing.

@@ -1,0 +1,120 @@
+package kv
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied.
+	bulkItems = 2048
+	// bulkBytes limits one batch, unless it is a single key, and bulkMemory limits one batch for each company together.
+	bulkBytes  = message.MaxData / 2
+	bulkMemory = 4 << 20
+	// itemOverhead is at least what the encoding of a SetKey adds to its key and value.
+	itemOverhead = 32
+)
+
+// BulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
+// must be called from one goroutine.
+type BulkWriter struct {
+	st       *Store
+	schema   *Schema
+	ctx      context.Context
+	patience time.Duration
+	batches  map[message.CompanyID]*batch
+	size     int // of a full batch, in bytes
+	senders  sync.WaitGroup
+	written  atomic.Uint64
+	failure  atomic.Pointer[error]
+}
+
+// batch collects the next keys of a company while the previous ones are being sent.
+type batch struct {
+	items   []message.Item
+	data    []byte // the memory of their keys and values
+	sending chan struct{}
+}
+
+// NewBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
+func (st *Store) NewBulkWriter(ctx context.Context, s *Schema, patience time.Duration) *BulkWriter {
+	return &BulkWriter{st: st, schema: s, ctx: ctx, patience: patience, batches: map[message.CompanyID]*batch{},
+		size: min(bulkBytes, bulkMemory/len(s.CompanyIDs()))}
+}
+
+// Put copies a SetKey item into a batch. It returns the first error of any earlier batch.
+func (w *BulkWriter) Put(x message.Item) error {
+	c := w.schema.CompanyOf(x.Key)
+	b := w.batches[c]
+	if b == nil {
+		b = &batch{sending: make(chan struct{}, 1)}
+		w.batches[c] = b
+	}
+	if len(b.data)+len(x.Key)+len(x.Data)+itemOverhead*len(b.items) > w.size {
+		w.flush(c, b)
+	}
+	at := len(b.data)
+	b.data = append(append(b.data, x.Key...), x.Data...)
+	x.Key, x.Data = b.data[at:at+len(x.Key)], b.data[at+len(x.Key):]
+	if b.items = append(b.items, x); len(b.items) == bulkItems || len(b.data) >= w.size {
+		w.flush(c, b)
+	}
+	return w.err()
+}
+
+// flush waits for the company's previous batch, and starts sending this one.
+func (w *BulkWriter) flush(c message.CompanyID, b *batch) {
+	if len(b.items) == 0 {
+		return
+	}
+	items := b.items
+	b.items, b.data = make([]message.Item, 0, len(items)), make([]byte, 0, min(len(b.data), w.size))
+	b.sending <- struct{}{}
+	w.senders.Go(func() {
+		defer func() { <-b.sending }()
+		if w.err() != nil {
+			return
+		}
+		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
+		defer cancel()
+		if err := w.send(ctx, w.schema, c, items); err != nil {
+			w.failure.CompareAndSwap(nil, &err)
+		}
+	})
+}
+
+func (w *BulkWriter) send(ctx context.Context, s *Schema, c message.CompanyID, items []message.Item) error {
+	marker := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
+	_, _, err := w.st.changeChecked(ctx, c, s, slices.Concat([]message.Item{marker}, items))
+	switch message.CodeOf(err) {
+	case message.Done:
+		w.written.Add(uint64(len(items)))
+	case message.OutOfMemory:
+		return message.Errorf(message.OutOfMemory, "company %s is full; free some space or add nodes (`companies` shows the usage)", c)
+	}
+	return err
+}
+
+func (w *BulkWriter) err() error {
+	if err := w.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Written returns the number of keys whose batches were acknowledged.
+func (w *BulkWriter) Written() uint64 { return w.written.Load() }
+
+// Close sends the remaining keys, and waits for all batches. It returns the first error of any batch.
+func (w *BulkWriter) Close() error {
+	for c, b := range w.batches {
+		w.flush(c, b)
+	}
+	w.senders.Wait()
+	return w.err()
+}

@@ -1,0 +1,257 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// To read a whole table as of one instant, a client locks the table in all companies, has each leader open a copy-on-write view
+// (PIN), and unlocks. Writers wait only for these round trips, however large the table is. A move of slots consists of
+// transactions, so the views hold each key exactly once.
+
+const (
+	// firstLockLimit ends an attempt that cannot lock or pin some company, so that writers in the others go on. It doubles with
+	// each attempt, for clusters with slow links.
+	firstLockLimit = time.Second
+	// pinBackoff is the mean pause between attempts.
+	pinBackoff = 100 * time.Millisecond
+	// parallelReads is the number of pages that are requested at once.
+	parallelReads = 2
+	// mostRestarts is how often a read begins again because a node lost its view.
+	mostRestarts = 3
+)
+
+// RowSink receives the rows of a table, in no particular order. Calls do not overlap.
+type RowSink interface {
+	// Reset discards all rows that were added. It is also called before the first one.
+	Reset()
+	// Add takes rows with their values.
+	Add(rows []message.Row) error
+}
+
+// FindAny returns the schema of a table or a namespace in d.
+func (st *Store) FindAny(d *message.Directory, name string) (*Schema, error) {
+	if t := d.Table(name); t != nil && t.Pager != nil {
+		return st.FindNamespace(d, name)
+	}
+	return st.FindTable(d, name)
+}
+
+// ReadAll passes all rows that a table had at one instant to sink, and returns a schema that describes them. It reads the
+// snapshot in ctx if there is one; ctx must not carry a transaction. patience limits each step, but not the whole call.
+func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration, sink RowSink) (*Schema, error) {
+	if SnapshotOf(ctx) != nil {
+		return s, st.readSnapshot(ctx, s, sink)
+	}
+	for restarts := 0; ; restarts++ {
+		sink.Reset()
+		v := &pinnedViews{st: st, schema: s, token: rand.Uint64(), nodes: map[message.CompanyID]message.NodeID{}}
+		err := v.open(ctx, patience)
+		if err == nil {
+			err = v.read(ctx, patience, sink)
+		}
+		v.close(ctx)
+		if !errors.As(err, new(lostView)) || restarts == mostRestarts {
+			return v.schema, err
+		}
+	}
+}
+
+func (st *Store) readSnapshot(ctx context.Context, s *Schema, sink RowSink) error {
+	sink.Reset()
+	for r := s.SpaceRange(SpaceKeys); r.From != nil; {
+		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage, Values: true})
+		if err == nil {
+			err = sink.Add(page.Rows)
+		}
+		if err != nil {
+			return err
+		}
+		r.From = page.Next
+	}
+	return nil
+}
+
+// lostView is the failure of a node that has a view.
+type lostView struct{ error }
+
+func (e lostView) Unwrap() error { return e.error }
+
+// pinnedViews are the views of one table in all its companies.
+type pinnedViews struct {
+	st     *Store
+	schema *Schema
+	token  uint64
+
+	mu    sync.Mutex
+	nodes map[message.CompanyID]message.NodeID
+}
+
+func (v *pinnedViews) request(c message.CompanyID, step uint64, data []byte) *message.Message {
+	m := message.New(message.PIN)
+	m.Company, m.Token, m.Value, m.Data = c, v.token, step, data
+	return m
+}
+
+// open tries until all views belong to one instant.
+func (v *pinnedViews) open(caller context.Context, patience time.Duration) error {
+	ctx, cancel := context.WithTimeout(caller, patience)
+	defer cancel()
+	for limit := firstLockLimit; ; limit = min(2*limit, patience) {
+		// These scans find an unavailable company before anything is locked, and make leaders write live documents to the log.
+		r := v.schema.SpaceRange(SpaceKeys)
+		if err := wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
+			_, err := v.st.ScanCompany(ctx, v.schema, c, r.From, r.Before, 1)
+			return err
+		}); err != nil {
+			return err
+		}
+		ok, err := v.pinAll(ctx, r, limit)
+		if ok {
+			if ok, err = v.confirm(ctx); ok || err != nil {
+				return err
+			}
+		}
+		switch message.CodeOf(err) {
+		case message.Done, message.Timeout, message.Unavailable:
+		case message.OutOfMemory:
+			err, limit = message.Errorf(message.Busy, "%v; try again when one of them has finished", err), firstLockLimit/2
+		default:
+			return err
+		}
+		v.close(ctx)
+		if !wait.Sleep(ctx, rand.N(2*pinBackoff)) {
+			if err == nil || caller.Err() != nil {
+				err = rpc.Expired(ctx, "locking the table", "nothing was changed")
+			}
+			return err
+		}
+	}
+}
+
+// pinAll opens the views. ok is false if they may not belong to one instant.
+func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) (ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	companies, whole := v.schema.CompanyIDs(), r.check(digest(nil), 0)
+	checks := rangeChecks{}
+	for _, c := range companies {
+		checks.add(c, whole)
+	}
+	pin := func() (rangeChecks, error) {
+		return checks, wait.Each(companies, func(c message.CompanyID) error {
+			return awaitPrepared(ctx, func() error {
+				a, err := v.st.SendTxPart(ctx, c, v.request(c, message.PinOpen, checks[c]))
+				if err == nil {
+					v.mu.Lock()
+					defer v.mu.Unlock()
+					v.nodes[c] = message.NodeID(a.Value)
+				}
+				return err
+			})
+		})
+	}
+	if len(companies) == 1 { // one view is atomic
+		_, err = pin()
+		return err == nil, err
+	}
+	return v.st.readLocked(ctx, v.schema, r, pin)
+}
+
+// confirm checks that the table was not being dropped when the views were opened, and that it had no other companies.
+func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
+	s := v.schema
+	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
+		marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
+		if err == nil && marker.Version != 0 && marker.Kind == markerDropped {
+			return s.droppedError()
+		}
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	d, err := v.st.Decided(ctx)
+	if err != nil {
+		return false, err
+	}
+	now, err := v.st.FindAny(d, s.Name)
+	if err != nil {
+		return false, err
+	}
+	v.schema = now
+	return now.ID == s.ID && slices.Equal(now.CompanyIDs(), s.CompanyIDs()), nil
+}
+
+// read takes pages from all views in turn, which keeps each of them from expiring.
+func (v *pinnedViews) read(ctx context.Context, patience time.Duration, sink RowSink) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	turns := make(chan struct{}, parallelReads)
+	var first error
+	_ = wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
+		for from := []byte{}; from != nil; {
+			turns <- struct{}{}
+			rows, next, err := v.page(ctx, c, from, patience)
+			v.mu.Lock()
+			if err == nil && first == nil {
+				err = sink.Add(rows)
+			}
+			if from = next; err != nil && first == nil {
+				first = err
+				cancel(err)
+			}
+			v.mu.Unlock()
+			<-turns
+		}
+		return nil
+	})
+	return first
+}
+
+// page returns the rows that begin at from. next is nil at the end, and with an error.
+func (v *pinnedViews) page(caller context.Context, c message.CompanyID, from []byte, patience time.Duration) (rows []message.Row, next []byte, err error) {
+	ctx, cancel := context.WithTimeout(caller, patience)
+	defer cancel()
+	a, err := rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
+	for message.CodeOf(err) == message.Busy && wait.Sleep(ctx, rand.N(conflictBackoff)) {
+		a, err = rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
+	}
+	switch {
+	case caller.Err() != nil:
+		return nil, nil, rpc.Expired(caller, "reading the table", "nothing was changed")
+	case err != nil:
+		return nil, nil, lostView{message.Errorf(message.Unavailable, "cannot read the keys of company %s: %v; run `status` to check the cluster, then try again", c, err)}
+	}
+	if rows, err = message.ParseScanRows(message.ScanValues, a.Data); a.Length == 1 && len(rows) > 0 {
+		next = message.KeyAfter(rows[len(rows)-1].Key)
+	}
+	return rows, next, err
+}
+
+// close releases the views, even if ctx has ended. Those that it misses expire.
+func (v *pinnedViews) close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for c, node := range v.nodes {
+		wg.Go(func() {
+			for {
+				_, err := rpc.AskNode(ctx, v.st, node, v.request(c, message.PinClose, nil))
+				if message.CodeOf(err) != message.Busy || !wait.Sleep(ctx, rand.N(conflictBackoff)) {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	clear(v.nodes)
+}

@@ -1,0 +1,11 @@
+// Package keyviews serves PIN: point-in-time views of a range of a company's keys, from which an export reads while writers go on.
+//
+// A view is a copy-on-write capture of the leader's state. It costs nothing when it is opened, and then retains whatever writers
+// replace. It stays on its node if the leadership moves, and is lost with the process.
+//
+//	KEYVIEWS1  A view contains every change that was committed before it was requested.
+//	KEYVIEWS2  A node keeps at most mostViews views of each company, and releases a view that has not been read for idleLimit.
+//
+// The client makes the views of several companies agree: see Store.ReadAll in client/internal/kv. Each request has a goroutine, and
+// their number is bounded.
+package keyviews
