@@ -1,0 +1,18 @@
+// Package transfer imports and exports tables and namespaces as CSV and JSON Lines.
+//
+// Programs use it through package client: a client.Heap has all methods of [TransferClient].
+//
+// Both directions pass their rows through an external sort, so they need temporary disk space and a fixed amount of memory:
+//
+//	export   views of all companies at one instant ──▶ sort ──▶ file
+//	import   file ──▶ check and encode ──▶ sort ──▶ find duplicates ──▶ batches to all companies
+//
+// The package keeps these invariants:
+//
+//	TRANSFER1  An export writes its first byte only when it has all rows. A slow reader therefore holds nothing in the cluster, and a
+//	           failure of the cluster never truncates the output.
+//	TRANSFER2  An import changes nothing, and creates no table, unless the whole file is valid.
+//	TRANSFER3  An import sets each key to what the file says, unconditionally. Repeating it after a failure completes it.
+//
+// The formats are in internal/core/tablefile. Package client/internal/kv reads the views (readall.go) and sends the batches (bulk.go).
+package transfer

@@ -1,0 +1,135 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/tables"
+	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/sys/spool"
+	"dmalloc/message"
+)
+
+// ExportOptions configures an export. The zero value is valid.
+type ExportOptions struct {
+	Format   string              // "csv" or "jsonl"; the default is CSV for a table, and JSON Lines for a namespace
+	Timeout  time.Duration       // how long each step may wait for the cluster; the default is 30 s
+	Progress func(string)        // is told how far the export is; calls do not overlap
+	Begin    func(format string) // is called when all rows have been read, before the first write
+}
+
+// Exported describes a finished export.
+type Exported struct {
+	Format string `json:"format"`
+	Keys   uint64 `json:"keys"` // or documents
+	Bytes  uint64 `json:"bytes"`
+}
+
+// ExportTable writes all keys of a table, or all documents of a namespace, to w in key order. They are from one instant during the
+// call, or from the snapshot if ctx comes from client.WithPast. Writers wait for a few round trips, however large the table is.
+//
+// The rows pass through a temporary file, and nothing is written to w until all have been read. ExportTable refuses a transaction,
+// and a content-addressed table that has a value of more than message.MaxValue bytes.
+func (tc TransferClient) ExportTable(ctx context.Context, name string, w io.Writer, o ExportOptions) (e Exported, err error) {
+	if tc.store.InTx(ctx) {
+		return e, message.Errorf(message.InvalidArgument, "cannot export inside a transaction; export before it begins or after it ends")
+	}
+	st, timeout := idempotency.Unkeyed(tc.store), cmp.Or(o.Timeout, defaultTimeout)
+	d, err := tc.catalog(ctx, timeout)
+	if err != nil {
+		return e, err
+	}
+	if d.Table(name) == nil && kv.SnapshotOf(ctx) != nil {
+		return e, message.Errorf(message.Missing, "table %s does not exist in the snapshot", message.Quote(name))
+	}
+	s, err := st.FindAny(d, name)
+	if err != nil {
+		return e, err
+	}
+	if e.Format, err = tablefile.FormatFor(o.Format, fileSchema(s)); err != nil {
+		return e, err
+	}
+	rows := &collector{ctx: ctx, name: name, progress: orIgnore(o.Progress)}
+	defer rows.Reset()
+	if s, err = st.ReadAll(ctx, s, timeout, rows); err != nil {
+		return e, err
+	}
+	if o.Begin != nil {
+		o.Begin(e.Format)
+	}
+	out := &countingWriter{w: w}
+	err = rows.writeTo(out, e.Format, fileSchema(s))
+	e.Keys, e.Bytes = rows.count, out.n
+	return e, err
+}
+
+// collector is the kv.RowSink of an export.
+type collector struct {
+	ctx       context.Context
+	name      string
+	progress  func(string)
+	sorter    spool.Sorter
+	count     uint64
+	deadlines bool
+}
+
+func (c *collector) Reset() {
+	c.sorter.Close()
+	c.count, c.deadlines = 0, false
+}
+
+func (c *collector) Add(rows []message.Row) error {
+	var head []byte
+	for _, r := range rows {
+		key := r.Key[message.TableID+1:]
+		if tables.IsChunked(r.Kind) {
+			return message.Errorf(message.Unsupported, "cannot export table %s: the value of key %x is larger than the limit of %d bytes for a row; "+
+				"save large values with `kv get`, or the whole heap with `snap save`", c.name, key, message.MaxValue)
+		}
+		head = appendHead(head[:0], tablefile.Row{Deadline: int64(r.Deadline)})
+		if err := c.sorter.Add(key, head, r.Value); err != nil {
+			return err
+		}
+		c.deadlines = c.deadlines || r.Deadline != 0
+	}
+	c.count += uint64(len(rows))
+	c.progress(fmt.Sprintf("%d rows read", c.count))
+	return stopped(c.ctx)
+}
+
+func (c *collector) writeTo(out io.Writer, format string, s tablefile.Schema) error {
+	w, err := tablefile.NewWriter(out, format, s, c.deadlines)
+	if err != nil {
+		return err
+	}
+	var p pacer
+	err = c.sorter.Each(func(key, value []byte) error {
+		if p.due(len(value)) {
+			c.progress(fmt.Sprintf("%d of %d rows written", p.rows, c.count))
+			if err := stopped(c.ctx); err != nil {
+				return err
+			}
+		}
+		return w.Write(sortedRow(key, value))
+	})
+	if err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+type countingWriter struct {
+	w io.Writer
+	n uint64
+}
+
+func (c *countingWriter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	c.n += uint64(n)
+	return n, err
+}

@@ -1,0 +1,300 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/sys/spool"
+	"dmalloc/message"
+)
+
+type (
+	// Question is the error of a file that can be read in more than one way. It names the option that resolves it.
+	Question = tablefile.Question
+	// Choice is a possible answer to a Question.
+	Choice = tablefile.Choice
+)
+
+// ImportOptions configures an import. The zero value is valid.
+type ImportOptions struct {
+	Create   bool     // if the table does not exist, create it with types that fit the file
+	Key      []string // the columns that hold the key, if they do not have the table's names for it
+	Decimal  string   // the decimal mark of numbers in CSV: "point" or "comma"
+	Encoding string   // the encoding of a file that is not Unicode, such as "windows-1252"
+
+	// Ask returns the value of the option that a question names. Without it, the import fails with the question.
+	Ask      func(*Question) (string, error)
+	Timeout  time.Duration // how long each step may wait for the cluster; the default is 30 s
+	Progress func(string)  // is told how far the import is; calls do not overlap
+}
+
+// Imported describes an import.
+type Imported struct {
+	Keys    uint64         `json:"keys"`              // the keys or documents that were written
+	Expired uint64         `json:"expired"`           // the rows that were skipped because their deadline had passed
+	Created *message.Table `json:"created,omitempty"` // the table, if the import created it
+	Notes   []string       `json:"notes,omitempty"`   // how the file was understood, where that was not obvious
+}
+
+// ImportTable sets keys of a table, or documents of a namespace, to the rows of a CSV or JSON Lines file. Other keys stay as they are.
+//
+// It checks the whole file first, through a temporary file, and changes nothing if a row is invalid. The writes are not one
+// transaction: after a failure, at least the returned number of keys have been written, and importing the file again completes the
+// rest. Under an idempotency key (client.Heap.Idempotent), repeating an import that has succeeded changes nothing.
+//
+// ImportTable refuses a transaction or a snapshot.
+func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Reader, o ImportOptions) (Imported, error) {
+	switch {
+	case tc.store.InTx(ctx):
+		return Imported{}, message.Errorf(message.InvalidArgument, "cannot import inside a transaction; import before it begins or after it ends")
+	case kv.SnapshotOf(ctx) != nil:
+		return Imported{}, kv.ErrSnapshot
+	}
+	o.Timeout, o.Progress = cmp.Or(o.Timeout, defaultTimeout), orIgnore(o.Progress)
+	im := &importer{TransferClient: tc, ctx: ctx, name: name, options: o, source: source{ctx: ctx, progress: o.Progress},
+		file: tablefile.Options{Encoding: o.Encoding, Decimal: o.Decimal}}
+	defer im.source.copy.Close()
+	defer im.sorter.Close()
+	if len(o.Key) > 0 {
+		im.file.Key = o.Key
+	}
+	if err := im.file.Check(); err != nil {
+		return Imported{}, err
+	}
+	if idempotency.CanPin(tc.store) {
+		return im.runOnce(r)
+	}
+	if err := im.findTable(); err != nil { // before a long upload
+		return Imported{}, err
+	}
+	if err := im.source.open(r); err != nil {
+		return Imported{}, unchanged(err)
+	}
+	return im.run()
+}
+
+// importer is the state of one import.
+type importer struct {
+	TransferClient
+	ctx     context.Context
+	name    string
+	options ImportOptions
+	file    tablefile.Options // with the answers to questions
+	source  source
+
+	schema     *kv.Schema    // nil until the table exists
+	definition message.Table // of the table to create
+	capacity   uint64        // of the whole heap
+
+	sorter    spool.Sorter
+	rows      uint64 // in sorter
+	deadlines bool   // some of them have one
+	result    Imported
+}
+
+// runOnce is run under an idempotency key. Only the success is recorded, so a retry after a failure writes all rows again.
+func (im *importer) runOnce(r io.Reader) (Imported, error) {
+	sum := sha256.New()
+	err := im.source.open(r)
+	if err == nil {
+		_, err = io.Copy(sum, im.source.pass("reading the file"))
+	}
+	if err != nil {
+		return Imported{}, unchanged(err)
+	}
+	keyed := idempotency.Subkey(im.store, fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
+	ctx, cancel := im.step()
+	result, found, err := idempotency.Recall[Imported](ctx, keyed, idempotency.ResultLabel)
+	if cancel(); found || err != nil {
+		return result, err
+	}
+	if err := im.findTable(); err != nil {
+		return Imported{}, err
+	}
+	if result, err = im.run(); err != nil {
+		return result, err
+	}
+	ctx, cancel = im.step()
+	defer cancel()
+	return idempotency.Pin(ctx, keyed, idempotency.ResultLabel, func() (Imported, error) { return result, nil })
+}
+
+// step returns the context for one request to the cluster.
+func (im *importer) step() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(im.ctx, im.options.Timeout)
+}
+
+func (im *importer) findTable() error {
+	d, err := im.catalog(im.ctx, im.options.Timeout)
+	if err != nil {
+		return err
+	}
+	for _, c := range d.Companies {
+		im.capacity += c.Capacity
+	}
+	switch {
+	case d.Table(im.name) != nil:
+		if im.schema, err = im.store.FindAny(d, im.name); err != nil {
+			return err
+		}
+		return im.schema.CheckWritable()
+	case !message.IsName(im.name):
+		return message.Errorf(message.InvalidArgument, "invalid table name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", message.Quote(im.name), message.MaxNameLen)
+	case !im.options.Create:
+		return message.Errorf(message.Missing, "table %s does not exist; create it with `kv table`, or set the option `create` to derive it from the file", message.Quote(im.name))
+	}
+	return nil
+}
+
+func (im *importer) run() (Imported, error) {
+	if err := im.checkWithAnswers(); err != nil {
+		return Imported{}, unchanged(err)
+	}
+	im.store = idempotency.Unkeyed(im.store)
+	if err := im.prepare(); err != nil {
+		return Imported{}, err
+	}
+	if err := im.write(); err != nil {
+		return im.result, im.incomplete(err)
+	}
+	return im.result, nil
+}
+
+// unchangedError is a failure before the first write.
+type unchangedError struct{ error }
+
+func unchanged(err error) error        { return unchangedError{err} }
+func (e unchangedError) Error() string { return "nothing was imported: " + e.error.Error() }
+func (e unchangedError) Unwrap() error { return e.error }
+
+// checkWithAnswers checks the file again after each question that gets an answer. An answered option raises no further question.
+func (im *importer) checkWithAnswers() error {
+	for {
+		err := im.check()
+		var q *Question
+		if !errors.As(err, &q) || q.Evident == "" && im.options.Ask == nil {
+			return err
+		}
+		answer := q.Evident
+		if answer == "" {
+			if answer, err = im.options.Ask(q); err != nil {
+				return err
+			}
+		}
+		answered := q.Answer(im.file, answer)
+		if answered.Decimal == im.file.Decimal && answered.Encoding == im.file.Encoding {
+			return q
+		}
+		if im.file = answered; im.file.Check() != nil {
+			return im.file.Check()
+		}
+	}
+}
+
+// check fills the sorter with the encoded rows.
+func (im *importer) check() error {
+	schema, options, err := im.fileSchema()
+	if err != nil {
+		return err
+	}
+	im.sorter.Close()
+	im.rows, im.deadlines, im.result = 0, false, Imported{}
+	var head []byte
+	var size uint64
+	now := time.Now().UnixMilli()
+	im.result.Notes, err = tablefile.Read(im.source.pass("checking the file"), schema, options, func(r tablefile.Row) error {
+		if r.Deadline > message.LastDeadline {
+			return message.Errorf(message.InvalidArgument, "line %d: the deadline is after the year %d; leave it empty if the key should not expire", r.Line, time.UnixMilli(message.LastDeadline).UTC().Year()-1)
+		}
+		if r.Deadline != 0 && schema.Key.Content {
+			return message.Errorf(message.InvalidArgument, "line %d: the keys of a content-addressed table cannot expire; remove the deadline", r.Line)
+		}
+		if size += uint64(len(r.Key) + len(r.Value)); size > im.capacity && !schema.Type.IsDocument() {
+			return message.Errorf(message.OutOfMemory, "line %d: the rows up to here exceed the heap's capacity of %s; add nodes, or give them more memory", r.Line, message.RoughSize(im.capacity))
+		}
+		im.deadlines = im.deadlines || r.Deadline > now
+		head = appendHead(head[:0], r)
+		return im.sorter.Add(r.Key, head, r.Value)
+	})
+	if err != nil {
+		return err
+	}
+	return im.findDuplicates(schema.Key)
+}
+
+// fileSchema returns the table's schema, or infers one if the table does not exist yet.
+func (im *importer) fileSchema() (s tablefile.Schema, o tablefile.Options, err error) {
+	if o = im.file; im.schema != nil {
+		return fileSchema(im.schema), o, nil
+	}
+	d, err := tablefile.Infer(im.source.pass("inferring the types"), o)
+	if err != nil {
+		return s, o, err
+	}
+	im.definition, o.Key = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}, d.KeyColumns
+	if s.Key, err = table.ParseKey(d.Keys); err == nil {
+		s.Type, err = table.ParseType(d.Type)
+	}
+	return s, o, err
+}
+
+// findDuplicates reports the first line that repeats a key. In a content-addressed table such a line is equal, and does no harm.
+func (im *importer) findDuplicates(key table.Key) error {
+	var previous, duplicate tablefile.Row
+	var original int
+	var p pacer
+	im.options.Progress("looking for duplicate keys")
+	err := im.sorter.Each(func(k, value []byte) error {
+		switch r := sortedRow(k, value); {
+		case im.rows == 0 || !bytes.Equal(k, previous.Key):
+			previous.Key, previous.Line = append(previous.Key[:0], k...), r.Line
+			im.rows++
+		case !key.Content && (original == 0 || r.Line < duplicate.Line):
+			duplicate, original = tablefile.Row{Key: bytes.Clone(k), Line: r.Line, Column: r.Column}, previous.Line
+		}
+		if p.due(len(value)) {
+			return stopped(im.ctx)
+		}
+		return nil
+	})
+	if err != nil || original == 0 {
+		return err
+	}
+	text, _ := key.Text(duplicate.Key)
+	return message.Errorf(message.InvalidArgument, "%s: the key %s also appears on line %d; remove one of the two rows",
+		tablefile.Position(duplicate.Line, duplicate.Column), message.Quote(text), original)
+}
+
+// prepare makes sure that the cluster can take the rows, and creates the table.
+func (im *importer) prepare() error {
+	ctx, cancel := im.step()
+	defer cancel()
+	if im.deadlines {
+		if err := rpc.Supports(ctx, im.store, directory.CanExpire); err != nil {
+			return err
+		}
+	}
+	if im.schema != nil {
+		return nil
+	}
+	t, err := im.store.MakeTable(ctx, im.definition)
+	if err != nil {
+		return fmt.Errorf("cannot create table %s: %w", im.name, err)
+	}
+	im.result.Created = &t
+	im.schema, err = im.store.FindAny(im.store.Directory(), im.name)
+	return err
+}
