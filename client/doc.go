@@ -23,7 +23,7 @@
 // [tables.TableClient] has sharded key-value tables. [TableOf], [ContentOf] and [Ref] give them Go types.
 //
 //	MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy
-//	TablePutTTL TableLoadTTL TableScan TableRows TableCount TableRemovePrefix
+//	TablePutTTL TableLoadTTL TableScan TableRows TableCount TableRemovePrefix WatchTable OpenTableWatch
 //
 // [documents.DocumentClient] has collaboratively edited documents and their change feed.
 //

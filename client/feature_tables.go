@@ -32,6 +32,24 @@ type (
 	Ref[V any]      = tables.Ref[V]
 )
 
+// The types of watches on tables: see [tables.TableClient.WatchTable].
+type (
+	WatchOptions         = tables.WatchOptions
+	TableEvent           = tables.TableEvent
+	TableWatch           = tables.TableWatch
+	EntryEvent[K, V any] = tables.EntryEvent[K, V]
+)
+
+// The kinds of a [tables.TableEvent] and a [tables.EntryEvent].
+const (
+	WatchReset  = tables.WatchReset
+	WatchPut    = tables.WatchPut
+	WatchRemove = tables.WatchRemove
+	WatchExpire = tables.WatchExpire
+	WatchReady  = tables.WatchReady
+	WatchState  = tables.WatchState
+)
+
 // Conditions of a change of a key or a document. Any other number is the version that it must have.
 const (
 	AnyVersion      = kv.AnyVersion      // no condition

@@ -58,6 +58,14 @@ func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWat
 	return d, nil
 }
 
+func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (web.TableWatch, error) {
+	t, err := w.Heap.OpenTableWatch(ctx, table, o)
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
 // counters are the numbers that other rooms keep, for STATS.
 func (n *Node) counters() []message.Counter {
 	out := []message.Counter{{Name: "raft_batches_refused", Value: n.inbox.Refused.Load()}, {Name: "malformed_requests", Value: n.stats.Refused.Load()}}

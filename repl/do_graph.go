@@ -66,8 +66,9 @@ func renderHint(name string) string {
 	return ""
 }
 
-// unfollow ends what --follow and `doc watch` began.
+// unfollow ends what --follow, `doc watch` and `kv watch` began.
 func (s *Shell) unfollow() {
+	s.stopKeyWatches("")
 	for name, stop := range s.watches {
 		stop()
 		delete(s.watches, name)

@@ -38,10 +38,11 @@ type Shell struct {
 	failed   bool              // a command failed
 	unsure   *unsureEdit       // the last change of a document of which it may not be known whether it happened
 
-	followed map[string]func() // ends the following of a file that graph --follow keeps current
-	watches  map[string]func() // ends the watching of a document
-	locks    map[string]*heldLock
-	leaving  bool
+	followed   map[string]func()    // ends the following of a file that graph --follow keeps current
+	watches    map[string]func()    // ends the watching of a document
+	keyWatches map[string]*keyWatch // by the name that `kv watch` prints
+	locks      map[string]*heldLock
+	leaving    bool
 
 	begun  *begun       // the transaction that commands are part of; nil: there is none
 	inside *atomic.Bool // there is one: the prompt shows it, also from another goroutine

@@ -14,6 +14,8 @@
 // A read or change of one key is linearizable, and each page of a listing shows one instant. A call takes part in a transaction
 // if its context is a client.Tx, and reads a snapshot if its context comes from client.WithPast.
 //
+// A watch delivers the state of a key or a prefix, and then its changes (watch.go). Package client/internal/keywatch runs it.
+//
 // A content-addressed value that exceeds one message is stored as chunks and a manifest (chunks.go). The manifest is written
 // last, so a reader never sees a partial upload. [Ref] states the invariant of the object cache (A1).
 //

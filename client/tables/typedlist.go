@@ -55,14 +55,22 @@ func (t *Table[K, V]) RemovePrefix(ctx context.Context, prefix ...any) (uint64, 
 	return t.tc.removeRange(ctx, t.name, prefixSelector[K](prefix))
 }
 
-func (t *Table[K, V]) decodeEntry(s *kv.Schema, x message.Row, e *TableEntry[K, V]) error {
-	columns, err := s.KeyCodec.Decode(x.Key[len(s.Prefix)+1:])
+func decodeKey[K any](s *kv.Schema, stored []byte) (key K, err error) {
+	columns, err := s.KeyCodec.Decode(stored[len(s.Prefix)+1:])
 	if err != nil {
-		return err
+		return key, err
 	}
 	key, fits := keyOf[K](columns)
 	if !fits {
-		return message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(x.Key), key)
+		return key, message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(stored), key)
+	}
+	return key, nil
+}
+
+func (t *Table[K, V]) decodeEntry(s *kv.Schema, x message.Row, e *TableEntry[K, V]) error {
+	key, err := decodeKey[K](s, x.Key)
+	if err != nil {
+		return err
 	}
 	valueType, err := s.TypeOf(x.Kind)
 	if err != nil {

@@ -65,14 +65,14 @@ func (c *call) becomeStream(p *pool) (end func(), ok bool) {
 	}, true
 }
 
-// beginStream admits a stream of documents.
+// beginStream admits a stream that watches documents or keys.
 func (c *call) beginStream() (end func(), err error) {
 	if c.s.streams.ctx.Err() != nil {
 		return nil, errStopping
 	}
 	end, ok := c.becomeStream(c.s.streams.places)
 	if !ok {
-		return nil, message.Errorf(message.Busy, "this node has reached its limit of %d document streams; watch several documents in one stream, or try another node", c.s.streams.places.limit)
+		return nil, message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.places.limit)
 	}
 	return end, nil
 }

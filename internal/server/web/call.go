@@ -58,7 +58,11 @@ func (c *call) parseQuery() (err error) {
 		c.timeout = rt.patience
 	}
 	if v := c.query.Get("timeout"); v != "" {
-		if c.timeout, err = parseTimeout(v, rt.longest()); err != nil {
+		longest := rt.longest()
+		if c.query.Get(watchParam.name) == "true" {
+			longest = watchTime
+		}
+		if c.timeout, err = parseTimeout(v, longest); err != nil {
 			return err
 		}
 	}

@@ -261,13 +261,23 @@ func (c *call) firstEvent(ctx context.Context, w DocumentWatch) (client.Document
 	}
 }
 
-// sendEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
-// ends: waiting would hold that memory too, and the client resumes from its last rev.
+// sendEvent writes the event of a document. If the stream watches only that one, the event has an id, with which an EventSource
+// resumes.
 func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open bool, err error) {
 	text, err := e.MarshalJSON()
 	if err != nil {
 		return false, err
 	}
+	id := ""
+	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
+		id = strconv.FormatUint(e.Rev, 10)
+	}
+	return c.writeEvent(s, e.Kind, id, text)
+}
+
+// writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
+// ends: waiting would hold that memory too, and the client resumes from its last id.
+func (c *call) writeEvent(s *stream, kind, id string, text []byte) (open bool, err error) {
 	if len(text) > smallEvent {
 		release, ok := c.s.watches.holdEvent(c.request.caller, text)
 		if !ok {
@@ -275,20 +285,19 @@ func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open b
 		}
 		defer release()
 	}
-	err = s.document(e, text, alone)
+	err = s.write(kind, id, text)
 	return err == nil, err
 }
 
-// document writes an event, whose text all have in common who are told the same. Of a single document it has an id, by which an
-// EventSource goes on after a gap.
-func (s *stream) document(e *client.DocumentEvent, text []byte, alone bool) error {
+// write writes an event without flushing it. Streams share text, so a long one is not copied.
+func (s *stream) write(kind, id string, text []byte) error {
 	b := eventBuffers.Get().(*bytes.Buffer)
 	defer eventBuffers.Put(b)
 	b.Reset()
-	b.WriteString("event: " + e.Kind)
-	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
+	b.WriteString("event: " + kind)
+	if id != "" {
 		b.WriteString("\nid: ")
-		b.Write(strconv.AppendUint(b.AvailableBuffer(), e.Rev, 10))
+		b.WriteString(id)
 	}
 	b.WriteString("\ndata: ")
 	if len(text) > smallEvent {

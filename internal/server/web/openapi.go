@@ -169,6 +169,9 @@ func responses(rt *route) object {
 	case rt.kind != "":
 		success["content"] = object{rt.kind: object{}}
 	}
+	if slices.Contains(rt.query, watchParam) {
+		success["content"].(object)[eventStream] = object{}
+	}
 	failed := object{"application/json": object{"schema": object{"$ref": "#/components/schemas/Error"}}}
 	out := object{fmt.Sprint(rt.status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
 	words := map[int][]string{}

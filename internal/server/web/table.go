@@ -21,6 +21,7 @@ type Keys interface {
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
 	KeyRanges
+	TableWatches
 	// TableLoad puts a value as a file has it. Its key is empty where that follows from the content.
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
 	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
@@ -50,9 +51,9 @@ func tableRoutes() []route {
 		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
 			body:   []field{{"keys", text, must, "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"}, {"type", anything, must, "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
 			status: http.StatusOK, answer: message.Table{}, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: (*call).makeTable},
-		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time, or count them",
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time, count them, or watch them",
 			query:  listParams(),
-			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: (*call).listKeys},
+			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: (*call).listOrWatchKeys},
 		removePrefixRoute(),
 		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
 			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},

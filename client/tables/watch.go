@@ -1,0 +1,292 @@
+package tables
+
+import (
+	"context"
+	"iter"
+	"strconv"
+	"time"
+
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/keywatch"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// The kinds of events in a watch on a table.
+const (
+	// WatchReset tells the watcher to forget all keys: the whole state follows as puts. A watch begins with it unless it resumes.
+	// It comes again if the watcher has fallen too far behind, or if the cluster cannot tell what has changed.
+	WatchReset  = "reset"
+	WatchPut    = "put"    // the key has this value and version
+	WatchRemove = "remove" // the key no longer exists; Version is the last one that it is known to have had
+	WatchExpire = "expire" // like WatchRemove, because the key's deadline has passed
+	WatchReady  = "ready"  // the watcher has the whole state; changes follow
+	WatchState  = "state"  // a company has been unreachable for a while, so the state may be stale; or all are reachable again
+)
+
+// WatchOptions selects the keys of a watch. The zero value selects the whole table.
+type WatchOptions struct {
+	Prefix string // as in [TableQuery]
+	Key    string // a single key, instead of a prefix
+	// Resume is the last Position that an earlier watch with the same table, Prefix and Key has delivered, in any client. The new
+	// watch then delivers only what has changed since, if the cluster still knows that. Otherwise it begins with WatchReset.
+	Resume string
+}
+
+func (o WatchOptions) keyRange(s *kv.Schema) (kv.Range, error) {
+	if o.Key == "" {
+		return s.PrefixRange(o.Prefix)
+	}
+	if o.Prefix != "" {
+		return kv.Range{}, message.Errorf(message.InvalidArgument, "a watch takes a key or a prefix, not both")
+	}
+	b, err := s.KeyCodec.Parse(o.Key)
+	if err != nil {
+		return kv.Range{}, err
+	}
+	return onlyKey(s.StoredKey(kv.SpaceKeys, b))
+}
+
+func onlyKey(stored []byte, err error) (kv.Range, error) {
+	r := fanout.KeyRange(string(stored))
+	return kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, err
+}
+
+// TableEvent is an event of a watch on a table.
+type TableEvent struct {
+	Kind string
+	// Row is the key of a put, a removal or an expiry. A put has the value, unless that is a file that is stored in chunks. All
+	// watchers share Value and Bytes, so they must not be modified.
+	Row TableRow
+	// Silence, for WatchState, is how long a company has been unreachable. It is 0 when all are reachable again.
+	Silence time.Duration
+	// Position, unless it is empty, replaces the last one as the value for [WatchOptions].Resume.
+	Position string
+
+	encoded []byte // Row as JSON, without the time left
+}
+
+// restartPosition makes a watch begin with WatchReset. A watcher that has cleared its keys cannot use an earlier position.
+const restartPosition = "0"
+
+// MarshalJSON encodes the event without its kind and position, as HTTP event streams send it. The result must not be modified.
+func (e TableEvent) MarshalJSON() ([]byte, error) {
+	switch e.Kind {
+	case WatchPut:
+		if e.encoded == nil {
+			return message.JSON(e.Row), nil
+		}
+		if e.Row.LeftMS == 0 {
+			return e.encoded, nil
+		}
+		open := len(e.encoded) - 1
+		return append(strconv.AppendUint(append(e.encoded[:open:open], `,"ms_left":`...), e.Row.LeftMS, 10), '}'), nil
+	case WatchRemove, WatchExpire:
+		return []byte(`{"key":` + string(message.JSON(e.Row.Key)) + `,"version":` + strconv.FormatUint(e.Row.Version, 10) + `}`), nil
+	case WatchState:
+		if e.Silence == 0 {
+			return []byte(`{"fresh":true}`), nil
+		}
+		return []byte(`{"fresh":false,"since_ms":` + strconv.FormatInt(e.Silence.Milliseconds(), 10) + `}`), nil
+	}
+	return []byte("{}"), nil
+}
+
+// WatchTable iterates over the state of the selected keys, and then over their changes: WatchReset, a WatchPut for each key,
+// WatchReady, and then puts, removals and expiries. A watcher may skip intermediate states of a key, but always reaches the last
+// one, and never sees a key's version decrease. Changes of different keys may arrive in another order than they were made.
+//
+// The watch outlasts elections, failed nodes and restores. A slow watcher delays nobody. The iteration ends with an error when ctx
+// ends, or with Missing when the table is dropped. ctx must not carry a transaction or a snapshot.
+func (tc *TableClient) WatchTable(ctx context.Context, name string, o WatchOptions) iter.Seq2[TableEvent, error] {
+	open := func() (*TableWatch, error) { return tc.OpenTableWatch(ctx, name, o) }
+	return follow(ctx, open, func(w *TableWatch) (TableEvent, bool, error) { return w.Next(ctx) })
+}
+
+// follow yields the events that next takes from a watch, until one of them fails or ctx ends.
+func follow[E any](ctx context.Context, open func() (*TableWatch, error), next func(*TableWatch) (E, bool, error)) iter.Seq2[E, error] {
+	return func(yield func(E, error) bool) {
+		var none E
+		w, err := open()
+		if err != nil {
+			yield(none, err)
+			return
+		}
+		defer w.Close()
+		for ctx.Err() == nil {
+			switch e, ok, err := next(w); {
+			case err != nil:
+				yield(none, err)
+				return
+			case !ok:
+				select {
+				case <-w.News():
+				case <-ctx.Done():
+				}
+			case !yield(e, nil):
+				return
+			}
+		}
+		yield(none, ctx.Err())
+	}
+}
+
+// TableWatch is the pull form of WatchTable: the caller fetches events with Next. Only one goroutine may use it at a time.
+type TableWatch struct {
+	store  *kv.Store
+	schema *kv.Schema
+	keys   *keywatch.Watch
+}
+
+// OpenTableWatch starts a watch. ctx limits only the call itself. The caller must call Close.
+func (tc *TableClient) OpenTableWatch(ctx context.Context, name string, o WatchOptions) (*TableWatch, error) {
+	return tc.openWatch(ctx, name, o.keyRange, o.Resume)
+}
+
+func (tc *TableClient) openWatch(ctx context.Context, name string, keys selector, resume string) (*TableWatch, error) {
+	w, s, err := tc.watches.Open(ctx, name, keys, resume)
+	if err != nil {
+		return nil, err
+	}
+	return &TableWatch{tc.store, s, w}, nil
+}
+
+// News returns a channel that receives a value when Next, having returned false, may have an event or an error.
+func (w *TableWatch) News() <-chan struct{} { return w.keys.News() }
+
+// Position returns a position that is at least as recent as that of the last event, or "" if there is none at the moment. An old
+// position cannot be resumed, even if the watched keys have not changed.
+func (w *TableWatch) Position() string { return w.keys.Position() }
+
+// Close ends the watch.
+func (w *TableWatch) Close() { w.keys.Close() }
+
+// sharedRow is a change as the JSON watchers of one client share it.
+type sharedRow struct {
+	row     TableRow
+	encoded []byte
+	err     error
+}
+
+// Next returns the next event, or false if there is none yet. It blocks only to look up a value type that has been added to the
+// table. After an error the watch has ended.
+func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
+	x, ok, err := w.next(ctx)
+	if !ok {
+		return TableEvent{}, false, err
+	}
+	e := TableEvent{Kind: kindOf(x), Silence: x.Silence, Position: x.Position}
+	switch c := x.Change; e.Kind {
+	case WatchReset:
+		e.Position = restartPosition
+	case WatchRemove, WatchExpire:
+		e.Row.Version = c.Before
+		e.Row.Key, err = w.schema.KeyText([]byte(c.Key))
+	case WatchPut:
+		x.Shared.Decode.Do(func() {
+			row, err := listedRow(w.schema, message.Row{Key: []byte(c.Key), Version: c.Version, Kind: c.Kind, Size: uint64(len(c.Value)), Value: c.Value}, true)
+			x.Shared.Decoded = &sharedRow{row, message.JSON(row), err}
+		})
+		shared := x.Shared.Decoded.(*sharedRow)
+		e.Row, e.encoded, err = shared.row, shared.encoded, shared.err
+		e.Row.LeftMS = uint64(timeLeft(c).Milliseconds())
+	}
+	return e, err == nil, err
+}
+
+// next returns the next event of the stored keys, once w.schema has the type of its value.
+func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
+	e, ok, err := w.keys.Next()
+	if !ok || kindOf(e) != WatchPut {
+		return e, ok, err
+	}
+	kind := e.Change.Kind &^ chunkedFlag
+	for _, err = w.schema.TypeOf(kind); err != nil; {
+		err = w.store.WithTable(ctx, w.schema.Name, func(s *kv.Schema) error {
+			if s.ID != w.schema.ID {
+				return message.Errorf(message.Missing, "the watch has ended because table %s was dropped", s.Name)
+			}
+			w.schema = s
+			_, err := s.TypeOf(kind)
+			return err
+		})
+		if err != nil && (message.CodeOf(err) == message.Missing || !wait.Sleep(ctx, feed.MinBackoff)) {
+			w.keys.Close() // the event is lost
+			return e, false, err
+		}
+	}
+	return e, true, nil
+}
+
+func kindOf(e keywatch.Event) string {
+	switch {
+	case e.Kind == keywatch.Reset:
+		return WatchReset
+	case e.Kind == keywatch.Ready:
+		return WatchReady
+	case e.Kind == keywatch.Reach:
+		return WatchState
+	case e.Change.Version != 0:
+		return WatchPut
+	case e.Change.Expired:
+		return WatchExpire
+	}
+	return WatchRemove
+}
+
+// timeLeft returns how long a key lives from now; 0 if it does not expire.
+func timeLeft(c *fanout.Change) time.Duration {
+	if c.Expires == 0 {
+		return 0
+	}
+	return message.TimeLeft(uint64(c.Expires), uint64(time.Now().UnixMilli()))
+}
+
+// EntryEvent is an event of a watch on a [Table]. A put has the whole entry. A removal or an expiry has the key, and the last
+// version that it is known to have had.
+type EntryEvent[K, V any] struct {
+	Kind string // WatchReset, WatchPut, WatchRemove, WatchExpire, WatchReady or WatchState
+	TableEntry[K, V]
+	Silence time.Duration // for WatchState: how long a company has been unreachable; 0 when all are reachable again
+}
+
+// Watch iterates over the state of the keys that begin with a prefix, which is given as for Scan, and then over their changes.
+// [TableClient.WatchTable] describes the events.
+func (t *Table[K, V]) Watch(ctx context.Context, prefix ...any) iter.Seq2[EntryEvent[K, V], error] {
+	return t.watch(ctx, prefixSelector[K](prefix))
+}
+
+// WatchKey is Watch for a single key.
+func (t *Table[K, V]) WatchKey(ctx context.Context, key K) iter.Seq2[EntryEvent[K, V], error] {
+	return t.watch(ctx, func(s *kv.Schema) (kv.Range, error) {
+		if _, err := prefixSelector[K](nil)(s); err != nil { // K must be a type that keys can be decoded into
+			return kv.Range{}, err
+		}
+		return onlyKey(storedKey(s, key))
+	})
+}
+
+func (t *Table[K, V]) watch(ctx context.Context, keys selector) iter.Seq2[EntryEvent[K, V], error] {
+	open := func() (*TableWatch, error) { return t.tc.openWatch(ctx, t.name, keys, "") }
+	return follow(ctx, open, func(w *TableWatch) (EntryEvent[K, V], bool, error) { return t.nextEvent(ctx, w) })
+}
+
+func (t *Table[K, V]) nextEvent(ctx context.Context, w *TableWatch) (e EntryEvent[K, V], ok bool, err error) {
+	x, ok, err := w.next(ctx)
+	if !ok {
+		return e, false, err
+	}
+	c := x.Change
+	if e.Kind, e.Silence = kindOf(x), x.Silence; c == nil {
+		return e, true, nil
+	}
+	if e.Kind == WatchPut {
+		err = t.decodeEntry(w.schema, message.Row{Key: []byte(c.Key), Version: c.Version, Kind: c.Kind, Value: c.Value, TTL: timeLeft(c)}, &e.TableEntry)
+	} else {
+		e.Version = c.Before
+		e.Key, err = decodeKey[K](w.schema, []byte(c.Key))
+	}
+	return e, err == nil, err
+}

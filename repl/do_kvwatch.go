@@ -1,0 +1,284 @@
+package repl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// KeyWatches is the part of a Heap that watches keys.
+type KeyWatches interface {
+	WatchTable(ctx context.Context, table string, o client.WatchOptions) iter.Seq2[client.TableEvent, error]
+}
+
+func (b *begun) WatchTable(context.Context, string, client.WatchOptions) iter.Seq2[client.TableEvent, error] {
+	return func(yield func(client.TableEvent, error) bool) { yield(client.TableEvent{}, apart("watch keys")) }
+}
+
+// backgroundKeys is how many keys of the state a background watch prints as text, because it prints between prompts.
+const backgroundKeys = 20
+
+// keyWatch is a `kv watch` that runs in the background.
+type keyWatch struct {
+	table string
+	stop  func()
+	done  chan struct{} // closed when it has ended
+}
+
+// watchKeys is `kv watch`: with --for it prints events until the time is over, and otherwise between prompts.
+func (s *Shell) watchKeys(c *call) (result, error) {
+	length, err := c.lasting()
+	if err != nil {
+		return result{}, err
+	}
+	p := &keyPrinter{table: c.args[1].text, output: s.output}
+	if p.options.Prefix, err = c.keyPrefix(); err != nil {
+		return result{}, err
+	}
+	if len(c.args) > 2 {
+		if c.args[2].isPattern() {
+			return result{}, c.noPatterns(c.args[2], "use --prefix to watch several keys")
+		}
+		ctx, cancel := c.once()
+		defer cancel()
+		if p.options.Key, err = s.keyWord(ctx, c); err != nil {
+			return result{}, err
+		}
+		if p.options.Key == "" {
+			return result{}, c.usage("the key is empty; omit it to watch the whole table")
+		}
+	}
+	if length > 0 {
+		return s.watchKeysFor(c, p, length)
+	}
+	if s.interrupts == nil {
+		return result{}, c.usage("`kv watch` requires --for in a script, as in `kv watch %s --for 5s`", p.table)
+	}
+	s.dropEndedKeyWatches()
+	if name := p.name(); s.keyWatches[name] == nil {
+		if len(s.keyWatches) >= maxWatched {
+			return result{}, message.Errorf(message.Busy, "this shell has reached its limit of %d watches on keys; run `kv unwatch` to stop some", maxWatched)
+		}
+		if err := s.watchKeysBetween(c, p); err != nil {
+			return result{}, err
+		}
+	}
+	return result{text: fmt.Sprintf("watching %s; run `kv unwatch` to stop\n", escape(p.name(), false)), fields: []field{{"watching", slices.Sorted(maps.Keys(s.keyWatches))}}}, nil
+}
+
+// watchKeysFor prints the events of a watch for a while, one on each line.
+func (s *Shell) watchKeysFor(c *call, p *keyPrinter, length time.Duration) (result, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, length)
+	defer cancel()
+	s.con.unpaged()
+	for e, err := range s.heap.WatchTable(ctx, p.table, p.options) {
+		if errors.Is(err, context.DeadlineExceeded) && c.ctx.Err() == nil {
+			break
+		}
+		if err != nil {
+			return result{}, err
+		}
+		if line := p.line(&e); line != "" {
+			_, _ = s.con.Write([]byte(line + "\n"))
+			s.con.flush()
+		}
+		if err := s.con.broken(); err != nil {
+			return result{}, err
+		}
+	}
+	if !p.complete {
+		return result{}, message.Errorf(message.Timeout, "the watch ended before it had read all of %s; allow more time with --for", message.Quote(p.name()))
+	}
+	return result{printed: true, apart: true}, nil
+}
+
+// watchKeysBetween starts a background watch. It returns when the state has been printed, or after the shell's timeout.
+func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(c.ctx))
+	started, ready := make(chan error, 1), make(chan struct{}, 1)
+	w := &keyWatch{table: p.table, done: make(chan struct{})}
+	w.stop = func() {
+		cancel()
+		<-w.done
+	}
+	p.background = true
+	events := s.heap.WatchTable(ctx, p.table, p.options)
+	go func() {
+		defer close(w.done)
+		running := false
+		err := catchPanic(func() error {
+			for e, err := range events {
+				if err != nil {
+					return err
+				}
+				if line := p.line(&e); line != "" && p.output == "table" {
+					s.con.say(grey, line)
+				} else if line != "" {
+					s.con.say("", line)
+				}
+				if running = true; e.Kind == client.WatchReady && len(ready) == 0 {
+					ready <- struct{}{}
+				}
+			}
+			return nil
+		})
+		if !running {
+			started <- err
+		} else if ctx.Err() == nil { // the command may have returned, so nobody else reports it
+			s.con.say(red, fmt.Sprintf("error: %s: %s", escape(p.name(), false), escape(err.Error(), false)))
+		}
+	}()
+	once, end := c.once()
+	defer end()
+	select {
+	case <-ready:
+	case err := <-started:
+		w.stop()
+		return err
+	case <-once.Done():
+		if c.ctx.Err() != nil {
+			w.stop()
+			return c.ctx.Err()
+		}
+		s.con.say(grey, fmt.Sprintf("note: still reading %s", escape(p.name(), false)))
+	}
+	if s.keyWatches == nil {
+		s.keyWatches = map[string]*keyWatch{}
+	}
+	s.keyWatches[p.name()] = w
+	return nil
+}
+
+// dropEndedKeyWatches forgets the watches that have ended by themselves, such as those of a dropped table.
+func (s *Shell) dropEndedKeyWatches() {
+	maps.DeleteFunc(s.keyWatches, func(_ string, w *keyWatch) bool {
+		select {
+		case <-w.done:
+			w.stop()
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+// stopKeyWatches ends the background watches on a table, or all if table is empty, and returns their names.
+func (s *Shell) stopKeyWatches(table string) []string {
+	s.dropEndedKeyWatches()
+	names := []string{}
+	for _, name := range slices.Sorted(maps.Keys(s.keyWatches)) {
+		if w := s.keyWatches[name]; table == "" || w.table == table {
+			w.stop()
+			delete(s.keyWatches, name)
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// unwatchKeys is `kv unwatch`.
+func (s *Shell) unwatchKeys(c *call) (result, error) {
+	table, text := "", "no keys were being watched\n"
+	if len(c.args) > 1 {
+		table = c.args[1].text
+	}
+	names := s.stopKeyWatches(table)
+	switch {
+	case len(names) > 0:
+		text = fmt.Sprintf("stopped watching %s\n", escape(strings.Join(names, ", "), false))
+	case table != "":
+		return result{}, message.Errorf(message.Missing, "this shell is not watching table %s; run `kv unwatch` without arguments to stop all watches on keys", message.Quote(table))
+	}
+	return result{text: text, fields: []field{{"unwatched", names}}}, nil
+}
+
+// keyPrinter formats the events of one watch.
+type keyPrinter struct {
+	table      string
+	options    client.WatchOptions
+	output     string
+	background bool
+
+	begun    bool // an event has been formatted
+	complete bool // the state has been complete once
+	reading  bool // between a reset and its ready
+	keys     int  // puts since the reset
+}
+
+// name describes what is watched: TABLE, TABLE/KEY or TABLE/PREFIX*.
+func (p *keyPrinter) name() string {
+	switch {
+	case p.options.Key != "":
+		return p.table + "/" + p.options.Key
+	case p.options.Prefix != "":
+		return p.table + "/" + p.options.Prefix + "*"
+	}
+	return p.table
+}
+
+// line formats an event without a final newline. It returns "" if the event is not shown.
+func (p *keyPrinter) line(e *client.TableEvent) string {
+	first := !p.begun
+	switch p.begun = true; e.Kind {
+	case client.WatchReset:
+		p.reading, p.keys = true, 0
+	case client.WatchPut:
+		p.keys++
+	case client.WatchReady:
+		p.reading, p.complete = false, true
+	}
+	switch p.output {
+	case "json":
+		data, _ := e.MarshalJSON() // it cannot fail
+		line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, encode(e.Kind), encode(p.table))
+		if len(data) > len("{}") {
+			line = append(line, ',')
+		}
+		return string(harmlessJSON(append(line, data[1:]...)))
+	case "csv":
+		header, version := "", ""
+		if first {
+			header = "event,key,value,version\n"
+		}
+		if e.Row.Version != 0 {
+			version = plain(e.Row.Version)
+		}
+		return header + strings.Join([]string{e.Kind, csvCell(e.Row.Key), csvCell(string(e.Row.Value)), version}, ",")
+	}
+	return escape(p.words(e, first), false)
+}
+
+func (p *keyPrinter) words(e *client.TableEvent, first bool) string {
+	key := p.table + "/" + e.Row.Key
+	switch {
+	case e.Kind == client.WatchReset && first:
+		return ""
+	case e.Kind == client.WatchReset:
+		return "some changes to " + p.name() + " were missed; its whole state follows"
+	case e.Kind == client.WatchReady && p.options.Key != "" && p.keys == 0:
+		return p.name() + " does not exist yet"
+	case e.Kind == client.WatchReady && p.background && p.keys > backgroundKeys:
+		return fmt.Sprintf("%s has %d keys, of which the first %d are shown; changes follow", p.name(), p.keys, backgroundKeys)
+	case e.Kind == client.WatchReady && p.options.Key == "":
+		return fmt.Sprintf("%s has %s; changes follow", p.name(), count(p.keys, "key"))
+	case e.Kind == client.WatchState && e.Silence == 0:
+		return "the owners of " + p.name() + " are reachable again"
+	case e.Kind == client.WatchState:
+		return fmt.Sprintf("a company of %s has not responded for %.1f s; the state shown may be stale", p.name(), e.Silence.Seconds())
+	case e.Kind == client.WatchRemove:
+		return key + " was removed"
+	case e.Kind == client.WatchExpire:
+		return key + " expired"
+	case e.Kind != client.WatchPut, p.background && p.reading && p.keys > backgroundKeys:
+		return ""
+	}
+	return fmt.Sprintf("%s @%s = %s%s", key, message.IndexText(e.Row.Version), valuePreview(e.Row), expiresIn(", ", e.Row))
+}
