@@ -30,11 +30,13 @@ import (
 var (
 	readsBoth = strings.Fields(`client.Heap.ReadAt client.Heap.TableGet client.Heap.TableList client.Heap.TableSave client.Heap.TableSend
 		client.Heap.TablePlace client.Heap.Document client.Heap.Documents client.Heap.Unsent client.Table.Get client.Table.GetVersion
+		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.Count
 		client.Table.Keys client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.ForNodes.MirrorPlace`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.Tables client.Heap.Namespaces`)
 	changesInTx   = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
+		client.Heap.TableRemovePrefix client.Table.RemovePrefix
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
 	silent = strings.Fields(`client.WithPast client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
@@ -196,12 +198,15 @@ func (f *scopeFixture) call(ctx context.Context, name string) (err error) {
 		}
 		args = append(args, arg)
 	}
+	if name == "client.Table.RemovePrefix" { // it refuses an empty prefix
+		args = append(args, reflect.ValueOf("t"))
+	}
 	out := fn.Call(args)
 	if len(out) == 0 {
 		return nil
 	}
 	last := out[len(out)-1]
-	if name == "client.Table.Keys" {
+	if last.Type().CanSeq2() && last.Kind() == reflect.Func {
 		for _, last = range last.Seq2() {
 			break
 		}

@@ -55,7 +55,7 @@ func scenarios() []scenario {
 		{"memory", memory, 0, 0, []string{routeMalloc, routeFree, routeWrite, routeSwap, routeAdd}},
 		{"name conflict", nameConflict, keyedFormat, 0, nil},
 		{"transfers", transfers, keyedFormat, 0, []string{routeTransact}},
-		{"table", table, keyedFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey}},
+		{"table", table, keyedFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey, routeRemovePrefix}},
 		{"documents", documents, keyedFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
 		{"name lifetime", nameLifetime, keyedFormat, 0, nil},
 		{"listing", listing, keyedFormat, 0, nil},
