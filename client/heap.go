@@ -165,6 +165,7 @@ func New(cfg Config) (*Heap, error) {
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}
+	h.keys.InitRoutes()
 	h.bind(nil)
 	h.leases, h.guest, h.after = &leases.Cache{}, &guest{}, newAfterwards()
 	h.seqs.reset()

@@ -29,6 +29,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	defer h.mu.Unlock()
 	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, rooms: map[message.CompanyID]room{},
 		notice: h.notice, pace: h.pace, leases: h.leases, guest: h.guest, after: h.after}
+	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
 	d := h.directory()
 	k.dir.Store(d)

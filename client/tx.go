@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
@@ -178,7 +179,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	all := map[message.CompanyID][]byte{}
 	for _, x := range tx.items {
 		if x.company != 0 {
-			all[x.company] = message.AppendItem(all[x.company], &x.Item)
+			all[x.company] = tx.h.keys.AppendRouted(all[x.company], x.company, &x.Item)
 			continue
 		}
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
@@ -222,9 +223,12 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	return all, nil
 }
 
+// Assign completes kv.TxLog.
+func (l txLog) Assign(i int, c message.CompanyID) { l.tx.items[i].company = c }
+
 // commit brings the transaction to the companies.
 func (tx *Tx) commit() error {
-	for try := 0; ; try++ {
+	for try, trail := 0, (kv.Trail{}); ; {
 		all, err := tx.parts()
 		if err != nil || len(all) == 0 {
 			return err
@@ -232,7 +236,13 @@ func (tx *Tx) commit() error {
 		// A keyed transaction is logged even if it only checks, so that its outcome is remembered.
 		changes := tx.h.steps != nil && tx.h.key != nil || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		err = tx.h.commit(tx.ctx, all, changes)
-		if message.CodeOf(err) != message.Elsewhere || try == 2 {
+		if moved := (kv.Redirects{}); err != nil && errors.As(err, &moved) {
+			if err := tx.h.keys.Reroute(txLog{tx}, &trail, all, moved); err != nil {
+				return err
+			}
+			continue
+		}
+		if try++; message.CodeOf(err) != message.Elsewhere || try == 3 {
 			return err
 		}
 		for _, x := range tx.items { // where an allocation goes on in another company is learnt by reading its last byte
@@ -277,15 +287,18 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	}
 	var everyOwner atomic.Bool // must have done it
 	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
-	err := wait.Each(others, func(c message.CompanyID) error {
+	errs := make([]error, len(others))
+	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := message.New(message.PLEDGE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
 		a, err := h.part(ctx, c, p)
 		if err == nil && message.Acks(a.Length) == message.AcksAll {
 			everyOwner.Store(true)
 		}
-		return err
+		errs[slices.Index(others, c)] = err
+		return nil
 	})
+	err := kv.CommitError(errs)
 	if err == nil {
 		_, err = h.part(ctx, home, m)
 	}
@@ -324,7 +337,7 @@ func (h *Heap) part(ctx context.Context, c message.CompanyID, m *message.Message
 		if m.Op == message.LOOK {
 			h.steps.look(c, a)
 		}
-		err = a.Err()
+		err = kv.RefusalOf(c, a)
 		if message.CodeOf(err) != message.Conflict || a.Txn.IsZero() || a.Txn == m.Txn || h.steps != nil {
 			return a, err
 		}
@@ -362,16 +375,14 @@ func (h *Heap) still(ctx context.Context, companies []message.CompanyID, all map
 				a, err := h.do(ctx, c, m)
 				if err == nil {
 					h.steps.look(c, a)
-					now[i], err = a.Index, a.Err()
+					now[i], err = a.Index, kv.RefusalOf(c, a)
 				}
 				errs[i] = err
 			})
 		}
 		wg.Wait()
-		for _, err := range errs {
-			if err != nil {
-				return false, err
-			}
+		if err := kv.CommitError(errs); err != nil {
+			return false, err
 		}
 		if try > 0 && slices.Equal(before, now) {
 			return true, nil

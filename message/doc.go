@@ -449,8 +449,9 @@
 //	126 PEER             data                      to any node, also one that has no cluster yet: the answer's data is a
 //	                                               report (package founding) as JSON. A node sends the addresses that it
 //	                                               knows as data, a JSON array of Node; a client's data is ignored
-//	129 PIN              company, token, value     open, read or close a point-in-time view of a range of keys: see PinOpen
 //	127 REAP             data                      from a leader into its company's log: remove expired keys (section 17)
+//	129 PIN              company, token, value     open, read or close a point-in-time view of a range of keys: see PinOpen
+//	130 OUTBOUND         company, data or txn      plan or read a batch of keys that leaves the company (section 17)
 //
 // The sections before have the others:
 //

@@ -119,6 +119,17 @@
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
 //
+// From format 6 on, the slots of a table can move (package slots). A company answers Elsewhere to a GET, LOOK, CHANGE or PLEDGE about
+// a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere refuses a
+// SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other checks of
+// such a range are a Conflict. The value of a GET is its Item.Route. MoveKeys items end the PLEDGE of a batch. They lock their
+// ranges, and FULFIL removes the keys in them that the placement record before them gives away.
+//
+//	OUTBOUND company, data, value, size  data is such a PLEDGE's. The answer's data is the key that follows a batch of at most value
+//	                                  keys and size bytes; it is empty if the batch can have all keys
+//	OUTBOUND company, txn             the keys that txn will remove, as SetKey items; value counts them, size is their size, and length
+//	                                  is the company's newest version or index. Conflict while other transactions lock some of them
+//
 // A read that meets an overdue key waits for its removal; a CHANGE or PLEDGE removes it first. If the key of a GET has a
 // deadline, token in the reply is one more than the milliseconds left. In the reply to a SCAN, token is the leader's time if any
 // key of the company has a deadline.

@@ -59,15 +59,15 @@ func TimeLeft(deadline, now uint64) time.Duration {
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
 }
 
-// NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey or a moved key. It does not
-// allocate, because leaders call it for every change. Its result for malformed items is unspecified.
+// NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey or anything of a move. It does
+// not allocate, because leaders call it for every change. Its result for malformed items is unspecified.
 func (m *Message) NeedsFormat6() bool {
 	if m.Op != CHANGE && m.Op != PLEDGE {
 		return false
 	}
 	for b := m.Data; len(b) > 0; {
 		kind := b[0]
-		if kind&(itemTTL|itemMoved) != 0 {
+		if kind&(itemTTL|itemMoved|itemRoute) != 0 || kind == byte(MoveKeys) {
 			return true
 		}
 		b = b[1:]

@@ -19,6 +19,7 @@ const (
 	FreeBlock                      // the allocation of Size bytes at Address is free
 	EditKey                        // the edit in Data is merged into the document that Key has, of type Value
 	ExtendKey                      // Key, which must exist, expires after TTL; its value and version stay
+	MoveKeys                       // the keys from Key on and before Last are removed if the table's placement record gives them to another company
 	itemEnd
 )
 
@@ -33,7 +34,11 @@ const (
 
 // Item is one thing that a transaction checks or changes in a company.
 type Item struct {
-	Kind    ItemKind
+	Kind ItemKind
+	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
+	// key, it is the company that had the key first, if that is another one. In a CheckKeys and in a change of the table's
+	// marker, it is the number of companies, including the directory, to which the client sends the same item.
+	Route   uint8
 	Of      Txn // of an allocation over several companies, where the bytes are not in its first one
 	Address Addr
 	Size    uint64
@@ -57,7 +62,7 @@ type Item struct {
 // Changes says whether the item changes anything, or only checks.
 func (i *Item) Changes() bool {
 	switch i.Kind {
-	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey:
+	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey, MoveKeys:
 		return true
 	}
 	return false
@@ -81,7 +86,8 @@ const (
 	itemOf    = 0x80 // the transaction of its allocation
 	itemTTL   = 0x40 // TTL
 	itemMoved = 0x20 // Version and Deadline
-	itemFlags = itemOf | itemTTL | itemMoved
+	itemRoute = 0x10 // Route
+	itemFlags = itemOf | itemTTL | itemMoved | itemRoute
 )
 
 // AppendItem encodes an item: its kind, then address, size and value as varints, then key, last key and data, each behind its
@@ -97,7 +103,11 @@ func AppendItem(b []byte, i *Item) []byte {
 	if i.Version != 0 || i.Deadline != 0 {
 		kind |= itemMoved
 	}
-	b = append(b, kind)
+	if i.Route != 0 {
+		b = append(b, kind|itemRoute, i.Route)
+	} else {
+		b = append(b, kind)
+	}
 	if kind&itemOf != 0 {
 		b = append(b, i.Of.Client[:]...)
 		b = binary.AppendUvarint(b, i.Of.Seq)
@@ -147,6 +157,8 @@ func (k ItemKind) has() int {
 		return hasKey | hasLast | hasSize | hasData
 	case SetKey, EditKey:
 		return hasKey | hasValue | hasData
+	case MoveKeys:
+		return hasKey | hasLast | hasValue
 	case DropKey, ExtendKey:
 		return hasKey
 	case TakeBlock, FreeBlock:
@@ -174,6 +186,12 @@ func ParseItems(b []byte) (all []Item, err error) {
 		has := i.Kind.has()
 		if has == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
 			return damaged("a kind that this program does not know")
+		}
+		if kind&itemRoute != 0 {
+			if has&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
+				return damaged("a kind that this program does not know")
+			}
+			i.Route, b = b[0], b[1:]
 		}
 		if kind&itemOf != 0 {
 			if has&hasAddress == 0 || len(b) < len(i.Of.Client) {

@@ -175,6 +175,8 @@ const (
 
 	PIN // do step Value with a point-in-time view of a range of the keys of Company: see PinOpen
 
+	OUTBOUND // the end of the next batch of a move of slots or, with Txn, the keys that it has locked: section 17
+
 	opEnd
 )
 
@@ -234,6 +236,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	LOOK:      unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	GET:       unlogged("GET", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	SCAN:      unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	OUTBOUND:  unlogged("OUTBOUND", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	REFRESH:   unlogged("REFRESH", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	FEED:      unlogged("FEED", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	PIN:       unlogged("PIN", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),

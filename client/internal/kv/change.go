@@ -67,7 +67,7 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	case failed == 3:
 		return 0, nil, errAbsent
 	}
-	return 0, nil, s.explainOutOfMemory(err, a, c, change.Key)
+	return 0, nil, s.explainOutOfMemory(err, a, change.Key)
 }
 
 // ChangeKey applies one change to a key that meets the condition when. It returns the new version, and the company's report if
@@ -90,8 +90,9 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			return a.Length, a.Data, nil
 		}
 		if message.CodeOf(err) != message.Conflict {
-			return 0, nil, s.explainOutOfMemory(err, a, c, change.Key)
+			return 0, nil, s.explainOutOfMemory(err, a, change.Key)
 		}
+		c = a.Company
 		for _, x := range items[:len(items)-1] {
 			k, readErr := st.ReadKey(ctx, c, x.Key)
 			switch {
@@ -111,13 +112,13 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	}
 }
 
-// explainOutOfMemory rewords a refusal for lack of space, because a key cannot move to another company. Other errors pass unchanged.
-func (s *Schema) explainOutOfMemory(err error, a *message.Message, c message.CompanyID, key []byte) error {
+// explainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
+func (s *Schema) explainOutOfMemory(err error, a *message.Message, key []byte) error {
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
 	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage)",
-		s.DescribeKey(key), c, message.SizeText(a.Value), c)
+		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company)
 }
 
 // VersionConflict returns the error for a key that has the version actual and so does not meet the condition when.

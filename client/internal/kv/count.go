@@ -20,10 +20,15 @@ const countBatch = 16384
 func (st *Store) Count(ctx context.Context, s *Schema, r Range) (total uint64, err error) {
 	for r.From != nil && !r.Empty() {
 		var n uint64
-		if n, r.From, err = st.countPart(ctx, s, r); err != nil {
+		var next []byte
+		if err := st.Covering(ctx, s, func(covering *Schema) (err error) {
+			s = covering
+			n, next, err = st.countPart(ctx, s, r)
+			return err
+		}); err != nil {
 			return 0, err
 		}
-		total += n
+		total, r.From = total+n, next
 	}
 	return total, nil
 }
@@ -35,7 +40,7 @@ func (st *Store) countPart(ctx context.Context, s *Schema, r Range) (n uint64, n
 		return uint64(len(page.Rows)), page.Next, err
 	}
 	read := func() (checks rangeChecks, err error) {
-		n, next, checks, err = st.tally(ctx, s.CompanyIDs(), r)
+		n, next, checks, err = st.tally(ctx, s, r)
 		return checks, err
 	}
 	if scope.Active(ctx) || len(s.CompanyIDs()) == 1 { // a snapshot does not change, and one reply is atomic
@@ -47,7 +52,8 @@ func (st *Store) countPart(ctx context.Context, s *Schema, r Range) (n uint64, n
 }
 
 // tally counts the keys from the start of a range up to the same key, next, in all companies. next is nil at the end of the range.
-func (st *Store) tally(ctx context.Context, companies []message.CompanyID, r Range) (n uint64, next []byte, checks rangeChecks, err error) {
+func (st *Store) tally(ctx context.Context, s *Schema, r Range) (n uint64, next []byte, checks rangeChecks, err error) {
+	companies := s.CompanyIDs()
 	tallies := make([]message.Tally, len(companies))
 	ends := make([][]byte, len(companies)) // where each tally ends
 	for {
@@ -61,7 +67,7 @@ func (st *Store) tally(ctx context.Context, companies []message.CompanyID, r Ran
 			break
 		}
 		err := each(ctx, pending, func(i int) error {
-			a, err := st.sendScan(ctx, companies[i], scanRequest{Range: r, mode: message.ScanCount, limit: countBatch})
+			a, err := st.sendScan(ctx, companies[i], scanRequest{Range: r, mode: message.ScanCount, limit: countBatch, coverage: s.Coverage()})
 			if err == nil {
 				tallies[i], err = message.ParseTally(a.Data)
 			}
@@ -80,7 +86,7 @@ func (st *Store) tally(ctx context.Context, companies []message.CompanyID, r Ran
 	checks = rangeChecks{}
 	for i, t := range tallies {
 		n += t.Count
-		checks.add(companies[i], r.check(t.Digest, int(t.Count)+1))
+		checks.add(companies[i], r.check(s, t.Digest, int(t.Count)+1))
 	}
 	return n, next, checks, nil
 }

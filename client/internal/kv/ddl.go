@@ -70,7 +70,9 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		if err := s.CheckWritable(); err != nil {
 			return err
 		}
-		if err := wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) }); err != nil {
+		if err := st.Covering(ctx, s, func(s *Schema) error {
+			return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) })
+		}); err != nil {
 			return err
 		}
 		return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
@@ -79,13 +81,13 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 
 // deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.
 func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema) error {
-	marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped}
+	marker := message.Item{Kind: message.SetKey, Route: s.Coverage(), Key: s.MarkerKey(), Value: markerDropped}
 	if err := st.changeWithRetry(ctx, c, marker); err != nil {
 		return err
 	}
 	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
 	for {
-		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: dropBatch})
+		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: dropBatch, coverage: s.Coverage()})
 		if err != nil || len(rows) == 0 {
 			return err
 		}

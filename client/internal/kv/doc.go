@@ -2,8 +2,8 @@
 // tables and documents are built on it.
 //
 // The directory holds each table's definition, which a [Schema] is the parsed form of. A stored key is the table's ID, a key
-// space and the encoded key. Its hash selects the company (a shard, replicated by one Raft group) that stores it. A [Store] sends
-// the requests of one client.
+// space and the encoded key. Its hash selects a slot, and the slot the company (a shard, replicated by one Raft group) that stores
+// it. A [Store] sends the requests of one client.
 //
 // The context of a call selects one of three views, which all offer get, put and scan:
 //
@@ -17,6 +17,8 @@
 //     a namespace read-only sets the marker first, so a client with a stale directory cannot write.
 //   - A stale schema costs a retry, not an error: [Store.WithTable] reads the directory again before it reports a failure that
 //     a new definition could explain.
+//   - Slots move between companies. A request for one key follows redirects, and work on a whole table is refused unless it covers
+//     all of the table's companies (route.go).
 //   - A page of a listing shows one instant across all companies (listing.go).
 //   - Under an idempotency key, a retry sends the same numbered messages as the first attempt (idempotent.go).
 //

@@ -47,8 +47,8 @@ type markerError struct{ error }
 func (r markerError) Unwrap() error { return r.error }
 
 // withSchemaIdempotent is withSchema for a keyed request whose table is not pinned. A namespace needs no pin, because a
-// document's company follows from its name. Each message that f sends has a number, so f runs again only for reasons that a retry
-// shares.
+// document's first company follows from its name, and every attempt starts there. Each message that f sends has a number, so f
+// runs again only for reasons that a retry shares.
 func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
 	d, fresh, refusals := st.Directory(), false, 0
 	for {
@@ -59,7 +59,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find fun
 				err = failed
 			}
 		} else if err == nil {
-			err = f(s)
+			err = f(s.withoutHints())
 		}
 		switch code := message.CodeOf(err); {
 		case errors.As(err, new(markerError)):
@@ -98,7 +98,9 @@ func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
 // is the number, from 1, of another check that does not hold, or 0.
 func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
 	for {
-		a, err = st.ChangeKeys(ctx, c, items...)
+		if a, err = st.ChangeKeys(ctx, c, items...); a != nil {
+			c = a.Company
+		}
 		switch {
 		case message.CodeOf(err) != message.Conflict:
 			return a, 0, err
@@ -123,7 +125,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	case err == nil:
 		return a.Length, a.Data, nil
 	case failed == 0:
-		return 0, nil, s.explainOutOfMemory(err, a, c, key)
+		return 0, nil, s.explainOutOfMemory(err, a, key)
 	}
 	k, err := st.ReadKey(ctx, c, key)
 	switch {

@@ -2,12 +2,15 @@ package kv
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
 
-// The methods in this file send one request to one company. They take stored keys, and ignore schemas and markers.
+// The methods in this file send one request to one company, and follow its redirects. They take stored keys, and ignore schemas
+// and markers.
 
 // Value is the state of a key. The key exists if Version is not 0 or Pending is set.
 type Value struct {
@@ -20,31 +23,53 @@ type Value struct {
 
 // ReadKey sends a GET for a stored key. ctx must not carry a transaction or a snapshot.
 func (st *Store) ReadKey(ctx context.Context, c message.CompanyID, key []byte) (Value, error) {
+	k, _, err := st.LocateKey(ctx, c, key)
+	return k, err
+}
+
+// LocateKey is ReadKey, and also returns the company that owns the key.
+func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte) (Value, message.CompanyID, error) {
 	m := message.New(message.GET)
 	m.Data = key
-	a, err := st.Do(ctx, c, m)
+	a, err := st.DoKey(ctx, c, key, m)
 	if err == nil {
 		err = a.Err()
 	}
 	if err != nil {
-		return Value{}, err
+		return Value{}, c, err
 	}
 	k := Value{Data: a.Data, Kind: a.Value, Version: a.Length}
 	if a.Token > 1 { // 1 marks the reply for a live document
 		k.TTL = time.Duration(a.Token-1) * time.Millisecond
 	}
-	return k, nil
+	return k, a.Company, nil
 }
 
-// ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version.
+// ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version, and
+// its Company is the one that answered. Elsewhere means that the keys belong to several companies: see [Regroup].
 func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
-	m := message.New(message.CHANGE)
-	for i := range items {
-		m.Data = message.AppendItem(m.Data, &items[i])
+	for trail := (Trail{}); ; {
+		m := message.New(message.CHANGE)
+		for i := range items {
+			m.Data = st.AppendRouted(m.Data, c, &items[i])
+		}
+		a, err := st.Do(ctx, c, m)
+		if err != nil {
+			return nil, err
+		}
+		if a.Company = c; !slots.IsRedirect(a) {
+			return a, a.Err()
+		}
+		parts := Regroup(a, items)
+		if len(parts) == 0 {
+			return a, a.Err()
+		}
+		if err := st.follow(ctx, &trail, c, items[slices.IndexFunc(items, func(x message.Item) bool { return slots.Placed(x.Key) })].Key); err != nil {
+			return nil, err
+		}
+		if len(parts) > 1 {
+			return a, a.Err()
+		}
+		c = parts[0].Company
 	}
-	a, err := st.Do(ctx, c, m)
-	if err == nil {
-		err = a.Err()
-	}
-	return a, err
 }

@@ -50,6 +50,15 @@ func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize 
 
 // ListRange returns the first page of a range in the view of ctx. To get the next page, set r.From to the page's Next.
 func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
+	err = st.Covering(ctx, s, func(s *Schema) (err error) {
+		page, err = st.listCovered(ctx, s, r, o)
+		return err
+	})
+	return page, err
+}
+
+// listCovered is ListRange in the companies of s.
+func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
 	switch {
 	case r.Empty():
 		return Page{}, nil
@@ -62,7 +71,7 @@ func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOption
 	err = st.readAtomically(ctx, s, r, func() (checks rangeChecks, err error) {
 		var cursors []*cursor
 		page, cursors, err = st.merge(ctx, s, r, o)
-		return page.checks(r, cursors), err
+		return page.checks(s, r, cursors), err
 	})
 	return page, err
 }
@@ -74,7 +83,7 @@ func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListO
 	if err != nil || cursors[0].replies == 1 {
 		return page, err
 	}
-	if ok, err := st.validate(ctx, s, page.checks(r, cursors)); ok || err != nil {
+	if ok, err := st.validate(ctx, s, page.checks(s, r, cursors)); ok || err != nil {
 		return page, err
 	}
 	cur := &cursor{company: cursors[0].company, resume: r.From}
@@ -96,14 +105,14 @@ func (all rangeChecks) add(c message.CompanyID, x message.Item) {
 }
 
 // checks returns the checks of a page of r that was merged from cursors. Changes after the page do not matter.
-func (p Page) checks(r Range, cursors []*cursor) rangeChecks {
+func (p Page) checks(s *Schema, r Range, cursors []*cursor) rangeChecks {
 	if p.Next != nil {
 		r.Before = p.Next
 	}
 	all := rangeChecks{}
 	for _, cur := range cursors {
 		n := sort.Search(len(cur.rows), func(i int) bool { return !r.Contains(cur.rows[i].Key) })
-		all.add(cur.company, r.check(digest(cur.rows[:n]), n+1))
+		all.add(cur.company, r.check(s, digest(cur.rows[:n]), n+1))
 	}
 	return all
 }
@@ -141,7 +150,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
 		locks[c], homes[c] = st.NewTxn(), companies[(i+1)%len(companies)]
 	}
-	nothing := r.check(digest(nil), 0)
+	nothing := r.check(s, digest(nil), 0)
 	err = wait.Each(companies, func(c message.CompanyID) error {
 		return awaitPrepared(ctx, func() error {
 			lock := message.New(message.PLEDGE)

@@ -57,8 +57,8 @@ func (s *Schema) KeyText(stored []byte) (string, error) {
 }
 
 // check returns the item that holds while the first limit keys of the range have this digest.
-func (r Range) check(digest []byte, limit int) message.Item {
-	return message.Item{Kind: message.CheckKeys, Key: r.From, Last: r.Before, Size: uint64(limit), Data: digest}
+func (r Range) check(s *Schema, digest []byte, limit int) message.Item {
+	return message.Item{Kind: message.CheckKeys, Route: s.Coverage(), Key: r.From, Last: r.Before, Size: uint64(limit), Data: digest}
 }
 
 // CheckExists fails with Missing if the table has been dropped. The range of a dropped table is just empty, so without this check a

@@ -122,6 +122,10 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 		}
 		switch message.CodeOf(err) {
 		case message.Done, message.Timeout, message.Unavailable:
+		case message.Elsewhere: // the table has grown, and confirm reads its new schema
+			if _, err = v.confirm(ctx); err != nil {
+				return err
+			}
 		case message.OutOfMemory:
 			err, limit = message.Errorf(message.Busy, "%v; try again when one of them has finished", err), firstLockLimit/2
 		default:
@@ -141,7 +145,7 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) (ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	companies, whole := v.schema.CompanyIDs(), r.check(digest(nil), 0)
+	companies, whole := v.schema.CompanyIDs(), r.check(v.schema, digest(nil), 0)
 	checks := rangeChecks{}
 	for _, c := range companies {
 		checks.add(c, whole)

@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -51,7 +52,19 @@ func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 }
 
 // updateMarkers calls change with the marker of each company, and applies the returned item by compare-and-swap if it is needed.
+// A move copies the marker to its target, so the work is done only when a whole round has found nothing to change.
 func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool)) error {
+	return st.Covering(ctx, s, func(s *Schema) error {
+		for {
+			var changed atomic.Bool
+			if err := st.updateEachMarker(ctx, s, change, &changed); err != nil || !changed.Load() {
+				return err
+			}
+		}
+	})
+}
+
+func (st *Store) updateEachMarker(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool), changed *atomic.Bool) error {
 	return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
 		for {
 			marker, err := st.ReadKey(ctx, c, s.MarkerKey())
@@ -65,6 +78,8 @@ func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marke
 			if !needed {
 				return nil
 			}
+			changed.Store(true)
+			x.Route = s.Coverage()
 			_, err = st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: marker.Version}, x)
 			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a conflict means that a transaction depends on the marker
 				return err

@@ -18,14 +18,22 @@ import (
 // scanRequest asks one company for the first keys of a range.
 type scanRequest struct {
 	Range
-	mode   message.ScanMode
-	limit  int
-	budget uint64 // for the values, in bytes
+	mode     message.ScanMode
+	limit    int
+	budget   uint64 // for the values, in bytes
+	coverage uint8  // of the schema: see [Schema.Coverage]
 }
 
 // sendScan sends one SCAN, to the snapshot in ctx if there is one. ctx must not carry a transaction.
 func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanRequest) (*message.Message, error) {
 	m := message.NewScan(q.mode, q.From, q.Before, uint64(q.limit), q.budget)
+	if q.coverage != 0 {
+		items, _ := message.ParseItems(m.Data) // the company refuses a malformed range
+		for _, x := range items {
+			x.Route = q.coverage
+			m.Data = message.AppendItem(nil, &x)
+		}
+	}
 	if p := SnapshotOf(ctx); p != nil {
 		return p.Scan(c, m)
 	}
@@ -73,7 +81,7 @@ type cursor struct {
 
 // advance reads the next rows in the view of ctx. q.From is ignored.
 func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequest) (err error) {
-	q.From = cur.resume
+	q.From, q.coverage = cur.resume, s.Coverage()
 	if cur.lacking {
 		last := len(cur.rows) - 1
 		q.budget, cur.rows = max(q.budget, cur.rows[last].Size), cur.rows[:last]
@@ -84,12 +92,16 @@ func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequ
 	} else {
 		rows, cur.resume, err = st.scanStored(ctx, cur.company, q)
 	}
+	if err != nil {
+		cur.resume = q.From
+		return err
+	}
 	if cur.lacking = q.mode == message.ScanValues && len(rows) > 0 && !rows[len(rows)-1].Complete(); cur.lacking {
 		cur.resume = rows[len(rows)-1].Key
 	}
 	cur.rows = append(cur.rows, rows...)
 	cur.replies++
-	return err
+	return nil
 }
 
 // each calls f for all elements: concurrently, unless ctx carries a transaction or a snapshot, which allow only one goroutine.
@@ -168,7 +180,9 @@ func digest(rows []message.Row) []byte {
 func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) ([]message.Row, error) {
 	cur := &cursor{company: c, resume: from}
 	for cur.resume != nil && len(cur.rows) < limit {
-		if err := st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanKeys, limit: limit - len(cur.rows)}); err != nil {
+		if err := st.Covering(ctx, s, func(s *Schema) error {
+			return st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanKeys, limit: limit - len(cur.rows)})
+		}); err != nil {
 			return nil, err
 		}
 	}

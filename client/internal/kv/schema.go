@@ -3,6 +3,7 @@ package kv
 import (
 	"math"
 
+	"dmalloc/internal/core/slots"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
@@ -26,7 +27,7 @@ type Schema struct {
 
 // Key spaces. A stored key is the table's ID, one of these bytes, and the encoded key.
 const (
-	spaceMarker = 0 // a single key, the marker; while it exists, no other key of the table can be changed
+	spaceMarker = 0 // the marker, which stops all changes of the table while it exists, and the placement record
 	SpaceKeys   = message.TableKeys
 	SpaceChunks = 2 // chunks of large content-addressed values
 	SpaceNotes  = 3 // sync notes of mirrored documents
@@ -34,8 +35,8 @@ const (
 
 // The type number of the marker's value says why changes are refused.
 const (
-	markerDropped  = 1 // the table is being dropped
-	markerReadOnly = 2 // the namespace is read-only
+	markerDropped  = slots.MarkerDropped  // the table is being dropped
+	markerReadOnly = slots.MarkerReadOnly // the namespace is read-only
 )
 
 // droppedError reports that the table has been dropped. It may have been created again with another ID.
@@ -63,19 +64,18 @@ func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 	return b, nil
 }
 
-// CompanyOf returns the company that stores a key. For a document it hashes the namespace's name instead of its ID. The document
-// therefore stays in its company if the namespace is dropped and created again, and its versions keep growing (DIRECTORY16).
+// CompanyOf returns the company to ask first for a key. It stores the key unless the key has moved since the schema was read.
 func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
-	if s.Pager != nil {
-		stored = append([]byte(s.Name), stored[len(s.Prefix):]...)
+	if s.Slots == nil {
+		return slots.LayoutOf(&s.Table).Base(stored)
 	}
-	return table.Place(stored, s.Companies)
+	return s.SlotOwner(slots.LayoutOf(&s.Table).Slot(stored))
 }
 
-// CompanyIDs returns the companies over which the table is sharded.
+// CompanyIDs returns the companies that may have keys of the table. See [Store.Covering].
 func (s *Schema) CompanyIDs() []message.CompanyID {
-	all := make([]message.CompanyID, 0, s.Companies)
-	for c := 1; c < s.Companies; c++ {
+	all := make([]message.CompanyID, 0, s.Reach())
+	for c := 1; c < s.Reach(); c++ {
 		all = append(all, message.CompanyID(c))
 	}
 	return all

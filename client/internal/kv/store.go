@@ -59,6 +59,7 @@ type Transactor interface {
 type Store struct {
 	Host
 	schemas sync.Map // *Schema by table name, so that definitions are parsed once
+	routes  *routes
 }
 
 // WithoutKey returns the Store of the long-lived client. It and the next two methods make package idempotency hand out Stores.
@@ -88,7 +89,7 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 		return nil, noTableError{message.Errorf(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(name))}
 	}
 	if old, ok := st.schemas.Load(name); ok {
-		if s := old.(*Schema); s.ID == t.ID && s.Companies == t.Companies && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
+		if s := old.(*Schema); s.ID == t.ID && s.SamePlacement(t) && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 			return s, nil
 		}
 	}
@@ -97,7 +98,9 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 	if err != nil {
 		return nil, message.Errorf(message.Corrupt, "table %s has the invalid ID %s", name, message.Quote(t.ID))
 	}
-	s.Prefix = string(id)
+	if s.Prefix = string(id); t.Moves > 0 {
+		st.noteMoved(s.Prefix, t)
+	}
 	if s.KeyCodec, err = table.ParseKey(t.Key); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
 
@@ -20,6 +21,8 @@ type TxLog interface {
 	At(i int) (message.CompanyID, *message.Item)
 	// Append adds an item that concerns keys of a company.
 	Append(c message.CompanyID, x message.Item)
+	// Assign sends an item that concerns keys to another company.
+	Assign(i int, c message.CompanyID)
 }
 
 // Tx is the view of keys in an optimistic transaction. It buffers changes, sees its own changes, and records a check for each
@@ -62,10 +65,16 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, when uint64) (ui
 	return 0, nil
 }
 
+// sameKey reports whether two items are about the same key. The items of a key that moves may be assigned to different companies
+// until the commit has followed the redirects.
+func sameKey(c message.CompanyID, key []byte, d message.CompanyID, other []byte) bool {
+	return bytes.Equal(key, other) && (c == d || slots.Placed(key))
+}
+
 // lastWrite returns the transaction's last change of a key.
 func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
 	for i := tx.log.Len() - 1; i >= 0; i-- {
-		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && company == c && string(x.Key) == string(key) {
+		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && sameKey(company, x.Key, c, key) {
 			return *x, true
 		}
 	}
@@ -121,7 +130,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 // ReadVersion returns the version that a key had when the transaction first read it, or 0.
 func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
 	for i := range tx.log.Len() {
-		if company, y := tx.log.At(i); y.Kind == message.CheckKey && company == c && bytes.Equal(y.Key, key) {
+		if company, y := tx.log.At(i); y.Kind == message.CheckKey && sameKey(company, y.Key, c, key) {
 			return y.Value
 		}
 	}

@@ -21,6 +21,8 @@ func (f *fakeTx) Context() context.Context                    { return context.B
 func (f *fakeTx) Len() int                                    { return len(f.items) }
 func (f *fakeTx) At(i int) (message.CompanyID, *message.Item) { return f.companies[i], &f.items[i] }
 
+func (f *fakeTx) Assign(i int, c message.CompanyID) { f.companies[i] = c }
+
 func (f *fakeTx) Append(c message.CompanyID, x message.Item) {
 	f.companies, f.items = append(f.companies, c), append(f.items, x)
 }

@@ -19,17 +19,18 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 	if resume != nil {
 		covered.Before = resume
 	}
-	tx.add(c, covered.check(digest(rows), len(rows)+1))
+	tx.add(c, covered.check(s, digest(rows), len(rows)+1))
 	for i := range tx.log.Len() {
 		company, x := tx.log.At(i)
-		if company != c || x.Kind != message.SetKey && x.Kind != message.DropKey || !covered.Contains(x.Key) {
+		if x.Kind != message.SetKey && x.Kind != message.DropKey || !covered.Contains(x.Key) {
 			continue
 		}
 		at, found := slices.BinarySearchFunc(rows, x.Key, func(r message.Row, key []byte) int { return bytes.Compare(r.Key, key) })
-		switch {
-		case x.Kind == message.DropKey && found:
+		// The key may have moved, so every company hides its stored row, and the one that the change is assigned to shows the new one.
+		switch hidden := x.Kind == message.DropKey || company != c; {
+		case hidden && found:
 			rows = slices.Delete(rows, at, at+1)
-		case x.Kind == message.DropKey:
+		case hidden:
 		case found:
 			rows[at] = pendingRow(x, q.mode)
 		default:

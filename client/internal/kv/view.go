@@ -66,8 +66,7 @@ func (st *Store) CheckTTL(ctx context.Context, ttl time.Duration) (uint64, error
 type heapView struct{ st *Store }
 
 func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error) {
-	c := s.CompanyOf(key)
-	k, err := v.st.ReadKey(ctx, c, key)
+	k, c, err := v.st.LocateKey(ctx, s.CompanyOf(key), key)
 	if err != nil || k.Version != 0 {
 		return k, err
 	}

@@ -120,16 +120,17 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.MAP:      {check: Config.addressed, apply: (*Company).mapStep},
 	message.TAG:      {check: Config.unchecked, apply: (*Company).tagStep},
 
-	message.READ:    {check: Config.checkRead, read: (*Company).read},
-	message.DUMP:    {check: Config.addressed, read: (*Company).dump},
-	message.TABLE:   {check: Config.unchecked, read: (*Company).table},
-	message.LEASES:  {check: Config.unchecked, read: (*Company).leaseList},
-	message.MAPS:    {check: Config.unchecked, read: (*Company).readMaps},
-	message.TAGS:    {check: Config.unchecked, read: (*Company).readTags},
-	message.LOOK:    {check: Config.changeable, read: (*Company).look},
-	message.GET:     {check: Config.checkGet, read: (*Company).get},
-	message.SCAN:    {check: Config.changeable, read: (*Company).scan},
-	message.REFRESH: {check: Config.changeable, read: (*Company).refresh},
+	message.READ:     {check: Config.checkRead, read: (*Company).read},
+	message.DUMP:     {check: Config.addressed, read: (*Company).dump},
+	message.TABLE:    {check: Config.unchecked, read: (*Company).table},
+	message.LEASES:   {check: Config.unchecked, read: (*Company).leaseList},
+	message.MAPS:     {check: Config.unchecked, read: (*Company).readMaps},
+	message.TAGS:     {check: Config.unchecked, read: (*Company).readTags},
+	message.LOOK:     {check: Config.changeable, read: (*Company).look},
+	message.GET:      {check: Config.checkGet, read: (*Company).get},
+	message.SCAN:     {check: Config.changeable, read: (*Company).scan},
+	message.OUTBOUND: {check: Config.checkOutbound, read: (*Company).outbound},
+	message.REFRESH:  {check: Config.changeable, read: (*Company).refresh},
 }
 
 // log notes that m took effect.

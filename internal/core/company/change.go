@@ -2,6 +2,7 @@ package company
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"math"
@@ -42,6 +43,9 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		}
 	}
 	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	if refused := c.redirect(m.Op, items); refused != nil {
+		return *refused
+	}
 	if refused := c.applyTime(e, m, items); refused != nil {
 		return *refused
 	}
@@ -60,6 +64,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	done := Result{Txn: m.Txn, Value: 1}
 	before := c.tables.newest
 	done.Acks = c.perform(e, m, items, places)
+	c.forgetDropped(e, items)
 	if c.tables.newest != before {
 		done.Length = c.tables.newest
 	}
@@ -109,6 +114,9 @@ func (c *Company) look(m *message.Message) *message.Message {
 		return r.Answer(m)
 	}
 	items, _ := message.ParseItems(m.Data)
+	if a := c.redirectRead(m, items); a != nil {
+		return a
+	}
 	if refused := c.judge(m, items); refused != nil {
 		refused.Index = c.index
 		return refused.Answer(m)
@@ -347,6 +355,9 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPledges)
 	}
 	items, _ := message.ParseItems(m.Data)
+	if refused := c.redirect(m.Op, items); refused != nil {
+		return *refused
+	}
 	if refused := c.applyTime(e, m, items); refused != nil {
 		return *refused
 	}
@@ -359,7 +370,7 @@ func (c *Company) promise(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: slices.Clone(m.Data), places: places}
+	p := &pledge{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: places}
 	if hasTTL(items) {
 		p.time = e.now
 	}
@@ -468,7 +479,7 @@ func (f Config) changeable(m *message.Message) *Result {
 	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
-	if refused := editable(m, items); refused != nil {
+	if refused := cmp.Or(editable(m, items), movable(m, items)); refused != nil {
 		return refused
 	}
 	for i := range items {

@@ -119,7 +119,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	c.unplace(items, places)
 	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
-	if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
+	if (g.total() > 0 || tooManyKeys) && !exemptMove(items) && (exempt == nil || !exempt()) {
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	}
 	places, failed = c.placeValues(items, c.fitsReserve, func(x *message.Item) bool { // KEYS2

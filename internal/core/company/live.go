@@ -49,6 +49,9 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 
 // writeBack puts a document into the log, or removes it: PAGEOUT1.
 func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) byte {
+	if c.elsewhere(r.Key, 0) != 0 {
+		return PageChanged
+	}
 	old, found := c.tables.cells.Get(&cell{key: string(r.Key)})
 	is := uint64(0)
 	if found {
@@ -97,12 +100,13 @@ func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
 	return said
 }
 
-// Version is that of a key, 0 if it is not there. free says that no transaction is under way that needs or changes the key.
+// Version is that of a key, 0 if it is not there. free says that the key belongs here, and that no transaction is under way that
+// needs or changes it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	if k, found := c.tables.cells.Get(&cell{key: string(key)}); found {
 		version = k.version
 	}
-	return version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil
+	return version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.elsewhere(key, 0) == 0
 }
 
 // Pledged gives the items that FULFIL of a transaction would do: none if it has ended. known is false if the company has not heard of it.

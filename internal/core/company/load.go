@@ -64,9 +64,10 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	if err := r.end(); err != nil {
 		return nil, err
 	}
-	if err := c.Verify(); err != nil {
+	if err := c.verifyStructure(); err != nil {
 		return nil, corrupt("inconsistent state: %v", err)
 	}
+	c.loadPlacements()
 	return c, nil
 }
 

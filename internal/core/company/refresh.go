@@ -35,6 +35,8 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 		switch {
 		case c.pledgedKeys(&message.Message{}, &items[i]) != nil: // nobody knows here whether that has committed
 			row.Alone = true
+		case c.elsewhere(items[i].Key, uint64(items[i].Route)) != 0: // a GET gets the redirect
+			row.Alone = true
 		case k.version == items[i].Value:
 			continue
 		case room > 0 && k.size() > 0:

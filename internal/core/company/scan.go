@@ -13,6 +13,9 @@ const scanBytes = message.MaxData / 2
 // scan is SCAN. The reply's Value is the number of keys, and its Length is a message.ScanLength.
 func (c *Company) scan(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // exactly one: see changeable
+	if a := c.redirectRead(m, items); a != nil {
+		return a
+	}
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
 	mode := message.ScanMode(m.Value)
 	if mode > message.ScanCount { // of a newer client, which sees from the reply that this node does not know it

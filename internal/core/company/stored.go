@@ -4,7 +4,9 @@ import "dmalloc/block"
 
 // Stored returns the bytes that allocations, keys and values take. Unlike Status.Used it leaves out the gaps between values, which
 // new values can fill, so it falls when keys move away.
-func (c *Company) Stored() uint64 { return remaining(c.used, c.tables.space.Free()) + c.tables.keyBytes }
+func (c *Company) Stored() uint64 {
+	return remaining(c.used, c.tables.space.Free()) + c.tables.keyBytes
+}
 
 // StoredSize returns how much a key with a value of the given size adds to Stored.
 func StoredSize(key []byte, size uint64) uint64 { return keyCost(key) + block.Footprint(size) }

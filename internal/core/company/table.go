@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
 
@@ -38,7 +39,8 @@ type keyLock struct {
 	from, before string // before is empty for a single key
 	changes      bool
 	by           *pledge
-	readsNothing bool // the range only excludes writers, for a listing
+	readsNothing bool   // the range only excludes writers, for a listing
+	newest       uint64 // of a range that moves: the company's newest version when it was locked
 }
 
 func keyLockLess(a, b keyLock) bool {
@@ -64,6 +66,8 @@ type tables struct {
 	usage   usage  // of the entry that is being applied
 
 	deadlines ordered.Tree[*cell] // the cells that have one, earliest first
+
+	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
 	// keyBytes is the sum of keyCost over the cells, and over every SetKey of a prepared transaction.
 	keyBytes uint64
@@ -216,7 +220,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		}
 		is = "has another version"
 	case message.CheckKeys:
-		if c.digest(x) == [sha256.Size]byte(x.Data) {
+		if !c.uncovered(x) && c.digest(x) == [sha256.Size]byte(x.Data) {
 			return nil
 		}
 		is = "and those behind it are not what they were"
@@ -282,11 +286,14 @@ type KeyChange struct {
 	Value    []byte // nil after an edit. Like Edit, it belongs to the entry
 }
 
-// setKey makes the change of a SetKey, a DropKey or an ExtendKey. The value's place was found before.
+// setKey makes the change of an item that is about keys. The value's place was found before.
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	switch {
 	case x.Kind == message.ExtendKey:
 		c.extendKey(x)
+		return
+	case x.Kind == message.MoveKeys:
+		c.moveOut(e, x)
 		return
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
 		c.tables.newest = max(c.tables.newest, x.Version)
@@ -335,6 +342,9 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 			c.unshelve(old.extent())
 		}
 	}
+	if slots.IsRecord(x.Key) {
+		c.notePlacement(x.Key, x.Data)
+	}
 	if found || k.version != 0 {
 		e.Keys = append(e.Keys, change)
 	}
@@ -342,7 +352,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 
 // locksOf are the locks on keys that an item of a pledge needs.
 func locksOf(p *pledge, x *message.Item) (l keyLock, several bool) {
-	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0}, x.Kind == message.CheckKeys
+	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || isMove(*x)
 }
 
 func (c *Company) lockKey(p *pledge, x *message.Item) {
@@ -379,13 +389,14 @@ func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Res
 		return refused == nil
 	}
 	from, before := string(x.Key), string(x.Last)
-	if x.Kind != message.CheckKeys {
+	if x.Kind != message.CheckKeys && !isMove(*x) {
 		before = from + "\x00"
 	}
-	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, against)
-	if x.Changes() {
-		ordered.Ascend(c.tables.ranges, func(l keyLock) bool { return l.from > from || from >= l.before || against(l) })
+	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
+	if !isMove(*x) || m.Op != message.PLEDGE {
+		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, against)
 	}
+	c.rangeLocks(from, before, against)
 	return refused
 }
 
@@ -399,9 +410,16 @@ func waitsFor(p *pledge) *Result {
 // get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
 // all keys: those that it had are older, and those that it will have are newer.
 func (c *Company) get(m *message.Message) *message.Message {
+	if owner := c.elsewhere(m.Data, m.Value); owner != 0 {
+		r := movedTo(slots.AppendRedirect(nil, 0, owner))
+		r.Index = c.index
+		return r.Answer(m)
+	}
 	x := Result{Index: c.index}
 	k, found := c.tables.cells.Get(&cell{key: string(m.Data)})
-	if x.Value = c.tables.newest; found {
+	if !found {
+		x.Value = c.absentVersion(string(m.Data))
+	} else {
 		x.Address, x.Size, x.Value, x.Length = k.at, k.size(), k.kind, k.version
 		x.Token = k.deadline() // ReadAt turns it into the time left
 	}
@@ -417,13 +435,15 @@ func (c *Company) get(m *message.Message) *message.Message {
 // doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
 func (c *Company) doubtKeys(a *message.Message, from, before string) {
 	doubts := map[*pledge]bool{}
-	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, func(l keyLock) bool {
+	note := func(l keyLock) bool {
 		if l.changes && !doubts[l.by] {
 			doubts[l.by] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
 		}
 		return true
-	})
+	}
+	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note)
+	c.rangeLocks(from, before, note)
 	if len(doubts) > 0 {
 		a.Status, a.Text = message.Retry, "the keys are locked by a prepared transaction; try again"
 	}

@@ -13,6 +13,15 @@ import (
 
 // Verify checks every invariant of the package comment, in time that grows with the state.
 func (c *Company) Verify() error {
+	if err := c.verifyStructure(); err != nil {
+		return err
+	}
+	return c.verifyPlacement()
+}
+
+// verifyStructure checks the invariants that no request can break, so a snapshot that breaks one is corrupt. Placement is not
+// among them: a faulty mover must not make a company unloadable.
+func (c *Company) verifyStructure() error {
 	if c.defect != nil {
 		return c.defect
 	}

@@ -1,0 +1,82 @@
+package kv
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/slots"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// MoveSlots carries out s.Move in the companies, or its cancellation, and leaves the directory alone. It can be repeated after any
+// failure, and may run in several clients at once. progress, which may be nil, gets the totals so far after each batch.
+//
+// OutOfMemory means that the receiving company is full, Missing that the table is being dropped, and Stale that the directory has
+// another move by now.
+func (st *Store) MoveSlots(ctx context.Context, s *Schema, progress func(keys, bytes uint64)) error {
+	if err := rpc.Supports(ctx, st, directory.CanMoveSlots); err != nil {
+		return err
+	}
+	mv := idempotency.Unkeyed(st).mover(ctx, &s.Table)
+	mv.Progress = progress
+	return mv.Move()
+}
+
+// RepairPlacement makes the companies agree again on who owns the keys of a table, after a recovery has rolled one of them back.
+// It is safe at any time, and it also shortens chains of redirects.
+func (st *Store) RepairPlacement(ctx context.Context, s *Schema) error {
+	return idempotency.Unkeyed(st).mover(ctx, &s.Table).Repair()
+}
+
+func (st *Store) mover(ctx context.Context, t *message.Table) *slots.Mover {
+	return &slots.Mover{Cluster: moverClient{st, proofs.WithoutReceipts(ctx)}, Table: t}
+}
+
+// moverClient is a Store as a slots.Cluster.
+type moverClient struct {
+	st  *Store
+	ctx context.Context //nolint:containedctx // it lives for one call of the mover
+}
+
+func (mc moverClient) Decided() (*message.Directory, error) { return mc.st.Decided(mc.ctx) }
+func (mc moverClient) NewTxn() message.Txn                  { return mc.st.NewTxn() }
+
+func (mc moverClient) Send(c message.CompanyID, m *message.Message) (*message.Message, error) {
+	a, err := mc.st.SendTxPart(mc.ctx, c, m)
+	if a != nil {
+		return a, nil
+	}
+	return nil, err
+}
+
+func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(mc.ctx), rpc.CleanupTimeout)
+	defer cancel()
+	step := func(c message.CompanyID, op message.Op) (*message.Message, error) {
+		m := message.New(op)
+		m.Txn = txn
+		return rpc.Ask(ctx, mc.st, c, m)
+	}
+	switch a, err := step(home, message.OUTCOME); {
+	case err != nil:
+	case a.Value == 0:
+		_, _ = step(c, message.ABORT)
+	default:
+		if _, err := step(c, message.FULFIL); err == nil {
+			_, _ = step(home, message.FINISH)
+		}
+	}
+}
+
+func (mc moverClient) Pause(n int) error {
+	if wait.Sleep(mc.ctx, time.Millisecond/2+rand.N(time.Millisecond<<min(n, 4))) {
+		return nil
+	}
+	return rpc.Expired(mc.ctx, "waiting for transactions on the moving keys to finish", "the move can be continued")
+}

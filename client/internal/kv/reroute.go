@@ -1,0 +1,101 @@
+package kv
+
+import (
+	"errors"
+	"slices"
+
+	"dmalloc/internal/core/slots"
+	"dmalloc/message"
+)
+
+// Redirects is the error of a commit that companies refused because keys have moved. It has their replies, by ascending company.
+type Redirects []*message.Message
+
+func (r Redirects) Error() string { return r[0].Text }
+func (r Redirects) Unwrap() error { return r[0].Err() }
+
+// RefusalOf returns the error of company c's reply to its part of a transaction.
+func RefusalOf(c message.CompanyID, a *message.Message) error {
+	if slots.IsRedirect(a) {
+		a.Company = c
+		return Redirects{a}
+	}
+	return a.Err()
+}
+
+// CommitError combines the errors of the companies of a transaction, given in ascending order of those. Redirects count only if
+// nothing else failed. The result does not depend on which reply came first, so a retry under an idempotency key takes the same path.
+func CommitError(errs []error) error {
+	var all Redirects
+	for _, err := range errs {
+		var r Redirects
+		if err != nil && !errors.As(err, &r) {
+			return err
+		}
+		all = append(all, r...)
+	}
+	if all == nil {
+		return nil
+	}
+	return all
+}
+
+// Reroute assigns the keys of a transaction to the companies that redirects name. sent has the parts that they refused.
+func (st *Store) Reroute(log TxLog, trail *Trail, sent map[message.CompanyID][]byte, replies Redirects) error {
+	for _, a := range replies {
+		items, _ := message.ParseItems(sent[a.Company]) // the client has just encoded them
+		owners := newOwners(a, items)
+		first := slices.IndexFunc(items, func(x message.Item) bool { return owners[string(x.Key)] != 0 })
+		if first < 0 {
+			return message.Errorf(message.Internal, "company %s redirected a transaction without naming a key", a.Company)
+		}
+		if err := st.follow(log.Context(), trail, a.Company, items[first].Key); err != nil {
+			return err
+		}
+		st.reassign(log, a.Company, owners)
+	}
+	return nil
+}
+
+// tablePart is the items of one table in one company.
+type tablePart struct {
+	company message.CompanyID
+	table   string
+}
+
+// reassign takes keys out of company from. The check that their table's marker is absent goes with them.
+func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]message.CompanyID) {
+	var arrivals []tablePart
+	markers, used := map[tablePart]int{}, map[tablePart]bool{}
+	for i := range log.Len() {
+		c, x := log.At(i)
+		if c == 0 || len(x.Key) < message.TableID {
+			continue
+		}
+		p := tablePart{c, string(x.Key[:message.TableID])}
+		switch owner := owners[string(x.Key)]; {
+		case slots.IsMarker(x.Key) && x.Kind == message.CheckKey && x.Value == 0:
+			markers[p] = i
+			continue
+		case c == from && owner != 0 && x.Kind != message.CheckKeys:
+			if log.Assign(i, owner); !slices.Contains(arrivals, tablePart{owner, p.table}) {
+				arrivals = append(arrivals, tablePart{owner, p.table})
+			}
+			p.company = owner
+		}
+		used[p] = true
+	}
+	for _, p := range arrivals {
+		if t := tableOf(st.Directory(), []byte(p.table)); t != nil {
+			st.noteMoved(p.table, t)
+		}
+		source := tablePart{from, p.table}
+		at, checked := markers[source]
+		if _, has := markers[p]; checked && !used[source] { // the transaction may no longer need that company
+			log.Assign(at, p.company)
+			used[source] = true
+		} else if checked && !has {
+			log.Append(p.company, message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(p.table)})
+		}
+	}
+}

@@ -1,0 +1,252 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/slots"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// A schema says only where to ask for a key first. A company that does not own the key redirects the request, and the client
+// follows. It does not remember where a redirect led: a retry under an idempotency key has to start where the first attempt
+// did, and then gets the same redirects from the companies' stored replies. docs/design/slots.md has the design.
+
+const (
+	// refreshInterval is the least time between two reads of the directory that redirects cause.
+	refreshInterval = 250 * time.Millisecond
+	// loopBackoff is the pause of a request that has been redirected in a circle.
+	loopBackoff = 20 * time.Millisecond
+)
+
+// routes is what a client and the clients derived from it know about tables that have moved.
+type routes struct {
+	layouts atomic.Pointer[map[string]slots.Layout] // by table ID; replaced, never changed
+
+	mu        sync.Mutex // serializes the writers of layouts
+	repairing sync.Mutex // held by the one request that repairs a table
+	refreshed atomic.Pointer[time.Time]
+}
+
+// InitRoutes prepares the Store of a long-lived client for tables that move.
+func (st *Store) InitRoutes() { st.routes = new(routes) }
+
+// ShareRoutes is InitRoutes for a client that is derived from the one of origin.
+func (st *Store) ShareRoutes(origin *Store) { st.routes = origin.routes }
+
+func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
+	if r == nil || !slots.Placed(key) {
+		return l, false
+	}
+	if all := r.layouts.Load(); all != nil {
+		l, known = (*all)[string(key[:message.TableID])]
+	}
+	return l, known
+}
+
+// noteMoved remembers that a table has moved. The client must not forget that when a restore takes the table back, because
+// requests with the newer map may still be running.
+func (st *Store) noteMoved(prefix string, t *message.Table) {
+	r := st.routes
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[string]slots.Layout{}
+	if old := r.layouts.Load(); old != nil {
+		if _, known := (*old)[prefix]; known {
+			return
+		}
+		all = maps.Clone(*old)
+	}
+	if len(all) >= 2*message.MaxTables {
+		d := st.Directory()
+		maps.DeleteFunc(all, func(prefix string, _ slots.Layout) bool { return tableOf(d, []byte(prefix)) == nil })
+	}
+	all[prefix] = slots.LayoutOf(t)
+	r.layouts.Store(&all)
+}
+
+// tableOf returns the table of a stored key, or nil.
+func tableOf(d *message.Directory, key []byte) *message.Table {
+	id := hex.EncodeToString(key[:message.TableID])
+	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.ID == id }); i >= 0 {
+		return &d.Tables[i]
+	}
+	return nil
+}
+
+// RouteOf returns the Item.Route of a request for one key to company c. It is 0 for the keys of a table that has never moved.
+func (st *Store) RouteOf(c message.CompanyID, key []byte) uint8 {
+	if l, moved := st.routes.layout(key); moved {
+		if base := l.Base(key); base != c {
+			return uint8(base)
+		}
+	}
+	return 0
+}
+
+// AppendRouted encodes an item of a request to company c.
+func (st *Store) AppendRouted(b []byte, c message.CompanyID, x *message.Item) []byte {
+	if route := st.RouteOf(c, x.Key); route != 0 && x.Kind != message.CheckKeys {
+		routed := *x
+		routed.Route = route
+		return message.AppendItem(b, &routed)
+	}
+	return message.AppendItem(b, x)
+}
+
+// Trail is the redirects that one request has followed. The zero value is a request that has followed none.
+type Trail struct{ left map[departure]bool }
+
+// departure says that a company has redirected a key.
+type departure struct {
+	company message.CompanyID
+	key     string
+}
+
+// follow prepares the next attempt of a request, one of whose keys a company has redirected. Redirects lead in a circle only if
+// the key is moving back, or if a recovery has lost its arrival. The client then repairs the table, as far as its role allows.
+func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, key []byte) error {
+	ctx = scope.Without(ctx)
+	st.refreshSoon(ctx)
+	table := tableOf(st.Directory(), key)
+	if table != nil {
+		st.noteMoved(string(key[:message.TableID]), table)
+	}
+	if step := (departure{from, string(key)}); !t.left[step] {
+		if t.left == nil {
+			t.left = map[departure]bool{}
+		}
+		t.left[step] = true
+		return nil
+	}
+	clear(t.left)
+	if table != nil && st.routes != nil && st.routes.repairing.TryLock() {
+		_ = idempotency.Unkeyed(st).mover(ctx, table).Repair() // if it fails, a node does it
+		st.routes.repairing.Unlock()
+	}
+	if wait.Sleep(ctx, loopBackoff) {
+		return nil
+	}
+	err := rpc.Expired(ctx, "looking for the company that stores a key", "nothing was changed")
+	if st.Repeatable() { // an earlier attempt may have got further
+		return StillBlocked(err)
+	}
+	return err
+}
+
+// refreshSoon reads the directory for a newer slot map, unless it was read a moment ago.
+func (st *Store) refreshSoon(ctx context.Context) {
+	if st.routes == nil {
+		return
+	}
+	last, now := st.routes.refreshed.Load(), time.Now()
+	if (last == nil || now.Sub(*last) > refreshInterval) && st.routes.refreshed.CompareAndSwap(last, &now) {
+		st.Refresh(ctx)
+	}
+}
+
+// DoKey sends m, a GET of key, to company c and follows redirects. The reply's Company is the one that answered.
+func (st *Store) DoKey(ctx context.Context, c message.CompanyID, key []byte, m *message.Message) (*message.Message, error) {
+	for trail := (Trail{}); ; {
+		m.Value = uint64(st.RouteOf(c, key))
+		a, err := st.Do(ctx, c, m)
+		if err != nil {
+			return nil, err
+		}
+		if a.Company = c; !slots.IsRedirect(a) {
+			return a, nil
+		}
+		if err := st.follow(ctx, &trail, c, key); err != nil {
+			return nil, err
+		}
+		c = message.CompanyID(a.Value)
+	}
+}
+
+// Part is the items that one company gets.
+type Part struct {
+	Company message.CompanyID
+	Items   []message.Item
+}
+
+// newOwners returns the company to ask for each key that a redirect names. items are those of the request.
+func newOwners(a *message.Message, items []message.Item) map[string]message.CompanyID {
+	owners := map[string]message.CompanyID{}
+	for i, c := range slots.Targets(a, len(items)) {
+		if c != 0 {
+			owners[string(items[i].Key)] = c
+		}
+	}
+	return owners
+}
+
+// Regroup divides the items of a request that was refused with Elsewhere by the companies to ask next, in ascending order of
+// those. Items keep their order, all items of a key stay together, and each part has the checks of the marker.
+func Regroup(a *message.Message, items []message.Item) (parts []Part) {
+	owners, companies := newOwners(a, items), []message.CompanyID(nil)
+	companyOf := func(x message.Item) message.CompanyID {
+		if c, moved := owners[string(x.Key)]; moved {
+			return c
+		}
+		return a.Company
+	}
+	for _, x := range items {
+		if c := companyOf(x); slots.Placed(x.Key) && !slices.Contains(companies, c) {
+			companies = append(companies, c)
+		}
+	}
+	slices.Sort(companies)
+	for _, c := range companies {
+		parts = append(parts, Part{c, slices.DeleteFunc(slices.Clone(items), func(x message.Item) bool { return slots.Placed(x.Key) && companyOf(x) != c })})
+	}
+	return parts
+}
+
+// Covering calls f, which reads or changes a table in all of s.CompanyIDs(). If a company refuses because the table has grown
+// beyond those, Covering calls f again with a schema that has every company of the cluster.
+func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) error) error {
+	for {
+		err := f(s)
+		if message.CodeOf(err) != message.Elsewhere || SnapshotOf(ctx) != nil {
+			return err
+		}
+		d, refreshErr := st.Decided(scope.Without(ctx))
+		if refreshErr != nil || len(d.Companies) <= s.Reach() {
+			return cmp.Or(refreshErr, err)
+		}
+		wider := *s
+		wider.Span = len(d.Companies)
+		s = &wider
+	}
+}
+
+// Coverage returns the Item.Route of a range check or a change of the marker that goes to all of s.CompanyIDs().
+func (s *Schema) Coverage() uint8 {
+	if s.Reach() == s.Companies {
+		return 0
+	}
+	return uint8(s.Reach())
+}
+
+// withoutHints returns a schema that asks for each key in the company that had it first, which never changes.
+func (s *Schema) withoutHints() *Schema {
+	if s.Slots == nil {
+		return s
+	}
+	plain := *s
+	plain.Slots = nil
+	return &plain
+}

@@ -1,0 +1,223 @@
+package company
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/slots"
+	"dmalloc/message"
+)
+
+// This file has the source's part of a move: the item MoveKeys, and the read OUTBOUND. See slots.Mover for the protocol.
+
+const (
+	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
+	planScan = 4096
+	// fetchKeys and fetchBytes limit the keys of one batch, so that they fit into a CHANGE beside the record.
+	fetchKeys  = message.MaxItems - 8
+	fetchBytes = message.MaxData - 32<<10
+	// itemOverhead is the most that a SetKey takes beside its key and value.
+	itemOverhead = 40
+	// maxRanges is the number of MoveKeys that one request may have.
+	maxRanges = 8
+)
+
+func isMove(x message.Item) bool { return x.Kind == message.MoveKeys }
+
+// splitMove returns the record that items set and the MoveKeys after it. r is nil if the items do not have that form.
+func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
+	at := slices.IndexFunc(items, isMove)
+	if at < 1 || len(items)-at > maxRanges || items[at-1].Kind != message.SetKey || !slots.IsRecord(items[at-1].Key) {
+		return nil, nil
+	}
+	id := string(items[at-1].Key[:message.TableID])
+	inTable := func(key []byte) bool { return len(key) > message.TableID && string(key[:message.TableID]) == id }
+	if slices.ContainsFunc(items[at:], func(x message.Item) bool { return !isMove(x) || !inTable(x.Key) || !inTable(x.Last) }) {
+		return nil, nil
+	}
+	r, _ = slots.Parse(items[at-1].Data)
+	return r, items[at:]
+}
+
+// movable refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
+func movable(m *message.Message, items []message.Item) *Result {
+	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, isMove) {
+		return nil
+	}
+	if r, _ := splitMove(items); r == nil || len(m.Data) > message.MaxData/2 {
+		return wrong("a move ends with the table's placement record, followed by up to %d ranges of its keys", maxRanges)
+	}
+	return nil
+}
+
+func (Config) checkOutbound(m *message.Message) *Result {
+	if !m.Txn.IsZero() {
+		return nil
+	}
+	items, err := message.ParseItems(m.Data)
+	if err != nil {
+		return wrong("%v", err)
+	}
+	return movable(m, items)
+}
+
+// stampMove returns the items that a pledge keeps. Each MoveKeys gets the company's newest version as its Value: see absentVersion.
+func (c *Company) stampMove(data []byte, items []message.Item) []byte {
+	if !isMove(items[len(items)-1]) {
+		return slices.Clone(data)
+	}
+	sent, _ := message.ParseItems(data) // items have their TTLs converted
+	var stamped []byte
+	for i := range sent {
+		if isMove(sent[i]) {
+			sent[i].Value, items[i].Value = c.tables.newest, c.tables.newest
+		}
+		stamped = message.AppendItem(stamped, &sent[i])
+	}
+	return stamped
+}
+
+// absentVersion returns a version that is at least those that an absent key has had, and less than those that it will have. If the
+// key is leaving, its next company knows only the versions that were used here before the move read it (SLOTS3).
+func (c *Company) absentVersion(key string) uint64 {
+	version := c.tables.newest
+	c.rangeLocks(key, key+"\x00", func(l keyLock) bool {
+		if l.changes {
+			version = l.newest
+		}
+		return !l.changes
+	})
+	return version
+}
+
+// rangeLocks calls f with the locks on ranges that overlap [from, before), until it returns false.
+func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
+	if c.tables.ranges.Len() > 0 && from < before {
+		ordered.Ascend(c.tables.ranges, func(l keyLock) bool { return l.from < before && (l.before <= from || l.before <= l.from || f(l)) })
+	}
+}
+
+// leaves reports whether a key belongs to another company under the record r.
+func (c *Company) leaves(r *slots.Record, key []byte) bool {
+	return slots.Placed(key) && r.Owner(key) != c.cfg.ID
+}
+
+// moveOut performs a MoveKeys.
+func (c *Company) moveOut(e *entry, x *message.Item) {
+	r := c.placementOf(x.Key) // the item before has set it: see movable
+	var gone []message.Item
+	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's place.
+		if key := []byte(k.key); c.leaves(r, key) && !c.isLocked(k.key) {
+			gone = append(gone, message.Item{Kind: message.DropKey, Key: key, Version: k.version})
+		}
+		return true
+	})
+	for i := range gone {
+		c.setKeyAs(e, &gone[i], 0, 0)
+	}
+}
+
+func (c *Company) isLocked(key string) (locked bool) {
+	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(keyLock) bool {
+		locked = true
+		return false
+	})
+	return locked
+}
+
+// outbound is OUTBOUND.
+func (c *Company) outbound(m *message.Message) *message.Message {
+	var r Result
+	if m.Txn.IsZero() {
+		r = c.planBatch(m)
+	} else {
+		r = c.fetchBatch(m)
+	}
+	r.Index = c.index
+	return r.Answer(m)
+}
+
+// planBatch returns the first key after a batch of at most m.Value keys and m.Size bytes, or no key if the batch can have all.
+// A batch has at least one key, and it separates a document from its note only if they do not fit into a message together.
+func (c *Company) planBatch(m *message.Message) Result {
+	items, _ := message.ParseItems(m.Data) // checkOutbound has checked them
+	r, ranges := splitMove(items)
+	var cells []*cell
+	for _, x := range ranges {
+		n := 0
+		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+			if slots.Placed([]byte(k.key)) {
+				cells, n = append(cells, k), n+1
+			}
+			return n <= planScan+maxRanges
+		})
+	}
+	slices.SortFunc(cells, func(a, b *cell) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
+	var keys, size uint64
+	for i, k := range cells {
+		key, more := []byte(k.key), uint64(0)
+		if c.leaves(r, key) {
+			more = uint64(len(key)) + k.size() + itemOverhead
+		}
+		full := i >= planScan || more > 0 && keys > 0 && (keys >= m.Value || size+more > m.Size)
+		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(cells[i-1].key))) {
+			return Result{Data: key}
+		}
+		if more > 0 {
+			keys, size = keys+1, size+more
+		}
+	}
+	return Result{}
+}
+
+// fetchBatch returns the keys that a prepared transaction will remove, as the items that store them in another company. Value is
+// their number, Size is their size, and Length is at least every version and index that this company has reported for them.
+func (c *Company) fetchBatch(m *message.Message) Result {
+	p, prepared := c.pledges.Get(&pledge{txn: m.Txn})
+	if !prepared {
+		return gone(m)
+	}
+	items, _ := message.ParseItems(p.data)
+	r, ranges := splitMove(items)
+	if r == nil {
+		return *wrong("transaction %s does not move keys", m.Txn)
+	}
+	out := Result{Length: max(c.tables.newest, c.index)}
+	for _, x := range ranges {
+		var blocker *pledge
+		ordered.AscendRange(c.tables.locks, keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}, func(l keyLock) bool {
+			if c.leaves(r, []byte(l.from)) {
+				blocker = l.by
+			}
+			return blocker == nil
+		})
+		if blocker != nil {
+			return *waitsFor(blocker)
+		}
+		fits := true
+		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+			key := []byte(k.key)
+			if !c.leaves(r, key) {
+				return true
+			}
+			if fits = out.Value < fetchKeys && uint64(len(out.Data)+len(key)+itemOverhead)+k.size() <= fetchBytes; fits {
+				out.Data = message.AppendItem(out.Data, &message.Item{Kind: message.SetKey, Key: key, Value: k.kind, Data: c.copyValue(k), Version: k.version, Deadline: k.deadline()})
+				out.Value, out.Size = out.Value+1, out.Size+uint64(len(key))+k.size()
+			}
+			return fits
+		})
+		if !fits {
+			return refuse(message.OutOfBounds, "the keys that transaction %s moves do not fit into one message; abort it, and move a shorter range", m.Txn)
+		}
+	}
+	return out
+}
+
+// exemptMove reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings
+// them back. Otherwise keys could not leave a full company, and a move between two full ones could neither go on nor be cancelled.
+func exemptMove(items []message.Item) bool {
+	at := slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) })
+	return at >= 0 && (items[at].Value == slots.Returning ||
+		!slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }))
+}

@@ -1,0 +1,165 @@
+package company
+
+import (
+	"maps"
+	"slices"
+
+	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/slots"
+	"dmalloc/message"
+)
+
+// A table whose slots have moved has a placement record in the companies that took part. The record is an ordinary key, which
+// tables.placements holds in parsed form. Package slots states the invariants, SLOTS1 to SLOTS5.
+
+// placementOf returns the record of the table that a key belongs to, or nil.
+func (c *Company) placementOf(key []byte) *slots.Record {
+	if len(c.tables.placements) == 0 || len(key) < message.TableID {
+		return nil
+	}
+	return c.tables.placements[string(key[:message.TableID])]
+}
+
+// notePlacement updates the parsed form of a record. A value that is not a record counts as none.
+func (c *Company) notePlacement(key, value []byte) {
+	id := string(key[:message.TableID])
+	r, err := slots.Parse(value)
+	if err != nil {
+		delete(c.tables.placements, id)
+		return
+	}
+	if c.tables.placements == nil {
+		c.tables.placements = map[string]*slots.Record{}
+	}
+	c.tables.placements[id] = r
+	c.tables.dropped.note(key, c.index) // a key that is absent before and after may have existed in another company meanwhile
+}
+
+// loadPlacements parses the records among the keys of a snapshot, once their values are loaded.
+func (c *Company) loadPlacements() {
+	ordered.Ascend(c.tables.cells, func(k *cell) bool {
+		if len(k.key) == message.TableID+2 && slots.IsRecord([]byte(k.key)) {
+			c.notePlacement([]byte(k.key), c.copyValue(k))
+		}
+		return true
+	})
+}
+
+// copyValue returns a key's value. Unlike valueOf it may run beside other reads.
+func (c *Company) copyValue(k *cell) []byte {
+	value := make([]byte, k.size())
+	if len(value) > 0 {
+		c.pages.ReadAt(c.off(k.at), value)
+	}
+	return value
+}
+
+// elsewhere returns the company to ask for a key, or 0 if this is the one. route is the item's Route: a company that has no
+// record, although a redirect led to it, has been restored or recovered, and sends the client back to the key's first company.
+func (c *Company) elsewhere(key []byte, route uint64) message.CompanyID {
+	r := c.placementOf(key)
+	if r == nil && route == 0 || !slots.Placed(key) {
+		return 0
+	}
+	owner := message.CompanyID(min(route, message.MaxCompany))
+	if r != nil {
+		owner = r.Owner(key)
+	}
+	if owner == c.cfg.ID || c.isDropped(key) {
+		return 0
+	}
+	return owner
+}
+
+// isDropped reports whether the table of a key is being dropped. Every company can then refuse the request by itself.
+func (c *Company) isDropped(key []byte) bool {
+	marker, found := c.tables.cells.Get(&cell{key: string(slots.MarkerKey(string(key[:message.TableID])))})
+	return found && marker.kind == slots.MarkerDropped
+}
+
+// uncovered reports whether an item concerns a whole table, and its client has left out some of the table's companies (SLOTS4).
+func (c *Company) uncovered(x *message.Item) bool {
+	r := c.placementOf(x.Key)
+	return r != nil && (x.Kind == message.CheckKeys || x.Changes() && slots.IsMarker(x.Key)) && r.Span() > max(int(x.Route), r.Companies)
+}
+
+// redirect refuses items that belong to other companies. Package slots describes the reply.
+func (c *Company) redirect(op message.Op, items []message.Item) *Result {
+	var blocks []message.Block
+	for i := range items {
+		switch x := &items[i]; {
+		case len(c.tables.placements) == 0 && x.Route == 0:
+		case x.Kind == message.SetKey && slots.IsRecord(x.Key): // a step of a move, whose keys follow the new record
+			return nil
+		case x.Kind == message.CheckKeys && x.Size > 0 && op != message.SCAN: // judgeKey makes it a conflict, like any other phantom
+		case c.uncovered(x):
+			r := refuse(message.Elsewhere, "the table has keys in companies that the request did not cover; nothing was changed; try again, with a current version of dmalloc")
+			return &r
+		case x.Kind != message.CheckKeys && x.Kind != message.MoveKeys:
+			if owner := c.elsewhere(x.Key, uint64(x.Route)); owner != 0 {
+				blocks = slots.AppendRedirect(blocks, i, owner)
+			}
+		}
+	}
+	if blocks == nil {
+		return nil
+	}
+	return movedTo(blocks)
+}
+
+func movedTo(blocks []message.Block) *Result {
+	r := refuse(message.Elsewhere, "a key has moved to company %s; nothing was changed; try again, with a current version of dmalloc", blocks[0].Company)
+	r.Value, r.Blocks = uint64(blocks[0].Company), blocks
+	return &r
+}
+
+// redirectRead returns the reply to a read whose items belong to other companies, or nil.
+func (c *Company) redirectRead(m *message.Message, items []message.Item) *message.Message {
+	r := c.redirect(m.Op, items)
+	if r == nil {
+		return nil
+	}
+	r.Index = c.index
+	return r.Answer(m)
+}
+
+// Misrouted reports whether the company would redirect a request with these items.
+func (c *Company) Misrouted(items []message.Item) bool { return c.redirect(message.SCAN, items) != nil }
+
+// forgetDropped removes the record of a table whose marker the items have set to dropped. No key can move any more.
+func (c *Company) forgetDropped(e *entry, items []message.Item) {
+	for i := range items {
+		x := &items[i]
+		if x.Kind != message.SetKey || !slots.IsMarker(x.Key) || c.placementOf(x.Key) == nil || !c.isDropped(x.Key) {
+			continue
+		}
+		drop := message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(x.Key[:message.TableID]))}
+		if c.pledgedKeys(&message.Message{}, &drop) == nil {
+			c.setKeyAs(e, &drop, 0, 0)
+		}
+	}
+}
+
+// verifyPlacement checks SLOTS1, and that the parsed records are those that the keys hold.
+func (c *Company) verifyPlacement() (err error) {
+	stored := map[string]*slots.Record{}
+	ordered.Ascend(c.tables.cells, func(k *cell) bool {
+		if len(c.tables.placements) == 0 && len(k.key) != message.TableID+2 {
+			return true
+		}
+		key := []byte(k.key)
+		if slots.IsRecord(key) {
+			if r, invalid := slots.Parse(c.copyValue(k)); invalid == nil {
+				stored[k.key[:message.TableID]] = r
+			}
+		}
+		if owner := c.elsewhere(key, 0); owner != 0 {
+			err = defect("SLOTS1: a key that belongs to company %s is stored here", owner)
+		}
+		return err == nil
+	})
+	if err == nil && !maps.EqualFunc(stored, c.tables.placements, func(a, b *slots.Record) bool { return slices.Equal(a.Append(nil), b.Append(nil)) }) {
+		err = defect("SLOTS1: the placement records in use differ from the stored ones")
+	}
+	return err
+}

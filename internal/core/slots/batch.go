@@ -1,0 +1,217 @@
+package slots
+
+import (
+	"cmp"
+	"errors"
+
+	"dmalloc/message"
+)
+
+// batch is one transaction of a move. The source prepares it, and the target is its home:
+//
+//	OUTBOUND  source  finds the end of a range that has a batch's worth of keys
+//	PLEDGE    source  locks the range; writers of its keys wait from here on
+//	OUTBOUND  source  reads the keys, once earlier transactions have released them
+//	CHANGE    target  stores the keys and the new record, and so commits the transaction
+//	FULFIL    source  stores the new record and removes the keys; the writers are redirected
+//	FINISH    target  forgets the decision
+type batch struct {
+	*Mover
+	move *message.SlotMove
+
+	// These adapt from one attempt to the next.
+	maxKeys, maxBytes uint64
+	patience          int
+
+	// These belong to the current attempt.
+	source, target side
+	known          *Record // the newest entries of the directory and both companies
+	era            uint64  // an index in the generation of the target, so that it refuses a batch from before a restore
+
+	committed   bool
+	keys, bytes uint64
+}
+
+func (mv *Mover) newBatch() *batch {
+	return &batch{Mover: mv, move: mv.Table.Move, maxKeys: cmp.Or(mv.BatchKeys, batchKeys), maxBytes: batchBytes, patience: firstPatience}
+}
+
+// run makes one attempt. done reports that nothing is left to move.
+func (b *batch) run() (done bool, err error) {
+	if err := b.load(); err != nil {
+		return false, err
+	}
+	x := b.known.slots[b.move.Slots[0]]
+	if x.move > rank(b.move) { // SLOTS5
+		return false, b.stale()
+	}
+	for _, s := range []side{b.source, b.target} {
+		if !s.record.sameShare(b.known, s.id) { // a recovery, or another mover between the two reads
+			return false, cmp.Or(b.adopt(s, b.known), errAgain)
+		}
+	}
+	from, limit, left := b.remaining(x)
+	switch {
+	case !left && x.move == rank(b.move):
+		return true, nil
+	case !left: // a cancellation with nothing to bring back still has to stop the movers of the move
+		return false, b.transfer(x, End, End)
+	}
+	before, err := b.plan(x, from, limit)
+	if err != nil {
+		return false, err
+	}
+	return false, b.transfer(x, from, before)
+}
+
+// load reads both companies, and then confirms the move. A restore after the first read fails the checks of the versions or
+// of the era.
+func (b *batch) load() (err error) {
+	from, to := b.move.From, b.move.To
+	if b.move.Cancelled {
+		from, to = to, from
+	}
+	if b.source, err = b.read(from); err != nil {
+		return err
+	}
+	if b.target, err = b.read(to); err != nil {
+		return err
+	}
+	d, t, err := b.decided()
+	if err != nil {
+		return err
+	}
+	if !t.Move.Equal(b.move) {
+		return b.stale()
+	}
+	b.known = recordOf(t).merge(b.source.record).merge(b.target.record)
+	b.era = d.Company(to).Generation<<message.IndexBits + 1
+	return nil
+}
+
+func (b *batch) stale() error {
+	return message.Errorf(message.Stale, "move %d of table %s has ended or changed; read the directory again", b.move.ID, b.Table.Name)
+}
+
+// remaining returns the positions whose keys are still in the source, given the entry of the moving slots.
+func (b *batch) remaining(x entry) (from, limit Position, left bool) {
+	switch {
+	case x.target == 0:
+		return "", End, x.owner == b.source.id
+	case b.move.Cancelled && x.owner == b.target.id:
+		return x.from, x.before, true
+	}
+	return x.before, End, true
+}
+
+// advance returns the entry of the moving slots after the keys up to a position have reached the target.
+func (b *batch) advance(x entry, before Position) entry {
+	next := entry{move: rank(b.move), batch: 1, owner: b.target.id}
+	if x.move == next.move {
+		next.batch = x.batch + 1
+	}
+	_, limit, _ := b.remaining(x)
+	switch {
+	case before == End || before == limit:
+	case limit != End: // a cancellation shrinks the range that the move had filled
+		next.target, next.from, next.before = b.source.id, before, limit
+	default:
+		next.owner, next.target, next.before = b.source.id, b.target.id, before
+	}
+	return next
+}
+
+// plan asks the source where the next batch ends.
+func (b *batch) plan(x entry, from, limit Position) (Position, error) {
+	m := message.New(message.OUTBOUND)
+	m.Value, m.Size = b.maxKeys, b.maxBytes
+	m.Data = appendRanges(b.replace(b.source, b.known.with(b.move, b.advance(x, limit)), 0), b.prefix, from, limit)
+	a, err := b.ask(b.source.id, m)
+	switch {
+	case err != nil:
+		return "", err
+	case len(a.Data) == 0:
+		return limit, nil
+	case !Placed(a.Data):
+		return "", message.Errorf(message.Internal, "company %s named an invalid end for a batch of keys", b.source.id)
+	}
+	return PositionOf(a.Data), nil
+}
+
+// transfer moves the keys at the positions [from, before).
+func (b *batch) transfer(x entry, from, before Position) error {
+	next := b.known.with(b.move, b.advance(x, before))
+	txn := b.Cluster.NewTxn()
+	pledge := message.New(message.PLEDGE)
+	pledge.Txn, pledge.Value = txn, uint64(b.target.id)
+	pledge.Data = appendRanges(b.replace(b.source, next, 0), b.prefix, from, before)
+	a, err := b.ask(b.source.id, pledge)
+	if a != nil && err != nil {
+		return err // refused, so nothing is locked
+	}
+	if err == nil {
+		err = b.commit(txn, next)
+	}
+	if err != nil {
+		b.Cluster.Resolve(txn, b.target.id, b.source.id)
+		return err
+	}
+	b.committed = true
+	for _, step := range []struct {
+		op message.Op
+		c  message.CompanyID
+	}{{message.FULFIL, b.source.id}, {message.FINISH, b.target.id}} {
+		m := message.New(step.op)
+		m.Txn = txn
+		// A source that was recovered meanwhile has lost the pledge. The next batch repairs its record.
+		if _, err := b.ask(step.c, m); err != nil && message.CodeOf(err) != message.NotAllocated {
+			b.Cluster.Resolve(txn, b.target.id, b.source.id)
+			return err
+		}
+	}
+	return nil
+}
+
+// commit copies the locked keys to the target.
+func (b *batch) commit(txn message.Txn, next *Record) error {
+	a, err := b.fetch(txn)
+	if err != nil {
+		return err
+	}
+	m := message.New(message.CHANGE)
+	m.Txn, m.Index, m.Blocks = txn, b.era, []message.Block{{Company: b.source.id}}
+	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
+	m.Data = b.replace(b.target, next, max(a.Length, b.target.version+1))
+	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {
+		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.SetKey, Key: MarkerKey(b.prefix), Value: MarkerReadOnly})
+	}
+	m.Data = append(m.Data, a.Data...)
+	b.keys, b.bytes = a.Value, a.Size
+	_, err = b.ask(b.target.id, m)
+	if message.CodeOf(err) == message.OutOfMemory {
+		return message.Errorf(message.OutOfMemory, "cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)", b.Table.Name, b.target.id)
+	}
+	return err
+}
+
+// fetch reads the keys that a transaction has locked.
+func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
+	for n := 1; ; n++ {
+		m := message.New(message.OUTBOUND)
+		m.Txn = txn
+		a, err := b.ask(b.source.id, m)
+		switch {
+		case message.CodeOf(err) == message.OutOfBounds: // writers have filled the range since it was planned
+			b.maxKeys, b.maxBytes = max(b.maxKeys/2, 1), b.maxBytes/2
+			return nil, errAgain
+		case !errors.Is(err, errAgain) || a.Status == message.Aborted:
+			return a, err
+		case n == b.patience: // the other transaction's client may be dead, and writers should not wait for it too
+			b.patience = min(2*b.patience, 16*firstPatience)
+			return nil, errAgain
+		}
+		if err := b.Cluster.Pause(n); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,225 @@
+package slots
+
+import (
+	"encoding/hex"
+	"errors"
+
+	"dmalloc/message"
+)
+
+// Cluster is what a Mover needs of its client. A method returns an error only if it got no reply.
+type Cluster interface {
+	// Decided reads the directory linearizably.
+	Decided() (*message.Directory, error)
+	// Send has a company's leader apply m at most once. It resolves the prepared transactions that a GET meets.
+	Send(c message.CompanyID, m *message.Message) (*message.Message, error)
+	// NewTxn returns an unused transaction ID.
+	NewTxn() message.Txn
+	// Resolve ends a transaction that is prepared in company c the way that its home decides, even if the caller has given up.
+	// The cluster does that by itself if Resolve fails.
+	Resolve(txn message.Txn, home, c message.CompanyID)
+	// Pause waits before a step is repeated for the nth time. It fails if the caller has given up.
+	Pause(n int) error
+}
+
+// The default size of a batch. Writers of its keys wait while it moves.
+const (
+	batchKeys  = 1024
+	batchBytes = 256 << 10
+)
+
+// firstPatience is how often a batch first checks whether earlier transactions have released its keys, before it lets the
+// waiting writers through and starts again.
+const firstPatience = 4
+
+// Mover moves slots of one table. It keeps no state between batches, so it may die at any step, and several may run at once.
+type Mover struct {
+	Cluster Cluster
+	Table   *message.Table
+	// Progress, if it is not nil, is called with the totals so far after each batch.
+	Progress func(keys, bytes uint64)
+	// BatchKeys overrides the number of keys that a batch moves.
+	BatchKeys uint64
+
+	prefix string
+}
+
+// errAgain means that a step met a concurrent change, and changed nothing.
+var errAgain = errors.New("the step must be repeated")
+
+// side is what a company stored for the table when it was read. A change checks that it is still so.
+type side struct {
+	id            message.CompanyID
+	record        *Record
+	version       uint64 // of the record; 0 if there is none
+	marker        uint64 // the marker's type; 0 if there is none
+	markerVersion uint64
+}
+
+// Move carries out the table's Move, or its cancellation. OutOfMemory means that the receiving company is full, Missing that the
+// table is being dropped, and Stale that the directory has another move by now. Every failure leaves a valid placement.
+func (mv *Mover) Move() error {
+	move := mv.Table.Move
+	if move == nil {
+		return nil
+	}
+	if err := mv.init(); err != nil {
+		return err
+	}
+	var keys, size uint64
+	for b, failures := mv.newBatch(), 0; ; {
+		done, err := b.run()
+		switch {
+		case errors.Is(err, errAgain):
+			failures++
+			err = mv.Cluster.Pause(failures)
+		case err == nil && b.committed:
+			if keys, size = keys+b.keys, size+b.bytes; mv.Progress != nil {
+				mv.Progress(keys, size)
+			}
+			b, failures = mv.newBatch(), 0
+		}
+		if done || err != nil {
+			return err
+		}
+	}
+}
+
+// Repair makes all companies agree on the newest entry of each slot (SLOTS1, SLOTS2). It changes the owner of a key only where
+// a recovery has rolled a company back, and is safe at any time.
+func (mv *Mover) Repair() error {
+	if err := mv.init(); err != nil {
+		return err
+	}
+	for failures := 1; ; failures++ {
+		err := mv.repair()
+		if !errors.Is(err, errAgain) {
+			return err
+		}
+		if err := mv.Cluster.Pause(failures); err != nil {
+			return err
+		}
+	}
+}
+
+func (mv *Mover) repair() error {
+	_, t, err := mv.decided()
+	if err != nil || t.Moves == 0 {
+		return err
+	}
+	sides := make([]side, t.Reach()-1)
+	for i := range sides {
+		if sides[i], err = mv.read(message.CompanyID(i + 1)); err != nil {
+			return err
+		}
+	}
+	if _, t, err = mv.decided(); err != nil { // after the records: a restore before them has rewound it too
+		return err
+	}
+	newest := recordOf(t)
+	for _, s := range sides {
+		newest = newest.merge(s.record)
+	}
+	var again error
+	for _, s := range sides {
+		if s.record.sameRoutes(newest) {
+			continue
+		}
+		if err := mv.adopt(s, newest); errors.Is(err, errAgain) { // a running move must not hold up the other companies
+			again = err
+		} else if err != nil {
+			return err
+		}
+	}
+	return again
+}
+
+func (mv *Mover) init() error {
+	id, err := hex.DecodeString(mv.Table.ID)
+	if err != nil || len(id) != message.TableID {
+		return message.Errorf(message.Corrupt, "table %s has the invalid ID %s", mv.Table.Name, message.Quote(mv.Table.ID))
+	}
+	mv.prefix = string(id)
+	return nil
+}
+
+// decided returns the current definition of the table.
+func (mv *Mover) decided() (*message.Directory, *message.Table, error) {
+	d, err := mv.Cluster.Decided()
+	if err != nil {
+		return nil, nil, err
+	}
+	t := d.Table(mv.Table.Name)
+	if t == nil || t.ID != mv.Table.ID {
+		return nil, nil, mv.dropped()
+	}
+	return d, t, nil
+}
+
+func (mv *Mover) dropped() error {
+	return message.Errorf(message.Missing, "cannot move the keys of %s: it is being dropped", mv.Table.Name)
+}
+
+// ask is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain.
+func (mv *Mover) ask(c message.CompanyID, m *message.Message) (*message.Message, error) {
+	a, err := mv.Cluster.Send(c, m)
+	switch {
+	case err != nil:
+		return nil, err
+	case a.Status == message.Conflict || a.Status == message.Aborted:
+		return a, errAgain
+	}
+	return a, a.Err()
+}
+
+func (mv *Mover) get(c message.CompanyID, key []byte) (*message.Message, error) {
+	m := message.New(message.GET)
+	m.Data = key
+	return mv.ask(c, m)
+}
+
+// read returns the table's record and marker in one company.
+func (mv *Mover) read(c message.CompanyID) (side, error) {
+	s := side{id: c, record: Initial(LayoutOf(mv.Table))}
+	a, err := mv.get(c, RecordKey(mv.prefix))
+	if err != nil {
+		return s, err
+	}
+	if s.version = a.Length; s.version != 0 {
+		if s.record, err = Parse(a.Data); err != nil || s.record.Layout != LayoutOf(mv.Table) {
+			return s, errRecord
+		}
+	}
+	if a, err = mv.get(c, MarkerKey(mv.prefix)); err != nil {
+		return s, err
+	}
+	if s.markerVersion = a.Length; s.markerVersion != 0 {
+		s.marker = a.Value
+	}
+	if s.marker == MarkerDropped {
+		return s, mv.dropped()
+	}
+	return s, nil
+}
+
+// replace encodes the items that give a company a new record, provided that its record and its marker are as they were read.
+// version is the new record's, or 0 to let the company choose.
+func (mv *Mover) replace(s side, r *Record, version uint64) []byte {
+	b := message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: MarkerKey(mv.prefix), Value: s.markerVersion})
+	b = message.AppendItem(b, &message.Item{Kind: message.CheckKey, Key: RecordKey(mv.prefix), Value: s.version})
+	set := message.Item{Kind: message.SetKey, Key: RecordKey(mv.prefix), Data: r.Append(nil), Version: version}
+	if move := mv.Table.Move; move != nil && move.Cancelled {
+		set.Value = Returning
+	}
+	return message.AppendItem(b, &set)
+}
+
+// adopt gives one company a newer record, and removes the keys that it no longer owns. It moves no keys.
+func (mv *Mover) adopt(s side, r *Record) error {
+	m := message.New(message.CHANGE)
+	if m.Data = mv.replace(s, r, 0); !s.record.sameShare(r, s.id) {
+		m.Data = appendRanges(m.Data, mv.prefix, "", End)
+	}
+	_, err := mv.ask(s.id, m)
+	return err
+}

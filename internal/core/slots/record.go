@@ -1,0 +1,213 @@
+package slots
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// entry says where the keys of one slot are.
+type entry struct {
+	// move and batch order the entries of a slot. Each batch stores a newer one in both of its companies.
+	move  uint64 // see rank; 0 if the slot has never moved
+	batch uint64
+
+	owner message.CompanyID
+	// While the slot moves, the keys at the positions [from, before) are in the company target. Otherwise target is 0.
+	target       message.CompanyID
+	from, before Position
+}
+
+// rank orders moves. The cancellation of a move outranks the move.
+func rank(m *message.SlotMove) uint64 {
+	if m.Cancelled {
+		return 2*m.ID + 1
+	}
+	return 2 * m.ID
+}
+
+// lastBatch is the batch number of the entries that derive from the directory, which knows only the moves that have ended.
+const lastBatch = math.MaxUint32
+
+// compare orders entries by age. Entries of the same age differ only after a recovery, and any fixed order then converges.
+func (x entry) compare(y entry) int {
+	return cmp.Or(cmp.Compare(x.move, y.move), cmp.Compare(x.batch, y.batch), cmp.Compare(x.owner, y.owner), cmp.Compare(x.target, y.target),
+		x.from.Compare(y.from), x.before.Compare(y.before))
+}
+
+// route is x without its age.
+func (x entry) route() entry {
+	x.move, x.batch = 0, 0
+	return x
+}
+
+// Record is what one company knows about the placement of a table. It is exact for the keys that the company owns. For other
+// keys it names a company that has owned them more recently. A Record is immutable.
+type Record struct {
+	Layout
+	slots []entry
+	span  int
+}
+
+// newRecord returns the record with the entries that f returns.
+func newRecord(l Layout, f func(slot int) entry) *Record {
+	r := &Record{Layout: l, slots: make([]entry, l.table().SlotCount()), span: l.Companies}
+	for slot := range r.slots {
+		x := f(slot)
+		r.slots[slot], r.span = x, max(r.span, int(x.owner)+1, int(x.target)+1)
+	}
+	return r
+}
+
+// Initial returns what a company without a record knows: no slot has moved.
+func Initial(l Layout) *Record {
+	t := l.table()
+	return newRecord(l, func(slot int) entry { return entry{owner: t.SlotOwner(slot)} })
+}
+
+// recordOf returns what the directory knows: the result of the moves that have ended.
+func recordOf(t *message.Table) *Record {
+	ended := t.Moves
+	if t.Move != nil {
+		ended--
+	}
+	return newRecord(LayoutOf(t), func(slot int) entry { return entry{move: 2*ended + 1, batch: lastBatch, owner: t.SlotOwner(slot)} })
+}
+
+// Owner returns the company to ask for a stored key that is [Placed].
+func (r *Record) Owner(key []byte) message.CompanyID {
+	x := &r.slots[r.Slot(key)]
+	if x.target != 0 {
+		if p := PositionOf(key); x.from.Compare(p) <= 0 && p.Compare(x.before) < 0 {
+			return x.target
+		}
+	}
+	return x.owner
+}
+
+// Span returns the number of companies, including the directory, that a client has to cover to see every key that the record
+// mentions.
+func (r *Record) Span() int { return r.span }
+
+// merge returns the newer entry of each slot.
+func (r *Record) merge(other *Record) *Record {
+	return newRecord(r.Layout, func(slot int) entry {
+		if r.slots[slot].compare(other.slots[slot]) < 0 {
+			return other.slots[slot]
+		}
+		return r.slots[slot]
+	})
+}
+
+// with returns r with x as the entry of all slots of a move.
+func (r *Record) with(m *message.SlotMove, x entry) *Record {
+	return newRecord(r.Layout, func(slot int) entry {
+		if m.Has(slot) {
+			return x
+		}
+		return r.slots[slot]
+	})
+}
+
+// sameRoutes reports whether two records send every key to the same company.
+func (r *Record) sameRoutes(other *Record) bool {
+	return slices.EqualFunc(r.slots, other.slots, func(x, y entry) bool { return x.route() == y.route() })
+}
+
+// sameShare reports whether two records give company c the same keys.
+func (r *Record) sameShare(other *Record, c message.CompanyID) bool {
+	return slices.EqualFunc(r.slots, other.slots, func(x, y entry) bool {
+		return x.route() == y.route() || x.owner != c && x.target != c && y.owner != c && y.target != c
+	})
+}
+
+// recordMagic begins an encoded record. Its last byte is the version of the encoding.
+const recordMagic = "slots\x01"
+
+// Append encodes the record: its layout, its distinct entries, and for each slot the number of its entry. Numbers are varints,
+// and strings follow their length.
+func (r *Record) Append(b []byte) []byte {
+	var distinct []entry
+	var numbers []byte
+	for _, x := range r.slots {
+		i := slices.Index(distinct, x)
+		if i < 0 {
+			i, distinct = len(distinct), append(distinct, x)
+		}
+		numbers = binary.AppendUvarint(numbers, uint64(i))
+	}
+	b = appendString(binary.AppendUvarint(append(b, recordMagic...), uint64(r.Companies)), r.Namespace)
+	b = binary.AppendUvarint(b, uint64(len(distinct)))
+	for _, x := range distinct {
+		for _, v := range [...]uint64{x.move, x.batch, uint64(x.owner), uint64(x.target)} {
+			b = binary.AppendUvarint(b, v)
+		}
+		b = appendString(appendString(b, string(x.from)), string(x.before))
+	}
+	return append(b, numbers...)
+}
+
+func appendString(b []byte, s string) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
+
+var errRecord = message.Errorf(message.Corrupt, "the placement record of the table is corrupt")
+
+// Parse decodes a record. It keeps no reference to b.
+func Parse(b []byte) (*Record, error) {
+	rest, ok := bytes.CutPrefix(b, []byte(recordMagic))
+	in := reader{rest, ok}
+	l := Layout{int(in.number(message.MaxCompany + 1)), in.text(message.MaxNameLen)}
+	if l.Companies < 2 {
+		return nil, errRecord
+	}
+	distinct := make([]entry, in.number(uint64(l.table().SlotCount())))
+	for i := range distinct {
+		x := entry{move: in.number(math.MaxInt64), batch: in.number(lastBatch), owner: in.company(), target: in.company(),
+			from: Position(in.text(message.MaxKey)), before: Position(in.text(message.MaxKey))}
+		whole := x.target == 0 && x.from == "" && x.before == ""
+		split := x.target != 0 && x.target != x.owner && x.from.valid() && x.before.valid() && x.from.Compare(x.before) < 0
+		if distinct[i] = x; x.owner == 0 || !whole && !split {
+			return nil, errRecord
+		}
+	}
+	if len(distinct) == 0 {
+		return nil, errRecord
+	}
+	r := newRecord(l, func(int) entry { return distinct[in.number(uint64(len(distinct)-1))] })
+	if !in.ok || len(in.rest) > 0 {
+		return nil, errRecord
+	}
+	return r, nil
+}
+
+// reader decodes a record. After a failure it returns zero values.
+type reader struct {
+	rest []byte
+	ok   bool
+}
+
+func (r *reader) number(limit uint64) uint64 {
+	v, n := binary.Uvarint(r.rest)
+	if r.ok = r.ok && n > 0 && v <= limit; !r.ok {
+		return 0
+	}
+	r.rest = r.rest[n:]
+	return v
+}
+
+func (r *reader) company() message.CompanyID { return message.CompanyID(r.number(message.MaxCompany)) }
+
+func (r *reader) text(limit uint64) string {
+	n := r.number(limit)
+	if r.ok = r.ok && n <= uint64(len(r.rest)); !r.ok {
+		return ""
+	}
+	s := string(r.rest[:n])
+	r.rest = r.rest[n:]
+	return s
+}
