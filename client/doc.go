@@ -25,6 +25,10 @@
 //	MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy
 //	TablePutTTL TableLoadTTL TableScan TableRows TableCount TableRemovePrefix WatchTable OpenTableWatch
 //
+// [transfer.TransferClient] moves tables and namespaces to and from files in CSV and JSON Lines.
+//
+//	ExportTable ImportTable
+//
 // [documents.DocumentClient] has collaboratively edited documents and their change feed.
 //
 //	MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
@@ -106,7 +110,7 @@
 //
 //	in both        ReadAt, and reads of table keys and documents
 //	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free RequireLock, and changes of table keys and documents
-//	snapshot       Lookup Table Named Names Tables Namespaces
+//	snapshot       Lookup Table Named Names Tables Namespaces ExportTable
 //
 // All others refuse, including Atomically, Begin, leases, registers, Control and the packages mem and copy. To call one of them
 // while a transaction runs, pass the context that Atomically received. In a transaction a read or write has at most 1 MiB, a write

@@ -23,6 +23,7 @@ import (
 	"dmalloc/client/registers"
 	"dmalloc/client/snapshots"
 	"dmalloc/client/tables"
+	"dmalloc/client/transfer"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -112,6 +113,7 @@ type Heap struct {
 	// Each feature's methods are documented in its own package.
 	tables.TableClient
 	documents.DocumentClient
+	transfer.TransferClient
 	snapshots.SnapshotClient
 	registers.RegisterClient
 	admin.AdminClient
@@ -183,6 +185,7 @@ func (h *Heap) bind(from *Heap) {
 	h.bindTables(from)
 	h.bindLocks(from)
 	h.bindDocuments(from)
+	h.bindTransfer(from)
 	h.bindSnapshots(from)
 	h.bindRegisters(from)
 	h.bindAdmin(from)

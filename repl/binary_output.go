@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// `snap save SNAPSHOT -` turns standard output into a file, which any other byte would damage. The shell looks ahead for
-// that command where it can, and then prints all other results to standard error. Where it cannot, as with commands
-// from a pipe, it refuses the command if something has been printed.
+// `snap save SNAPSHOT -` and the exports to - turn standard output into a file, which any other byte would damage. The shell
+// looks ahead for such a command where it can, and then prints all other results to standard error. Where it cannot, as with
+// commands from a pipe, it refuses the command if something has been printed.
 
 // reserveOutputForRun looks ahead through the commands of -c, and through a script that is a regular file.
 func (s *Shell) reserveOutputForRun() {
@@ -39,15 +39,15 @@ func (s *Shell) reserveOutputForRun() {
 	}
 }
 
-// reserveOutput keeps text out of standard output if a command in line will write a snapshot there.
+// reserveOutput keeps text out of standard output if a command in line will write a file there.
 func (s *Shell) reserveOutput(line string) {
-	if s.con.outTerm || !strings.Contains(line, "save") {
+	if s.con.outTerm || !strings.Contains(line, "save") && !strings.Contains(line, "export") {
 		return
 	}
 	for c := (command{next: line, more: true}); c.more; {
 		var err error
 		c, err = parseNext(c.next)
-		if err == nil && c.verb != nil && c.verb.name == "snap" && slices.Contains(c.args, word{text: thePipe}) && c.args[0].text == "save" {
+		if err == nil && c.verb != nil && slices.Contains(c.args, word{text: thePipe}) && slices.Contains([]string{"snap save", "kv export", "doc export"}, c.verb.name+" "+c.args[0].text) {
 			s.con.reserve()
 		}
 	}

@@ -90,6 +90,7 @@ type Heap interface {
 	Snapshots
 	SnapshotFiles
 	Keys
+	Transfers
 	DocumentStore
 	Proofs
 

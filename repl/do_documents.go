@@ -41,6 +41,8 @@ func documentForms() []subcommand {
 		{"w DOCUMENT JSON", "create or replace a document", provable, (*Shell).writeDocument},
 		{"load DOCUMENT FILE", "create or replace a document from a file", provable, (*Shell).loadDocument},
 		{"ls [NAMESPACE] [FROM] [COUNT]", "list documents (100 by default)", noChange, (*Shell).listDocuments},
+		{"export NAMESPACE FILE [--snapshot SNAPSHOT]", "write all documents to a JSON Lines file", noChange, (*Shell).exportTable},
+		{"import NAMESPACE FILE [--encoding ENCODING]", "create or replace documents from JSON Lines", unprovable, (*Shell).importTable},
 		{"link DOCUMENT next|head TARGET", "link to the next or first document of a list", provable, (*Shell).linkDocument},
 		{"watch DOCUMENT... [--for DURATION]", "print changes in the background, or for DURATION", noChange, (*Shell).watchDocuments},
 		{"unwatch [DOCUMENT...]", "stop watching documents", noChange, (*Shell).unwatchDocuments},

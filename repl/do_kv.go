@@ -47,6 +47,8 @@ func kvForms() []subcommand {
 		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", unprovable, (*Shell).removeKey},
 		{"watch TABLE [KEY] [--prefix PREFIX] [--for DURATION]", "print keys and their changes", noChange, (*Shell).watchKeys},
 		{"unwatch [TABLE]", "stop watching keys", noChange, (*Shell).unwatchKeys},
+		{"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]", "write a table to a CSV or JSON Lines file", noChange, (*Shell).exportTable},
+		{"import TABLE FILE [--create] [--key COLUMNS] [--decimal point|comma] [--encoding ENCODING]", "set keys from a CSV or JSON Lines file", unprovable, (*Shell).importTable},
 		{"inspect TABLE KEY", "show a key's type, version, size and owners", noChange, (*Shell).inspectKey},
 		{"drop TABLE [--yes]", "delete a table and all its keys", unprovable, (*Shell).dropTable},
 		{"gc TABLE", "delete the leftovers of failed uploads", unprovable, (*Shell).tidyTable},
@@ -59,9 +61,10 @@ func kvVerb() verb {
 		more: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline. " +
 			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
 			"`kv watch` prints the current keys, and then each put, removal and expiry. It runs in the background until `kv unwatch`, or in the foreground with --for, which scripts must use.\n" +
+			"`kv export` writes the table as of one instant. `kv import` checks the whole file before it writes, replaces the keys that the file has, and keeps the others. For both, the FILE - is a pipe.\n" +
 			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts --prefix a --values", "kv count accounts", "kv watch accounts --prefix a --for 200ms", "kv unwatch", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
+			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts --prefix a --values", "kv count accounts", "kv watch accounts --prefix a --for 200ms", "kv unwatch", "kv export accounts accounts.csv", "kv import accounts accounts.csv", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.with(kvForms())
 }
 
 func (s *Shell) makeTable(c *call) (result, error) {

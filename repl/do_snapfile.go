@@ -95,7 +95,7 @@ func (s *Shell) pipeSnapshot(c *call, id, since string, say func(string)) (resul
 // loadSnapshot is `snap load FILE`.
 func (s *Shell) loadSnapshot(c *call) (result, error) {
 	name := c.args[1].text
-	from, done, err := s.openSnapshot(c, name, c.args[1].quoted)
+	from, done, err := s.openStream(c, name, c.args[1].quoted, "a snapshot", "snap load -")
 	if err != nil {
 		return result{}, err
 	}
@@ -113,8 +113,8 @@ func (s *Shell) loadSnapshot(c *call) (result, error) {
 	return r, nil
 }
 
-// openSnapshot opens a file to read a snapshot from it.
-func (s *Shell) openSnapshot(c *call, name string, quoted bool) (io.Reader, func(), error) {
+// openStream opens a file, or standard input for -. what and example describe the content and the command in an error.
+func (s *Shell) openStream(c *call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
 	if name != thePipe || quoted {
 		f, err := openRegular(name)
 		if err != nil {
@@ -123,14 +123,14 @@ func (s *Shell) openSnapshot(c *call, name string, quoted bool) (io.Reader, func
 		return f, func() { _ = f.Close() }, nil
 	}
 	if s.opt.Interactive || s.opt.Script == thePipe || s.opt.Script == "" && len(s.opt.Commands) == 0 {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read a snapshot from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c 'snap load -'")
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", what, example)
 	}
 	f, ok := s.opt.In.(*os.File)
 	if !ok {
 		return s.opt.In, func() {}, nil
 	}
 	if isTerminal(f) {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read a snapshot from a terminal; specify a file, or use a pipe")
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", what)
 	}
 	in, err := newInput(c.ctx, f)
 	if err != nil {

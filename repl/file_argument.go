@@ -9,7 +9,7 @@ import (
 )
 
 // streamCommands are the commands for which the FILE - means standard input or output.
-var streamCommands = []string{"snap save", "snap load"}
+var streamCommands = []string{"snap save", "snap load", "kv export", "kv import", "doc export", "doc import"}
 
 // checkFiles applies fileName to each argument and option value that one of the forms takes as a FILE.
 func (c *command) checkFiles(forms []form) (err error) {

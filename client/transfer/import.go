@@ -154,7 +154,7 @@ func (im *importer) findTable() error {
 	case !message.IsName(im.name):
 		return message.Errorf(message.InvalidArgument, "invalid table name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", message.Quote(im.name), message.MaxNameLen)
 	case !im.options.Create:
-		return message.Errorf(message.Missing, "table %s does not exist; create it with `kv table`, or set the option `create` to derive it from the file", message.Quote(im.name))
+		return message.Errorf(message.Missing, "table %s does not exist; create it with `kv table`, or use the option \"create\" to derive it from the file", message.Quote(im.name))
 	}
 	return nil
 }

@@ -131,14 +131,14 @@ func matchHeader(header []string, line int, s Schema, key []string) (*layout, er
 		if first := slices.IndexFunc(header, func(h string) bool { return loosely(h) == loosely(name) }); first < i && l.used[first] {
 			return l, invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(name))
 		}
-		return l, invalid("%s: the table has no column %s; its columns are %s; rename or remove the column, or name it with the option `key` if it holds the key",
+		return l, invalid("%s: the table has no column %s; its columns are %s; rename or remove the column, or name it with the option \"key\" if it holds the key",
 			Position(line, i+1), message.Quote(name), l.names())
 	}
 	for i, c := range l.columns {
 		if l.at[i] < 0 && !c.optional {
 			hint := "add it"
 			if c.role == keyPart && key == nil {
-				hint = "add it, or name the column that holds the key with the option `key`"
+				hint = "add it, or name the column that holds the key with the option \"key\""
 			}
 			return l, invalid("line %d: the header lacks the column %s; %s", line, message.Quote(c.name), hint)
 		}
@@ -194,7 +194,7 @@ func (l *layout) names() string {
 // checkKeyOption refuses an option that names more or fewer columns than the key has.
 func checkKeyOption(s Schema, key []string) error {
 	if want := max(len(s.Key.Columns), 1); key != nil && len(key) != want {
-		return invalid("the option `key` names %d columns, but the table's key has %d (%s)", len(key), want, s.Key)
+		return invalid("the option \"key\" names %d columns, but the table's key has %d (%s)", len(key), want, s.Key)
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (q *Question) Error() string {
 	for i, c := range q.Choices {
 		all[i] = fmt.Sprintf("%s for %s", c.Value, c.Meaning)
 	}
-	return fmt.Sprintf("%s; set the option `%s` to %s", q.Problem, q.Option, strings.Join(all, ", or "))
+	return fmt.Sprintf("%s; set the option %q to %s", q.Problem, q.Option, strings.Join(all, ", or "))
 }
 
 // Unwrap gives a Question the code InvalidArgument.

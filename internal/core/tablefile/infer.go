@@ -201,7 +201,7 @@ func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
 	for _, name := range names {
 		i := findName(header.cells, name)
 		if i < 0 {
-			return nil, invalid("line %d: the header lacks the column %s, which the option `key` names", header.line, message.Quote(name))
+			return nil, invalid("line %d: the header lacks the column %s, which the option \"key\" names", header.line, message.Quote(name))
 		}
 		key = append(key, i)
 	}

@@ -259,7 +259,7 @@ func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
 	parts := make([]any, len(r.key))
 	for i, name := range r.key {
 		if parts[i] = object[name]; parts[i] == nil {
-			return nil, invalid("line %d: the member %s is missing; add it, or name the member that holds the key with the option `key`", r.number, message.Quote(name))
+			return nil, invalid("line %d: the member %s is missing; add it, or name the member that holds the key with the option \"key\"", r.number, message.Quote(name))
 		}
 	}
 	var v any = parts

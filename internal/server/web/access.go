@@ -12,7 +12,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"listAllocations", "getAllocation", "read", "listNames", "listLeases", "listLocks", "getLock",
 		"readRegister", "storedRegister", "listRegisters", "registerPlace", "registerMembers",
 		"listNamespaces", "listDocuments", "getDocument", "watchDocument", "watchDocuments", "documentTool", "origins",
-		"listTables", "listKeys", "getValue", "receipt", "keys", "listJobs",
+		"listTables", "listKeys", "getValue", "exportTable", "receipt", "keys", "listJobs",
 		"listSnapshots", "getSnapshot", "readSnapshot", "saveSnapshot",
 		"listNodes", "clusterStatus", "picture", "watchPicture", "listCompanies", "listLeaders", "graph", "listFaults", "monkey",
 		"index", "openapi", "metrics", "status", "readyz",
@@ -22,7 +22,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"malloc", "free", "write", "compareAndSwap", "fetchAdd", "transact", "setName", "dropName", "lease", "release", "sync",
 		"writeRegister",
 		"makeNamespace", "dropNamespace", "postDocument", "putDocument", "patchDocument", "dropDocument",
-		"makeTable", "dropTable", "putContent", "putValue", "removeKey", "removePrefix",
+		"makeTable", "dropTable", "putContent", "putValue", "importTable", "removeKey", "removePrefix",
 		"runJob", "addJob", "dropJob",
 	},
 	message.Admin: {

@@ -71,6 +71,7 @@ type Heap interface {
 	Snapshots
 	SnapshotFiles
 	Keys
+	Transfers
 	DocumentStore
 	DocumentWatches
 	Proofs

@@ -48,7 +48,7 @@ func routes() []route {
 	all := slices.Concat(
 		allocationRoutes(), memoryRoutes(), transactionRoutes(), nameRoutes(), snapshotRoutes(), leaseRoutes(),
 		registerRoutes(), documentRoutes(), documentWatchRoutes(), documentToolRoutes(),
-		tableRoutes(), lockRoutes(), receiptRoutes(), jobRoutes(),
+		tableRoutes(), transferRoutes(), lockRoutes(), receiptRoutes(), jobRoutes(),
 		statusRoutes(), memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes(),
 		companyRoutes(), recoveryRoutes(), masterRoutes(), historyRoutes(),
 		pageRoutes(), originRoutes(), serverRoutes(),

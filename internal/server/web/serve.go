@@ -40,7 +40,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(a, err)
 	}
 	s.stats.observe(rt, a.status, time.Since(begin), cut)
-	if dropped {
+	if dropped || errors.Is(err, errTruncated) {
 		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
 	}
 }

@@ -109,6 +109,8 @@ func TestGoodRequests(t *testing.T) {
 		{"watchPicture", "HEAD", "/v1/picture/watch", "", 200, ""},
 		{"watchPicture", "GET", "/v1/picture/watch?timeout=1s", "", 200, "retry: 1000\n\nevent: state\nid: 1\ndata: {\"at_ms\":7,…}\n"},
 		{"listCompanies", "GET", "/v1/companies", "", 200, `{"companies":[{"id":0,…"owners":[0,1],"leader":1,"term":7,…]}`},
+		{"exportTable", "GET", "/v1/export/t?format=csv", "", 200, "key,value"},
+		{"importTable", "POST", "/v1/import/t?create=true&key=a,b&decimal=comma&encoding=latin1", "a,b\n1,2\n", 200, `{"keys":1,"expired":0}`},
 		{"listLeaders", "GET", "/v1/leaders", "", 200, `{"leaders":[]}`},
 		{"graph", "GET", "/v1/graph.dot", "", 200, "graph allocations {}"},
 		{"graph", "GET", "/v1/graph.dot?what=cluster", "", 200, "graph cluster {}"},
@@ -144,7 +146,7 @@ func TestGoodRequests(t *testing.T) {
 		if w.Code != row.status || !like(row.want, got) {
 			t.Errorf("%s %s: %d %.300q; want %d %q", row.method, row.path, w.Code, got, row.status, row.want)
 		}
-		if w.Code == 200 && w.Header().Get("Content-Type") != eventStream && row.name != "saveSnapshot" && w.Header().Get("Content-Length") != fmt.Sprint(w.Body.Len()) {
+		if w.Code == 200 && w.Header().Get("Content-Type") != eventStream && row.name != "saveSnapshot" && row.name != "exportTable" && w.Header().Get("Content-Length") != fmt.Sprint(w.Body.Len()) {
 			t.Errorf("%s %s: Content-Length %q of %d bytes", row.method, row.path, w.Header().Get("Content-Length"), w.Body.Len())
 		}
 		rt, _, _ := s.find(row.method, httptest.NewRequest(row.method, strings.Split(row.path, "?")[0], nil).URL)

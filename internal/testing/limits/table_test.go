@@ -172,6 +172,12 @@ func tableLimits() area {
 		{what: "nesting depth of a type", source: "internal/core/table maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table deep%d text %s", n, nested("[", `"int"`, "]", n))
 		}},
+		{what: "size of a row in an imported file", source: "internal/core/tablefile MaxRow", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return u.http("POST", "/v1/import/anything", "key,value\n"+letters(n))
+		}},
+		{what: "size of a file imported over HTTP", source: "internal/server/web maxImport", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return u.upload("POST", "/v1/import/anything", n)
+		}},
 		{what: "type versions per table", source: "message MaxTableTypes", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("types", n, func(i int) refusal { return u.shell("kv table grown text {%s}", listOf(`"f#":"int?"`, ",", i+1)) })
 		}},

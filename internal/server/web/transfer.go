@@ -1,0 +1,142 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/client/transfer"
+	"dmalloc/message"
+)
+
+// Transfers is the part of a Heap that imports and exports tables and namespaces.
+type Transfers interface {
+	ExportTable(ctx context.Context, name string, w io.Writer, o client.ExportOptions) (client.Exported, error)
+	ImportTable(ctx context.Context, name string, r io.Reader, o client.ImportOptions) (client.Imported, error)
+}
+
+const (
+	// maxImport limits the body of an import, which the node keeps in a temporary file.
+	maxImport = 4 << 30
+	// transferMemory is about what an import or export holds: the buffer of its sort, and its batches.
+	transferMemory = 12 << 20
+)
+
+// errTruncated marks a failure in a response without a Content-Length. Only an aborted connection tells the client about it.
+var errTruncated = errors.New("the response is incomplete")
+
+func transferRoutes() []route {
+	return []route{
+		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: full,
+			about:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
+			query:  []param{{"format", "csv (the default for a table) or jsonl"}, {"snapshot", "export from this snapshot: its ID, a prefix of it, or last"}},
+			status: http.StatusOK, kind: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, patience: fileTime, handle: (*call).exportTable},
+		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: full, keyed: true, catalog: true, bytes: true,
+			about: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
+			query: []param{{"create", "true creates a missing table, with types that fit the body"}, {"key", "the columns that hold the key, separated by commas"},
+				{"decimal", "the decimal mark of numbers in CSV: point or comma"}, {"encoding", "the encoding of a body that is not Unicode, such as windows-1252"}},
+			status: http.StatusOK, answer: client.Imported{}, codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, patience: fileTime, handle: (*call).importTable},
+	}
+}
+
+// errHeadersOnly ends the export for a HEAD request.
+var errHeadersOnly = errors.New("the body is not needed")
+
+func (c *call) exportTable() error {
+	if err := c.reserve(transferMemory); err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	if c.query.Has("snapshot") {
+		past, err := c.openPast(ctx, c.query.Get("snapshot"))
+		if err != nil {
+			return err
+		}
+		ctx = client.WithPast(ctx, past)
+	}
+	o := client.ExportOptions{Format: c.query.Get("format"), Timeout: 2 * defaultTimeout, Begin: func(format string) {
+		kind := "text/csv; charset=utf-8"
+		if format == transfer.JSONLines {
+			kind = "application/x-ndjson"
+		}
+		c.answer.Header().Set("Content-Type", kind)
+		c.answer.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.vars[0], format))
+		c.answer.WriteHeader(http.StatusOK)
+	}}
+	_, err := c.s.cfg.Heap.ExportTable(ctx, c.vars[0], writerFunc(func(p []byte) (int, error) {
+		if c.r.Method == http.MethodHead {
+			return 0, errHeadersOnly
+		}
+		return c.answer.Write(p)
+	}), o)
+	switch {
+	case errors.Is(err, errHeadersOnly):
+		return nil
+	case err != nil && c.answer.status != 0:
+		return errors.Join(err, errTruncated)
+	}
+	return err
+}
+
+// openPast opens a snapshot for as long as ctx lasts.
+func (c *call) openPast(ctx context.Context, id string) (*client.Past, error) {
+	lookup, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	x, err := c.s.cfg.Heap.FindSnapshot(lookup, id)
+	if err != nil {
+		return nil, err
+	}
+	return c.s.cfg.Heap.Past(ctx, x.ID)
+}
+
+var parameterNames = strings.NewReplacer(`the option "key"`, "the parameter key", `the option "create"`, "the parameter create=true",
+	`the option "decimal"`, "the parameter decimal", `the option "encoding"`, "the parameter encoding")
+
+func (c *call) importTable() (err error) {
+	if c.r.ContentLength > maxImport {
+		return tooLarge(maxImport)
+	}
+	if strings.HasPrefix(c.r.Header.Get("Content-Type"), "multipart/") {
+		return message.Errorf(message.InvalidArgument, "the body is a multipart form; send the file itself, as curl does with --data-binary @FILE")
+	}
+	o := client.ImportOptions{Decimal: c.query.Get("decimal"), Encoding: c.query.Get("encoding"), Timeout: 2 * defaultTimeout}
+	if o.Create, err = c.boolean("create"); err != nil {
+		return err
+	}
+	if c.query.Has("key") {
+		o.Key = strings.Split(c.query.Get("key"), ",")
+	}
+	heap, err := c.heap(o.Create, o.Key, o.Decimal, o.Encoding)
+	if err != nil {
+		return err
+	}
+	body := &fileReader{upload: c.upload(maxImport)}
+	ctx, cancel := c.context()
+	defer cancel()
+	// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
+	x, err := heap.ImportTable(ctx, c.vars[0], readerFunc(func(p []byte) (int, error) {
+		n, err := body.Read(p)
+		if errors.Is(err, io.EOF) {
+			if body.err = c.reserve(transferMemory); body.err != nil {
+				err = body.err
+			}
+		}
+		return n, err
+	}), o)
+	switch {
+	case body.err != nil:
+		return body.err
+	case err != nil:
+		return message.Errorf(message.CodeOf(err), "%s", parameterNames.Replace(err.Error()))
+	}
+	return c.json(http.StatusOK, x)
+}
+
+type readerFunc func(p []byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }

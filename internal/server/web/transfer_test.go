@@ -1,0 +1,27 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"io"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// ExportTable writes a header. For the table broken, it then writes more than fits into buffers, and fails.
+func (f *fakeHeap) ExportTable(_ context.Context, name string, w io.Writer, o client.ExportOptions) (client.Exported, error) {
+	o.Begin(o.Format)
+	_, err := io.WriteString(w, "key,value\n")
+	if err == nil && name == "broken" {
+		_, _ = w.Write(bytes.Repeat([]byte("a,1\n"), 1<<14))
+		err = message.Errorf(message.Internal, "cannot read a temporary file")
+	}
+	return client.Exported{}, err
+}
+
+// ImportTable counts the lines below the header.
+func (f *fakeHeap) ImportTable(_ context.Context, _ string, r io.Reader, _ client.ImportOptions) (client.Imported, error) {
+	b, err := io.ReadAll(r)
+	return client.Imported{Keys: uint64(max(bytes.Count(b, []byte("\n"))-1, 0))}, err
+}
