@@ -6,6 +6,7 @@ import (
 	"dmalloc/internal/server/job/dispatch"
 	"dmalloc/internal/server/keyviews"
 	"dmalloc/internal/server/naming"
+	"dmalloc/internal/server/rebalance"
 	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/statuswatch"
@@ -46,6 +47,7 @@ func (n *Node) openServices() (err error) {
 		n.runs.Service(),
 		n.runs.RecoveryService(),
 		n.names.Service(n.documents.Change),
+		rebalance.New(host{n}).Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),
 		n.statusWatch.Service(),

@@ -2,6 +2,7 @@ package documents
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -38,7 +39,7 @@ type changeFeed struct {
 	board            watch.Board
 	watchers         map[*watch.Watcher]bool
 	pollers          map[message.CompanyID]*poller
-	stopping         []*poller
+	stopping         []context.Context  // one for each canceled poller; it ends with the poller's goroutines
 	checkedDirectory *message.Directory // the last directory that was compared with namespaces
 	namespaces       map[string]string  // the incarnation of each namespace that is or was watched, by name
 	pagers           pagerNotifier
@@ -114,8 +115,8 @@ func (cf *changeFeed) unsubscribe(w *DocumentWatch) {
 	stopping := cf.stopping
 	cf.stopping = nil
 	cf.mu.Unlock()
-	for _, p := range stopping {
-		p.tasks.Wait()
+	for _, ended := range stopping {
+		<-ended.Done()
 	}
 }
 
@@ -145,7 +146,13 @@ func (cf *changeFeed) stopIdlePollers() {
 		delete(cf.pollers, id)
 		cf.board.Silent(id, false, 0)
 		cf.board.End(id)
-		cf.stopping = append(cf.stopping, p)
+		ended, end := context.WithCancel(context.Background())
+		go func() {
+			p.tasks.Wait()
+			end()
+		}()
+		// Moves stop pollers for as long as a watch lasts, so the list must not only grow.
+		cf.stopping = append(slices.DeleteFunc(cf.stopping, func(c context.Context) bool { return c.Err() != nil }), ended)
 	}
 }
 
@@ -270,7 +277,8 @@ func (p *poller) read(all []*watch.Copy) {
 	} else {
 		individually, err = p.readBatch(all, got, index)
 	}
-	if err != nil {
+	var moved movedError
+	if err != nil && !errors.As(err, &moved) {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {
@@ -278,6 +286,10 @@ func (p *poller) read(all []*watch.Copy) {
 		for i, c := range all {
 			switch {
 			case c.Company != p.id: // the document has moved to another feed
+			case moved.to != 0:
+				b.Moved(c, moved.to|p.id&liveFeedFlag)
+				p.feed.startPollers()
+				p.feed.stopIdlePollers()
 			case got[i] != nil:
 				b.Got(c, index[i], got[i])
 			case slices.Contains(individually, c):
@@ -290,19 +302,26 @@ func (p *poller) read(all []*watch.Copy) {
 	})
 }
 
+// movedError says that another company has answered a read, because the document's slot has moved there.
+type movedError struct{ to message.CompanyID }
+
+func (e movedError) Error() string { return "the document has moved to company " + e.to.String() }
+
 func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
 	st := p.feed.store
 	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
-	a, err := st.Do(ctx, companyOf(p.id), m)
+	a, err := st.DoKey(ctx, companyOf(p.id), m.Data, m)
 	if err == nil {
 		err = a.Err()
 	}
 	switch {
 	case err != nil:
 		return nil, 0, err
+	case a.Company != companyOf(p.id): // the reply does not count, because the document must be read after its feed has begun
+		return nil, 0, movedError{a.Company}
 	case !p.matchesFeed(a):
 		return nil, 0, errStaleFeed
 	case a.Length == 0:
@@ -313,7 +332,7 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 }
 
 // readBatch reads as many documents as fit into one reply. The others stay nil in got, and are requested again. It returns the
-// documents that a transaction is about to change: reading those may block, so each needs its own request.
+// documents that have moved or that a transaction is about to change: reading those may block, so each needs its own request.
 func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64) (individually []*watch.Copy, err error) {
 	items := make([]message.Item, len(all))
 	for i, c := range all {
@@ -347,7 +366,7 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 	m := message.New(message.REFRESH)
 	m.Size = size
 	for i := range items {
-		if m.Data = message.AppendItem(m.Data, &items[i]); len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
+		if m.Data = p.feed.store.AppendRouted(m.Data, companyOf(p.id), &items[i]); len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
 			break
 		}
 	}

@@ -204,7 +204,12 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 			return err
 		}
 		stored, err := s.StoredKey(kv.SpaceKeys, b)
-		c = s.CompanyOf(stored)
+		if err != nil {
+			return err
+		}
+		if c = s.CompanyOf(stored); s.Moves > 0 && !tc.store.InTx(ctx) && kv.SnapshotOf(ctx) == nil {
+			_, c, err = tc.store.LocateKey(ctx, c, stored)
+		}
 		return err
 	})
 	return c, err

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -67,7 +68,7 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	case failed == 3:
 		return 0, nil, errAbsent
 	}
-	return 0, nil, s.explainOutOfMemory(err, a, change.Key)
+	return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
 }
 
 // ChangeKey applies one change to a key that meets the condition when. It returns the new version, and the company's report if
@@ -90,7 +91,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			return a.Length, a.Data, nil
 		}
 		if message.CodeOf(err) != message.Conflict {
-			return 0, nil, s.explainOutOfMemory(err, a, change.Key)
+			return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
 		}
 		c = a.Company
 		for _, x := range items[:len(items)-1] {
@@ -113,12 +114,16 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 }
 
 // explainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
-func (s *Schema) explainOutOfMemory(err error, a *message.Message, key []byte) error {
+func (st *Store) explainOutOfMemory(s *Schema, err error, a *message.Message, key []byte) error {
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage)",
-		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company)
+	grow := "add nodes"
+	if directory.CanMoveSlots(st.Directory()) != nil {
+		grow = "run `upgrade` and add nodes"
+	}
+	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
+		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company, grow)
 }
 
 // VersionConflict returns the error for a key that has the version actual and so does not meet the condition when.

@@ -70,13 +70,34 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		if err := s.CheckWritable(); err != nil {
 			return err
 		}
-		if err := st.Covering(ctx, s, func(s *Schema) error {
-			return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) })
-		}); err != nil {
-			return err
+		for {
+			if err := st.dropOnce(ctx, s); message.CodeOf(err) != message.Stale {
+				return err
+			}
+			now, err := st.Decided(ctx)
+			if err != nil {
+				return err
+			}
+			id := s.ID
+			if s, err = find(now, name); err != nil || s.ID != id { // another client has dropped it
+				return message.Errorf(message.Missing, "%s was removed concurrently", name)
+			}
 		}
-		return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
 	})
+}
+
+// dropOnce is one attempt at Drop. It fails with Stale if a move has begun since s was read.
+func (st *Store) dropOnce(ctx context.Context, s *Schema) error {
+	err := st.Covering(ctx, s, func(s *Schema) error {
+		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) })
+	})
+	if err == nil && s.Pager != nil && s.Moves > 0 {
+		err = st.restoreVersionOrder(ctx, s)
+	}
+	if err != nil {
+		return err
+	}
+	return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
 }
 
 // deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.

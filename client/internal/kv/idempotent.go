@@ -125,7 +125,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	case err == nil:
 		return a.Length, a.Data, nil
 	case failed == 0:
-		return 0, nil, s.explainOutOfMemory(err, a, key)
+		return 0, nil, st.explainOutOfMemory(s, err, a, key)
 	}
 	k, err := st.ReadKey(ctx, c, key)
 	switch {

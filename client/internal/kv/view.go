@@ -8,6 +8,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
 
@@ -95,11 +96,16 @@ func SnapshotOf(ctx context.Context) *past.Heap {
 type snapshotView struct{ snapshot *past.Heap }
 
 func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, error) {
-	data, kind, version, err := v.snapshot.Get(s.CompanyOf(key), key)
+	c := s.CompanyOf(key)
+	data, kind, version, err := v.snapshot.Get(c, key)
+	if err == nil && version == 0 && s.Move != nil && s.Move.Has(slots.LayoutOf(&s.Table).Slot(key)) { // it may have moved already
+		c = s.Move.To
+		data, kind, version, err = v.snapshot.Get(c, key)
+	}
 	if err != nil {
 		return Value{}, err
 	}
-	ttl, err := v.snapshot.TimeLeft(s.CompanyOf(key), key)
+	ttl, err := v.snapshot.TimeLeft(c, key)
 	return Value{Data: data, Kind: kind, Version: version, TTL: ttl}, err
 }
 

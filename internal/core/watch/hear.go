@@ -3,6 +3,7 @@ package watch
 import (
 	"bytes"
 
+	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
 
@@ -91,7 +92,7 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	for i := range rows {
 		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
 			b.change(c, &rows[i])
-		} else if isPlacement(rows[i].Key) {
+		} else if slots.IsRecord(rows[i].Key) {
 			b.placementChanged(f, &rows[i])
 		}
 	}

@@ -6,11 +6,6 @@ import (
 	"dmalloc/message"
 )
 
-// isPlacement reports whether a key is a table's placement record, which changes with every step of a move.
-func isPlacement(key []byte) bool {
-	return len(key) == message.TableID+2 && key[message.TableID] == 0 && key[message.TableID+1] == 1
-}
-
 // placementChanged has the copies of a namespace checked again. A document that does not exist has no change of its own when its
 // slot moves, but it would be created in the other company.
 func (b *Board) placementChanged(f *feed, r *message.FeedRow) {

@@ -133,7 +133,7 @@ func (c *cache) serve(q *request) {
 	case !c.ready():
 		c.enqueue(q)
 		c.startWriteBack()
-	case slices.ContainsFunc(q.items, c.leftCache):
+	case slices.ContainsFunc(q.items, c.leftCache), q.m.Op != message.REFRESH && c.misrouted(q.items):
 		c.bypass(q)
 	case !c.r.Holds():
 		if q.tries++; q.tries > 3 { // there is no lease after a failed hand-over

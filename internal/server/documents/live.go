@@ -207,7 +207,7 @@ func (s *Service) handleRead(m *message.Message, reply service.Reply) {
 	q := &request{m: m, reply: reply}
 	switch m.Op {
 	case message.GET:
-		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data}}
+		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data, Route: uint8(min(m.Value, message.MaxCompany))}}
 		if len(m.Data) >= message.TableID && s.liveIDs()[string(m.Data[:message.TableID])] {
 			q.fromMemory = (*cache).serveGet
 		}

@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"slices"
 	"time"
 
 	"dmalloc/internal/core/company"
@@ -30,6 +31,23 @@ func (c *cache) load(key []byte) bool {
 		c.set.Load(string(key), version, a.Data[:a.Size])
 	})
 	return free
+}
+
+// misrouted reports whether items belong to another company. The replica must then answer, with a redirect.
+func (c *cache) misrouted(items []message.Item) (is bool) {
+	service.View(c.r, func(x *company.Company) { is = x.Misrouted(items) })
+	return is
+}
+
+// locked reports whether a prepared transaction, such as a batch of a move, locks the key of an item.
+func (c *cache) locked(items []message.Item) (is bool) {
+	service.View(c.r, func(x *company.Company) {
+		is = slices.ContainsFunc(items, func(item message.Item) bool {
+			_, free := x.Version(item.Key)
+			return !free
+		})
+	})
+	return is
 }
 
 // loggedVersion returns the version of a key that is not cached.
@@ -122,6 +140,9 @@ func (c *cache) serveGet(q *request) bool {
 
 // serveLook serves a LOOK that only checks versions.
 func (c *cache) serveLook(q *request) bool {
+	if c.locked(q.items) { // the transaction may have committed, and another company may have newer versions
+		return false
+	}
 	a := c.set.Look(q.m, q.items, c.loggedVersion)
 	if !c.r.Holds() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
@@ -138,7 +159,7 @@ func (c *cache) serveRefresh(q *request) bool {
 	room := int(min(q.m.Size, message.MaxData))
 	for i := range q.items {
 		x, row := &q.items[i], message.RefreshRow{Item: uint64(i)}
-		if row.Alone = !c.load(x.Key); !row.Alone {
+		if row.Alone = c.misrouted(q.items[i:i+1]) || !c.load(x.Key); !row.Alone {
 			row.Version, row.Value, _ = c.set.Get(x.Key)
 		}
 		if room == 0 {

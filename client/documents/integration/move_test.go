@@ -1,0 +1,190 @@
+package integration_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+)
+
+// mover is a cluster of three companies whose namespaces a test moves.
+type mover struct {
+	*testcluster.Cluster
+	heap *client.Heap
+}
+
+func (m mover) table(ctx context.Context, t *testing.T, ns string) *message.Table {
+	return testcluster.Must[*message.Directory](t)(m.heap.Decided(ctx)).Table(ns)
+}
+
+// moveAll moves a whole namespace into one company, through another client than the one that uses it.
+func (m mover) moveAll(ctx context.Context, t *testing.T, ns string, to message.CompanyID) {
+	t.Helper()
+	slots := make([]int, m.table(ctx, t, ns).SlotCount())
+	for i := range slots {
+		slots[i] = i
+	}
+	if err := m.Heap().MoveSlots(ctx, ns, slots, to); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fill creates a namespace with 12 documents, and returns their revs.
+func (m mover) fill(ctx context.Context, t *testing.T, ns string, p message.Pager) map[string]uint64 {
+	testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, ns, p))
+	revs := map[string]uint64{}
+	for _, name := range documentNames(ns, 12) {
+		revs[name] = fixture.SetEntry(ctx, t, m.heap, name, "x", "first").Rev
+	}
+	return revs
+}
+
+// expect checks that a namespace lists 12 documents, and that each has a text.
+func (m mover) expect(ctx context.Context, t *testing.T, ns, text string) {
+	t.Helper()
+	if rows, _, err := m.heap.Documents(ctx, ns, "", 100); err != nil || len(rows) != 12 {
+		t.Fatalf("%d documents, %v", len(rows), err)
+	}
+	for _, name := range documentNames(ns, 12) {
+		if d, _, err := m.heap.Document(ctx, name); err != nil || fixture.Texts(d) != text {
+			t.Fatalf("%s: %v, %v; want %s", name, d, err, text)
+		}
+	}
+}
+
+func TestNamespacesMove(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 1, testcluster.Latest, testcluster.Companies(3))
+	m := mover{c, c.Dial(0).Heap}
+	for _, test := range []struct {
+		name string
+		run  func(ctx context.Context, t *testing.T, ns string)
+	}{
+		{"cluster", m.testWatchers}, {"live", m.testWatchers}, {"readonly", m.testReadOnly}, {"mirrored", m.testMirror},
+		{"recreated", m.testRecreated}, {"abandoned", m.testAbandoned}, {"restored", m.testSnapshots},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			test.run(ctx, t, test.name)
+		})
+	}
+}
+
+// No edit is lost, and watchers see no removal. They also see a document that is created after its slot has moved.
+func (m mover) testWatchers(ctx context.Context, t *testing.T, pager string) {
+	testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, pager, message.Pager{Kind: pager}))
+	names := documentNames(pager, 16)
+	e := startEditors(ctx, t, m.heap, names[:8])
+	w := fixture.NewWatcher(ctx, t, m.heap, names...)
+	w.Until(ctx, "the first states", func() bool { return len(w.Docs) == len(names) })
+	for _, to := range []message.CompanyID{1, 3, 2} {
+		m.moveAll(ctx, t, pager, to)
+	}
+	for _, name := range names[8:] {
+		fixture.SetEntry(ctx, t, m.heap, name, "x", "new")
+		w.Until(ctx, name, func() bool { return w.Docs[name] != nil })
+	}
+	e.check(ctx, w, names[:8])
+	w.Until(ctx, "no removal and no loss", func() bool { return w.Events[client.DocumentGone] == 8 && w.Events[client.DocumentFell] == 0 })
+}
+
+func (m mover) testReadOnly(ctx context.Context, t *testing.T, ns string) {
+	m.fill(ctx, t, ns, message.Pager{})
+	testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, ns, message.Pager{Kind: "readonly"}))
+	m.moveAll(ctx, t, ns, 2)
+	m.expect(ctx, t, ns, "first")
+	if _, err := m.heap.EditDocument(ctx, ns+"/0", fixture.Insertion("", "no"), client.AnyVersion); message.CodeOf(err) != message.Forbidden {
+		t.Errorf("an edit of a moved read-only document: %v", err)
+	}
+	m.fill(ctx, t, ns, message.Pager{})
+}
+
+// Edits that the other side lacks move with their notes, and the new company's mirror sends them.
+func (m mover) testMirror(ctx context.Context, t *testing.T, ns string) {
+	unsent := func(want int) {
+		m.Wait(fmt.Sprint(want, " unsent documents"), func() bool { return testcluster.Must[int](t)(m.heap.Unsent(ctx, ns)) == want })
+	}
+	m.fill(ctx, t, ns, message.Pager{Kind: "sim", Options: json.RawMessage(`{"loss":"100%"}`)})
+	unsent(12)
+	m.moveAll(ctx, t, ns, 3)
+	unsent(12)
+	testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, ns, message.Pager{Kind: "sim"}))
+	unsent(0)
+	m.expect(ctx, t, ns+"-far", "first")
+	m.moveAll(ctx, t, ns, 1)
+	names := documentNames(ns, 12)
+	w := fixture.NewWatcher(ctx, t, m.heap, names...)
+	for i, name := range names {
+		fixture.SetEntry(ctx, t, m.heap, fmt.Sprint(ns, "-far/", i), "x", "second")
+		w.Until(ctx, name, func() bool { return w.Docs[name] != nil && fixture.Texts(w.Docs[name]) == "second" })
+	}
+}
+
+// DIRECTORY16
+func (m mover) testRecreated(ctx context.Context, t *testing.T, ns string) {
+	m.fill(ctx, t, ns, message.Pager{})
+	m.moveAll(ctx, t, ns, 3)
+	testcluster.Must[message.Table](t)(m.heap.MakeNamespace(ctx, ns, message.Pager{Kind: message.PagerLive})) // its versions run far ahead
+	before := m.fill(ctx, t, ns, message.Pager{Kind: message.PagerLive})
+	if err := m.heap.DropNamespace(ctx, ns); err != nil {
+		t.Fatal(err)
+	}
+	for name, rev := range m.fill(ctx, t, ns, message.Pager{}) {
+		if rev <= before[name] {
+			t.Errorf("%s has rev %d after %d", name, rev, before[name])
+		}
+	}
+}
+
+// The nodes finish a move whose mover has died.
+func (m mover) testAbandoned(ctx context.Context, t *testing.T, ns string) {
+	m.fill(ctx, t, ns, message.Pager{})
+	x := m.table(ctx, t, ns)
+	if err := m.Heap().BeginMove(ctx, x, x.SlotsOf(1), 2); err != nil {
+		t.Fatal(err)
+	}
+	m.Wait("the end of the move", func() bool { return m.table(ctx, t, ns).SlotsOf(1) == nil })
+	m.expect(ctx, t, ns, "first")
+}
+
+// A snapshot from before, during or after a move has the same documents, and each can be restored.
+func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
+	m.fill(ctx, t, ns, message.Pager{})
+	var all []*client.Past
+	snap := func() {
+		s := testcluster.Must[client.Snapped](t)(m.heap.Snap(ctx, ""))
+		all = append(all, testcluster.Must[*client.Past](t)(m.heap.Past(ctx, s.ID)))
+	}
+	snap()
+	x := m.table(ctx, t, ns)
+	if err := m.Heap().BeginMove(ctx, x, x.SlotsOf(1), 2); err != nil {
+		t.Fatal(err)
+	}
+	snap()
+	m.moveAll(ctx, t, ns, 3)
+	snap()
+	for _, p := range all {
+		m.expect(client.WithPast(ctx, p), t, ns, "first")
+		for change, err := range all[0].Diff(p) {
+			if err != nil || change.Name == ns {
+				t.Errorf("a move is reported as %+v, %v", change, err)
+			}
+		}
+	}
+	for _, p := range all[:2] {
+		last := fixture.SetEntry(ctx, t, m.heap, ns+"/0", "x", "second").Rev
+		testcluster.Must[client.Restored](t)(m.heap.Restore(ctx, p.ID.String()))
+		m.expect(ctx, t, ns, "first")
+		m.moveAll(ctx, t, ns, 3)
+		if _, rev, err := m.heap.Document(ctx, ns+"/0"); err != nil || rev <= last {
+			t.Errorf("rev %d after %d, %v", rev, last, err)
+		}
+	}
+}

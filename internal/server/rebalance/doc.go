@@ -1,0 +1,13 @@
+// Package rebalance moves the slots of tables and namespaces onto new companies, and away from full ones.
+//
+// The leader of a company is responsible for the moves out of it. It measures the slots in its own replica, asks package balance
+// for a plan, records the move in the directory and runs it. The directory and the companies hold all state, so after a crash or an
+// election the next leader finds the move and continues it.
+//
+//	REBALANCE1  A leader reviews its company only when the placement, the capacities or its own usage have changed, or when it
+//	            has work left. An idle cluster therefore sends no message for this service.
+//	REBALANCE2  A move begins only while no other is in progress, unless that one has made the others wait for a minute.
+//	REBALANCE3  The service does nothing in a cluster whose format is older than 6.
+//
+// One goroutine per node does all the work. Next: package balance, and the mover in package client/internal/kv.
+package rebalance
