@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -82,20 +83,23 @@ func (w *BulkWriter) flush(c message.CompanyID, b *batch) {
 		}
 		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
 		defer cancel()
-		if err := w.send(ctx, w.schema, c, items); err != nil {
+		marker := message.Item{Kind: message.CheckKey, Key: w.schema.MarkerKey(), Value: w.schema.markerVersion}
+		if err := w.send(ctx, c, slices.Concat([]message.Item{marker}, items)); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		}
 	})
 }
 
-func (w *BulkWriter) send(ctx context.Context, s *Schema, c message.CompanyID, items []message.Item) error {
-	marker := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
-	_, _, err := w.st.changeChecked(ctx, c, s, slices.Concat([]message.Item{marker}, items))
-	switch message.CodeOf(err) {
-	case message.Done:
-		w.written.Add(uint64(len(items)))
-	case message.OutOfMemory:
-		return message.Errorf(message.OutOfMemory, "company %s is full; free some space or add nodes (`companies` shows the usage)", c)
+// send applies a batch, whose first item checks the marker. It splits a batch whose keys have moved to several companies.
+func (w *BulkWriter) send(ctx context.Context, c message.CompanyID, items []message.Item) error {
+	a, _, err := w.st.changeChecked(ctx, c, w.schema, items)
+	switch code := message.CodeOf(err); {
+	case err == nil:
+		w.written.Add(uint64(len(items) - 1))
+	case code == message.Elsewhere && a != nil:
+		return wait.Each(Regroup(a, items), func(p Part) error { return w.send(ctx, p.Company, p.Items) })
+	case code == message.OutOfMemory && a != nil:
+		return message.Errorf(message.OutOfMemory, "company %s is full; free some space or add nodes (`companies` shows the usage)", a.Company)
 	}
 	return err
 }
