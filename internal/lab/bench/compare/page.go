@@ -184,7 +184,11 @@ func (t Task) shape() string {
 		return t.Peer + ": all replica processes, starting 3 s after their last operation"
 	case Start:
 		return t.Peer + ": from an empty directory until the cluster is usable"
-	case peer.Event:
+	case peer.LockPair:
+		return fmt.Sprintf("%s: %s, %s × %d in flight, each on a lock of its own", t.Peer, t.Work, Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+	case peer.LockHandoff:
+		return t.Peer + ": two clients pass one lock back and forth"
+	case peer.Event, peer.KeyEvent:
 		return t.Peer + ": one client makes a change every millisecond, and another watches"
 	case peer.Crowd:
 		return fmt.Sprintf("%s: sequential changes, %d watchers in one process", t.Peer, t.InFlight)

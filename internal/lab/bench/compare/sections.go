@@ -23,6 +23,9 @@ cluster, so its reads do not use the network. Redis has no equivalent, so the ba
 	{"Tables and transactions",
 		"table-put-etcd table-get-etcd change-etcd change-two",
 		`These benchmarks measure [key-value tables](tables.md) and [transactions](transactions.md).`},
+	{"Locks and watches",
+		"lock-etcd lock-handoff-etcd table-event-etcd",
+		`These benchmarks measure [locks](locks.md) and watches on the keys of [tables](tables.md).`},
 	{"Documents",
 		"document-edit-etcd document-edit document-edit-large pager-live pager-mirror document-event-etcd document-crowd-etcd event-failover-etcd documents-first-pouchdb documents-next-pouchdb",
 		`These benchmarks measure edits of [documents](documents.md), their change feeds, and synchronization to a local copy.`},
@@ -103,6 +106,8 @@ code. [Workload parameters](design/benchmarks.md#workload-parameters) lists the 
 
 * **etcd** runs with its default settings, which include fsync. The client uses gRPC (google.golang.org/grpc) with
   hand-encoded messages. Like dmalloc and raw Dragonboat, it multiplexes concurrent operations over 8 connections.
+  Its locks follow the recipe of the official client's mutex, with one lease per connection that is granted before the
+  measurement. In etcd's favor, a waiter does not read its own key again, and starts its watch at the next revision.
 * **Durable Redis** uses ` + "`appendfsync always`" + ` on every replica. Its guarantee differs from the others': WAIT returns
   when all replicas have received a write, before they sync it, while the other systems wait for a majority to sync it.
   Each concurrent operation has its own connection, because WAIT blocks later commands on the same connection.
@@ -119,6 +124,8 @@ code. [Workload parameters](design/benchmarks.md#workload-parameters) lists the 
   benchmark, until a watcher on a separate connection receives that change or a later one. etcd reports every put, while
   dmalloc may combine several edits in one event. With 4000 watchers, dmalloc uses one HTTP connection per watcher, and
   etcd uses one gRPC stream per watcher and 100 streams per connection.
+* **A lock handoff** is timed from when the holder starts to unlock until a client on a separate connection, which has
+  waited for 10 ms, has the lock. In both lock benchmarks, the TTL is long enough that neither system renews anything.
 * **Document synchronization** starts with a new file or database. The second sync includes the time to reopen it.
 * **File transfers** are timed from process start to exit, on both sides. A completed dmalloc write is durable on a
   majority of the replicas, and the baseline syncs every copy. A file that is read back is not synced.

@@ -8,6 +8,7 @@
 //
 //	one file a peer    etcd.go redis.go raw.go heap.go, plain.go for disk and network alone,
 //	                   backup.go for restic and borg, which are run once for each thing they do
+//	shared workloads   event.go for watches, lock.go for locks (with etcd's recipe in etcd_lock.go)
 //
 // A Conn is a heap as far as the peer can be one: an allocation is a key that exists, a free deletes it. What
 // a peer cannot do answers Unsupported.

@@ -16,8 +16,11 @@ import (
 	"dmalloc/message"
 )
 
-// Event is the work of changing a thing at one member, with somebody who watches it at another.
-const Event = "event"
+// Works that change something through one member while a client of another member watches it. For etcd, both are a put.
+const (
+	Event    = "event"     // an edit of a document
+	KeyEvent = "key event" // a put into a table
+)
 
 const (
 	eventsEvery = time.Millisecond // a change begins
@@ -32,7 +35,7 @@ type station interface {
 }
 
 // stationOf has one connection change and the next one watch.
-func stationOf(ctx context.Context, conns []Conn) (s station, release func(), err error) {
+func stationOf(ctx context.Context, work string, conns []Conn) (s station, release func(), err error) {
 	if len(conns) < 2 {
 		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
 	}
@@ -42,6 +45,10 @@ func stationOf(ctx context.Context, conns []Conn) (s station, release func(), er
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
 		return nil, nil, message.Errorf(message.Unsupported, "this peer does not support watches")
+	}
+	if work == KeyEvent {
+		release, err = measuredTable(ctx, h)
+		return &keyStation{h, conns[1].(*client.Conn)}, release, err
 	}
 	_, release, err = documents(ctx, conns, DocumentEdit)
 	return &documentStation{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
@@ -69,6 +76,28 @@ func (s *documentStation) watch(ctx context.Context, told func(rev uint64)) erro
 		}
 		return nil
 	})
+}
+
+// keyStation is a key of a table.
+type keyStation struct{ writer, watcher *client.Conn }
+
+const watchedKey = "watched"
+
+func (s *keyStation) change(ctx context.Context, _ int) (uint64, error) {
+	row, err := s.writer.TablePut(ctx, measured, watchedKey, letters(make([]byte, 16)), client.AnyVersion)
+	return row.Version, err
+}
+
+func (s *keyStation) watch(ctx context.Context, told func(rev uint64)) error {
+	for e, err := range s.watcher.WatchTable(ctx, measured, client.WatchOptions{Key: watchedKey}) {
+		if err != nil {
+			return err
+		}
+		if e.Kind == client.WatchPut {
+			told(e.Row.Version)
+		}
+	}
+	return nil
 }
 
 // etcdStation is a key.
@@ -209,7 +238,7 @@ type changed struct {
 
 // events makes a change each millisecond, and measures how long each takes until a watcher at another member knows of it.
 func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
-	s, release, err := stationOf(ctx, conns)
+	s, release, err := stationOf(ctx, o.Work, conns)
 	if err != nil {
 		return Result{}, err
 	}
@@ -275,7 +304,7 @@ func follow(ctx context.Context, o *Order, s station) (Result, error) {
 // NextEvent has a member killed, and measures how long it takes until a watcher at another member is told of a change that was begun after
 // that. conns are to others than the one that is killed: the first changes, the second watches.
 func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Duration, error) {
-	s, release, err := stationOf(ctx, conns)
+	s, release, err := stationOf(ctx, Event, conns)
 	if err != nil {
 		return 0, err
 	}

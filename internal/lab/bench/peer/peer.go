@@ -113,8 +113,10 @@ func Do(ctx context.Context, o Order) (Result, error) {
 		return Result{}, err
 	}
 	switch o.Work {
-	case Event:
+	case Event, KeyEvent:
 		return events(ctx, &o, conns)
+	case LockPair, LockHandoff:
+		return locks(ctx, &o, conns)
 	case Crowd:
 		return crowd(ctx, &o, conns)
 	case SyncFirst, SyncNext:

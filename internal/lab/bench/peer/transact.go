@@ -43,11 +43,9 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		if o.Work == TableGet {
 			kind = "read"
 		}
-		h := conns[0].(*client.Conn)
-		if _, err := h.MakeTable(ctx, message.Table{Name: measured, Key: "text", Types: []json.RawMessage{[]byte(`"text"`)}}); err != nil {
+		if release, err = measuredTable(ctx, conns[0].(*client.Conn)); err != nil {
 			return nil, "", release, err
 		}
-		release = func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }
 		as = func(c Conn) Conn { return &tableConn{c.(*client.Conn), newKeys()} }
 	case ReadPast:
 		kind = "read"
@@ -65,6 +63,12 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		under = append(under, as(c))
 	}
 	return under, kind, release, nil
+}
+
+// measuredTable creates the table that the measurement uses. release drops it.
+func measuredTable(ctx context.Context, h *client.Conn) (release func(), err error) {
+	_, err = h.MakeTable(ctx, message.Table{Name: measured, Key: "text", Types: []json.RawMessage{[]byte(`"text"`)}})
+	return func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }, err
 }
 
 func changing(c Conn) Conn {

@@ -1,0 +1,167 @@
+package peer
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Works on locks.
+const (
+	LockPair    = "lock and unlock" // of locks that nobody else wants
+	LockHandoff = "lock handoff"    // from the start of an unlock until a waiter on another connection has the lock
+)
+
+const (
+	// lockTTL is longer than a measurement, so that neither system has to renew anything.
+	lockTTL = 10 * time.Minute
+	// handoffPause lets a waiter find the lock taken and start to watch it, before the holder unlocks.
+	handoffPause = 10 * time.Millisecond
+)
+
+// locker takes locks through one connection.
+type locker interface {
+	// lock waits until it has the lock.
+	lock(ctx context.Context, name string) (unlock func(context.Context) error, err error)
+	close(ctx context.Context)
+}
+
+// locks measures one of the works on locks.
+func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
+	var lockers []locker
+	for _, c := range conns {
+		l, err := lockerOf(ctx, c)
+		if err != nil {
+			return Result{}, err
+		}
+		defer l.close(context.WithoutCancel(ctx))
+		lockers = append(lockers, l)
+	}
+	names := newKeys()
+	if o.Work == LockHandoff {
+		return handoffs(ctx, o, lockers, name(names.take(0).Address))
+	}
+	pool := &lockPool{free: make(chan message.Addr, o.InFlight)}
+	for range o.InFlight {
+		pool.free <- names.take(0).Address
+	}
+	under := make([]Conn, len(conns))
+	for i, c := range conns {
+		under[i] = lockConn{c, lockers[i], pool}
+	}
+	return measure(ctx, o, "pair", under)
+}
+
+func lockerOf(ctx context.Context, c Conn) (locker, error) {
+	switch c := c.(type) {
+	case *etcdConn:
+		return newEtcdLocker(ctx, c)
+	case *client.Conn:
+		return heapLocker{c}, nil
+	}
+	return nil, message.Errorf(message.Unsupported, "this peer does not support locks")
+}
+
+// heapLocker takes the locks that Go programs use, which renew themselves.
+type heapLocker struct{ conn *client.Conn }
+
+func (l heapLocker) lock(ctx context.Context, name string) (func(context.Context) error, error) {
+	held, err := l.conn.Lock(ctx, name, client.LockOptions{TTL: lockTTL})
+	if err != nil {
+		return nil, err
+	}
+	return held.Unlock, nil
+}
+
+func (heapLocker) close(context.Context) {}
+
+// lockPool has one lock for each operation in flight.
+type lockPool struct {
+	free   chan message.Addr // the locks' names, as numbers
+	unlock sync.Map          // message.Addr to the function that unlocks it
+}
+
+// lockConn lets package bench measure a lock and its unlock as a malloc and its free.
+type lockConn struct {
+	Conn
+	locker locker
+	pool   *lockPool
+}
+
+func (c lockConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	a := <-c.pool.free
+	unlock, err := c.locker.lock(ctx, name(a))
+	if err != nil {
+		c.pool.free <- newKeys().take(0).Address // the old lock may be held
+		return message.Allocation{}, err
+	}
+	c.pool.unlock.Store(a, unlock)
+	return message.Allocation{Address: a, Size: size}, nil
+}
+
+func (c lockConn) Free(ctx context.Context, a message.Addr) error {
+	unlock, _ := c.pool.unlock.Load(a)
+	err := unlock.(func(context.Context) error)(ctx)
+	if err != nil {
+		a = newKeys().take(0).Address
+	}
+	c.pool.free <- a
+	return err
+}
+
+// handoffs passes one lock back and forth between the first two lockers.
+func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Result, error) {
+	if len(lockers) < 2 {
+		return Result{}, message.Errorf(message.InvalidArgument, "measuring lock handoffs requires two connections")
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Length+eventsLast)
+	defer cancel()
+	unlock, err := lockers[0].lock(ctx, name)
+	if err != nil {
+		return Result{}, err
+	}
+	var took []float64
+	count := time.Now().Add(o.Warmup)
+	for turn := 1; len(took) == 0 || time.Since(count) < o.Length; turn++ {
+		var d time.Duration
+		if unlock, d, err = handoff(ctx, unlock, lockers[turn%2], name); err != nil {
+			return Result{}, err
+		}
+		if time.Now().After(count) {
+			took = append(took, float64(d.Microseconds()))
+		}
+	}
+	slices.Sort(took)
+	return Result{Count: len(took), PerSecond: float64(len(took)) / o.Length.Seconds(), P50: took[len(took)/2], P99: took[len(took)*99/100]}, unlock(ctx)
+}
+
+// handoff makes a locker wait for a lock, unlocks it, and times how long the waiter takes to get it.
+func handoff(ctx context.Context, unlock func(context.Context) error, waiter locker, name string) (next func(context.Context) error, took time.Duration, err error) {
+	var (
+		got     time.Time
+		waitErr error
+		wg      sync.WaitGroup
+	)
+	wg.Go(func() {
+		next, waitErr = waiter.lock(ctx, name)
+		got = time.Now()
+	})
+	wait.Sleep(ctx, handoffPause)
+	begin := time.Now()
+	err = unlock(ctx)
+	wg.Wait() // if the unlock failed, ctx ends the wait
+	switch {
+	case err != nil:
+		return nil, 0, err
+	case waitErr != nil:
+		return nil, 0, waitErr
+	case got.Before(begin):
+		return nil, 0, message.Errorf(message.Broken, "the waiter got lock %s before its holder unlocked it", name)
+	}
+	return next, got.Sub(begin), nil
+}
