@@ -5,11 +5,15 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -109,12 +113,9 @@ func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete 
 	var left atomic.Bool
 	err = wait.Each(slices.Collect(maps.Keys(parts)), func(c message.CompanyID) error {
 		for batch := range slices.Chunk(parts[c], keysPerRemoval) {
-			changed, err := x.removeBatch(ctx, c, batch)
-			if err == nil && changed != nil { // removing at least this key ensures progress
+			complete, err := x.removeBatch(ctx, c, x.dropItems(batch...))
+			if err != nil || !complete {
 				left.Store(true)
-				return x.removeBusy(ctx, c, changed)
-			}
-			if err != nil {
 				return err
 			}
 		}
@@ -126,8 +127,8 @@ func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete 
 // keysPerRemoval is the number of keys that one log entry removes. With their checks, the longest keys still fit into a message.
 const keysPerRemoval = 500
 
-// removeBatch removes keys of one company atomically. If one of them has changed since it was listed, it removes none and returns that key.
-func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, rows []message.Row) (changed []byte, err error) {
+// dropItems returns the items that remove keys unless they have changed since they were read.
+func (x *removal) dropItems(rows ...message.Row) []message.Item {
 	anyVersion := x.keyed == nil && x.st.Directory().Format() >= 6 // the check then only keeps the count exact
 	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
 	for _, r := range rows {
@@ -136,31 +137,98 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, rows []m
 		}
 		items = append(items, message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}, message.Item{Kind: message.DropKey, Key: r.Key})
 	}
-	_, failed, err := x.st.changeChecked(ctx, c, x.schema, items)
-	if failed > 0 && failed <= uint64(len(items)) {
-		return items[failed-1].Key, nil
-	}
-	if err == nil {
-		x.removed.Add(uint64(len(rows)))
-	}
-	return nil, err
+	return items
 }
 
-// removeBusy removes a single key by compare-and-swap, unless it is gone.
+// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only that
+// one, which ensures progress, and complete is false.
+func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []message.Item) (complete bool, err error) {
+	a, failed, err := x.st.changeChecked(ctx, c, x.schema, items)
+	switch {
+	case err == nil:
+		x.removed.Add(uint64(len(items) / 2))
+		return true, nil
+	case failed > 0 && failed <= uint64(len(items)):
+		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key)
+	case a == nil || !slots.IsRedirect(a):
+		return false, err
+	}
+	for _, part := range Regroup(a, items) {
+		if complete, err = x.removeBatch(ctx, part.Company, part.Items); err != nil || !complete {
+			break
+		}
+	}
+	return complete, err
+}
+
+// removeBusy removes a key that others keep changing, unless it is gone.
 func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byte) error {
-	for key != nil {
-		k, err := x.st.ReadKey(ctx, c, key)
+	for {
+		k, owner, err := x.st.LocateKey(ctx, c, key)
 		if err != nil || k.Version == 0 {
 			return err
 		}
-		if err := x.checkAnswered(ctx); err != nil {
+		c = owner
+		var removed bool
+		if others := slices.DeleteFunc(x.schema.CompanyIDs(), func(d message.CompanyID) bool { return d == c }); len(others) > 0 {
+			removed, err = x.removeLocked(ctx, c, others[0], key)
+		} else { // a lock needs a second company as its home
+			removed, err = x.removeVersion(ctx, c, key, k.Version)
+		}
+		if removed {
+			x.removed.Add(1)
+		}
+		if removed || err != nil {
 			return err
 		}
-		if key, err = x.removeBatch(ctx, c, []message.Row{{Key: key, Version: k.Version}}); err != nil {
-			return err
+		if !wait.Sleep(ctx, rand.N(lockBackoff)) {
+			return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "some keys were not removed")
 		}
 	}
-	return nil
+}
+
+// removeVersion removes a key by compare-and-swap.
+func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []byte, version uint64) (removed bool, err error) {
+	if err := x.checkAnswered(ctx); err != nil {
+		return false, err
+	}
+	_, failed, err := x.st.changeChecked(ctx, c, x.schema, x.dropItems(message.Row{Key: key, Version: version}))
+	if failed > 0 {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// removeLocked prepares the removal of a key, which holds off its writers while the attempt looks for a stored result, and then
+// commits it. A compare-and-swap could lose against them forever. Only one company takes part, so the home needs no decision.
+func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, key []byte) (removed bool, err error) {
+	ctx = proofs.WithoutReceipts(ctx)
+	m := message.New(message.PLEDGE)
+	txn := x.st.NewTxn()
+	m.Txn, m.Value = txn, uint64(home)
+	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: x.schema.MarkerKey()})
+	m.Data = x.st.AppendRouted(m.Data, c, &message.Item{Kind: message.DropKey, Key: key})
+	a, err := x.st.SendTxPart(ctx, c, m)
+	switch code := message.CodeOf(err); {
+	case code == message.Conflict && a != nil && a.Txn.IsZero():
+		return false, x.schema.droppedError()
+	case code == message.Conflict || code == message.Elsewhere:
+		return false, nil
+	case err == nil:
+		if err = x.checkAnswered(ctx); err == nil {
+			err = x.st.releaseLock(ctx, c, txn)
+		}
+	}
+	if err == nil {
+		return true, nil
+	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+	defer cancel()
+	_ = x.st.AbortTx(cleanup, c, txn) // otherwise it expires
+	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
+		err = nil
+	}
+	return false, err
 }
 
 // RemoveRange buffers the removal of all keys of a range, and returns their number. check may refuse a key. After a failure the

@@ -156,6 +156,8 @@ func firstPage(cursors []*cursor, o ListOptions) Page {
 		all = append(all, cur.rows...)
 	}
 	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
+	// A key that moves between the replies of two companies is in both. The page then fails validation, but a transaction sees it first.
+	all = slices.CompactFunc(all, func(a, b message.Row) bool { return bytes.Equal(a.Key, b.Key) })
 	var size uint64
 	for i := range all {
 		if size += all[i].Size; i == o.Limit || o.Values && size > MaxPageBytes {
