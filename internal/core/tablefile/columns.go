@@ -125,7 +125,7 @@ func matchHeader(header []string, line int, s Schema, key []string) (*layout, er
 	}
 	l.matchRest(header, s, key)
 	for i, name := range header {
-		if l.used[i] || isBlank(name) {
+		if l.used[i] || name == "" {
 			continue
 		}
 		if first := slices.IndexFunc(header, func(h string) bool { return loosely(h) == loosely(name) }); first < i && l.used[first] {
@@ -166,7 +166,7 @@ func (l *layout) matchBy(spell func(string) string, header []string, skip int) {
 func (l *layout) matchRest(header []string, s Schema, key []string) {
 	var unknown []int
 	for i, name := range header {
-		if !l.used[i] && !isBlank(name) {
+		if !l.used[i] && name != "" {
 			unknown = append(unknown, i)
 		}
 	}

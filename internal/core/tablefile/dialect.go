@@ -25,7 +25,7 @@ var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`
 // sampledRow is a row near the beginning of a file, as one delimiter splits it.
 type sampledRow struct {
 	delimiter  byte
-	cells      []string // decoded, without the blank ones at the end
+	cells      []string // decoded; blank ones are empty, and left out at the end
 	start, end int      // in the sample
 	line       int
 	above      int // rows that precede it and are not blank
@@ -62,8 +62,10 @@ func (in *input) sampled() ([][]sampledRow, error) {
 				continue
 			}
 			line, _ := r.FieldPos(0)
-			for i := range cells {
-				cells[i] = cellText(cells[i])
+			for i, cell := range cells {
+				if cells[i] = cellText(cell); isBlank(cell) {
+					cells[i] = ""
+				}
 			}
 			rows = append(rows, sampledRow{d, cells, start, end, line + min(skip, 1), len(rows)})
 		}
@@ -194,7 +196,7 @@ func (r *records) next() (err error) {
 		if err := r.in.checkText(cell, r.line(i), i+1); err != nil {
 			return err
 		}
-		if (i >= len(r.header.cells) || isBlank(r.header.cells[i])) && !isBlank(cell) {
+		if (i >= len(r.header.cells) || r.header.cells[i] == "") && !isBlank(cell) {
 			return invalid("%s: the header has no name for the cell %s; name the column, or put double quotes around a cell that contains %q",
 				Position(r.line(i), i+1), message.Quote(cell), r.header.delimiter)
 		}

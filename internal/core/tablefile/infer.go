@@ -194,7 +194,7 @@ func (n *numbers) merge(other numbers) {
 
 // findKeyColumns returns the indexes of the named columns. The default is the column called key, or else the first one.
 func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
-	if !slices.ContainsFunc(header.cells, func(name string) bool { return !isBlank(name) && !isNumeric(name) }) ||
+	if !slices.ContainsFunc(header.cells, func(name string) bool { return name != "" && !isNumeric(name) }) ||
 		filled(header.cells) == 2 && isNumeric(header.cells[len(header.cells)-1]) {
 		return nil, invalid("line %d: the row looks like data, not like a header; add a line that names the columns", header.line)
 	}
@@ -210,7 +210,7 @@ func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
 	}
 	i := slices.IndexFunc(header.cells, func(name string) bool { return roughly(name) == keyName })
 	if i < 0 {
-		i = slices.IndexFunc(header.cells, func(name string) bool { return !isBlank(name) })
+		i = slices.IndexFunc(header.cells, func(name string) bool { return name != "" })
 	}
 	return []int{max(i, 0)}, nil
 }
@@ -221,7 +221,7 @@ func valueType(header sampledRow, columns []evidence, key []int) (json.RawMessag
 		e := columns[i]
 		// Only in an export is this column the deadline. Elsewhere it is data, which must not make rows disappear.
 		isDeadline := i == len(header.cells)-1 && strings.TrimLeft(name, "_") == deadlineName && e.deadlines == e.cells && roughly(header.cells[key[0]]) == keyName
-		if isBlank(name) || slices.Contains(key, i) || isDeadline {
+		if name == "" || slices.Contains(key, i) || isDeadline {
 			continue
 		}
 		name = strings.TrimSpace(strings.TrimRight(strings.TrimSpace(name), "?")) // which marks an optional field

@@ -3,7 +3,10 @@ package web
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
+	"net/http/httptest"
+	"testing"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -24,4 +27,20 @@ func (f *fakeHeap) ExportTable(_ context.Context, name string, w io.Writer, o cl
 func (f *fakeHeap) ImportTable(_ context.Context, _ string, r io.Reader, _ client.ImportOptions) (client.Imported, error) {
 	b, err := io.ReadAll(r)
 	return client.Imported{Keys: uint64(max(bytes.Count(b, []byte("\n"))-1, 0))}, err
+}
+
+func TestBrokenExportIsDetectable(t *testing.T) {
+	s, _ := newServer(t, nil)
+	server := httptest.NewServer(s)
+	defer server.Close()
+	for name, want := range map[string]error{"whole": nil, "broken": io.ErrUnexpectedEOF} {
+		response, err := server.Client().Get(server.URL + "/v1/export/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = io.ReadAll(response.Body)
+		if _ = response.Body.Close(); response.StatusCode != 200 || !errors.Is(err, want) {
+			t.Errorf("%s: status %d, and the body ends with %v", name, response.StatusCode, err)
+		}
+	}
 }

@@ -1,0 +1,125 @@
+package tablefile
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"dmalloc/message"
+)
+
+const people = `{"first_name":"text","pay":"float","age":"int?","on":"bool?"}`
+
+func TestFilesAsSpreadsheetsSaveThem(t *testing.T) {
+	const (
+		want = "key,age,first_name,on,pay\na,30,Zoë,true,1234.5\nb,,\"B, Jr\",,2\n"
+		tabs = "key\tage\tfirst_name\ton\tpay\r\na\t30\tZoë\tTRUE\t1234.5\r\nb\t\tB, Jr\t\t2\r\n"
+	)
+	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(tabs)
+	s := schema(t, "text", people)
+	for name, c := range map[string]struct {
+		file string
+		Options
+	}{
+		"mark and CRLF":   {file: "\ufeff" + strings.ReplaceAll(want, "\n", "\r\n")},
+		"mark wins":       {"\ufeff" + want, Options{Encoding: "latin1"}},
+		"CR":              {file: strings.ReplaceAll(want, "\n", "\r")},
+		"tabs":            {file: tabs},
+		"UTF-16":          {file: utf16},
+		"legacy":          {strings.ReplaceAll(want, "ë", "\xeb"), Options{Encoding: "windows-1252"}},
+		"German":          {file: "sep=;\nKEY;Age;First Name;On;Pay\na;30;Zoë;WAHR;1.234,50\nb;;B, Jr;;2,000\n"},
+		"title and gaps":  {file: "Staff \"2030\",,,,,,\n,,,,,,\n\nkey,age,first_name,on,pay,,\n\na,30.0,Zoë,yes,\"1,234.5\",,\n,,,,,,\nb,,\"B, Jr\",,2,,\n \n"},
+		"padded":          {file: "key, first_name, pay, age, on\na, Zoë, 1234.5, 30, true\nb, \"B, Jr\", 2"},
+		"own key name":    {file: strings.Replace(want, "key", "id", 1)},
+		"named key":       {"pay,login,first_name,on,age\n1234.5,a,Zoë,1,30\n2,b,\"B, Jr\",,\n", Options{Key: []string{"Login"}}},
+		"flat JSON Lines": {`{"id":"a","age":30,"first_name":"Zoë","on":true,"pay":1234.5}` + "\r\n\r\n" + `{"id":"b","first_name":"B, Jr","pay":2,"on":null}`, Options{Key: []string{"id"}}},
+	} {
+		rows, err := read(c.file, s, c.Options)
+		if got := write(t, CSV, s, rows); err != nil || got != want {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestErrorsNameThePlace(t *testing.T) {
+	const header = "key,first_name,pay,age\n"
+	for _, c := range []struct{ file, want string }{
+		{"Title\n\n" + header + "a,\"x\ny\",1,2\nb,x,1,two\n", `line 6, column 4 ("age"): "two" is not a number`},
+		{header + "a,x,,1\n", `line 2, column 3 ("pay"): the cell is empty`},
+		{header + ",x,1,1\n", `line 2, column 1 ("key"): the key is empty`},
+		{header + "a,x\n", `line 2, column 3 ("pay"): the row ends before this column`},
+		{header + "a,x,1,5,30\n", `line 2, column 5: the header has no name for the cell "30"`},
+		{header + "a,\"x,1,1\nb,y,1,1\n", `line 2, column 2: the quoted cell is not closed`},
+		{header + "a,5\" disk,1,1\n", `line 2, column 2: the cell contains a double quote`},
+		{header + "a,x,1,1.23457E+11\n", `line 2, column 4 ("age"): "1.23457E+11" is in scientific notation`},
+		{header + "a,x,1,9223372036854775808\n", `is not a 64-bit integer`},
+		{header + "a,x,9007199254740993,1\n", `line 2, column 3 ("pay"): the value must be a number, not 9007199254740993: a 64-bit float would round it`},
+		{header + "a,x,1,1\n" + header, `line 3: the row repeats the header`},
+		{header + strings.Repeat("k", 1014) + ",x,1,1\n", `line 2, column 1: the key is 1016 bytes long`},
+		{header + "a," + strings.Repeat("x", message.MaxValue) + ",1,1\n", `line 2: the value is 1000`},
+		{header + strings.Repeat(",", mostCells), `line 2: the row has more than 16384 cells`},
+		{"key,first_name,pay,agee\n", `line 1, column 4: the table has no column "agee"`},
+		{"key,first_name,pay,PAY\n", `line 1, column 4: the header has "PAY" twice`},
+		{"key,first_name\n", `line 1: the header lacks the column "pay"`},
+		{"a,x,1\n", `no header that names the table's columns; add the line "key,age,first_name,on,pay"`},
+		{"key,first_name,pay,expires\na,x,1,2030-01-01 12:00\n", `line 2, column 4 ("expires"): invalid deadline`},
+		{header + "a,Zo\xeb,1,1\n", `line 2: the text is not valid UTF-8, so the file has another encoding; set the option "encoding" to windows-1252 for "Zoë"`},
+		{header + "a,x,\"1,234\",1\n", `line 2, column 3 ("pay"): "1,234" is ambiguous, because the decimal mark may be a point or a comma; set the option "decimal" to point for 1234, or comma for 1.234`},
+		{header + "a,x,1,1.000\n", `"1.000" is ambiguous`},
+		{header + "a,x,1.234,1\nb,x,\"1,5\",1\n", `line 2, column 3 ("pay"): "1.234" is ambiguous`},
+		{"key;first_name;pay\na;x;1.234\n", `"1.234" is ambiguous`},
+		{"key;first_name;pay\na;x;1.234\nb;x;1.5\nc;x;1,5\n", `"1.234" is ambiguous`},
+		{"PK\x03\x04", "save the sheet as CSV"},
+		{"[\n {}]", "the file is a JSON array"},
+		{"{\n\"key\":1}", "line 1, column 2: invalid JSON: unexpected end of the text; each object must be on a single line"},
+		{"\n" + `{"key":"é","value":{"first_name":"x","pay":"1"}}`, `line 2, column 20: field "pay" must be a number`},
+		{`{"key":"a","first_name":"x","pay":"1"}`, `line 1, column 35: field "pay"`},
+		{`{"value":{}}`, `line 1: the member "key" is missing`},
+	} {
+		_, err := read(c.file, schema(t, "text", people), Options{})
+		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%.80q: got %v, want %s", c.file, err, c.want)
+		}
+	}
+}
+
+func TestReadErrorIsNotAnEnd(t *testing.T) {
+	for _, row := range []string{"key,value\n" + strings.Repeat("a,1\n", sampleSize/4), strings.Repeat(`{"key":"a","value":1}`+"\n", sampleSize/20)} {
+		in := io.MultiReader(strings.NewReader(row), iotest.ErrReader(io.ErrClosedPipe))
+		if _, err := Read(in, schema(t, "text", "int"), Options{}, func(Row) error { return nil }); err != io.ErrClosedPipe {
+			t.Errorf("%.20q: got %v", row, err)
+		}
+	}
+}
+
+func TestInferKeepsValues(t *testing.T) {
+	for _, c := range []struct{ file, keys, typ string }{
+		{"key,value\na,1\n", "text", `"int"`},
+		{"key,n,expires\n1,1,2030-01-01T00:00:00.000Z\n2,2,\n", "int", `{"n":"int"}`},
+		{"id,expires\n1,2001-01-01T00:00:00Z\n", "id:int", `{"expires":"text"}`},
+		{"id\n007\n8\n", "id:text", `{}`},
+		{"id,zip,phone,code,ip,long,list\na,007,+4930,12E3,10.100.200.123,12345678901234567890,\"1,2\"\n", "id:text",
+			`{"code":"text","ip":"text","list":"text","long":"text","phone":"text","zip":"text"}`},
+		{"id,big,mixed\na,9007199254740993,9007199254740993\nb,1,0.5\n", "id:text", `{"big":"int","mixed":"text"}`},
+		{"Report 2030\n\nUser Name;Price;Paid?;Note;;\nb;1,5;TRUE;;;\nc;2;false;x;;\n", "User_Name:text", `{"Note":"text?","Paid":"bool","Price":"float"}`},
+		{"Exported:,today\n\nid,a,b\nx,1,2\n", "id:text", `{"a":"int","b":"int"}`},
+		{`{"key":1,"name":"x"}`, "int", `"any"`},
+	} {
+		d, err := Infer(strings.NewReader(c.file), Options{})
+		if err != nil || d.Keys != c.keys || string(d.Type) != c.typ {
+			t.Errorf("%q: got %s %s, %v", c.file, d.Keys, d.Type, err)
+			continue
+		}
+		if rows, err := read(c.file, schema(t, d.Keys, c.typ), Options{Key: d.KeyColumns}); err != nil || len(rows) == 0 {
+			t.Errorf("%q does not fit its table: %v", c.file, err)
+		}
+	}
+	for file, want := range map[string]string{"id;n\na;1,234\n": "is ambiguous", "a,1\nb,2\n": "looks like data", "id,n,n\n": "appears twice", "": "empty file"} {
+		if _, err := Infer(strings.NewReader(file), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %s", file, err, want)
+		}
+	}
+}

@@ -1,0 +1,36 @@
+package repl
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestTransferCommands(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, c := range []struct {
+		commands string
+		status   int
+		out, err string
+	}{
+		{"kv export t rows.csv", ExitOK, "exported 0 keys from t to rows.csv (10 bytes)\n", ""},
+		{"kv export ints rows.csv", ExitFailed, "", "broke off"},
+		{"kv export ints other.csv", ExitFailed, "", "broke off"},
+		{"kv export t rows.xlsx", ExitFailed, "", "end the name with .csv or .jsonl"},
+		{"echo before; kv export t -; echo after", ExitOK, "key,value\n", "before\nexported 0 keys from t\nafter\n"},
+		{"doc export t rows.jsonl", ExitFailed, "", "use `kv export`"},
+		{"kv import t rows.csv", ExitFailed, "", `"1,234" is ambiguous; set the option --decimal to point for 1234, or comma for 1.234`},
+		{"kv import t - --decimal comma", ExitOK, "imported 1 key into t\n", "note: decimal comma"},
+	} {
+		f := newFake()
+		withTables(f)
+		status, out, err := runOn(t, f, Options{Commands: []string{c.commands}})
+		if status != c.status || out != c.out || !strings.Contains(err, c.err) {
+			t.Errorf("%s: status %d, output %q, errors %q", c.commands, status, out, err)
+		}
+	}
+	left, _ := os.ReadDir(".")
+	if content, _ := os.ReadFile("rows.csv"); len(left) != 1 || string(content) != "key,value\n" {
+		t.Errorf("failed exports left %v, and %q in rows.csv", left, content)
+	}
+}
