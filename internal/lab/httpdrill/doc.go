@@ -14,6 +14,7 @@
 //	HTTPDRILL4  A page of a table listing shows all of a transaction or none of it.
 //	HTTPDRILL5  A conditional change succeeds if and only if its condition holds.
 //	HTTPDRILL6  Every route that changes something is used by a scenario (scenarios.go) or has an exemption (routes_test.go).
+//	HTTPDRILL7  A watcher of a table that resumes at any node reaches the current state, and sees no version go back.
 //
 // Two more kinds of clients run beside the scenarios. Probes write to every company through every node, and record when a company
 // accepted nothing (probe.go); package drill decides whether the faults excuse that. With Config.FullHeap, a filler keeps the heap

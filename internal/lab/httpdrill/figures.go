@@ -29,6 +29,7 @@ type Figures struct {
 	OutOfMemory int            `json:"out_of_memory"`     // changes of scenarios that were refused for lack of space
 	Repeats     Repeats        `json:"repeats"`
 	Listings    int            `json:"listings"` // of tables, during and after transactions
+	Watches     int            `json:"watches"`  // connections to a table's event stream that reached its current state
 	Filled      int            `json:"filled"`   // how often the filler took all the free space that it found
 	Probes      int            `json:"probes"`   // that succeeded
 	Rounds      map[string]int `json:"rounds"`   // that reached their end, by scenario
@@ -51,7 +52,7 @@ func (f *Figures) Lines() []string {
 	}
 	r := f.Repeats
 	lines := []string{
-		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; %d table listings", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings),
+		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; %d table listings; %d table watches", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings, f.Watches),
 		fmt.Sprintf("retries: %d concurrent, %d immediate, %d delayed (by up to %v); %d of them on another node", r.Concurrent, r.Soon, r.Later,
 			(time.Duration(r.OldestMS) * time.Millisecond).Round(100*time.Millisecond), r.OtherNode),
 	}

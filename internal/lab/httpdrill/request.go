@@ -121,6 +121,8 @@ type fields struct {
 	Rev     string `json:"rev,omitempty"`
 	Hash    string `json:"hash,omitempty"`
 	SHA256  string `json:"sha256,omitempty"`
+	Token   string `json:"token,omitempty"`
+	Removed uint64 `json:"removed,omitempty"`
 	Done    []struct {
 		Address string `json:"address,omitempty"`
 	} `json:"done,omitempty"`
@@ -165,11 +167,19 @@ func (w *Workload) send(ctx context.Context, n Node, r request) reply {
 	if strings.Contains(r.path, "?") {
 		separator = "&"
 	}
-	out := reply{node: n.ID}
-	q, err := http.NewRequestWithContext(ctx, r.method, n.URL+r.path+separator+"timeout="+timeout.String(), strings.NewReader(r.body))
+	a, err := w.open(ctx, n, r.path+separator+"timeout="+timeout.String(), r)
 	if err != nil {
-		out.err = err
-		return out
+		return reply{node: n.ID, err: err}
+	}
+	defer a.Body.Close()
+	return readReply(n, a)
+}
+
+// open sends a request to a path of a node, and returns the response with its body unread.
+func (w *Workload) open(ctx context.Context, n Node, path string, r request) (*http.Response, error) {
+	q, err := http.NewRequestWithContext(ctx, r.method, n.URL+path, strings.NewReader(r.body))
+	if err != nil {
+		return nil, err
 	}
 	for _, h := range [][2]string{r.condition, {"Idempotency-Key", r.key}} {
 		if h[1] != "" {
@@ -179,12 +189,11 @@ func (w *Workload) send(ctx context.Context, n Node, r request) reply {
 	if w.cfg.Token != "" {
 		q.Header.Set("Authorization", "Bearer "+w.cfg.Token)
 	}
-	a, err := w.transport.RoundTrip(q)
-	if err != nil {
-		out.err = err
-		return out
-	}
-	defer a.Body.Close()
+	return w.transport.RoundTrip(q)
+}
+
+func readReply(n Node, a *http.Response) reply {
+	out := reply{node: n.ID}
 	if out.body, out.err = io.ReadAll(io.LimitReader(a.Body, maxBody)); out.err != nil {
 		return out
 	}

@@ -21,6 +21,11 @@ const (
 	routePutContent    = "POST /v1/tables/{name}"
 	routePutValue      = "PUT /v1/tables/{name}/{key}"
 	routeRemoveKey     = "DELETE /v1/tables/{name}/{key}"
+	routeRemovePrefix  = "POST /v1/tables/{name}/remove"
+	routeImport        = "POST /v1/import/{name}"
+	routeAcquireLock   = "POST /v1/locks/{lock}"
+	routeRenewLock     = "PUT /v1/locks/{lock}"
+	routeReleaseLock   = "DELETE /v1/locks/{lock}"
 	routeMakeNamespace = "PUT /v1/namespaces/{ns}"
 	routeDropNamespace = "DELETE /v1/namespaces/{ns}"
 	routePostDocument  = "POST /v1/documents/{ns}"
@@ -59,12 +64,16 @@ func scenarios() []scenario {
 		{"documents", documents, keyedFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
 		{"name lifetime", nameLifetime, keyedFormat, 0, nil},
 		{"listing", listing, keyedFormat, 0, nil},
+		{"locks", locks, keyedFormat, 0, []string{routeAcquireLock, routeRenewLock, routeReleaseLock}},
 		{"durability", durability, keyedFormat, 0, nil},
 		{"registers", registers, 0, 0, []string{routeWriteRegister}},
 		{"renaming", renaming, keyedFormat, 0, []string{routeSetName, routeDropName}},
+		{"expiry", expiry, keyedFormat, 0, nil},
+		{"watching", watching, keyedFormat, 0, nil},
 		{"counter", counter, keyedFormat, 0, nil},
 		{leaseScenario, leases, 0, 0, []string{routeLease, routeRelease, routeSync}},
 		{"content", content, keyedFormat, 0, []string{routePutContent}},
+		{"import", importing, keyedFormat, 0, []string{routeImport}},
 		{"busy document", busyDocument, keyedFormat, 15 * time.Second, []string{routePatchDocument}},
 		{"jobs", jobs, keyedFormat, 15 * time.Second, []string{routeAddJob, routeRunJob, routeDropJob}},
 		{"snapshots", snapshots, keyedFormat, 45 * time.Second, []string{routeSnap, routeLoadSnapshot, routeDropSnapshot}},

@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	routeRemovePrefix = "POST /v1/tables/{name}/remove"
-	routeGetValue     = "GET /v1/tables/{name}/{key}"
-	numberTable       = `{"keys":"text","type":"int"}`
+	routeGetValue = "GET /v1/tables/{name}/{key}"
+	numberTable   = `{"keys":"text","type":"int"}`
 )
 
 // makeTable makes a table that is dropped at the end of the round.
