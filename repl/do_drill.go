@@ -313,6 +313,10 @@ func (s *Shell) describe(c *call, cfg *drill.Config) (album drill.Album, err err
 	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
 	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
 	cfg.Replicas, cfg.Liars = drill.Bears(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
+	active, _ := s.opt.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
+	for _, f := range active {
+		cfg.Active = append(cfg.Active, f.Fault)
+	}
 	if d.Format() >= withSnapshots {
 		album = drill.AlbumOf(s.heap)
 	}
@@ -396,6 +400,9 @@ func drilled(q *drillRequest, res *drill.Result, width int) (result, error) {
 	}
 	if res.Mapped != nil {
 		r.fields = append(r.fields, field{"mapped", res.Mapped})
+	}
+	if res.Keys != nil {
+		r.fields = append(r.fields, field{"keys", res.Keys})
 	}
 	if res.HTTP != nil {
 		r.fields = append(r.fields, field{"http", res.HTTP})

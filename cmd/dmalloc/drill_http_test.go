@@ -67,6 +67,9 @@ func TestDrillOverHTTP(t *testing.T) {
 	if r := res.HTTP.Repeats; r.Soon == 0 || r.Later == 0 || r.OtherNode == 0 || res.HTTP.Filled == 0 || res.HTTP.Probes == 0 || res.Progress == nil {
 		t.Errorf("a part of the workload did not run: %+v", res.HTTP)
 	}
+	if k := res.Keys; k == nil || k.Listings == 0 || k.Counts == 0 || k.Events == 0 {
+		t.Errorf("the key workload did not run: %+v", k)
+	}
 	if res.Command == nil || strings.Count(said, "https://127.0.0.1:") != 3 || !strings.Contains(said, "nodes: 127.0.0.1:") {
 		t.Errorf("the command did not get the addresses: %+v\n%s", res.Command, said)
 	}
@@ -96,7 +99,7 @@ func TestDrillOfReleasedFormats(t *testing.T) {
 			dir := t.TempDir()
 			unpack(t, "testdata/kept/"+format+".tar.gz", dir)
 			res, said, status := drillResult(t, t.TempDir(), "up", "-q", "-o", "json", "--data", dir, "-c", "f 0x501000001000; drill --seed 1 --for 2s --faults pause")
-			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["table"] != 0 {
+			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["table"] != 0 || res.Keys != nil {
 				t.Errorf("status %d, rounds %v: %v\n%s", status, res.HTTP.Rounds, res.Findings, said)
 			}
 		})
@@ -128,6 +131,10 @@ func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
 			return
 		case strings.HasSuffix(path, "-table/k"): // the condition is ignored
 			r.Header.Del("If-Match")
+		case r.Method == http.MethodPut && strings.HasPrefix(path, "/v1/locks/"): // any token renews a lock
+			return
+		case r.Method == http.MethodPut && strings.HasSuffix(path, "-expiring/kept"): // a retry brings back the old deadline
+			r.Header.Del("Idempotency-Key")
 		case r.Method == http.MethodGet && strings.HasSuffix(path, "-token"): // half of a transaction
 			_, _ = w.Write([]byte(`{"keys":[{"key":"0"},{"key":"1"}]}`))
 			return
@@ -147,7 +154,7 @@ func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
 	for _, f := range findings {
 		got = append(got, f.Scenario+": "+f.Check)
 	}
-	for _, want := range []string{"jobs: repeat", "memory: http", "renaming: http", "table: http", "listing: http"} {
+	for _, want := range []string{"jobs: repeat", "memory: http", "renaming: http", "table: http", "listing: http", "locks: http", "expiry: http"} {
 		if !slices.Contains(got, want) {
 			t.Errorf("no finding %q among %q", want, findings)
 		}

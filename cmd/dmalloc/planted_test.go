@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/keydrill"
 )
 
 // plant is a bug of the planted build, and a drill in which it shows.
@@ -26,6 +27,7 @@ type plant struct {
 // answers early and a flush that is not fenced show in sim at once, and in drills by luck.
 func plants() []plant {
 	const cuts = "--replay cuts.txt --clients 24 --leases off"
+	const deadlines = "--replay deadlines.txt --clients 1 --leases off"
 	return []plant{
 		// A leader that is cut off goes on acknowledging until it notices. None of it is ever done.
 		{"early-ack", "-n 3", "", cuts},
@@ -42,6 +44,10 @@ func plants() []plant {
 		{"no-fence", "-n 4 --register-replicas 2", "reg spread 0 1; ", "--replay spread.txt --clients 12 --leases off"},
 		// After a power failure of all nodes, no replica has what was acknowledged last.
 		{"unsynced-registers", "-n 3", "", "--replay blackout.txt --leases off"},
+		// A key is rewritten just before its deadline, and the expiry follows the rewrite in the log.
+		{"blind-expiry", "-n 3", "", deadlines},
+		// A frozen holder wakes up after the next one has incremented the counter.
+		{"unchecked-token", "-n 3", "", deadlines},
 	}
 }
 
@@ -51,7 +57,8 @@ const tries = 4
 // broken says whether a drill has failed because a promise was broken, and not for what may happen on a machine that
 // is too busy: a cluster that is not whole in time, a fault that could not be injected, or too little that was done.
 func (v verdict) broken() bool {
-	promises := []string{drill.NotLinear, drill.Lost, drill.Stale, drill.Invented, drill.Twice, drill.Overlap, drill.Reused, drill.Tagged}
+	promises := []string{drill.NotLinear, drill.Lost, drill.Stale, drill.Invented, drill.Twice, drill.Overlap, drill.Reused, drill.Tagged,
+		keydrill.CheckLock, keydrill.CheckExpiry, keydrill.CheckWatch, keydrill.CheckTorn}
 	for _, f := range v.Findings {
 		if slices.Contains(promises, f.Check) {
 			return v.Verdict == drill.Fail

@@ -78,6 +78,8 @@ type Config struct {
 	AcksAll   bool // a change waits for all owners, not only a majority
 	Relayed   bool // some nodes reach each other only through others, so one failure may disconnect a majority
 	FullHeap  bool // keep the heap full or nearly full during the faults; it needs Cluster.HTTP
+	// Active lists the faults that were injected before the drill and have not ended, as commands.
+	Active []string
 
 	Clients   int           // 0 means 4
 	Mapped    int           // programs on shared memory, each with one more client beside it

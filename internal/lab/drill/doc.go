@@ -110,6 +110,10 @@
 //	    Config.Stuck plus Config.Timeout.
 //	DRILL93  A drill with a user's program passes only if the program exits with status 0. None of its processes outlives the drill.
 //
+// Expiring keys, locks, listings, watches, exports and slot moves (keys.go, and package keydrill), from format 6 on.
+//
+//	DRILL94  A deadline may be off by the offsets of the clock faults that were active around it, and by no more.
+//
 // Clients touch only what the run made, and report any other change of the table as an error. So no other program may use the heap
 // during a drill, except the one that Cluster.Command starts. With that one, the drill does not judge or free allocations that it
 // cannot prove to be its own, and restores no snapshot.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/httpdrill"
+	"dmalloc/internal/lab/keydrill"
 )
 
 const (
@@ -37,6 +38,7 @@ type Result struct {
 	Lies       *Lies            `json:"lies,omitempty"`        // nil where registers are not signed
 	Findings   []Finding        `json:"findings,omitempty"`
 
+	Keys     *keydrill.Figures  `json:"keys,omitempty"` // nil where the cluster's format is too old
 	HTTP     *httpdrill.Figures `json:"http,omitempty"`
 	Progress *Progress          `json:"progress,omitempty"` // nil unless the HTTP clients ran
 	Command  *CommandResult     `json:"command,omitempty"`  // nil without a user's program
@@ -56,7 +58,7 @@ func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 func (r *run) result(e *Evidence) *Result {
 	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
 		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
-		Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
+		Keys: r.keyFigures, Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -160,6 +162,9 @@ func (r *Result) Story() string {
 	}
 	if r.Documents != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Documents)
+	}
+	if r.Keys != nil {
+		fmt.Fprintf(&b, "  %s\n", strings.Join(r.Keys.Lines(), "\n  "))
 	}
 	if r.Lies != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Lies)

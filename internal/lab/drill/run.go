@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/lab/keydrill"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -28,6 +29,9 @@ type run struct {
 	commons *commons // nil without programs
 	lies    *Lies    // nil where registers are not signed
 	found   []Finding
+
+	keys       *keydrill.Workload // nil where the cluster's format is too old
+	keyFigures *keydrill.Figures
 
 	http          *httpClients // nil without Cluster.HTTP
 	progress      *Progress    // nil unless the HTTP clients ran
@@ -64,6 +68,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	defer r.hangUp()
 	evidence, err := r.prepare(ctx)
 	if err != nil {
+		if r.keys != nil {
+			r.keys.Abandon(ctx)
+		}
 		r.snaps.abandon(ctx)
 		r.bank.abandon(ctx)
 		r.desk.abandon(ctx)
@@ -81,6 +88,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.found = append(r.found, evidence.slowToReturn(r.cfg.Stuck)...)
 	r.found = append(r.found, Check(*evidence, cfg.Judge)...)
 	r.judgeHTTP()
+	r.judgeKeys(ctx)
 	r.judgeLiars(ctx, known)
 	if r.bank != nil {
 		r.found = append(r.found, r.bank.judge(ctx)...)
@@ -167,6 +175,9 @@ func (r *run) prepare(ctx context.Context) (*Evidence, error) {
 		if err := r.newDesk(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: document workload: %w", err)
 		}
+	}
+	if err := r.newKeys(ctx); err != nil {
+		return nil, fmt.Errorf("cannot start the drill: key workload: %w", err)
 	}
 	if r.cfg.Mapped > 0 {
 		if err := r.newCommons(ctx); err != nil {
@@ -282,6 +293,9 @@ func (r *run) breakIt(ctx context.Context, steps []Step, say func(string)) {
 		for _, w := range r.commons.users {
 			wg.Go(func() { r.commons.work(ctx, stop, w) })
 		}
+	}
+	if r.keys != nil {
+		wg.Go(func() { r.keys.Run(stop) })
 	}
 	if r.http.active() {
 		wg.Go(func() { r.http.report = r.http.workload.Run(stop) })
