@@ -21,12 +21,10 @@ const (
 
 // start runs a task of the Board in the background, and retries it until it succeeds or the watch ends. h.mu must be held.
 func (w *Watch) start(t fanout.Task) {
-	run := map[fanout.TaskKind]func(*Watch, context.Context, *fanout.Task) error{
-		fanout.Sync: (*Watch).sync, fanout.Page: (*Watch).readPage, fanout.Load: (*Watch).load, fanout.Replay: (*Watch).replay}[t.Kind]
 	w.tasks.Go(func() {
 		for pause := feed.MinBackoff; ; pause = min(2*pause, feed.PollWait) {
 			ctx, cancel := context.WithTimeout(w.ctx, requestTimeout)
-			err := run(w, ctx, &t)
+			err := w.run(ctx, &t)
 			cancel()
 			if isFatal(err) {
 				if message.CodeOf(err) == message.Missing {
@@ -39,6 +37,19 @@ func (w *Watch) start(t fanout.Task) {
 			}
 		}
 	})
+}
+
+// run is one attempt of a task.
+func (w *Watch) run(ctx context.Context, t *fanout.Task) error {
+	switch t.Kind {
+	case fanout.Sync:
+		return w.sync(ctx, t)
+	case fanout.Page:
+		return w.readPage(ctx, t)
+	case fanout.Load:
+		return w.load(ctx, t)
+	}
+	return w.replay(ctx, t)
 }
 
 func (h *Hub) locked(do func(*fanout.Board)) {

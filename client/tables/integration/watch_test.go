@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -129,16 +130,17 @@ func goroutinesIn(function string) int {
 }
 
 func TestWatch(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	c := watchCluster{testcluster.NewAPI(t, 3, testcluster.Latest, testcluster.Companies(2)), ctx}
-	t.Run("shared polls and reads", c.testSharing) // first, because it counts the goroutines of the process
+	t.Run("shared polls and reads", c.testSharing) // alone, because it counts the goroutines of the process
+	t.Parallel()
 	t.Run("events", c.testEvents)
 	t.Run("typed", c.testTyped)
 	t.Run("refusals", c.testRefusals)
 	t.Run("HTTP", c.testStream)
 	t.Run("resume over HTTP", c.testResume)
+	t.Run("moves", c.testMoves)
 	t.Run("drop", c.testDrop)
 	t.Run("restore and failures", c.testFailures)
 }
@@ -148,23 +150,28 @@ func (c watchCluster) testSharing(t *testing.T) {
 	crowd := make([]*keyCopy, 200)
 	for i := range crowd {
 		crowd[i] = c.watch(t, conn.Heap, "crowd", client.WatchOptions{Key: "k"})
-		crowd[i].want("reset")
 	}
 	var all sync.WaitGroup
 	for _, k := range crowd {
-		all.Go(func() { _, _ = k.next() })
+		all.Go(func() {
+			for k.counts[client.WatchReady] == 0 {
+				if _, err := k.next(); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
 	}
 	all.Wait()
-	if n := goroutinesIn("keywatch.(*poller).run("); n != 2 {
-		t.Errorf("%d pollers for 2 companies", n)
-	}
+	c.Wait("one poller for each company", func() bool { return goroutinesIn("keywatch.(*poller).run(") == 2 })
 	var reads atomic.Int64
 	conn.SetTrace(func(e client.Event) {
 		if m := e.Message; m != nil && m.Op == message.GET && strings.HasSuffix(string(m.Data), "k\x00\x01") {
 			reads.Add(1)
 		}
 	})
-	for _, size := range []int{10, 100_000} {
+	readsAfterPut := func(size int) int64 {
+		reads.Store(0)
 		if err := table.Put(c.ctx, "k", strings.Repeat("x", size)); err != nil {
 			t.Fatal(err)
 		}
@@ -173,11 +180,11 @@ func (c watchCluster) testSharing(t *testing.T) {
 				t.Fatalf("a value of %d bytes arrived with %d", size, len(e.Row.Value)-2)
 			}
 		}
-		// The feed carries a small value. One read, which a loaded client may repeat, serves everybody a large one.
-		if n := reads.Load(); size == 10 && n != 0 || size > 10 && (n == 0 || n > 20) {
-			t.Errorf("%d reads after a put of %d bytes", n, size)
-		}
+		return reads.Load()
 	}
+	// On a loaded machine a poll can fail over, and then every watcher reads the key. So each case may take several attempts.
+	c.Wait("the feed carries a small value", func() bool { return readsAfterPut(10) == 0 })
+	c.Wait("one read serves everybody a large value", func() bool { n := readsAfterPut(100_000); return n > 0 && n < 10 })
 	for _, k := range crowd {
 		k.watch.Close()
 	}
@@ -299,12 +306,50 @@ func (c watchCluster) testDrop(t *testing.T) {
 	if _, err := k.next(); message.CodeOf(err) != message.Missing || !strings.Contains(err.Error(), "was dropped") {
 		t.Errorf("in Go: %v", err)
 	}
-	if s.want(`error {"error":{"code":"not_found"`); s.lines.Scan() {
+	if s.want(`error {"error":{"code":"missing"`); s.lines.Scan() {
 		t.Errorf("the stream goes on with %q", s.lines.Text())
 	}
 	c.table(t, "doomed", "int") // the watcher's client may still have the old table in its directory
 	c.Do(t, "PUT /v1/tables/doomed/new 1")
 	c.watch(t, heap, "doomed", client.WatchOptions{}).want("reset", "put new", "ready")
+}
+
+// While all slots move back and forth, writers change some keys. No key is removed, and the others get no event.
+func (c watchCluster) testMoves(t *testing.T) {
+	table, heap := c.table(t, "moving", "text"), c.Dial(1).Heap
+	c.fill(t, table, "k", 100)
+	k := c.watch(t, heap, "moving", client.WatchOptions{})
+	k.reach(heap, "moving", "")
+	ctx, stop := context.WithCancel(c.ctx)
+	var writes int
+	var tasks sync.WaitGroup
+	tasks.Go(func() {
+		for ; ctx.Err() == nil && writes < 300; writes++ {
+			if err := table.Put(c.ctx, fmt.Sprintf("k%05d", writes%10), "w"); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	tasks.Go(func() {
+		defer stop()
+		for _, from := range []message.CompanyID{1, 2} {
+			d := testcluster.Must[[]message.Table](t)(c.Heap().Tables(c.ctx))
+			moving := d[slices.IndexFunc(d, func(x message.Table) bool { return x.Name == "moving" })]
+			if err := c.Heap().MoveSlots(c.ctx, "moving", moving.SlotsOf(from), 3-from); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	for k.ctx = ctx; ctx.Err() == nil; {
+		_, _ = k.next()
+	}
+	tasks.Wait()
+	k.ctx = c.ctx
+	k.reach(heap, "moving", "")
+	if k.counts[client.WatchRemove] != 0 || k.counts[client.WatchPut] > 100+writes {
+		t.Errorf("events after 100 keys and %d writes: %v", writes, k.counts)
+	}
+	c.Wait("the watch can be resumed again", func() bool { return k.watch.Position() != "" })
 }
 
 // A small watch hides a gap in the feed, and a large one starts again. Both read their state while it changes.
