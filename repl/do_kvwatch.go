@@ -103,7 +103,17 @@ func (s *Shell) watchKeysFor(c *call, p *keyPrinter, length time.Duration) (resu
 // watchKeysBetween starts a background watch. It returns when the state has been printed, or after the shell's timeout.
 func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.ctx))
-	started, ready := make(chan error, 1), make(chan struct{}, 1)
+	started, returned := make(chan error), make(chan struct{})
+	defer close(returned)
+	tell := func(err error) (received bool) {
+		select {
+		case started <- err:
+			return true
+		case <-returned:
+		case <-ctx.Done():
+		}
+		return false
+	}
 	w := &keyWatch{table: p.table, done: make(chan struct{})}
 	w.stop = func() {
 		cancel()
@@ -113,7 +123,6 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 	events := s.heap.WatchTable(ctx, p.table, p.options)
 	go func() {
 		defer close(w.done)
-		running := false
 		err := catchPanic(func() error {
 			for e, err := range events {
 				if err != nil {
@@ -124,25 +133,24 @@ func (s *Shell) watchKeysBetween(c *call, p *keyPrinter) error {
 				} else if line != "" {
 					s.con.say("", line)
 				}
-				if running = true; e.Kind == client.WatchReady && len(ready) == 0 {
-					ready <- struct{}{}
+				if e.Kind == client.WatchReady {
+					tell(nil)
 				}
 			}
 			return nil
 		})
-		if !running {
-			started <- err
-		} else if ctx.Err() == nil { // the command may have returned, so nobody else reports it
+		if err != nil && !tell(err) && ctx.Err() == nil { // the command has returned, so nobody else reports it
 			s.con.say(red, fmt.Sprintf("error: %s: %s", escape(p.name(), false), escape(err.Error(), false)))
 		}
 	}()
 	once, end := c.once()
 	defer end()
 	select {
-	case <-ready:
 	case err := <-started:
-		w.stop()
-		return err
+		if err != nil {
+			w.stop()
+			return err
+		}
 	case <-once.Done():
 		if c.ctx.Err() != nil {
 			w.stop()
