@@ -31,9 +31,13 @@ func TTLMillis(ttl time.Duration) (uint64, error) {
 	case ttl <= 0:
 		return 0, Errorf(InvalidArgument, "invalid TTL %s: it must be positive; omit it if the key should not expire", ttl)
 	case ttl > MaxTTL:
-		return 0, Errorf(InvalidArgument, "invalid TTL %s: the limit is 3650 days; omit it if the key should not expire", ttl)
+		return 0, ttlTooLong(ttl.String())
 	}
 	return uint64((ttl + time.Millisecond - 1) / time.Millisecond), nil
+}
+
+func ttlTooLong(ttl string) error {
+	return Errorf(InvalidArgument, "invalid TTL %s: the limit is %.0f h (10 years); omit it if the key should not expire", ttl, MaxTTL.Hours())
 }
 
 // ParseTTL reads a time to live as users write it: a Go duration such as 1h30m, or a whole number of days such as 7d.
@@ -44,8 +48,11 @@ func ParseTTL(text string) (time.Duration, error) {
 		days, err = strconv.ParseUint(number, 10, 16)
 		ttl = time.Duration(days) * 24 * time.Hour
 	}
-	if err != nil || ttl < time.Millisecond || ttl > MaxTTL {
-		return 0, Errorf(InvalidArgument, "invalid TTL %s: expected a duration from 1ms to 3650d with a unit, such as 500ms, 30s, 15m, 12h or 7d", Quote(text))
+	switch {
+	case err != nil || ttl < time.Millisecond:
+		return 0, Errorf(InvalidArgument, "invalid TTL %s: expected a duration of at least 1ms with a unit, such as 500ms, 30s, 15m, 12h or 7d", Quote(text))
+	case ttl > MaxTTL:
+		return 0, ttlTooLong(Quote(text))
 	}
 	return ttl, nil
 }

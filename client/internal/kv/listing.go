@@ -160,19 +160,19 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		})
 	})
 	if err == nil {
-		// Transactions that were prepared before the locks can still commit. The checks pass once none is left.
-		err = awaitPrepared(ctx, func() error {
-			checks, err := read()
-			if err != nil {
-				return err
-			}
-			return wait.Each(companies, func(c message.CompanyID) error {
+		// Transactions that were prepared before the locks can still commit. A check of no keys passes once none is left.
+		err = wait.Each(companies, func(c message.CompanyID) error {
+			return awaitPrepared(ctx, func() error {
 				look := message.New(message.LOOK)
-				look.Data = checks[c]
+				look.Data = message.AppendItem(nil, &nothing)
 				_, err := st.SendTxPart(ctx, c, look)
 				return err
 			})
 		})
+	}
+	if err == nil {
+		// From now on only expiry changes the range. Validating the rows would never succeed while keys keep expiring.
+		_, err = read()
 	}
 	if err == nil {
 		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c]) })

@@ -102,6 +102,9 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if err := r.CatchUp(ctx); err != nil { // KEYVIEWS1
 		return nil, message.Errorf(message.Unavailable, "the leader of company %s could not reach a majority of its owners", m.Company)
 	}
+	if err := r.AwaitExpiry(ctx); err != nil { // a view must not show an overdue key
+		return nil, err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id, open := viewID{m.Company, m.Token}, 0

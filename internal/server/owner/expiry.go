@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -156,6 +157,18 @@ func (r *Replica) retryReads() (remain bool) {
 		}
 	})
 	return remain
+}
+
+// AwaitExpiry waits until the keys that are overdue now have been removed. It is for readers that bypass Read.
+func (r *Replica) AwaitExpiry(ctx context.Context) error {
+	for now := r.WallClock(); ; {
+		if next := r.machine.deadline.Load(); next == 0 || next > now {
+			return nil
+		}
+		if wait.Signal(r.machine.expiry.wake); !wait.Sleep(ctx, minReapBackoff) {
+			return r.stillExpiring(new(message.Message)).Err()
+		}
+	}
 }
 
 // reap proposes the removal of overdue keys, and waits for the outcome. blocked reports overdue keys that may still be there.

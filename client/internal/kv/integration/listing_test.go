@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	formats "dmalloc/internal/core/directory"
+	"dmalloc/internal/core/fault"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -209,6 +210,28 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 		if prepared := testcluster.Must[*message.Message](t)(writer.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
 			t.Errorf("company %s still has a lock", company)
 		}
+	}
+}
+
+// A listing finishes although a key on its page expires before every validation.
+func TestListingUnderSteadyExpiry(t *testing.T) {
+	ctx, c := startCluster(t, formats.Latest, 2)
+	h, writer := c.Dial(0), c.Dial(0)
+	makeTable(ctx, t, writer, "s")
+	const keys = 20
+	for i := range keys {
+		check(t, client.TableOf[string, int](writer.Heap, "s").PutTTL(ctx, fmt.Sprint(i), 1, time.Duration(i+1)*time.Hour))
+	}
+	var skew time.Duration
+	onRequests(h, func(m *message.Message) {
+		if m.Op == message.LOOK {
+			skew += time.Hour
+			c.Any().SetFaults(fault.View{Clock: skew})
+		}
+	})
+	listed := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx))
+	if expired := int(skew / time.Hour); len(listed) == 0 || len(listed) != keys-expired {
+		t.Errorf("the listing has %d keys after %d of %d have expired", len(listed), expired, keys)
 	}
 }
 
