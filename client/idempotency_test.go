@@ -31,7 +31,7 @@ func newKeyedAPI(t *testing.T, format int) *testcluster.API {
 type keyedCase struct {
 	op      string // the route's id
 	before  []string
-	request string // $ stands for the address or id in the last answer of before
+	request string // $ stands for the address, id or token in the last answer of before
 	header  string
 	status  int
 	after   []string
@@ -50,6 +50,7 @@ func keyedCases() []keyedCase {
 	content := func(name string) string { return "PUT /v1/tables/" + name + ` {"keys":"content","type":"bytes"}` }
 	space := func(name string) string { return "PUT /v1/namespaces/" + name + " {}" }
 	document := func(name, text string) string { return "PUT /v1/documents/" + name + ` [{"text":"` + text + `"}]` }
+	lock := func(name string) string { return "POST /v1/locks/" + name + ` {"ttl":"1h"}` }
 	list := func(requests ...string) []string { return requests }
 	large := strings.Repeat("x", 2*message.MaxData+1)
 	return []keyedCase{
@@ -68,6 +69,10 @@ func keyedCases() []keyedCase {
 			list(`POST /v1/memory/$/add {"delta":1}`), "GET /v1/memory/$"},
 		{"transact", list(table("t2")), `POST /v1/transactions {"do":[{"put":{"table":"t2","key":"a","value":1}},{"put":{"table":"t2","key":"b","value":1}},` +
 			`{"put":{"table":"t2","key":"c","value":1}},{"put":{"table":"t2","key":"d","value":1}}]}`, "", 200, list("DELETE /v1/tables/t2", table("t2")), "GET /v1/tables/t2"},
+		{"acquireLock", nil, `POST /v1/locks/l1 {"ttl":"1h","wait":"1m"}`, "", 200, nil, "GET /v1/locks/l0"},
+		{"acquireLock", list(lock("l2")), lock("l2"), "", 409, list("DELETE /v1/locks/l2?token=$"), "GET /v1/locks/l2"},
+		{"renewLock", list(lock("l3")), `PUT /v1/locks/l3 {"token":"$","ttl":"1h"}`, "", 200, list("DELETE /v1/locks/l3?token=$"), "GET /v1/locks/l3"},
+		{"releaseLock", list(lock("l4")), "DELETE /v1/locks/l4?token=$", "", 204, nil, "GET /v1/locks/l4"},
 		{"setName", list(block), `PUT /v1/names/n1 {"address":"$"}`, "", 200, list("DELETE /v1/names/n1"), "GET /v1/names"},
 		{"dropName", list(named("n2")), "DELETE /v1/names/n2", "", 204, list(named("n2")), "GET /v1/names"},
 		{"makeTable", nil, table("k1"), "", 200, list("DELETE /v1/tables/k1"), "GET /v1/tables"},
@@ -131,6 +136,8 @@ func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
 			return s
 		case strings.Contains(s, "$FILE"):
 			return strings.Replace(s, "$FILE", file, 1)
+		case strings.Contains(s, "/locks/"):
+			return strings.ReplaceAll(s, "$", fixture.JSONField(t, made, "token"))
 		case strings.Contains(s, "/snapshots/"):
 			return strings.ReplaceAll(s, "$", fixture.JSONField(t, made, "id"))
 		}

@@ -237,7 +237,7 @@ func TestLocks(t *testing.T) {
 		succeed(t, (<-other).err)
 	})
 
-	t.Run("renewal and Close", func(t *testing.T) {
+	t.Run("Close releases", func(t *testing.T) {
 		c := a.Dial(2)
 		l := testcluster.Must[*client.Lock](t)(c.Lock(ctx, "closing", longLock))
 		c.Close()
@@ -291,7 +291,9 @@ func TestLocks(t *testing.T) {
 			t.Errorf("the lock of the snapshot is %+v after token %d: %v", back, r.Token, err)
 		}
 		for _, v := range testcluster.Must[[]client.Verified](t)(h.Verify(ctx, 1, false)) {
-			t.Logf("%+v", v)
+			if v.Wrong != "" {
+				t.Error(v.Wrong)
+			}
 		}
 	})
 }

@@ -141,6 +141,9 @@
 // sets the key. From format 6 on, the answer to an edit with low 1, or from a leader's memory, has the document's hash in the
 // low 32 bits of size, and bit 32 set.
 //
+// A lock is a key with a TTL in the table LockTable, in company 1, and its token is the key's version. A CHANGE acquires it with a
+// CheckKey for version 0 and a SetKey. With a CheckKey for the token, an ExtendKey renews it and a DropKey releases it.
+//
 // # 18. Receipts
 //
 // A change with the flag Receipt becomes a leaf of its company's tree if it succeeds. The tree is that of RFC 6962, and

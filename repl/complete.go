@@ -98,6 +98,8 @@ func (l *live) ask(ctx context.Context, token string) (names []string, err error
 		}
 		list, err := l.heap.Jobs(ctx)
 		return append(names, named(list, func(j message.Job) string { return j.Name })...), err
+	case "LOCK":
+		return lockNames(ctx, l.heap)
 	case "TABLE":
 		d, err := l.heap.Directory(ctx)
 		if err != nil {

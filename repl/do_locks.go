@@ -64,8 +64,8 @@ func lockOptions(c *call) (o client.LockOptions, err error) {
 		least time.Duration
 	}{{"--ttl", &o.TTL, client.MinLockTTL}, {"--wait", &o.Wait, 0}} {
 		if w, given := c.option(x.name); given {
-			if *x.to, err = time.ParseDuration(w.text); err != nil || *x.to < x.least || *x.to > maxTimeout {
-				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to 24h, such as 30s", x.name, message.Quote(w.text), x.least)
+			if *x.to, err = time.ParseDuration(w.text); err != nil || *x.to < x.least || *x.to > client.MaxLockTTL {
+				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to %v, such as 30s", x.name, message.Quote(w.text), x.least, client.MaxLockTTL)
 			}
 		}
 	}
@@ -181,6 +181,17 @@ func (s *Shell) listLocks(c *call) (result, error) {
 	}
 	r.fields = []field{{"locks", all}}
 	return r, nil
+}
+
+// lockNames lists names for completion.
+func lockNames(ctx context.Context, h Heap) ([]string, error) {
+	service, ok := h.(Locks)
+	if !ok {
+		return nil, nil
+	}
+	all, _, err := service.Locks(ctx, "", 0)
+	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool { return quoted(l.Name) != l.Name || escape(l.Name, false) != l.Name })
+	return named(simple, func(l client.LockInfo) string { return l.Name }), err
 }
 
 // requireLocks makes the transaction that `begin` has opened depend on the shell's locks, and on the one in its options. If that

@@ -90,6 +90,7 @@ var values = map[string]string{
 	"--wait":     "if the lock is held, wait for up to DURATION",
 	"--lock":     "commit only if this lock is still held",
 	"--token":    "the token of a lock that another client has acquired",
+	"--ttl":      "expire after TTL",
 	"TTL":        "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
 	"--format":   "the file's format. By default, a name that ends in .jsonl selects JSON Lines, and other names select CSV",
 	"--snapshot": "read from this snapshot instead of the current heap",

@@ -68,7 +68,13 @@ func Close(lc LockClient) {
 	s.mu.Unlock()
 	defer s.cancel()
 	defer time.AfterFunc(rpc.CleanupTimeout, s.cancel).Stop()
-	_ = wait.Each(held, func(h *Handle) error { return h.Unlock(s.ctx) }) // the others expire
+	_ = wait.Each(held, func(h *Handle) error { // a lock that cannot be released expires
+		if !h.unlocking.TryLock() { // an Unlock is under way, perhaps without a deadline
+			return nil
+		}
+		defer h.unlocking.Unlock()
+		return h.release(s.ctx)
+	})
 	s.workers.Wait()
 }
 

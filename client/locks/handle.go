@@ -173,6 +173,11 @@ func (h *Handle) Unlock(ctx context.Context) error {
 	}
 	h.unlocking.Lock()
 	defer h.unlocking.Unlock()
+	return h.release(ctx)
+}
+
+// release is Unlock for a caller that holds h.unlocking.
+func (h *Handle) release(ctx context.Context) error {
 	if h.unlocked {
 		return nil
 	}

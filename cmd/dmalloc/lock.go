@@ -70,6 +70,7 @@ not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the com
 	fl := cmd.Flags()
 	fl.DurationVar(&f.TTL, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that has died")
 	fl.DurationVarP(&f.Wait, "wait", "w", 0, "give up after waiting this long for the lock (default: no limit)")
+	fl.Lookup("wait").DefValue = "" // or the help would add "default 0s"
 	fl.BoolVarP(&f.noWait, "no-wait", "n", false, "give up at once if the lock is held")
 	fl.StringVar(&f.Holder, "holder", "", "the name that others see as the lock's holder (default: HOST:PID)")
 	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting and for releasing, and for an answer after --wait or --no-wait")

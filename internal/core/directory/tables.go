@@ -60,6 +60,9 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if id, err := hex.DecodeString(said.ID); err != nil || len(id) != tableIDSize {
 		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(said.ID))
 	}
+	if CanLock(d) == nil && strings.EqualFold(said.ID, hex.EncodeToString([]byte(message.LockTable))) {
+		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", said.ID)
+	}
 	if len(d.Tables) >= message.MaxTables {
 		return refuse(message.OutOfMemory, "the cluster has %d tables, as many as it can; remove one with kv drop TABLE", len(d.Tables))
 	}

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// MaxLockWait is how long one request may wait for a lock.
-const MaxLockWait = 5 * time.Minute
+// maxLockWait is how long one request may wait for a lock.
+const maxLockWait = 5 * time.Minute
 
 // Locks is what HTTP needs of locks.
 type Locks interface {
@@ -155,7 +155,7 @@ func (c *call) lockOptions() (o client.LockOptions, err error) {
 	if o.TTL, err = lockTTL.duration(got, 0, client.MinLockTTL, client.MaxLockTTL); err != nil {
 		return o, err
 	}
-	if o.Wait, err = lockWait.duration(got, 0, 0, MaxLockWait); err != nil || got[lockHolder.name] == nil {
+	if o.Wait, err = lockWait.duration(got, 0, 0, maxLockWait); err != nil || got[lockHolder.name] == nil {
 		return o, err
 	}
 	holder, err := lockHolder.string(got)

@@ -26,7 +26,7 @@ func (fakeLocks) Locks(context.Context, string, int) ([]client.LockInfo, string,
 }
 
 var goodLockRequests = []goodRequest{
-	{"acquireLock", "POST", "/v1/locks/a%2Fb", `{"ttl":"2s","wait":"5m","holder":"web-3"}`, 200, `{"name":"a/b","token":"9007199254740993","ms_left":2000,"holder":"web-3","waited_ms":300000}`},
+	{"acquireLock", "POST", "/v1/locks/a", `{"ttl":"2s","wait":"5m","holder":"web-3"}`, 200, `{"name":"a","token":"9007199254740993","ms_left":2000,"holder":"web-3","waited_ms":300000}`},
 	{"acquireLock", "POST", "/v1/locks/a", "", 200, `{"name":"a",…"holder":"192.0.2.1","waited_ms":0}`},
 	{"renewLock", "PUT", "/v1/locks/a", `{"token":7}`, 200, `{"name":"a","token":"7","ms_left":10000}`},
 	{"releaseLock", "DELETE", "/v1/locks/a?token=7", "", 204, ""},

@@ -1,0 +1,18 @@
+package limits
+
+import "fmt"
+
+func lockLimits() area {
+	return area{name: "locks", limits: []limit{
+		{what: "length of a lock's name, or of its holder's", source: "client MaxLockName", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("lock %s", letters(n))
+		}},
+		{what: "TTL of a lock", source: "client MaxLockTTL", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.shell("lock ttl%d --ttl %[1]dms", n)
+		}},
+		{what: "time that an HTTP request may wait for a lock", source: "internal/server/web maxLockWait", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+			return u.http("POST", fmt.Sprint("/v1/locks/wait", n), fmt.Sprintf(`{"wait":"%dms"}`, n))
+		}},
+		{what: "requests waiting for locks, per client or node", source: "client MaxLockWaiters", beyond: "`busy`", provedBy: "client/locks TestWaitersAreBounded"},
+	}}
+}
