@@ -252,7 +252,12 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
 // its current owners.
 func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
-	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: heap.Record.Tables}
+	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, Tables: slices.Clone(heap.Record.Tables)}
+	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
+		for i := range r.Tables { // as if they had been upgraded in place
+			r.Tables[i].Legacy = true
+		}
+	}
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
 		inventory := sc.inventory(ctx, d, rpc.StatusTimeout)
 		if ctx.Err() != nil {

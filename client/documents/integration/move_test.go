@@ -146,6 +146,11 @@ func (m mover) testRecreated(ctx context.Context, t *testing.T, ns string) {
 // The nodes finish a move whose mover has died.
 func (m mover) testAbandoned(ctx context.Context, t *testing.T, ns string) {
 	m.fill(ctx, t, ns, message.Pager{})
+	for _, bad := range [][2]int{{-1, 1}, {258, 1}, {0, 0}, {0, 4}} {
+		if err := m.heap.MoveSlots(ctx, ns, bad[:1], message.CompanyID(bad[1])); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("slot %d to company %d: %v", bad[0], bad[1], err)
+		}
+	}
 	x := m.table(ctx, t, ns)
 	if err := m.Heap().BeginMove(ctx, x, x.SlotsOf(1), 2); err != nil {
 		t.Fatal(err)
@@ -187,4 +192,34 @@ func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
 			t.Errorf("rev %d after %d, %v", rev, last, err)
 		}
 	}
+}
+
+// A recovery takes a company back to before its documents moved away. The nodes notice that, and remove its stale copies.
+func TestRecoveryAfterMove(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 5, testcluster.Latest)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	m := mover{c, c.Nodes[4].Heap()}
+	m.fill(ctx, t, "todo", message.Pager{})
+	m.moveAll(ctx, t, "todo", 1) // which nodes 0, 1 and 2 own
+	const inFirst = "select count(*) from documents where company = 1"
+	c.WaitRows(c.Nodes[0], inFirst, "[[12]]")
+	c.Stop(0)
+	m.moveAll(ctx, t, "todo", 4)
+	for _, name := range documentNames("todo", 12) {
+		fixture.SetEntry(ctx, t, m.heap, name, "x", "second")
+	}
+	c.Stop(1)
+	c.Stop(2)
+	c.Start(0)
+	c.Wait("the recovery", func() bool { return second(m.heap.Recover(ctx, 1, true)) == nil })
+	c.Start(1)
+	c.Start(2)
+	c.Wait("the repair", func() bool {
+		rows, _, err := m.heap.Documents(ctx, "todo", "", 100)
+		return err == nil && len(rows) == 12
+	})
+	c.WaitRows(c.Nodes[0], inFirst, "[[0]]")
+	m.expect(ctx, t, "todo", "second")
 }
