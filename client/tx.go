@@ -236,7 +236,7 @@ func (tx *Tx) commit() error {
 		// A keyed transaction is logged even if it only checks, so that its outcome is remembered.
 		changes := tx.h.steps != nil && tx.h.key != nil || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		err = tx.h.commit(tx.ctx, all, changes)
-		if moved := (kv.Redirects{}); err != nil && errors.As(err, &moved) {
+		if moved := kv.RedirectsOf(err); moved != nil {
 			if err := tx.h.keys.Reroute(txLog{tx}, &trail, all, moved); err != nil {
 				return err
 			}

@@ -23,13 +23,23 @@ func RefusalOf(c message.CompanyID, a *message.Message) error {
 	return a.Err()
 }
 
+// RedirectsOf returns the redirects that err consists of, or nil.
+func RedirectsOf(err error) Redirects {
+	if err == nil {
+		return nil // without the allocation below
+	}
+	var r Redirects
+	errors.As(err, &r)
+	return r
+}
+
 // CommitError combines the errors of the companies of a transaction, given in ascending order of those. Redirects count only if
 // nothing else failed. The result does not depend on which reply came first, so a retry under an idempotency key takes the same path.
 func CommitError(errs []error) error {
 	var all Redirects
 	for _, err := range errs {
-		var r Redirects
-		if err != nil && !errors.As(err, &r) {
+		r := RedirectsOf(err)
+		if err != nil && r == nil {
 			return err
 		}
 		all = append(all, r...)

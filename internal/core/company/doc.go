@@ -39,6 +39,8 @@
 // tag.go has the rules for the tags of named allocations, and keyspace.go those for the memory of keys and for a full company.
 // expiry.go has those for keys with a deadline.
 //
+// placement.go redirects requests for keys that have moved to other companies, and outbound.go hands keys over.
+//
 // Verify checks them all. Apply and Snapshot need the company for themselves. Read, Status, Extent, Extents, Pending, Lead and
 // String may run beside each other.
 //

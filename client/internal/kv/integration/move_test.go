@@ -53,6 +53,12 @@ func TestMoves(t *testing.T) {
 	g.Join(1)
 	g.Join(2)
 	g.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
+	for c := message.CompanyID(3); c <= 4; c++ {
+		g.Wait("a new company's capacity", func() (has bool) {
+			g.leader(c, func(x *company.Company) { has = x.Status().Capacity > 0 })
+			return has
+		})
+	}
 	for _, test := range tests {
 		t.Run(test.table, func(t *testing.T) { test.run(t, test.table) })
 	}
@@ -167,6 +173,8 @@ func (g grown) testStaleClients(t *testing.T, name string) {
 			t.Errorf("call %d: %v", i, err)
 		}
 	}
+	_, _, err = g.Heap().TableList(g.ctx, name, "", 2000) // a read completes the last commit in all companies
+	check(t, err)
 	if n := len(g.stored(t, g.table(t, name))); n != 1040+4 {
 		t.Errorf("the companies have %d keys, want 1040 and 4 records", n)
 	}
