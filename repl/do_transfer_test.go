@@ -34,3 +34,26 @@ func TestTransferCommands(t *testing.T) {
 		t.Errorf("failed exports left %v, and %q in rows.csv", left, content)
 	}
 }
+
+func TestImportAsksAtATerminal(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("rows.csv", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for answers, want := range map[string]string{"7,2": "decimal comma", "Point": "decimal point", "": "canceled"} {
+		var said strings.Builder
+		o, err := Options{Heap: newFake()}.WithDefaults()
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, rest := newShell(o, newConsole(&said, &said, nil, nil)), answers
+		s.ask = func(string) (answer string, _ error) {
+			answer, rest, _ = strings.Cut(rest, ",")
+			return answer, nil
+		}
+		s.runLine(t.Context(), "kv import t rows.csv")
+		if got := said.String(); !strings.Contains(got, "2) 1.234 (--decimal comma)") || !strings.Contains(got, want) {
+			t.Errorf("answers %q: %s", answers, got)
+		}
+	}
+}

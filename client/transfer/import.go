@@ -206,16 +206,16 @@ func (im *importer) checkWithAnswers() error {
 
 // check fills the sorter with the encoded rows.
 func (im *importer) check() error {
+	im.sorter.Close()
+	im.rows, im.deadlines, im.result = 0, false, Imported{}
 	schema, options, err := im.fileSchema()
 	if err != nil {
 		return err
 	}
-	im.sorter.Close()
-	im.rows, im.deadlines, im.result = 0, false, Imported{}
 	var head []byte
 	var size uint64
 	now := time.Now().UnixMilli()
-	im.result.Notes, err = tablefile.Read(im.source.pass("checking the file"), schema, options, func(r tablefile.Row) error {
+	notes, err := tablefile.Read(im.source.pass("checking the file"), schema, options, func(r tablefile.Row) error {
 		if r.Deadline > message.LastDeadline {
 			return message.Errorf(message.InvalidArgument, "line %d: the deadline is after the year %d; leave it empty if the key should not expire", r.Line, time.UnixMilli(message.LastDeadline).UTC().Year()-1)
 		}
@@ -232,6 +232,9 @@ func (im *importer) check() error {
 	if err != nil {
 		return err
 	}
+	if im.result.Notes = append(im.result.Notes, notes...); size == 0 {
+		im.result.Notes = append(im.result.Notes, "the file has no rows")
+	}
 	return im.findDuplicates(schema.Key)
 }
 
@@ -245,6 +248,7 @@ func (im *importer) fileSchema() (s tablefile.Schema, o tablefile.Options, err e
 		return s, o, err
 	}
 	im.definition, o.Key = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}, d.KeyColumns
+	im.result.Notes = d.Notes
 	if s.Key, err = table.ParseKey(d.Keys); err == nil {
 		s.Type, err = table.ParseType(d.Type)
 	}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
 
@@ -125,21 +124,23 @@ func readCSV(in *input, s Schema, o Options, f func(Row) error) (notes []string,
 		notes = append(notes, fmt.Sprintf("ignored the text above the header, which is on line %d", header.line))
 	}
 	r := &csvReader{records: in.records(header), layout: l, schema: s, fields: map[string]any{}, numbers: numbers{mark: o.Decimal, commaFile: header.delimiter == ','}}
-	for {
-		var row Row
-		if err = r.next(); err == nil {
-			row, err = r.row()
-		}
-		if err == nil {
-			err = f(row)
-		}
-		if errors.Is(err, io.EOF) {
-			return notes, r.numbers.end()
+	var row Row
+	var label string // the first cell of the last row
+	for err = r.next(); err == nil; err = r.next() {
+		if row, err = r.row(); err == nil {
+			label, err = r.cells[0], f(row)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
+	if !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	if slices.Contains([]string{"total", "totals", "grandtotal", "sum", "summe", "gesamt"}, roughly(label)) {
+		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key", row.Line, message.Quote(label)))
+	}
+	return notes, r.numbers.end()
 }
 
 func (r *csvReader) row() (row Row, err error) {
@@ -250,7 +251,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	case trimmed == "TRUE" || trimmed == "FALSE":
 		return trimmed == "TRUE", nil
 	}
-	v, err := table.ParseFileJSON([]byte(trimmed))
+	v, err := parseJSON([]byte(trimmed))
 	if err != nil {
 		problem, _ := splitPosition(err)
 		return nil, invalid("%s", problem)
@@ -259,7 +260,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 }
 
 func (r *csvReader) number(s string, fractional bool, at int) (json.Number, error) {
-	n := r.numbers.read(strings.TrimSpace(s), fractional, func() string { return r.where(at) })
+	n := r.numbers.read(usualNotation(strings.TrimSpace(s)), fractional, func() string { return r.where(at) })
 	switch {
 	case n != "":
 		return json.Number(n), nil

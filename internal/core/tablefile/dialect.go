@@ -192,6 +192,9 @@ func (r *records) next() (err error) {
 			break
 		}
 	}
+	if len(r.cells) == 1 && len(r.header.cells) > 1 {
+		return invalid("line %d: the row has only one cell, %s, but the header has %d; remove the line, or add the missing cells", r.line(0), message.Quote(r.cells[0]), len(r.header.cells))
+	}
 	for i, cell := range r.cells {
 		if err := r.in.checkText(cell, r.line(i), i+1); err != nil {
 			return err

@@ -18,6 +18,7 @@ type Definition struct {
 	Keys       string          // the key type
 	Type       json.RawMessage // the value type
 	KeyColumns []string        // the value of Options.Key for reading the file
+	Notes      []string        // explain types that may surprise
 }
 
 // Infer reads a whole file, and returns the definition of a table that can hold it. A column gets a type other than text only if
@@ -51,7 +52,7 @@ func inferJSONLines(in *input, o Options) (Definition, error) {
 		}
 		return err
 	})
-	return Definition{keyType(names, types), json.RawMessage(`"any"`), o.Key}, err
+	return Definition{Keys: keyType(names, types), Type: json.RawMessage(`"any"`), KeyColumns: o.Key}, err
 }
 
 func isInt64(s string) bool {
@@ -76,10 +77,12 @@ type evidence struct {
 	plainInts, ints, floats int // cells that fit each type
 	bools, deadlines        int
 	numbers                 numbers
+	words                   int    // cells that do not even look like numbers
+	firstWord               string // describes the first of them
 }
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
-var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[0-9]+){2,}$|^[0-9]+( [0-9]+)+$`)
+var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[012][0-9]{2}){3}$|^[0-9]+( [0-9]+)+$`)
 
 var floatType, _ = table.ParseType([]byte("float"))
 
@@ -97,6 +100,11 @@ func (e *evidence) add(cell string, where func() string) {
 			e.floats++
 		}
 		return
+	}
+	if !isNumeric(s) {
+		if e.words++; e.words == 1 {
+			e.firstWord = where() + ": " + message.Quote(s)
+		}
 	}
 	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
 		e.bools++
@@ -163,6 +171,9 @@ func inferCSV(in *input, o Options) (d Definition, err error) {
 	for i, e := range columns {
 		if kind := e.kind(); (kind == "int" || kind == "float") && !slices.Contains(key, i) {
 			all.merge(e.numbers)
+		}
+		if e.words > 0 && 2*e.words <= e.cells && !slices.Contains(key, i) {
+			d.Notes = append(d.Notes, e.firstWord+" is not a number, so the whole column has the type text")
 		}
 	}
 	if err := all.end(); err != nil {

@@ -39,7 +39,11 @@ var signatures = []struct{ prefix, problem string }{
 	{"\x28\xb5\x2f\xfd", "the file is compressed with zstd; decompress it first"},
 }
 
-var jsonArray = regexp.MustCompile(`^\[\s*[{\]]`)
+var (
+	jsonArray = regexp.MustCompile(`^\[\s*[{\]]`)
+	// commentedJSON is invalid, but should get an error about JSON and not about a header.
+	commentedJSON = regexp.MustCompile("^((#|//|```).*\n\\s*)+{")
+)
 
 // lookUpEncoding returns nil for the default: Unicode, in the form that the file shows.
 func lookUpEncoding(name string) (encoding.Encoding, error) {
@@ -88,7 +92,7 @@ func open(r io.Reader, o Options) (*input, error) {
 	switch {
 	case len(start) == 0:
 		in.empty = in.whole
-	case start[0] == '{':
+	case start[0] == '{' || commentedJSON.Match(start):
 		in.format = JSONLines
 	case jsonArray.Match(start):
 		return nil, invalid("the file is a JSON array, but JSON Lines has one object on each line; convert it with jq -c '.[]'")

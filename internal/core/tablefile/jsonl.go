@@ -103,7 +103,7 @@ func lineError(err error, line int) error {
 }
 
 func parseObject(line []byte, number int) (map[string]any, error) {
-	v, err := table.ParseFileJSON(line)
+	v, err := parseJSON(line)
 	if err != nil {
 		return nil, lineError(err, number)
 	}

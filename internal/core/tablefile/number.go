@@ -35,6 +35,23 @@ func isPlainInteger(s string) bool {
 	return s == "0" || isDigits(digits) && digits[0] != '0'
 }
 
+// usualNotation rewrites full-width digits, and the negative numbers of accountants: (35) and 35-.
+func usualNotation(s string) string {
+	s = strings.Map(func(r rune) rune {
+		if r >= '＋' && r <= '９' {
+			return r - '０' + '0'
+		}
+		return r
+	}, s)
+	if len(s) > 2 && s[0] == '(' && s[len(s)-1] == ')' {
+		return "-" + s[1:len(s)-1]
+	}
+	if rest, negative := strings.CutSuffix(s, "-"); negative {
+		return "-" + rest
+	}
+	return s
+}
+
 // readNumber converts a number with the given decimal mark to JSON's notation. It returns "" if s is not such a number.
 func readNumber(s, mark string) string {
 	sign, power := "", ""

@@ -72,6 +72,8 @@ func TestErrorsNameThePlace(t *testing.T) {
 		{header + "a,x,1.234,1\nb,x,\"1,5\",1\n", `line 2, column 3 ("pay"): "1.234" is ambiguous`},
 		{"key;first_name;pay\na;x;1.234\n", `"1.234" is ambiguous`},
 		{"key;first_name;pay\na;x;1.234\nb;x;1.5\nc;x;1,5\n", `"1.234" is ambiguous`},
+		{header + "a,x,1,1\n(1 row)\n", `line 3: the row has only one cell`},
+		{"# note\n{}", "line 1, column 1: invalid JSON: comments are not allowed"},
 		{"PK\x03\x04", "save the sheet as CSV"},
 		{"[\n {}]", "the file is a JSON array"},
 		{"{\n\"key\":1}", "line 1, column 2: invalid JSON: unexpected end of the text; each object must be on a single line"},
@@ -105,6 +107,7 @@ func TestInferKeepsValues(t *testing.T) {
 			`{"code":"text","ip":"text","list":"text","long":"text","phone":"text","zip":"text"}`},
 		{"id,big,mixed\na,9007199254740993,9007199254740993\nb,1,0.5\n", "id:text", `{"big":"int","mixed":"text"}`},
 		{"Report 2030\n\nUser Name;Price;Paid?;Note;;\nb;1,5;TRUE;;;\nc;2;false;x;;\n", "User_Name:text", `{"Note":"text?","Paid":"bool","Price":"float"}`},
+		{"id;n;ip\na;1.500.000;10.100.200.123\nb;2;\n", "id:text", `{"ip":"text?","n":"int"}`},
 		{"Exported:,today\n\nid,a,b\nx,1,2\n", "id:text", `{"a":"int","b":"int"}`},
 		{`{"key":1,"name":"x"}`, "int", `"any"`},
 	} {
@@ -121,5 +124,34 @@ func TestInferKeepsValues(t *testing.T) {
 		if _, err := Infer(strings.NewReader(file), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", file, err, want)
 		}
+	}
+}
+
+func TestNumberNotations(t *testing.T) {
+	s := schema(t, "text", "float")
+	for cell, want := range map[string]string{
+		"(35)": "-35", "35-": "-35", "−35": "-35", "+35": "35", "０．２５": "0.25", ",5": "0.5", "0,234": "0.234", "1,5E+3": "1500",
+		"1\u202f234,5": "1234.5", "1'234.5": "1234.5", "12,34,567.5": "1234567.5", "1.234.567": "1234567",
+		"1,2,3": "", "12 34": "", "1.234,5.6": "", "(-1)": "", "-": "", "5%": "", "0x10": "", "NaN": "",
+	} {
+		rows, err := read("key;value\na;"+cell, s, Options{})
+		if got := write(t, CSV, s, rows); (err != nil) != (want == "") || err == nil && got != "key,value\na,"+want+"\n" {
+			t.Errorf("%s: got %q, %v", cell, got, err)
+		}
+	}
+}
+
+func TestNotesExplainSurprises(t *testing.T) {
+	const file = "Sales\nid,n\na,1\nb,n/a\nTotal,1\n"
+	d, err := Infer(strings.NewReader(file), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	notes, err := Read(strings.NewReader(file), schema(t, d.Keys, string(d.Type)), Options{}, func(Row) error { return nil })
+	want := `line 4, column 2 ("n"): "n/a" is not a number, so the whole column has the type text
+ignored the text above the header, which is on line 2
+line 5 ("Total") was imported like any other row; if it is a sum, remove its key`
+	if got := strings.Join(append(d.Notes, notes...), "\n"); err != nil || got != want {
+		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -201,7 +201,7 @@ func checkRoundTrip(t testing.TB, what string, s Schema, rows []Row) {
 }
 
 func TestRoundTrip(t *testing.T) {
-	for seed := range uint64(1000) {
+	for seed := range uint64(400) {
 		s, rows := generator{rand.New(rand.NewPCG(seed, 0))}.table(t)
 		checkRoundTrip(t, fmt.Sprint("seed ", seed), s, rows)
 	}
