@@ -85,6 +85,8 @@ func keyedCases() []keyedCase {
 		{"putValue", nil, "PUT /v1/tables/k5/a 1", "", 404, list(table("k5")), "GET /v1/tables/k5"},
 		{"removeKey", list("PUT /v1/tables/k4/d 1"), "DELETE /v1/tables/k4/d", "", 204, list("PUT /v1/tables/k4/d 2"), "GET /v1/tables/k4"},
 		{"removeKey", nil, "DELETE /v1/tables/k4/e", "", 404, list("PUT /v1/tables/k4/e 2"), "GET /v1/tables/k4"},
+		{"importTable", nil, "POST /v1/import/i1?create=true key,value\na,1\nb,2", "", 200, list("PUT /v1/tables/i1/a 3", "DELETE /v1/tables/i1/b"), "GET /v1/tables/i1"},
+		{"importTable", nil, "POST /v1/import/i2?create=true key,value\na,1", "", 200, list("DELETE /v1/tables/i2"), "GET /v1/tables"},
 		{"removePrefix", list("PUT /v1/tables/k4/p1 1", "PUT /v1/tables/k4/p2 1"), `POST /v1/tables/k4/remove {"prefix":"p"}`, "", 200, list("PUT /v1/tables/k4/p1 2"), "GET /v1/tables/k4"},
 		{"removePrefix", list(table("k7"), "PUT /v1/tables/k7/p 1"), `POST /v1/tables/k7/remove {"prefix":"p"}`, "", 200, list("DELETE /v1/tables/k7", table("k7"), "PUT /v1/tables/k7/p 2"), "GET /v1/tables/k7"},
 		{"removePrefix", nil, `POST /v1/tables/k8/remove {"prefix":"p"}`, "", 404, list(table("k8"), "PUT /v1/tables/k8/p 1"), "GET /v1/tables/k8"},
