@@ -40,6 +40,13 @@ func TestTableArguments(t *testing.T) {
 		{`kv put t k hello`, "", "neither valid JSON nor an existing file"},
 		{`kv put t k bad.json`, "", "bad.json: invalid JSON: a comma before } is not allowed (line 3, column 1)"},
 
+		// A time to live.
+		{`kv put t k {"a": "b --ttl 1s"} --ttl 2d`, `put|t|k|{"a": "b --ttl 1s"} ttl|48h0m0s`, ""},
+		{`kv put t k --ttl=30s --if 0 plain.json`, "load|t|k|2|if 0 ttl|30s", ""},
+		{`kv put t k 1 --ttl 30`, "", "with a unit"},
+		{`kv put t k 1 --ttl -5s`, "", "at least 1ms"},
+		{`kv put t k 1 --ttl 4000d`, "", "10 years"},
+
 		// JSON as people type it.
 		{`kv put t k '{"a":"x;y"}'`, `put|t|k|{"a":"x;y"}`, ""},
 		{`kv put t k '{"a": "it's"}' --if 0`, `put|t|k|{"a": "it's"}|if 0`, ""},

@@ -47,11 +47,13 @@ func (f *fakeTables) TablePut(_ context.Context, table, key string, value []byte
 	return client.TableRow{Key: key}, nil
 }
 
-func (f *fakeTables) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, _ time.Duration) (client.TableRow, error) {
+func (f *fakeTables) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error) {
+	defer f.record(client.AnyVersion, "ttl", ttl.String())
 	return f.TablePut(ctx, table, key, value, when)
 }
 
-func (f *fakeTables) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, _ time.Duration) (client.TableRow, error) {
+func (f *fakeTables) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error) {
+	defer f.record(client.AnyVersion, "ttl", ttl.String())
 	return f.TableLoad(ctx, table, key, from, when)
 }
 
