@@ -44,7 +44,7 @@ func kvForms() []subcommand {
 		{"ls TABLE [FROM] [COUNT] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", noChange, (*Shell).listKeys},
 		{"count TABLE [--prefix PREFIX]", "count the keys", noChange, (*Shell).countKeys},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", provable, (*Shell).removeKey},
-		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", unprovable, (*Shell).removeKey},
+		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", provable, (*Shell).removeKey},
 		{"watch TABLE [KEY] [--prefix PREFIX] [--for DURATION]", "print keys and their changes", noChange, (*Shell).watchKeys},
 		{"unwatch [TABLE]", "stop watching keys", noChange, (*Shell).unwatchKeys},
 		{"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]", "write a table to a CSV or JSON Lines file", noChange, (*Shell).exportTable},
