@@ -66,7 +66,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	TooOld: {"The request can no longer be deduplicated. Either its sequence number is below the client's oldest outstanding request, or it was retried with an idempotency key after a restore or recovery invalidated the first attempt's lookups.",
 		"Not by this attempt. An earlier attempt at the same request may have been applied.",
 		"Start a new client: the current one has reused a sequence number, or was idle for longer than the deduplication window. After a restore or recovery, check the data and use a new idempotency key.", failedExit},
-	Elsewhere: {"The allocation spans several companies, and a different company stores this address. The reply identifies that company.",
+	Elsewhere: {"A different company stores this address or key, because the allocation spans several companies or the key has moved. The reply identifies that company.",
 		nothingDone, passing, failedExit},
 	Leased: {"A node holds a conflicting lease, and did not release it before the timeout.",
 		nothingDone, "Run `leases` to see the holder and the time remaining. Retry after the lease has ended.", failedExit},

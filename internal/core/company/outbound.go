@@ -61,7 +61,8 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	return movable(m, items)
 }
 
-// stampMove returns the items that a pledge keeps. Each MoveKeys gets the company's newest version as its Value: see absentVersion.
+// stampMove returns the items that a pledge keeps. Each MoveKeys gets the company's newest version or index as its Value: see
+// absence.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
@@ -70,24 +71,25 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	var stamped []byte
 	for i := range sent {
 		if isMove(sent[i]) {
-			sent[i].Value, items[i].Value = c.tables.newest, c.tables.newest
+			sent[i].Value = max(c.tables.newest, c.index)
+			items[i].Value = sent[i].Value
 		}
 		stamped = message.AppendItem(stamped, &sent[i])
 	}
 	return stamped
 }
 
-// absentVersion returns a version that is at least those that an absent key has had, and less than those that it will have. If the
-// key is leaving, its next company knows only the versions that were used here before the move read it (SLOTS3).
-func (c *Company) absentVersion(key string) uint64 {
-	version := c.tables.newest
+// absence returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
+// both. If the key is leaving, its next company knows only the numbers that were used here before the move read it (SLOTS3).
+func (c *Company) absence(key string) (version, index uint64) {
+	version, index = c.tables.newest, c.index
 	c.rangeLocks(key, key+"\x00", func(l keyLock) bool {
 		if l.changes {
-			version = l.newest
+			version, index = min(version, l.newest), min(index, l.newest)
 		}
 		return !l.changes
 	})
-	return version
+	return version, index
 }
 
 // rangeLocks calls f with the locks on ranges that overlap [from, before), until it returns false.

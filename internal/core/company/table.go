@@ -40,7 +40,7 @@ type keyLock struct {
 	changes      bool
 	by           *pledge
 	readsNothing bool   // the range only excludes writers, for a listing
-	newest       uint64 // of a range that moves: the company's newest version when it was locked
+	newest       uint64 // of a range that moves: the company's newest version or index when it was locked
 }
 
 func keyLockLess(a, b keyLock) bool {
@@ -418,7 +418,7 @@ func (c *Company) get(m *message.Message) *message.Message {
 	x := Result{Index: c.index}
 	k, found := c.tables.cells.Get(&cell{key: string(m.Data)})
 	if !found {
-		x.Value = c.absentVersion(string(m.Data))
+		x.Value, x.Index = c.absence(string(m.Data))
 	} else {
 		x.Address, x.Size, x.Value, x.Length = k.at, k.size(), k.kind, k.version
 		x.Token = k.deadline() // ReadAt turns it into the time left

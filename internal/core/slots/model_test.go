@@ -85,7 +85,7 @@ func (m *model) checkReply(key []byte, a *message.Message) {
 	if k.value != "" {
 		m.t.Fatalf("%q is absent, want %+v", key, *k)
 	}
-	k.floor = max(k.floor, a.Value)
+	k.floor = max(k.floor, a.Value, a.Index)
 }
 
 // client is a user of the table with its own, often stale, copy of the directory.
