@@ -35,7 +35,7 @@ var (
 		client.ForNodes.MirrorPlace`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.Tables client.Heap.Namespaces
 		client.Heap.ExportTable`)
-	changesInTx   = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
+	changesInTx = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
 		client.Heap.TableRemovePrefix client.Table.RemovePrefix
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)

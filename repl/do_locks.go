@@ -152,7 +152,7 @@ func (s *Shell) listLocks(c *call) (result, error) {
 		Name   string `json:"name"`
 		Token  uint64 `json:"token,string"`
 		Holder string `json:"holder"`
-		LeftMS  int64  `json:"ms_left"`
+		LeftMS int64  `json:"ms_left"`
 	}
 	service, err := s.lockService()
 	if err != nil {

@@ -126,7 +126,9 @@ func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.C
 		end = string(page.Next)
 	}
 	var budget int
-	h.locked(func(*fanout.Board) { budget = min(max(fanout.DefaultLimit/4/max(h.watches, 1), minPageBytes), maxPageBytes) })
+	h.locked(func(*fanout.Board) {
+		budget = min(max(fanout.DefaultLimit/4/max(h.watches, 1), minPageBytes), maxPageBytes)
+	})
 	size, now := 0, time.Now()
 	for _, row := range page.Rows {
 		if size >= budget {

@@ -28,8 +28,8 @@ type Locks interface {
 
 // lockTerm is the answer to a renewal.
 type lockTerm struct {
-	Name  string `json:"name"`
-	Token uint64 `json:"token,string"`
+	Name   string `json:"name"`
+	Token  uint64 `json:"token,string"`
 	LeftMS int64  `json:"ms_left"` // the time left
 }
 
@@ -53,7 +53,7 @@ type lockList struct {
 // lockObstacle is what the error of a refused acquisition adds to its code and message.
 type lockObstacle struct {
 	Holder string `json:"holder,omitempty"`
-	LeftMS  int64  `json:"ms_left,omitempty"`
+	LeftMS int64  `json:"ms_left,omitempty"`
 }
 
 func obstacleOf(err error) lockObstacle {
