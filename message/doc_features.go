@@ -174,6 +174,10 @@
 // not know any more what has changed since the cursor: read again what you watch, and go on from value. An answer without rows is
 // only given after a majority has confirmed that there is nothing. An owner that nobody has asked for 15 seconds notes no changes.
 //
+// A FEED with length 2 is for watches on keys. The owner then also records the type, the deadline and, up to 16 KiB, the value of
+// each key that is set in the tables of data. A row has them in place of an edit (FeedValue), or has nothing there if they were not
+// recorded. The answer's token is the owner's clock in Unix milliseconds. An older release answers with plain rows and token 0.
+//
 // A namespace that mirrors one of another cluster fetches only the documents that are asked for:
 //
 //	SEEK    company, data                    the CheckKey items are documents that somebody watches. The leader answers, and
