@@ -36,7 +36,7 @@ func (im *importer) write() error {
 		w = &documentWriter{im: im, client: documents.Derive(im.documents, im.store), slots: make(chan struct{}, documentSlots)}
 	} else {
 		_, kind := im.schema.NewestType()
-		w = &keyWriter{BulkWriter: im.store.NewBulkWriter(im.ctx, im.schema, im.options.Timeout), kind: kind, key: append([]byte(im.schema.Prefix), kv.SpaceKeys)}
+		w = &keyWriter{bulkWriter: newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout), kind: kind, key: append([]byte(im.schema.Prefix), kv.SpaceKeys)}
 	}
 	var p pacer
 	var previous []byte
@@ -80,14 +80,14 @@ func (im *importer) incomplete(err error) error {
 }
 
 type keyWriter struct {
-	*kv.BulkWriter
+	*bulkWriter
 	kind uint64
 	key  []byte // begins with the table's ID and key space
 }
 
 func (w *keyWriter) Put(r tablefile.Row) error {
 	w.key = append(w.key[:message.TableID+1], r.Key...)
-	return w.BulkWriter.Put(message.Item{Kind: message.SetKey, Key: w.key, Value: w.kind, Data: r.Value, Deadline: uint64(r.Deadline)})
+	return w.bulkWriter.Put(message.Item{Kind: message.SetKey, Key: w.key, Value: w.kind, Data: r.Value, Deadline: uint64(r.Deadline)})
 }
 
 type documentWriter struct {

@@ -51,7 +51,7 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 // errOvertaken or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
 // the remembered refusal, takes the same path as the first attempt.
 func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
-	marker := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
+	marker := s.MarkerCheck()
 	items := []message.Item{marker, {Kind: message.CheckKey, Key: change.Key, Value: read}}
 	switch read {
 	case NoVersion:
@@ -59,7 +59,7 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	case ExistingVersion:
 		items = []message.Item{marker, marker, items[1]} // absence is always check 3, also across an upgrade
 	}
-	a, failed, err := st.changeChecked(ctx, c, s, append(items, change))
+	a, failed, err := st.ChangeChecked(ctx, c, s, append(items, change))
 	switch {
 	case err == nil:
 		return a.Length, a.Data, nil
@@ -77,7 +77,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	if when == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
 	}
-	items := []message.Item{{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}}
+	items := []message.Item{s.MarkerCheck()}
 	if when != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
 	}

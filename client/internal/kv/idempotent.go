@@ -94,9 +94,9 @@ func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
 	return nil
 }
 
-// changeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. failed
+// ChangeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. failed
 // is the number, from 1, of another check that does not hold, or 0.
-func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
+func (st *Store) ChangeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
 	for {
 		if a, err = st.ChangeKeys(ctx, c, items...); a != nil {
 			c = a.Company
@@ -120,7 +120,7 @@ func (st *Store) changeChecked(ctx context.Context, c message.CompanyID, s *Sche
 // changeKeyIdempotent is ChangeKey for a keyed request.
 func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, when uint64, items []message.Item) (version uint64, report []byte, err error) {
 	key := items[len(items)-1].Key
-	a, failed, err := st.changeChecked(ctx, c, s, items)
+	a, failed, err := st.ChangeChecked(ctx, c, s, items)
 	switch {
 	case err == nil:
 		return a.Length, a.Data, nil
@@ -148,14 +148,14 @@ func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte,
 		if err != nil {
 			return k, err
 		}
-		items := []message.Item{{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}, {Kind: message.CheckKey, Key: stored, Value: k.Version}}
+		items := []message.Item{s.MarkerCheck(), {Kind: message.CheckKey, Key: stored, Value: k.Version}}
 		switch {
 		case k.Version == 0: // perhaps removed by the first attempt; otherwise check 3 fails, and the company remembers that
 			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
 		case when != AnyVersion:
 			items[1].Value = when
 		}
-		_, failed, err := st.changeChecked(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: stored}))
+		_, failed, err := st.ChangeChecked(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: stored}))
 		switch {
 		case failed == 0:
 			return k, err

@@ -80,3 +80,28 @@ func (mc moverClient) Pause(n int) error {
 	}
 	return rpc.Expired(mc.ctx, "waiting for transactions on the moving keys to finish", "the move can be continued")
 }
+
+// versionMargin exceeds the versions and log indexes that a company can use up between two steps of one operation.
+const versionMargin = 1 << 20
+
+// restoreVersionOrder prepares the removal of a namespace whose documents have moved. A new namespace of the same name starts in
+// the first companies again, so their versions must exceed all that the other companies have issued (DIRECTORY16).
+func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
+	var floor uint64
+	for _, c := range s.CompanyIDs() {
+		m := message.New(message.REFRESH)
+		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: s.MarkerKey()})
+		a, err := rpc.Ask(ctx, st, c, m)
+		if err != nil {
+			return err
+		}
+		floor = max(floor, a.Index, a.Length)
+	}
+	for _, c := range s.CompanyIDs()[:s.Companies-1] {
+		marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped, Version: floor + versionMargin}
+		if err := st.changeWithRetry(ctx, c, marker); err != nil {
+			return err
+		}
+	}
+	return nil
+}

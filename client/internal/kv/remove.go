@@ -143,7 +143,7 @@ func (x *removal) dropItems(rows ...message.Row) []message.Item {
 // removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only that
 // one, which ensures progress, and complete is false.
 func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []message.Item) (complete bool, err error) {
-	a, failed, err := x.st.changeChecked(ctx, c, x.schema, items)
+	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
 	switch {
 	case err == nil:
 		x.removed.Add(uint64(len(items) / 2))
@@ -192,7 +192,7 @@ func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []
 	if err := x.checkAnswered(ctx); err != nil {
 		return false, err
 	}
-	_, failed, err := x.st.changeChecked(ctx, c, x.schema, x.dropItems(message.Row{Key: key, Version: version}))
+	_, failed, err := x.st.ChangeChecked(ctx, c, x.schema, x.dropItems(message.Row{Key: key, Version: version}))
 	if failed > 0 {
 		return false, nil
 	}

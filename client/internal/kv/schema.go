@@ -108,3 +108,8 @@ func (s *Schema) TypeOf(kind uint64) (*table.Type, error) {
 	}
 	return s.types[kind-1], nil
 }
+
+// MarkerCheck returns the item that makes a change fail if the table was dropped or is read-only.
+func (s *Schema) MarkerCheck() message.Item {
+	return message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: s.markerVersion}
+}

@@ -1,4 +1,4 @@
-package kv
+package transfer
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/kv"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -21,11 +22,11 @@ const (
 	itemOverhead = 32
 )
 
-// BulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
+// bulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
 // must be called from one goroutine.
-type BulkWriter struct {
-	st       *Store
-	schema   *Schema
+type bulkWriter struct {
+	st       *kv.Store
+	schema   *kv.Schema
 	ctx      context.Context
 	patience time.Duration
 	batches  map[message.CompanyID]*batch
@@ -42,14 +43,14 @@ type batch struct {
 	sending chan struct{}
 }
 
-// NewBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
-func (st *Store) NewBulkWriter(ctx context.Context, s *Schema, patience time.Duration) *BulkWriter {
-	return &BulkWriter{st: st, schema: s, ctx: ctx, patience: patience, batches: map[message.CompanyID]*batch{},
+// newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
+func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, patience time.Duration) *bulkWriter {
+	return &bulkWriter{st: st, schema: s, ctx: ctx, patience: patience, batches: map[message.CompanyID]*batch{},
 		size: min(bulkBytes, bulkMemory/len(s.CompanyIDs()))}
 }
 
 // Put copies a SetKey item into a batch. It returns the first error of any earlier batch.
-func (w *BulkWriter) Put(x message.Item) error {
+func (w *bulkWriter) Put(x message.Item) error {
 	c := w.schema.CompanyOf(x.Key)
 	b := w.batches[c]
 	if b == nil {
@@ -69,7 +70,7 @@ func (w *BulkWriter) Put(x message.Item) error {
 }
 
 // flush waits for the company's previous batch, and starts sending this one.
-func (w *BulkWriter) flush(c message.CompanyID, b *batch) {
+func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	if len(b.items) == 0 {
 		return
 	}
@@ -83,7 +84,7 @@ func (w *BulkWriter) flush(c message.CompanyID, b *batch) {
 		}
 		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
 		defer cancel()
-		marker := message.Item{Kind: message.CheckKey, Key: w.schema.MarkerKey(), Value: w.schema.markerVersion}
+		marker := w.schema.MarkerCheck()
 		if err := w.send(ctx, c, slices.Concat([]message.Item{marker}, items)); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		}
@@ -91,20 +92,20 @@ func (w *BulkWriter) flush(c message.CompanyID, b *batch) {
 }
 
 // send applies a batch, whose first item checks the marker. It splits a batch whose keys have moved to several companies.
-func (w *BulkWriter) send(ctx context.Context, c message.CompanyID, items []message.Item) error {
-	a, _, err := w.st.changeChecked(ctx, c, w.schema, items)
+func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, items []message.Item) error {
+	a, _, err := w.st.ChangeChecked(ctx, c, w.schema, items)
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		w.written.Add(uint64(len(items) - 1))
 	case code == message.Elsewhere && a != nil:
-		return wait.Each(Regroup(a, items), func(p Part) error { return w.send(ctx, p.Company, p.Items) })
+		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error { return w.send(ctx, p.Company, p.Items) })
 	case code == message.OutOfMemory && a != nil:
 		return message.Errorf(message.OutOfMemory, "company %s is full; free some space or add nodes (`companies` shows the usage)", a.Company)
 	}
 	return err
 }
 
-func (w *BulkWriter) err() error {
+func (w *bulkWriter) err() error {
 	if err := w.failure.Load(); err != nil {
 		return *err
 	}
@@ -112,10 +113,10 @@ func (w *BulkWriter) err() error {
 }
 
 // Written returns the number of keys whose batches were acknowledged.
-func (w *BulkWriter) Written() uint64 { return w.written.Load() }
+func (w *bulkWriter) Written() uint64 { return w.written.Load() }
 
 // Close sends the remaining keys, and waits for all batches. It returns the first error of any batch.
-func (w *BulkWriter) Close() error {
+func (w *bulkWriter) Close() error {
 	for c, b := range w.batches {
 		w.flush(c, b)
 	}

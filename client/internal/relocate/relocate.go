@@ -1,0 +1,114 @@
+package relocate
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// Slots moves slots of a table or a namespace to a company. See tables.TableClient.MoveSlots.
+func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to message.CompanyID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	if err := rpc.Supports(ctx, st, directory.CanMoveSlots); err != nil {
+		return err
+	}
+	st = idempotency.Unkeyed(st) // the steps are idempotent, and their number varies
+	slots = slices.Compact(slices.Sorted(slices.Values(slots)))
+	for {
+		if err := Finish(ctx, st, name); err != nil {
+			return err
+		}
+		d := st.Directory()
+		s, err := st.FindAny(d, name)
+		switch {
+		case err != nil:
+			return err
+		case to == 0 || d.Company(to) == nil:
+			return message.Errorf(message.InvalidArgument, "cannot move keys to company %s: the heap has companies 1 to %d", to, len(d.Companies)-1)
+		case len(slots) > 0 && (slots[0] < 0 || slots[len(slots)-1] >= s.SlotCount()):
+			return message.Errorf(message.InvalidArgument, "invalid slot: %s has slots 0 to %d", name, s.SlotCount()-1)
+		case s.Move != nil:
+			continue
+		}
+		first := slices.IndexFunc(slots, func(slot int) bool { return s.SlotOwner(slot) != to })
+		if first < 0 {
+			return nil
+		}
+		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return s.SlotOwner(slot) != s.SlotOwner(slots[first]) })
+		if err := Begin(ctx, st, &s.Table, batch, to); err != nil && message.CodeOf(err) != message.Stale {
+			return err
+		}
+	}
+}
+
+// Begin records a move of slots, which must be ascending and in one company. It fails with Stale if the table has had
+// another move since t was read.
+func Begin(ctx context.Context, st *kv.Store, t *message.Table, slots []int, to message.CompanyID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	move := message.SlotMove{ID: t.Moves + 1, From: t.SlotOwner(slots[0]), To: to}
+	for _, slot := range slots {
+		move.Slots = append(move.Slots, uint16(slot))
+	}
+	return step(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move})
+}
+
+// Finish completes the move that a table has in progress, if any. If the target has no space, it moves the keys back and
+// fails with OutOfMemory.
+func Finish(ctx context.Context, st *kv.Store, name string) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	var full error
+	for {
+		d, err := st.Decided(ctx)
+		if err != nil {
+			return err
+		}
+		s, err := st.FindAny(d, name)
+		if err != nil {
+			return err
+		}
+		if s.Move == nil {
+			return full
+		}
+		said := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation}
+		switch err = st.MoveSlots(ctx, s, nil); {
+		case err == nil:
+			err = step(ctx, st, message.MoveEnd, said)
+		case message.CodeOf(err) == message.OutOfMemory && !s.Move.Cancelled:
+			full = message.Errorf(message.OutOfMemory, "cannot move keys of %s to company %s, which is full; they stay in company %s", name, s.Move.To, s.Move.From)
+			err = step(ctx, st, message.MoveCancel, said)
+		}
+		if err != nil && message.CodeOf(err) != message.Stale {
+			return err
+		}
+	}
+}
+
+func step(ctx context.Context, st *kv.Store, which uint64, said message.TableMove) error {
+	m := message.New(message.TABLEMOVE)
+	m.Value, m.Data = which, message.JSON(said)
+	return st.Commit(ctx, m)
+}
+
+// Repair is [kv.Store.RepairPlacement] for the table or namespace that has a name now.
+func Repair(ctx context.Context, st *kv.Store, name string) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	s, err := st.FindAny(st.Directory(), name)
+	if err != nil {
+		return err
+	}
+	return st.RepairPlacement(ctx, s)
+}
