@@ -43,6 +43,9 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		}
 	}
 	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	if c.staleRecord(e, m, items) {
+		return gone(m)
+	}
 	if refused := c.redirect(m.Op, items); refused != nil {
 		return *refused
 	}
