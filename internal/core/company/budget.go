@@ -43,18 +43,23 @@ func (c *Company) charge(e *entry, items []message.Item) *Result {
 	if e.format < 6 {
 		return nil
 	}
+	work, refused := c.affordable(items)
+	c.usage().work += work
+	return refused
+}
+
+// affordable returns the work of a request, or a refusal if the request or its entry would exceed the budget.
+func (c *Company) affordable(items []message.Item) (uint64, *Result) {
 	work := c.workOf(items)
 	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.cells.Len())); work > limit {
-		return wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
+		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
-	u := c.usage()
-	if u.work >= maxEntryWork {
+	if c.usage().work >= maxEntryWork {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
-		return &r
+		return 0, &r
 	}
-	u.work += work
-	return nil
+	return work, nil
 }
 
 // workOf estimates the work that items cause beyond their own length.

@@ -149,6 +149,17 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 	if !c.anyOverdue(e.now) {
 		return nil
 	}
+	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that goes on.
+	work, refused := c.affordable(items)
+	if refused == nil {
+		if refused = c.removeOverdue(e, items); refused != nil {
+			c.usage().work += work
+		}
+	}
+	return refused
+}
+
+func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	budget := message.ReapBatch // for ranges; single keys are bounded by the number of items
 	for i := range items {
 		due := c.overdueIn(&items[i], e.now, budget)

@@ -327,3 +327,18 @@ func TestExpiryModel(t *testing.T) {
 		})
 	})
 }
+
+// Finding overdue keys walks each range. A request that exceeds the work budget must be refused before that.
+func TestBudgetPrecedesTheSearchForOverdueKeys(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	keys := []message.Item{expiring("a", 100)}
+	for i := range 2000 {
+		keys = append(keys, setItem(fmt.Sprint("k", i)))
+	}
+	d.mustAt(t, noon, changeOf(keys...), message.Done)
+	checks := slices.Repeat([]message.Item{rangeItem("a", "z", 2001)}, 4000)
+	d.mustAt(t, noon+100, changeOf(checks...), message.InvalidArgument)
+	if d.NextDeadline() == 0 {
+		t.Error("the refused request has searched its ranges")
+	}
+}

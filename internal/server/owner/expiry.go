@@ -161,11 +161,14 @@ func (r *Replica) retryReads() (remain bool) {
 
 // AwaitExpiry waits until the keys that are overdue now have been removed. It is for readers that bypass Read.
 func (r *Replica) AwaitExpiry(ctx context.Context) error {
-	for now := r.WallClock(); ; {
+	for now, first := r.WallClock(), true; ; first = false {
 		if next := r.machine.deadline.Load(); next == 0 || next > now {
 			return nil
 		}
-		if wait.Signal(r.machine.expiry.wake); !wait.Sleep(ctx, minReapBackoff) {
+		if first { // further signals would cut short the backoff of a removal that is blocked
+			wait.Signal(r.machine.expiry.wake)
+		}
+		if !wait.Sleep(ctx, minReapBackoff) {
 			return r.stillExpiring(new(message.Message)).Err()
 		}
 	}
