@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"reflect"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -32,7 +33,11 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 		"DocumentClient": func(ctx context.Context, h *client.Heap) { _ = h.DropDocument(ctx, "n/x", client.AnyVersion) },
 		"SnapshotClient": func(ctx context.Context, h *client.Heap) { _ = h.Schedule(ctx, message.Schedule{Keep: 1}) },
 		"RegisterClient": func(ctx context.Context, h *client.Heap) { _, _ = h.WriteRegister(ctx, 1, []byte("x")) },
-		"AdminClient":    func(ctx context.Context, h *client.Heap) { _ = h.LeadFreely(ctx) },
+		"LockClient":     func(ctx context.Context, h *client.Heap) { _ = h.ReleaseLock(ctx, "x", 1) },
+		"TransferClient": func(ctx context.Context, h *client.Heap) {
+			_, _ = h.ImportTable(ctx, "t", strings.NewReader("key,value\ny,1\n"), client.ImportOptions{})
+		},
+		"AdminClient": func(ctx context.Context, h *client.Heap) { _ = h.LeadFreely(ctx) },
 	}
 	processes := []*client.Conn{c.dial(), c.dial()}
 	for field := range reflect.TypeFor[client.Heap]().Fields() {

@@ -31,13 +31,14 @@ var (
 	readsBoth = strings.Fields(`client.Heap.ReadAt client.Heap.TableGet client.Heap.TableList client.Heap.TableSave client.Heap.TableSend
 		client.Heap.TablePlace client.Heap.Document client.Heap.Documents client.Heap.Unsent client.Table.Get client.Table.GetVersion
 		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.Count
-		client.Table.Keys client.Ref.Get client.Ref.Raw client.Heap.TableTidy
+		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.ForNodes.MirrorPlace`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.Tables client.Heap.Namespaces
 		client.Heap.ExportTable`)
 	changesInTx = strings.Fields(`client.Heap.Write client.Heap.WriteAt client.Heap.CompareAndSwap client.Heap.FetchAdd client.Heap.Malloc
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
-		client.Heap.TableRemovePrefix client.Table.RemovePrefix
+		client.Heap.TableRemovePrefix client.Table.RemovePrefix client.Heap.RequireLock
+		client.Heap.TablePutTTL client.Heap.TableLoadTTL client.Table.PutTTL client.Table.PutIfTTL
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
 	silent = strings.Fields(`client.WithPast client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
@@ -50,6 +51,7 @@ type scopeFixture struct {
 	h         *client.Conn
 	block     message.Addr
 	snapshot  string
+	lock      *client.Lock
 	sent      atomic.Int64 // messages, orders and HTTP requests
 	functions map[string]reflect.Value
 }
@@ -67,6 +69,12 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	content := client.ContentOf[int](h.Heap, "c", 0)
 	ref := ok(content.Put(ctx, new(int)))(t)
 	f.snapshot = ok(h.Snap(ctx, ""))(t).ID
+	// Another client holds the lock and the watch, so that their background requests are not counted.
+	other := f.dial()
+	f.lock = ok(other.Lock(ctx, "t", client.LockOptions{TTL: time.Hour}))(t)
+	t.Cleanup(func() { _ = f.lock.Unlock(ctx) })
+	watch := ok(other.OpenTableWatch(ctx, "t", client.WatchOptions{}))(t)
+	t.Cleanup(watch.Close)
 
 	web := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { f.sent.Add(1) }))
 	t.Cleanup(web.Close)
@@ -80,6 +88,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	for name, v := range map[string]any{
 		"client.Heap": h.Heap, "client.ForNodes": h.ForNodes, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
 		"client.Table": client.TableOf[string, int](h.Heap, "t"), "client.Content": content, "client.Ref": ref,
+		"client.Lock": f.lock, "client.TableWatch": watch,
 		"copy.Copy": offline, "copy.Web": copy.HTTP([]string{web.URL}, ""), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
 	} {
 		for method, fn := range methodsOf(v) {
@@ -229,6 +238,7 @@ func (f *scopeFixture) arguments(method, name string) []any {
 		"Document": {"n/d"}, "PutDocument": {"n/d", anyVersion}, "EditDocument": {"n/d", anyVersion}, "DropDocument": {"n/d", anyVersion},
 		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "WhoWatches": {"n/d"},
 		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
+		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
 		"CompareAndSwap": {uint64(0)}, "Lease": {"read"}, "Past": {f.snapshot}, "Restore": {f.snapshot}, "CheckSnapshot": {f.snapshot},
 	}[method]
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
@@ -13,6 +14,9 @@ import (
 func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64) error {
 	tx := lc.store.Tx(ctx)
 	if tx == nil {
+		if err := scope.Refuse(ctx); err != nil {
+			return err
+		}
 		return message.Errorf(message.InvalidArgument, "RequireLock needs a transaction: pass the *client.Tx as its context")
 	}
 	if err := lc.store.JoinTx(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/fanout"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -198,6 +199,9 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 
 // next returns the next event of the stored keys, once w.schema has the type of its value.
 func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return keywatch.Event{}, false, err
+	}
 	e, ok, err := w.keys.Next()
 	if !ok || kindOf(e) != WatchPut {
 		return e, ok, err

@@ -98,6 +98,8 @@ func TestHelpExamples(t *testing.T) {
 		switch {
 		case example == "exit" || example == "quit" || strings.HasPrefix(example, "echo") || strings.HasPrefix(example, "set output") || example == "heal 3" || strings.HasPrefix(example, "recover") || example == "again":
 			continue // they end the session, print no answer, or need the number of a fault that lasts, a company that has lost its majority, or a request that got no answer
+		case strings.Contains(example, "--token"):
+			continue // it needs the token of a lock that is held
 		case strings.HasPrefix(example, "f "):
 			last = append(last, "m 100", example)
 			count += 2

@@ -79,7 +79,7 @@ func TestHintsWork(t *testing.T) {
 	// These would disturb the other requests, or never end, so their hints are only compared.
 	notSent := map[string]string{"addNode": "{}", "corrupt": "{}", "recover": "{}", "kill": `{"for": "5s"}`, "pause": `{"for": "5s"}`,
 		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`}
-	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff")
+	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy")
 	sent := 0
 	for _, pattern := range slices.Sorted(maps.Keys(spec.Paths)) {
 		for _, method := range slices.Sorted(maps.Keys(spec.Paths[pattern])) {
@@ -89,6 +89,14 @@ func TestHintsWork(t *testing.T) {
 			}
 			method, path := strings.ToUpper(method), fill.Replace(pattern)+"?timeout=30s"
 			hint := strings.ReplaceAll(a.hint(method, path, "{"), "0x500000001000", address)
+			if op.OperationID == "renewLock" { // the example's token stands for the caller's own
+				var held struct{ Token string }
+				path = strings.Replace(path, "deploy", "renewed", 1)
+				if err := json.Unmarshal([]byte(a.must("POST", path, `{"ttl":"10m"}`)), &held); err != nil {
+					t.Fatal(err)
+				}
+				hint = strings.Replace(hint, "100", held.Token, 1)
+			}
 			if want, ok := notSent[op.OperationID]; !ok {
 				a.must(method, path, hint)
 				sent++

@@ -35,7 +35,7 @@ func listParams() []param {
 		{"from", "the key or partial key to start from"},
 		{"limit", "the maximum number of results, from 1 to 1000 (default 100)"},
 		{"values", "true adds each key's value. A page then ends before its values exceed 4 MiB"},
-		{"count", "true returns the number of keys in `count`, instead of the keys"},
+		{"count", "true returns the number of keys in the field \"count\", instead of the keys"},
 		watchParam, watchKeyParam,
 	}
 }

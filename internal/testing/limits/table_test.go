@@ -336,7 +336,7 @@ func httpLimits() area {
 		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web mostViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
 		}},
-		{what: "document streams per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
+		{what: "event streams and waiting lock requests per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("streams", n, func(int) refusal { return u.stream("/v1/documents/d/a/watch") })
 		}},
 	}}
