@@ -123,7 +123,8 @@
 // a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere refuses a
 // SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other checks of
 // such a range are a Conflict. The value of a GET is its Item.Route. MoveKeys items end the PLEDGE of a batch. They lock their
-// ranges, and FULFIL removes the keys in them that the placement record before them gives away.
+// ranges, and FULFIL removes the keys in them that the placement record before them gives away. A CHANGE that sets a placement
+// record is Aborted if it has an index of another generation of the company.
 //
 //	OUTBOUND company, data, value, size  data is such a PLEDGE's. The answer's data is the key that follows a batch of at most value
 //	                                  keys and size bytes; it is empty if the batch can have all keys

@@ -10,7 +10,7 @@ import (
 )
 
 // A table whose slots have moved has a placement record in the companies that took part. The record is an ordinary key, which
-// tables.placements holds in parsed form. Package slots states the invariants, SLOTS1 to SLOTS5.
+// tables.placements holds in parsed form. Package slots states the invariants, SLOTS1 to SLOTS6.
 
 // placementOf returns the record of the table that a key belongs to, or nil.
 func (c *Company) placementOf(key []byte) *slots.Record {

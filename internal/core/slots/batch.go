@@ -26,7 +26,6 @@ type batch struct {
 	// These belong to the current attempt.
 	source, target side
 	known          *Record // the newest entries of the directory and both companies
-	era            uint64  // an index in the generation of the target, so that it refuses a batch from before a restore
 
 	committed   bool
 	keys, bytes uint64
@@ -64,8 +63,7 @@ func (b *batch) run() (done bool, err error) {
 	return false, b.transfer(x, from, before)
 }
 
-// load reads both companies, and then confirms the move. A restore after the first read fails the checks of the versions or
-// of the era.
+// load reads both companies, and then confirms the move. After a later restore, the target refuses the batch (SLOTS6).
 func (b *batch) load() (err error) {
 	from, to := b.move.From, b.move.To
 	if b.move.Cancelled {
@@ -77,7 +75,7 @@ func (b *batch) load() (err error) {
 	if b.target, err = b.read(to); err != nil {
 		return err
 	}
-	d, t, err := b.decided()
+	t, err := b.confirm(b.source, b.target)
 	if err != nil {
 		return err
 	}
@@ -85,7 +83,6 @@ func (b *batch) load() (err error) {
 		return b.stale()
 	}
 	b.known = recordOf(t).merge(b.source.record).merge(b.target.record)
-	b.era = d.Company(to).Generation<<message.IndexBits + 1
 	return nil
 }
 
@@ -179,7 +176,7 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 		return err
 	}
 	m := message.New(message.CHANGE)
-	m.Txn, m.Index, m.Blocks = txn, b.era, []message.Block{{Company: b.source.id}}
+	m.Txn, m.Index, m.Blocks = txn, b.target.index, []message.Block{{Company: b.source.id}}
 	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
 	m.Data = b.replace(b.target, next, max(a.Length, b.target.version+1))
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {

@@ -10,4 +10,5 @@
 //	SLOTS3  A move changes neither the value, the version nor the deadline of a key, and the key's later versions are greater.
 //	SLOTS4  A check of a range succeeds only if its client has checked every company that may own keys of the table.
 //	SLOTS5  A mover changes nothing once a later move, or the cancellation of its own, has reached the records.
+//	SLOTS6  A record is computed only from records of the current generations, and only the generation that was read stores it.
 package slots

@@ -54,6 +54,7 @@ type side struct {
 	version       uint64 // of the record; 0 if there is none
 	marker        uint64 // the marker's type; 0 if there is none
 	markerVersion uint64
+	index         uint64 // of the company's log when the record was read; it names the generation (SLOTS6)
 }
 
 // Move carries out the table's Move, or its cancellation. OutOfMemory means that the receiving company is full, Missing that the
@@ -103,7 +104,7 @@ func (mv *Mover) Repair() error {
 }
 
 func (mv *Mover) repair() error {
-	_, t, err := mv.decided()
+	t, err := mv.confirm()
 	if err != nil || t.Moves == 0 {
 		return err
 	}
@@ -113,7 +114,7 @@ func (mv *Mover) repair() error {
 			return err
 		}
 	}
-	if _, t, err = mv.decided(); err != nil { // after the records: a restore before them has rewound it too
+	if t, err = mv.confirm(sides...); err != nil {
 		return err
 	}
 	newest := recordOf(t)
@@ -143,17 +144,24 @@ func (mv *Mover) init() error {
 	return nil
 }
 
-// decided returns the current definition of the table.
-func (mv *Mover) decided() (*message.Directory, *message.Table, error) {
+// confirm returns the current definition of the table, provided that the sides were read in their companies' current generations.
+// Otherwise a restore came after one of the reads, or had not reached that company yet, and its record may describe moves that
+// the restore has undone (SLOTS6).
+func (mv *Mover) confirm(sides ...side) (*message.Table, error) {
 	d, err := mv.Cluster.Decided()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	t := d.Table(mv.Table.Name)
 	if t == nil || t.ID != mv.Table.ID {
-		return nil, nil, mv.dropped()
+		return nil, mv.dropped()
 	}
-	return d, t, nil
+	for _, s := range sides {
+		if c := d.Company(s.id); c == nil || c.Generation != message.GenerationOf(s.index) {
+			return nil, errAgain
+		}
+	}
+	return t, nil
 }
 
 func (mv *Mover) dropped() error {
@@ -185,6 +193,7 @@ func (mv *Mover) read(c message.CompanyID) (side, error) {
 	if err != nil {
 		return s, err
 	}
+	s.index = max(a.Index, 1) // a CHANGE with index 0 would be accepted in any generation
 	if s.version = a.Length; s.version != 0 {
 		if s.record, err = Parse(a.Data); err != nil || s.record.Layout != LayoutOf(mv.Table) {
 			return s, errRecord
@@ -214,9 +223,11 @@ func (mv *Mover) replace(s side, r *Record, version uint64) []byte {
 	return message.AppendItem(b, &set)
 }
 
-// adopt gives one company a newer record, and removes the keys that it no longer owns. It moves no keys.
+// adopt gives one company a newer record, and removes the keys that it no longer owns. It moves no keys. The company
+// refuses the change if it was restored or recovered after it was read.
 func (mv *Mover) adopt(s side, r *Record) error {
 	m := message.New(message.CHANGE)
+	m.Index = s.index
 	if m.Data = mv.replace(s, r, 0); !s.record.sameShare(r, s.id) {
 		m.Data = appendRanges(m.Data, mv.prefix, "", End)
 	}

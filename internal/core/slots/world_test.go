@@ -202,10 +202,17 @@ func (w *world) load(c message.CompanyID, saved []byte) {
 
 // recover starts a company's next generation from a saved state.
 func (w *world) recover(c message.CompanyID, saved []byte) {
-	w.load(c, saved)
 	w.gen[c] = slices.Max(w.gen[:]) + 1
+	w.renew(c, saved)
+}
+
+// renew starts the generation that the directory has for a company, from a saved state.
+func (w *world) renew(c message.CompanyID, saved []byte) {
+	w.load(c, saved)
 	w.index[c] = w.gen[c] << message.IndexBits
 	w.all[c].Renew(w.index[c] + 1)
+	w.index[c]++
+	w.all[c].Apply(w.index[c], &message.Batch{Format: 6, Now: w.now}) // a new leader's first entry
 }
 
 // begin, cancel and end are the directory's steps of a move.
