@@ -28,7 +28,7 @@
 //
 //	COMPANY1  Records and free extents fill the window but for its first page, and do not overlap.
 //	COMPANY2  The footprints of the extents whose bytes are here sum to at most the capacity. The pages that they touch sum to
-//	    at most the capacity rounded up to pages. So a write never lacks room. Only the values of tables may exceed both, by the reserve.
+//	    at most the capacity rounded up to pages. So a write never lacks room. Only the values of tables may exceed both (KEYS3, KEYS4).
 //	COMPANY3  A byte outside all live blocks is zero: freed memory is zeroed, and new memory reads as zero.
 //	COMPANY4  Each reserved, part and home extent has one tie to its transaction, and a transaction has one tie.
 //	COMPANY5  A transaction that has a tie has not ended. One that has ended gets no tie: a late RESERVE or COMMIT is refused.

@@ -15,6 +15,7 @@ import (
 //	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterwards.
 //	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve.
+//	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see exemptMove.
 //
 // All figures derive from the keys, the stretches and the prepared transactions, so a replica that loads a snapshot has the same.
 
@@ -119,10 +120,13 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	c.unplace(items, places)
 	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
-	if (g.total() > 0 || tooManyKeys) && !exemptMove(items) && (exempt == nil || !exempt()) {
+	fits := c.fitsReserve
+	if exemptMove(items) {
+		fits = func(uint64) bool { return true }
+	} else if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	}
-	places, failed = c.placeValues(items, c.fitsReserve, func(x *message.Item) bool { // KEYS2
+	places, failed = c.placeValues(items, fits, func(x *message.Item) bool { // KEYS2
 		return changes[string(x.Key)] == 1 && c.fitsInPlace(x)
 	})
 	if failed != nil {

@@ -218,8 +218,11 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 
 // exemptMove reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings
 // them back. Otherwise keys could not leave a full company, and a move between two full ones could neither go on nor be cancelled.
+//
+// The reserve does not limit such a step (KEYS4), because writers may have refilled all the space that the move had freed. The excess
+// is at most what the target held. It cannot accumulate, since the company accepts no new data until it is within its capacity.
 func exemptMove(items []message.Item) bool {
-	at := slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) })
+	at := slices.IndexFunc(items, setsRecord)
 	return at >= 0 && (items[at].Value == slots.Returning ||
 		!slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }))
 }

@@ -45,7 +45,7 @@ func defect(format string, args ...any) error {
 
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
-	var taken, used, charged, count, held uint64
+	var taken, used, charged, arenas, count, held uint64
 	paged := c.cfg.first() // the end of the last page that was counted
 	last := c.cfg.first()
 	ordered.Ascend(c.records, func(r record) bool {
@@ -63,6 +63,9 @@ func (c *Company) verifyRecords() (err error) {
 		if r.homed() {
 			count++
 		}
+		if r.state == message.Tabled {
+			arenas += block.Footprint(n)
+		}
 		return true
 	})
 	switch {
@@ -71,7 +74,7 @@ func (c *Company) verifyRecords() (err error) {
 		err = defect("COMPANY1: the last record ends at %s, past the high-water mark %s", last, c.space.High())
 	case taken+c.space.Free() != c.cfg.window():
 		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d", taken, c.space.Free(), c.cfg.window())
-	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.pledges.Len() == 0 || !c.fitsReserve(0)):
+	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.pledges.Len() == 0 || charged-arenas > c.pageBudget()):
 		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)", c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
 	case held != c.pagesHeld() || c.pages.Resident() > held:
 		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pagesHeld(), held, c.pages.Resident())

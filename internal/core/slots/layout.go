@@ -25,7 +25,8 @@ const (
 	MarkerReadOnly = 2
 )
 
-// Returning is the type number of the record that a cancelled move stores. The keys that come with it may use the company's reserve.
+// Returning is the type number of the record that a cancelled move stores. The keys that come with it may exceed the
+// company's capacity and its reserve.
 const Returning = 1
 
 // MarkerKey returns the stored key of a table's marker. prefix is the table's ID in binary.

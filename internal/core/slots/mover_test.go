@@ -145,6 +145,43 @@ func TestFullCompanies(t *testing.T) {
 	w.checkMap()
 }
 
+// Writers refill the source while more than its reserve is away. The keys must still come back, and be able to leave again.
+func TestCancellationExceedsReserve(t *testing.T) {
+	w := newWorld(t, 0, false)
+	w.setCapacity(5<<20, 3)
+	w.setCapacity(6<<20, 1)
+	w.setCapacity(16<<20, 4)
+	fillSource := func(name string) (keys [][]byte) {
+		for i := 0; ; i++ {
+			key := w.keyIn(1, fmt.Sprint(name, i, "-"))
+			if w.put(key, make([]byte, 64<<10)).Status != message.Done {
+				return keys
+			}
+			keys = append(keys, key)
+		}
+	}
+	keys := fillSource("k")
+	w.begin(1, 3, w.table.SlotsOf(1))
+	if err := w.alone().mover(0).Move(); message.CodeOf(err) != message.OutOfMemory {
+		t.Fatalf("a move into a smaller company returned %v", err)
+	}
+	keys = append(keys, fillSource("z")...)
+	w.cancel()
+	w.finish()
+	if used := w.all[1].Status().Used; len(w.rows(1)) != len(keys) || used <= 10<<20 {
+		t.Fatalf("company 1 has %d of %d keys in %d bytes, want all, in more than its capacity and reserve", len(w.rows(1)), len(keys), used)
+	}
+	w.load(1, w.save(1))
+	if a := w.put(w.keyIn(1, "one more"), nil); a.Status != message.OutOfMemory {
+		t.Errorf("the overfull company has accepted a new key: %v", a.Err())
+	}
+
+	w.begin(1, 4, w.table.SlotsOf(1))
+	w.finish()
+	w.verify(keys)
+	w.checkMap()
+}
+
 // Transactions that overlap without a gap keep a key locked. The move must still get its turn.
 func TestBusyKeyDoesNotStarveMove(t *testing.T) {
 	w := newWorld(t, 0, false)
@@ -238,6 +275,74 @@ func TestRestoreSendsClientsBack(t *testing.T) {
 	if err := stale.Move(); message.CodeOf(err) != message.Stale || len(w.rows(3)) != 0 {
 		t.Errorf("a mover from before the restore returned %v", err)
 	}
+}
+
+// A restore may come between any two requests of a repair or a move, and the companies may learn of it later than the directory.
+// What the mover has read before must not reach the restored companies, not even those that have no record.
+func TestRestoreOverlapsMover(t *testing.T) {
+	for _, repair := range []bool{true, false} {
+		for _, lag := range []int{0, 4, 12} {
+			for at := 1; restoreDuring(t, repair, at, lag); at++ {
+			}
+		}
+	}
+}
+
+// restoreDuring restores the directory before a mover's request number at, and the companies lag requests later. It returns false
+// if the mover has ended before that.
+func restoreDuring(t *testing.T, repair bool, at, lag int) bool {
+	w := newWorld(t, 0, false)
+	keys := w.fill("k", 6, 1)
+	w.table.Span = companies
+	if !repair {
+		w.begin(1, 3, w.table.SlotsOf(1))
+	}
+	table, saved := w.table, map[message.CompanyID][]byte{}
+	for c := range heapCompanies {
+		saved[c] = w.save(c)
+	}
+	run := (*slots.Mover).Move
+	if repair {
+		w.begin(1, 2, w.table.SlotsOf(1))
+		w.finish()
+		run = (*slots.Mover).Repair
+	} else { // the restore undoes batches of the same move
+		w.must(w.alone().mover(0).Move())
+	}
+
+	a, requests := w.alone(), 0
+	a.yield = func() bool {
+		if requests++; requests == at {
+			w.table = table
+			for c := range heapCompanies {
+				w.gen[c] = 1
+			}
+		}
+		if requests == at+lag {
+			for c := range heapCompanies {
+				w.renew(c, saved[c])
+			}
+		}
+		return true
+	}
+	err := run(a.mover(0))
+	if requests < at {
+		return false
+	}
+	for requests < at+lag {
+		a.yield()
+	}
+	w.must(err)
+	w.must(w.alone().mover(0).Repair())
+	w.finish()
+	for _, key := range keys {
+		if c, got := w.find(1, key); got.Length == 0 {
+			t.Fatalf("repair %v, restore at request %d, lag %d: company %d has lost %q", repair, at, lag, c, key)
+		}
+	}
+	w.verify(keys)
+	w.checkMap()
+	return true
 }
 
 // The requests that do not follow redirects must not treat a key that has left as absent.
