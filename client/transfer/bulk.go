@@ -100,7 +100,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, items []mess
 	case code == message.Elsewhere && a != nil:
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error { return w.send(ctx, p.Company, p.Items) })
 	case code == message.OutOfMemory && a != nil:
-		return message.Errorf(message.OutOfMemory, "company %s is full; free some space or add nodes (`companies` shows the usage)", a.Company)
+		return message.Errorf(message.OutOfMemory, "company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
 	}
 	return err
 }

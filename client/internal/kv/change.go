@@ -118,12 +118,16 @@ func (st *Store) explainOutOfMemory(s *Schema, err error, a *message.Message, ke
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	grow := "add nodes"
-	if directory.CanMoveSlots(st.Directory()) != nil {
-		grow = "run `upgrade` and add nodes"
-	}
 	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
-		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company, grow)
+		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company, st.GrowthAdvice())
+}
+
+// GrowthAdvice tells the user how to give existing tables more space. Before format 6, their keys do not move to new nodes.
+func (st *Store) GrowthAdvice() string {
+	if directory.CanMoveSlots(st.Directory()) != nil {
+		return "run `upgrade` and add nodes"
+	}
+	return "add nodes"
 }
 
 // VersionConflict returns the error for a key that has the version actual and so does not meet the condition when.
