@@ -69,10 +69,10 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	return s.finish(m.Table.Name)
 }
 
-// repair reconciles the tables that have moved, once in each leadership of a recovered company. The recovery may have taken it
-// back to before a move.
+// repair reconciles the tables that have moved, once in each leadership of a recovered or restored company. A recovery may have
+// taken it back to before a move, and a snapshot may have been taken between such a recovery and its repair.
 func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) error {
-	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == c.Restored {
+	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)

@@ -40,7 +40,7 @@ func TestMoves(t *testing.T) {
 	}{
 		{"stale", g.testStaleClients}, {"bank", g.testTransactions}, {"session", g.testSession}, {"phantom", g.testPhantom},
 		{"keyed", g.testKeyedRetries}, {"files", g.testChunks}, {"killed", g.testKilledMover}, {"dropped", g.testDrop},
-		{"lost", g.testLostArrival}, {"restored", g.testRestore},
+		{"lost", g.testLostArrival}, {"unrepaired", g.testRestoreBeforeRepair}, {"restored", g.testRestore},
 	}
 	g.Do(t, `PUT /v1/tables/files {"keys":"content","type":"bytes"}`)
 	_, err := g.Heap().MakeNamespace(ctx, "docs", message.Pager{})
@@ -50,14 +50,13 @@ func TestMoves(t *testing.T) {
 			g.Do(t, "PUT /v1/tables/"+test.table+` {"keys":"text","type":"int"}`)
 		}
 	}
+	g.Do(t, `PUT /v1/tables/early {"keys":"text","type":"int"}`)
+	g.fill(t, "early", 8, 100)
 	g.Join(1)
 	g.Join(2)
 	g.WaitDirectory("two new companies", func(d *message.Directory) bool { return len(d.Companies) == 5 })
-	for c := message.CompanyID(3); c <= 4; c++ {
-		g.Wait("a new company's capacity", func() (has bool) {
-			g.leader(c, func(x *company.Company) { has = x.Status().Capacity > 0 })
-			return has
-		})
+	for _, c := range []message.CompanyID{4, 3} { // a move waits until the new company has been given its capacity
+		g.moveAll(t, "early", c)
 	}
 	for _, test := range tests {
 		t.Run(test.table, func(t *testing.T) { test.run(t, test.table) })
@@ -405,17 +404,7 @@ func (g grown) testDrop(t *testing.T, name string) {
 // A company loses its record, as if a recovery had rolled it back. Its clients repair the circle of redirects.
 func (g grown) testLostArrival(t *testing.T, name string) {
 	g.moveAll(t, name, 4)
-	id, _ := hex.DecodeString(g.table(t, name).ID)
-	m := message.New(message.CHANGE)
-	m.Company, m.Data = 4, message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(id))})
-	m.Client, m.Seq, m.Low = message.ClientID{3}, 1, 1
-	reply := make(chan *message.Message, 1)
-	for _, n := range g.Nodes {
-		if testcluster.Private[*owner.Host](n).Replica(4) != nil {
-			n.Handle(m, func(a *message.Message) { reply <- a })
-		}
-	}
-	check(t, (<-reply).Err())
+	g.loseRecord(t, name, 4)
 	g.fill(t, name, 8, 100)
 	check(t, audit(g.ctx, g.Dial(0).Heap, name, 8))
 }
@@ -438,4 +427,35 @@ func (g grown) testRestore(t *testing.T, name string) {
 	check(t, audit(g.ctx, g.Heap(), name, 8))
 	g.moveAll(t, name, 3)
 	check(t, audit(g.ctx, ahead.Heap, name, 8))
+}
+
+// loseRecord removes a table's placement record from a company, and returns its key.
+func (g grown) loseRecord(t *testing.T, name string, c message.CompanyID) []byte {
+	t.Helper()
+	id, _ := hex.DecodeString(g.table(t, name).ID)
+	m := message.New(message.CHANGE)
+	m.Company, m.Data = c, message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(id))})
+	m.Client, m.Seq, m.Low = message.ClientID{3}, 1, 1
+	reply := make(chan *message.Message, 1)
+	for _, n := range g.Nodes {
+		if testcluster.Private[*owner.Host](n).Replica(c) != nil {
+			n.Handle(m, func(a *message.Message) { reply <- a })
+		}
+	}
+	check(t, (<-reply).Err())
+	return slots.RecordKey(string(id))
+}
+
+// The snapshot has a source that has forgotten a move, as after a recovery, so two companies own its slots. No client notices that.
+func (g grown) testRestoreBeforeRepair(t *testing.T, name string) {
+	g.moveAll(t, name, 4)
+	record := g.loseRecord(t, name, 1)
+	snapshot, err := g.Heap().Snap(g.ctx, "")
+	check(t, err)
+	_, err = g.Heap().Restore(g.ctx, snapshot.ID)
+	check(t, err)
+	g.Wait("the repair of the source's record", func() (repaired bool) {
+		g.leader(1, func(x *company.Company) { repaired = len(x.Keys(string(record), string(record)+"\x00", 1)) > 0 })
+		return repaired
+	})
 }
