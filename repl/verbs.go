@@ -92,7 +92,7 @@ var values = map[string]string{
 	"--token":     "the token of a lock that another client has acquired",
 	"--ttl":       "expire after TTL",
 	"TTL":         "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
-	"--format":    "the file's format. By default, a name that ends in .jsonl selects JSON Lines, and other names select CSV",
+	"--format":    "the file's format. By default, .jsonl, .ndjson and .json select JSON Lines, names of other formats such as .tsv, .xlsx and .gz are refused, and the rest select CSV",
 	"--snapshot":  "read from this snapshot instead of the current heap",
 	"--create":    "if the table does not exist, create it with types that fit the file",
 	"COLUMNS":     "the file's columns that hold the key, such as id or job,step",
