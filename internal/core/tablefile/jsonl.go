@@ -127,47 +127,56 @@ func memberColumn(line []byte, name string) int {
 	return 1
 }
 
-// isWrapped reports whether the first object of a file has the form that a Writer produces. Otherwise the objects are flat: each is
-// a value, with its key among its members.
-func isWrapped(first map[string]any, o Options) bool {
-	_, has := first[valueName]
-	return has && o.Key == nil && unknownMember(first) == ""
+// isWrapped reports whether an object has the form that a Writer produces. Otherwise it is flat: it is a value, with its key among
+// its members. An unknown member alone does not make it flat, because the type any would accept the misread row.
+func (r *jsonReader) isWrapped(object map[string]any) bool {
+	has := func(name string) bool { _, ok := object[name]; return ok }
+	fixed := r.schema.Type.Kind() == "object"
+	switch {
+	case r.keyNamed, !has(keyName) && r.key != nil && has(r.key[0]):
+		return false
+	case !has(valueName): // a listing without values must not replace them with its metadata
+		return !fixed && has("version") && has("type") && has("size") && len(object) <= 5 && (unknownMembers(object) == nil || has("ms_left"))
+	case fixed && r.schema.Type.Field(valueName) != nil:
+		_, nested := object[valueName].(map[string]any)
+		return nested && unknownMembers(object) == nil
+	}
+	return true
 }
 
-// unknownMember returns a member that a wrapped row cannot have, or "". The rows of a listing can be imported, too.
-func unknownMember(object map[string]any) (first string) {
+// unknownMembers returns the members that a wrapped row cannot have. The rows of a listing can be imported, too.
+func unknownMembers(object map[string]any) (names []string) {
 	for name := range object {
 		switch name {
 		case keyName, valueName, deadlineName, "version", "type", "size":
 		default:
-			if q := message.Quote(name); first == "" || q < first {
-				first = q
-			}
+			names = append(names, name)
 		}
 	}
-	return first
+	return names
 }
 
 // jsonReader converts lines to rows.
 type jsonReader struct {
-	schema  Schema
-	wrapped bool
-	key     []string // the members that hold the key of a flat object
-	line    []byte
-	number  int
+	schema   Schema
+	first    int      // the line of the first object
+	wrapped  bool     // the form of that object, which all others must share
+	key      []string // the members that hold the key of a flat object
+	keyNamed bool     // the user has named them
+	line     []byte
+	number   int
 }
 
 func readJSONLines(in *input, s Schema, o Options, f func(Row) error) error {
 	if err := checkKeyOption(s, o.Key); err != nil {
 		return err
 	}
-	r := &jsonReader{schema: s, key: o.Key}
+	r := &jsonReader{schema: s, key: o.Key, keyNamed: o.Key != nil}
 	for _, c := range columnsOf(s) {
 		if o.Key == nil && c.role == keyPart && !s.Key.Content {
 			r.key = append(r.key, c.name)
 		}
 	}
-	first := true
 	return in.eachLine(func(line []byte, number int) (err error) {
 		var row Row
 		if r.line, r.number = line, number; s.Type.IsDocument() {
@@ -177,8 +186,8 @@ func readJSONLines(in *input, s Schema, o Options, f func(Row) error) error {
 			if object, err = parseObject(line, number); err != nil {
 				return err
 			}
-			if first {
-				first, r.wrapped = false, isWrapped(object, o)
+			if r.first == 0 {
+				r.first, r.wrapped = number, r.isWrapped(object)
 			}
 			row, err = r.row(object)
 		}
@@ -196,9 +205,12 @@ func (r *jsonReader) errorAt(member string, err error) error {
 func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	row.Line = r.number
 	var value any = object
-	if r.wrapped {
+	switch {
+	case r.wrapped:
 		value, err = r.unwrap(object, &row)
-	} else {
+	case r.isWrapped(object):
+		err = invalid(`line %d: the row has the form {"key":…,"value":…}, but line %d is a flat object; write all lines in one form%s`, r.number, r.first, r.flatHint())
+	default:
 		row.Key, err = r.takeKey(object)
 	}
 	if err != nil {
@@ -226,10 +238,27 @@ func (r *jsonReader) blame(err error) error {
 	return fmt.Errorf("line %d: %w", r.number, err)
 }
 
+// flatHint ends an error with the way to import objects that have a member "value" of their own.
+func (r *jsonReader) flatHint() string {
+	if r.schema.Key.Content {
+		return ""
+	}
+	return `; to store each whole object as a value, name the member that holds its key with the option "key"`
+}
+
+func (r *jsonReader) unknownMemberError(name string) error {
+	advice := `a row has "key", "value" and optionally "expires"`
+	switch roughly(name) {
+	case "ttl", "msleft": // a file does not say when the time began to run
+		advice = `a file holds deadlines, not times to live, so remove it or replace it with "expires", such as "expires":"2030-01-31T12:00:00Z"`
+	}
+	return invalid("line %d: unknown member %s; %s%s", r.number, message.Quote(name), advice, r.flatHint())
+}
+
 func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err error) {
 	value, has := object[valueName]
-	if name := unknownMember(object); name != "" {
-		return nil, invalid(`line %d: unknown member %s; a row has "key", "value" and optionally "expires"`, r.number, name)
+	if names := unknownMembers(object); names != nil {
+		return nil, r.unknownMemberError(slices.Min(names))
 	}
 	if !has {
 		return nil, invalid(`line %d: the member "value" is missing; add it`, r.number)

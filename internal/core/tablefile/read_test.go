@@ -155,3 +155,46 @@ line 5 ("Total") was imported like any other row; if it is a sum, remove its key
 		t.Errorf("got %s, %v", got, err)
 	}
 }
+
+func TestOneLineDoesNotChangeTheOthers(t *testing.T) {
+	const (
+		plain   = `{"key":"e","value":1}` + "\n"
+		ttl     = `{"key":"c","value":1,"ttl":"30s"}` + "\n"
+		typo    = `{"key":"c","valeu":1}` + "\n"
+		unit    = `{"key":"c","value":1,"unit":"m"}` + "\n"
+		measure = `{"value":"int","unit":"text?"}`
+	)
+	for _, c := range []struct {
+		keys, typ, file string
+		key             []string
+		want            string // in the error or in the export
+	}{
+		{"text", "any", ttl + plain, nil, `line 1: unknown member "ttl"; a file holds deadlines, not times to live, so remove it or replace it with "expires"`},
+		{"text", "any", plain + ttl, nil, `line 2: unknown member "ttl"`},
+		{"text", `{"*":"any"}`, unit, nil, `line 1: unknown member "unit"`},
+		{"text", "any", `{"key":"c","value":1,"version":7,"type":0,"size":1,"ms_left":900}`, nil, `line 1: unknown member "ms_left"; a file holds deadlines`},
+		{"text", "any", `{"key":"e","value":1,"version":7,"type":0,"size":1}`, nil, plain},
+		{"text", "any", `{"key":"e","version":7,"type":0,"size":1}`, nil, `the member "value" is missing`},
+		{"text", "any", typo + plain, nil, `line 2: the row has the form {"key":…,"value":…}, but line 1 is a flat object`},
+		{"text", "any", plain + typo, nil, `line 2: unknown member "valeu"`},
+		{"text", "any", plain + unit, []string{"key"}, `{"key":"e","value":{"value":1}}`},
+		{"id:text", "any", `{"id":"e","value":1,"unit":"m"}`, nil, `{"key":"e","value":{"unit":"m","value":1}}`},
+		{"text", measure, plain + unit, nil, `{"key":"e","value":{"value":1}}`},
+		{"text", measure, unit + plain, nil, `{"key":"e","value":{"value":1}}`},
+	} {
+		s := schema(t, c.keys, c.typ)
+		if got := outcome(t, JSONLines, c.file, s, Options{Key: c.key}); !strings.Contains(got, c.want) {
+			t.Errorf("%s into %s: got %s, want %s", c.file, c.typ, got, c.want)
+		}
+	}
+}
+
+// outcome returns the error of reading a file, or else its rows in the given format.
+func outcome(t *testing.T, format, file string, s Schema, o Options) string {
+	t.Helper()
+	rows, err := read(file, s, o)
+	if err != nil {
+		return err.Error()
+	}
+	return write(t, format, s, rows)
+}
