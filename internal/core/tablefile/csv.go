@@ -166,7 +166,9 @@ func (r *csvReader) row() (row Row, err error) {
 		case c.role == field:
 			r.fields[c.name], err = r.value(c, cell, at)
 		case c.role == deadline:
-			row.Deadline, err = parseDeadline(cell)
+			if row.Deadline, err = parseDeadline(cell); err != nil {
+				err = fmt.Errorf("%w; to keep the column as data, first create a table with the field %s", err, message.Quote(r.header.cells[at]))
+			}
 		case c.keyType == "content":
 			row.Key, err = r.schema.Key.Parse(strings.TrimSpace(cell))
 		default:

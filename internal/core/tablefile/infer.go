@@ -75,7 +75,7 @@ func keyType(names, types []string) string {
 type evidence struct {
 	cells, blanks           int
 	plainInts, ints, floats int // cells that fit each type
-	bools, deadlines        int
+	bools                   int
 	numbers                 numbers
 	words                   int    // cells that do not even look like numbers
 	firstWord               string // describes the first of them
@@ -108,11 +108,6 @@ func (e *evidence) add(cell string, where func() string) {
 	}
 	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
 		e.bools++
-	}
-	if e.deadlines == seen {
-		if _, err := parseDeadline(s); err == nil {
-			e.deadlines++
-		}
 	}
 	if e.ints < seen && e.floats < seen || isPlainInteger(s) || identifier.MatchString(s) {
 		return
@@ -169,10 +164,13 @@ func inferCSV(in *input, o Options) (d Definition, err error) {
 		}
 	}
 	for i, e := range columns {
-		if kind := e.kind(); (kind == "int" || kind == "float") && !slices.Contains(key, i) {
+		if !holdsValues(header, key, i) {
+			continue
+		}
+		if kind := e.kind(); kind == "int" || kind == "float" {
 			all.merge(e.numbers)
 		}
-		if e.words > 0 && 2*e.words <= e.cells && !slices.Contains(key, i) {
+		if e.words > 0 && 2*e.words <= e.cells {
 			d.Notes = append(d.Notes, e.firstWord+" is not a number, so the whole column has the type text")
 		}
 	}
@@ -226,13 +224,18 @@ func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
 	return []int{max(i, 0)}, nil
 }
 
+// holdsValues reports whether a column is neither a part of the key nor the deadline. The column expires is the deadline only in a
+// header like that of an export. Elsewhere it is data, which must not make rows disappear.
+func holdsValues(header sampledRow, key []int, i int) bool {
+	isDeadline := i == len(header.cells)-1 && strings.TrimLeft(loosely(header.cells[i]), "_") == deadlineName && roughly(header.cells[key[0]]) == keyName
+	return !isDeadline && !slices.Contains(key, i)
+}
+
 func valueType(header sampledRow, columns []evidence, key []int) (json.RawMessage, error) {
 	fields := map[string]string{}
 	for i, name := range header.cells {
 		e := columns[i]
-		// Only in an export is this column the deadline. Elsewhere it is data, which must not make rows disappear.
-		isDeadline := i == len(header.cells)-1 && strings.TrimLeft(name, "_") == deadlineName && e.deadlines == e.cells && roughly(header.cells[key[0]]) == keyName
-		if name == "" || slices.Contains(key, i) || isDeadline {
+		if name == "" || !holdsValues(header, key, i) {
 			continue
 		}
 		name = strings.TrimSpace(strings.TrimRight(strings.TrimSpace(name), "?")) // which marks an optional field

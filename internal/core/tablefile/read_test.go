@@ -198,3 +198,30 @@ func outcome(t *testing.T, format, file string, s Schema, o Options) string {
 	}
 	return write(t, format, s, rows)
 }
+
+// created returns what an import with the option "create" gives: the value type, the notes, and the outcome.
+func created(t *testing.T, file string) string {
+	t.Helper()
+	d, err := Infer(strings.NewReader(file), Options{})
+	if err != nil {
+		t.Fatalf("%q: %v", file, err)
+	}
+	rows := outcome(t, CSV, file, schema(t, d.Keys, string(d.Type)), Options{Key: d.KeyColumns})
+	return string(d.Type) + "\n" + strings.Join(append(d.Notes, rows), "\n")
+}
+
+func TestInferredDeadlinesMustBeValid(t *testing.T) {
+	for _, cell := range []string{"2030-01-01 12:00:00", "2030-01-01", "30s", "1.000"} {
+		got := created(t, "key,value,expires\na,1,"+cell+"\n")
+		if !strings.Contains(got, `line 2, column 3 ("expires"): invalid deadline`) || !strings.Contains(got, `create a table with the field "expires"`) {
+			t.Errorf("%s: got %s", cell, got)
+		}
+	}
+	if got := created(t, "Key,value,Expires\na,1,2030-01-01T00:00:00Z\n"); got != "\"int\"\nkey,value,expires\na,1,2030-01-01T00:00:00.000Z\n" {
+		t.Error(got)
+	}
+	const file = "key,expires,value\na,30s,1\n"
+	if got := outcome(t, CSV, "key,value,expires\na,1,30s\n", schema(t, "text", `{"value":"int","expires":"text"}`), Options{}); got != file {
+		t.Errorf("a table with the field: got %s", got)
+	}
+}
