@@ -79,6 +79,7 @@ type evidence struct {
 	numbers                 numbers
 	words                   int    // cells that do not even look like numbers
 	firstWord               string // describes the first of them
+	firstNegative           string // describes the first cell like (35) or 35-
 }
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
@@ -93,9 +94,15 @@ func (e *evidence) add(cell string, where func() string) {
 	}
 	seen := e.cells
 	e.cells++
-	s := strings.TrimSpace(cell)
+	written := strings.TrimSpace(cell)
+	s := usualNotation(written)
+	if e.firstNegative == "" && (written[0] == '(' || strings.HasSuffix(written, "-")) {
+		e.firstNegative = where() + ": " + message.Quote(written)
+	}
 	if isInt64(s) {
-		e.plainInts, e.ints = e.plainInts+1, e.ints+1
+		if e.ints++; s == written {
+			e.plainInts++
+		}
 		if len(s) <= 15 {
 			e.floats++
 		}
@@ -103,7 +110,7 @@ func (e *evidence) add(cell string, where func() string) {
 	}
 	if !isNumeric(s) {
 		if e.words++; e.words == 1 {
-			e.firstWord = where() + ": " + message.Quote(s)
+			e.firstWord = where() + ": " + message.Quote(written)
 		}
 	}
 	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
@@ -138,6 +145,17 @@ func (e *evidence) kind() string {
 	return "text"
 }
 
+// note explains a type that the user may not expect, or returns "".
+func (e *evidence) note() string {
+	switch kind := e.kind(); {
+	case kind != "text" && e.firstNegative != "":
+		return e.firstNegative + " was read as a negative number"
+	case e.words > 0 && 2*e.words <= e.cells:
+		return e.firstWord + " is not a number, so the whole column has the type text"
+	}
+	return ""
+}
+
 func inferCSV(in *input, o Options) (d Definition, err error) {
 	header, err := in.guessHeader()
 	if err != nil {
@@ -170,8 +188,8 @@ func inferCSV(in *input, o Options) (d Definition, err error) {
 		if kind := e.kind(); kind == "int" || kind == "float" {
 			all.merge(e.numbers)
 		}
-		if e.words > 0 && 2*e.words <= e.cells {
-			d.Notes = append(d.Notes, e.firstWord+" is not a number, so the whole column has the type text")
+		if note := e.note(); note != "" {
+			d.Notes = append(d.Notes, note)
 		}
 	}
 	if err := all.end(); err != nil {

@@ -225,3 +225,15 @@ func TestInferredDeadlinesMustBeValid(t *testing.T) {
 		t.Errorf("a table with the field: got %s", got)
 	}
 }
+
+func TestInferReadsNegativeNumbersOfAccountants(t *testing.T) {
+	for file, want := range map[string]string{
+		"key,value\na,1\nb,(35)\nc,35-\n": "\"int\"\nline 3, column 2 (\"value\"): \"(35)\" was read as a negative number\nkey,value\na,1\nb,-35\nc,-35\n",
+		"key;value\na;2,50-\n":            "\"float\"\nline 2, column 2 (\"value\"): \"2,50-\" was read as a negative number\nkey,value\na,-2.5\n",
+		"key,value\n(1),(030)\n":          "\"text\"\nkey,value\n(1),(030)\n",
+	} {
+		if got := created(t, file); got != want {
+			t.Errorf("%q: got %s", file, got)
+		}
+	}
+}
