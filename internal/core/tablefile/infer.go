@@ -80,6 +80,7 @@ type evidence struct {
 	words                   int    // cells that do not even look like numbers
 	firstWord               string // describes the first of them
 	firstNegative           string // describes the first cell like (35) or 35-
+	firstJSON               string // describes the first cell that is a JSON string, list or object
 }
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
@@ -112,6 +113,9 @@ func (e *evidence) add(cell string, where func() string) {
 		if e.words++; e.words == 1 {
 			e.firstWord = where() + ": " + message.Quote(written)
 		}
+	}
+	if e.firstJSON == "" && strings.ContainsAny(written[:1], `{["`) && json.Valid([]byte(written)) {
+		e.firstJSON = where()
 	}
 	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
 		e.bools++
@@ -150,6 +154,8 @@ func (e *evidence) note() string {
 	switch kind := e.kind(); {
 	case kind != "text" && e.firstNegative != "":
 		return e.firstNegative + " was read as a negative number"
+	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
+		return e.firstJSON + ": the cell looks like JSON, but the whole column was imported as text; to keep JSON values, import into a table that has the type any for it"
 	case e.words > 0 && 2*e.words <= e.cells:
 		return e.firstWord + " is not a number, so the whole column has the type text"
 	}

@@ -237,3 +237,13 @@ func TestInferReadsNegativeNumbersOfAccountants(t *testing.T) {
 		}
 	}
 }
+
+func TestInferNotesJSONCells(t *testing.T) {
+	const file = "key,value\na,-5\nb,\"\"\"true\"\"\"\n" // the export of -5 and "true" under the type any
+	if got := created(t, file); !strings.HasPrefix(got, "\"text\"\nline 3, column 2 (\"value\"): the cell looks like JSON") {
+		t.Error(got)
+	}
+	if got := created(t, "key,value\na,[draft]\n"); got != "\"text\"\nkey,value\na,[draft]\n" {
+		t.Error(got)
+	}
+}
