@@ -124,15 +124,8 @@ func matchHeader(header []string, line int, s Schema, key []string) (*layout, er
 		}
 	}
 	l.matchRest(header, s, key)
-	for i, name := range header {
-		if l.used[i] || name == "" {
-			continue
-		}
-		if first := slices.IndexFunc(header, func(h string) bool { return loosely(h) == loosely(name) }); first < i && l.used[first] {
-			return l, invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(name))
-		}
-		return l, invalid("%s: the table has no column %s; its columns are %s; rename or remove the column, or name it with the option \"key\" if it holds the key",
-			Position(line, i+1), message.Quote(name), l.names())
+	if unknown := l.unknown(header); unknown != nil {
+		return l, l.unknownError(header, line, unknown, l.mayBeKey(unknown[0], s, key))
 	}
 	for i, c := range l.columns {
 		if l.at[i] < 0 && !c.optional {
@@ -162,19 +155,55 @@ func (l *layout) matchBy(spell func(string) string, header []string, skip int) {
 	}
 }
 
-// matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
-func (l *layout) matchRest(header []string, s Schema, key []string) {
-	var unknown []int
+// unknown returns the named cells of a header that belong to no column.
+func (l *layout) unknown(header []string) (cells []int) {
 	for i, name := range header {
 		if !l.used[i] && name != "" {
-			unknown = append(unknown, i)
+			cells = append(cells, i)
 		}
 	}
+	return cells
+}
+
+// mayBeKey reports whether an unknown cell would be the key if it were the only one.
+func (l *layout) mayBeKey(at int, s Schema, key []string) bool {
+	return at == 0 && key == nil && l.at[0] < 0 && len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == ""
+}
+
+// unknownError names the cells that keep a header from matching. A first cell that may be the key is not one of them.
+func (l *layout) unknownError(header []string, line int, unknown []int, firstMayBeKey bool) error {
+	const mostNames = 5
+	advice := `, or name the column that holds the key with the option "key"`
+	if firstMayBeKey && len(unknown) > 1 {
+		unknown, advice = unknown[1:], fmt.Sprintf(", and the first column, %s, will be the key", message.Quote(header[0]))
+	} else if l.at[0] >= 0 {
+		advice = ""
+	}
+	var names []string
+	for _, i := range unknown[:min(len(unknown), mostNames)] {
+		if slices.ContainsFunc(header[:i], func(h string) bool { return loosely(h) == loosely(header[i]) }) {
+			return invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(header[i]))
+		}
+		names = append(names, message.Quote(header[i]))
+	}
+	what, them := "column "+names[0], "it"
+	if len(names) > 1 {
+		what, them = "columns "+strings.Join(names, ", "), "them"
+	}
+	if len(unknown) > mostNames {
+		what += fmt.Sprintf(" and %d more", len(unknown)-mostNames)
+	}
+	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s", Position(line, unknown[0]+1), what, l.names(), them, advice)
+}
+
+// matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
+func (l *layout) matchRest(header []string, s Schema, key []string) {
+	unknown := l.unknown(header)
 	if l.matches == 0 || len(unknown) != 1 {
 		return
 	}
 	at, c, what := unknown[0], slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue }), "value"
-	if at == 0 && key == nil && l.at[0] < 0 && len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == "" {
+	if l.mayBeKey(at, s, key) {
 		c, what = 0, "key"
 	}
 	if c >= 0 && l.at[c] < 0 {
