@@ -66,7 +66,11 @@ func exportFormat(c *call, file string) (string, error) {
 	case ".jsonl", ".ndjson", ".json":
 		return transfer.JSONLines, nil
 	case ".tsv", ".xls", ".xlsx", ".ods", ".gz", ".zip", ".zst":
-		return "", message.Errorf(message.InvalidArgument, "cannot write a %s file; end the name with .csv or .jsonl", extension)
+		advice := "end the name with .csv or .jsonl, or add `--format csv` to write CSV under this name"
+		if c.verb.name == "doc" {
+			advice = "end the name with .jsonl, or add `--format jsonl` to write JSON Lines under this name"
+		}
+		return "", message.Errorf(message.InvalidArgument, "cannot write a %s file; %s", extension, advice)
 	}
 	return "", nil
 }

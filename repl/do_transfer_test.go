@@ -17,6 +17,9 @@ func TestTransferCommands(t *testing.T) {
 		{"kv export ints rows.csv", ExitFailed, "", "broke off"},
 		{"kv export ints other.csv", ExitFailed, "", "broke off"},
 		{"kv export t rows.xlsx", ExitFailed, "", "end the name with .csv or .jsonl"},
+		{"kv export t rows.tsv", ExitFailed, "", "add `--format csv`"},
+		{"doc export absent rows.gz", ExitFailed, "", "add `--format jsonl`"},
+		{"kv export t rows.tsv --format csv", ExitOK, "exported 0 keys from t to rows.tsv (10 bytes)\n", ""},
 		{"echo before; kv export t -; echo after", ExitOK, "key,value\n", "before\nexported 0 keys from t\nafter\n"},
 		{"doc export t rows.jsonl", ExitFailed, "", "use `kv export`"},
 		{"kv import t rows.csv", ExitFailed, "", `"1,234" is ambiguous; set the option --decimal to point for 1234, or comma for 1.234`},
@@ -30,7 +33,7 @@ func TestTransferCommands(t *testing.T) {
 		}
 	}
 	left, _ := os.ReadDir(".")
-	if content, _ := os.ReadFile("rows.csv"); len(left) != 1 || string(content) != "key,value\n" {
+	if content, _ := os.ReadFile("rows.csv"); len(left) != 2 || string(content) != "key,value\n" {
 		t.Errorf("failed exports left %v, and %q in rows.csv", left, content)
 	}
 }
