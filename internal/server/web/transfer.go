@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -116,13 +117,18 @@ func (c *call) importTable() (err error) {
 		return err
 	}
 	body := &fileReader{upload: c.upload(maxImport)}
+	lines := lineCheck{form: strings.HasPrefix(strings.ToLower(c.r.Header.Get("Content-Type")), "application/x-www-form-urlencoded")}
 	ctx, cancel := c.context()
 	defer cancel()
 	// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
 	x, err := heap.ImportTable(ctx, c.vars[0], readerFunc(func(p []byte) (int, error) {
 		n, err := body.Read(p)
+		lines.add(p[:n])
 		if errors.Is(err, io.EOF) {
-			if body.err = c.reserve(transferMemory); body.err != nil {
+			if body.err = lines.end(); body.err == nil {
+				body.err = c.reserve(transferMemory)
+			}
+			if body.err != nil {
 				err = body.err
 			}
 		}
@@ -131,10 +137,44 @@ func (c *call) importTable() (err error) {
 	switch {
 	case body.err != nil:
 		return body.err
+	case err != nil && lines.joined && message.CodeOf(err) == message.InvalidArgument:
+		return message.Errorf(message.InvalidArgument, "%s; %s", parameterNames.Replace(err.Error()), joinedLines)
 	case err != nil:
 		return message.Errorf(message.CodeOf(err), "%s", parameterNames.Replace(err.Error()))
 	}
 	return c.json(http.StatusOK, x)
+}
+
+const joinedLines = "the body has no line end; `curl -d` removes line ends, so send a file with `--data-binary @FILE`"
+
+// lineCheck detects a file whose lines `curl -d` has joined. The content type alone proves nothing, because --data-binary sends
+// the same one.
+type lineCheck struct {
+	form    bool // the body is labeled as a form
+	lineEnd bool
+	first   byte // the first printable ASCII character, which follows any byte-order mark
+	joined  bool // the whole body has been read, and is suspect
+}
+
+func (l *lineCheck) add(p []byte) {
+	if !l.form || l.lineEnd {
+		return
+	}
+	l.lineEnd = bytes.ContainsAny(p, "\r\n")
+	for i := 0; l.first == 0 && i < len(p); i++ {
+		if p[i] > ' ' && p[i] <= '~' {
+			l.first = p[i]
+		}
+	}
+}
+
+// end refuses joined CSV, which would pass as a header without rows. It leaves JSON Lines to the import, because a single object
+// is a valid file and joined objects are a syntax error.
+func (l *lineCheck) end() error {
+	if l.joined = l.first != 0 && !l.lineEnd; l.joined && l.first != '{' {
+		return message.Errorf(message.InvalidArgument, "nothing was imported: %s", joinedLines)
+	}
+	return nil
 }
 
 type readerFunc func(p []byte) (int, error)
