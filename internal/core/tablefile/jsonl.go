@@ -136,7 +136,8 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 	case r.keyNamed, !has(keyName) && r.key != nil && has(r.key[0]):
 		return false
 	case !has(valueName): // a listing without values must not replace them with its metadata
-		return !fixed && has("version") && has("type") && has("size") && len(object) <= 5 && (unknownMembers(object) == nil || has("ms_left"))
+		listed := has("version") && has("type") && has("size")
+		return !fixed && listed && (has("ms_left") || unknownMembers(object) == nil)
 	case fixed && r.schema.Type.Field(valueName) != nil:
 		_, nested := object[valueName].(map[string]any)
 		return nested && unknownMembers(object) == nil
@@ -238,7 +239,7 @@ func (r *jsonReader) blame(err error) error {
 	return fmt.Errorf("line %d: %w", r.number, err)
 }
 
-// flatHint ends an error with the way to import objects that have a member "value" of their own.
+// flatHint ends an error with the way to import flat objects that look like wrapped rows.
 func (r *jsonReader) flatHint() string {
 	if r.schema.Key.Content {
 		return ""
@@ -261,7 +262,7 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 		return nil, r.unknownMemberError(slices.Min(names))
 	}
 	if !has {
-		return nil, invalid(`line %d: the member "value" is missing; add it`, r.number)
+		return nil, invalid(`line %d: the member "value" is missing; add it%s`, r.number, r.flatHint())
 	}
 	switch key := object[keyName]; {
 	case r.schema.Key.Content && (key == nil || key == ""):
