@@ -61,6 +61,8 @@ type Stream struct {
 	Polled func()
 	// Interrupt, which may be nil, abandons the current poll, because Next has a different request.
 	Interrupt <-chan struct{}
+	// Standby, which may be nil, reports whether the other owners should buffer the changes too, so that a failover leaves no gap.
+	Standby func() bool
 }
 
 var errInterrupted = errors.New("the poll was interrupted")
@@ -68,6 +70,8 @@ var errInterrupted = errors.New("the poll was interrupted")
 // Follow polls for changes until ctx ends. After a failure it tries the next owner.
 func (s *Source) Follow(ctx context.Context, stream Stream) {
 	working := message.NoNode
+	standbys := standbys{}
+	defer standbys.cancel()
 	for failed := 0; ctx.Err() == nil; {
 		q := stream.Next()
 		owners := s.Owners(q)
@@ -84,6 +88,9 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			delay = 0
 		}
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
+		if err == nil && a.Length == 1 && q.Kind == message.KeyFeed && to != working {
+			to, a = s.findBuffer(ctx, q, to, a, working)
+		}
 		if err == nil {
 			err = stream.Handle(to, a)
 		}
@@ -94,6 +101,9 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 				s.Caller.SetDirectory(rpc.FetchDirectory(ctx, s.Caller, to))
 			}
 			stream.Polled()
+			if stream.Standby != nil && stream.Standby() {
+				standbys.renew(s, q, to)
+			}
 		case errors.Is(err, errInterrupted):
 		case code == message.NotLeader && a != nil && a.Final != message.NoNode:
 			s.Leaders.Learn(q.Company, a.Final, a.Term)
@@ -115,18 +125,23 @@ func (s *Source) Fetch(ctx context.Context, from message.NodeID, q Request) (*me
 	return s.poll(ctx, from, q, 0, nil)
 }
 
-// poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
-func (s *Source) poll(ctx context.Context, to message.NodeID, q Request, delay time.Duration, interrupt <-chan struct{}) (*message.Message, error) {
+// message returns the FEED that asks one owner, which may wait for a change for up to delay.
+func (q Request) message(to message.NodeID, delay time.Duration) *message.Message {
 	m := message.New(message.FEED)
 	m.Company, m.Length, m.Value, m.Data = q.Company, q.Kind, q.Cursor, q.Tables
 	m.Size, m.Target, m.Final = uint64(delay.Milliseconds()), to, to
+	return m
+}
+
+// poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
+func (s *Source) poll(ctx context.Context, to message.NodeID, q Request, delay time.Duration, interrupt <-chan struct{}) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
 	}
 	done := make(chan outcome, 1)
 	begin := time.Now()
-	defer s.Transport.Start(to, m, func(a *message.Message, err error) { done <- outcome{a, err} })()
+	defer s.Transport.Start(to, q.message(to, delay), func(a *message.Message, err error) { done <- outcome{a, err} })()
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
 	for {

@@ -83,6 +83,11 @@ func (p *poller) run() {
 			defer h.mu.Unlock()
 			h.reconcile()
 		},
+		Standby: func() bool { // a gap costs a lock waiter only one read
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return h.watches > 0
+		},
 	})
 }
 

@@ -1,0 +1,98 @@
+package feed
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/message"
+)
+
+// fakeCompany commits an entry each second. Like real owners, its owners buffer changes only for 15 seconds after a request.
+type fakeCompany struct {
+	rpc.Caller
+	founded time.Time
+	owners  []message.Owner
+	buffers map[message.NodeID]buffer
+	pending int // requests that have not been cancelled
+}
+
+type buffer struct {
+	begin uint64
+	asked time.Time
+}
+
+func (c *fakeCompany) setOwners(nodes ...message.NodeID) {
+	c.owners = nil
+	for _, n := range nodes {
+		c.owners = append(c.owners, message.Owner{Node: n})
+	}
+}
+
+func (c *fakeCompany) Directory() *message.Directory {
+	return &message.Directory{Companies: []message.Company{{ID: 0}, {ID: 1, Owners: c.owners}}}
+}
+
+func (*fakeCompany) LastHeard(message.NodeID) time.Time       { return time.Now() }
+func (*fakeCompany) NodeTimeout(message.NodeID) time.Duration { return 0 }
+
+func (c *fakeCompany) Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) func() {
+	a := m.Answer(message.Done, "")
+	a.Value = 1 + uint64(time.Since(c.founded)/time.Second)
+	b := c.buffers[to]
+	if time.Since(b.asked) > 15*time.Second {
+		b.begin = a.Value
+	}
+	if c.buffers[to] = (buffer{b.begin, time.Now()}); m.Value != 0 && m.Value < b.begin {
+		a.Length = 1
+	}
+	done(a, nil)
+	c.pending++
+	return func() { c.pending-- }
+}
+
+// The client polls node 0 of the owners 0, 1 and 2. The owners change after a minute.
+func TestFailover(t *testing.T) {
+	for name, tt := range map[string]struct {
+		standby bool
+		owners  []message.NodeID
+		gaps    int
+	}{
+		"to an old owner":    {true, []message.NodeID{1, 2, 3}, 0},
+		"past new owners":    {true, []message.NodeID{3, 4, 2}, 0},
+		"all owners are new": {true, []message.NodeID{3, 4, 5}, 1},
+		"without standbys":   {false, []message.NodeID{1, 2, 3}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := &fakeCompany{founded: time.Now(), buffers: map[message.NodeID]buffer{}}
+				c.setOwners(0, 1, 2)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				q, gaps := Request{Company: 1, Kind: message.KeyFeed}, 0
+				(&Source{Caller: c, Transport: c, Leaders: &rpc.LeaderCache{}}).Follow(ctx, Stream{
+					Next: func() Request {
+						if time.Sleep(time.Second); q.Cursor == 60 {
+							c.setOwners(tt.owners...)
+						}
+						return q
+					},
+					Handle: func(_ message.NodeID, a *message.Message) error {
+						gaps += int(a.Length)
+						if q.Cursor = a.Value; q.Cursor > 70 {
+							cancel()
+						}
+						return nil
+					},
+					Polled:  func() {},
+					Standby: func() bool { return tt.standby },
+				})
+				if gaps != tt.gaps || c.pending != 0 {
+					t.Errorf("got %d gaps and %d pending requests, want %d and 0", gaps, c.pending, tt.gaps)
+				}
+			})
+		})
+	}
+}

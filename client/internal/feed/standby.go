@@ -1,0 +1,57 @@
+package feed
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/message"
+)
+
+// standbyInterval is how often the owners that are not being polled are asked to keep their buffers. An owner drops its buffer
+// 15 seconds after the last request.
+const standbyInterval = 5 * time.Second
+
+// standbys holds the last request to each owner that buffers a company's changes in case of a failover.
+type standbys map[message.NodeID]standby
+
+type standby struct {
+	sent   time.Time
+	cancel func()
+}
+
+// renew sends a request to each owner, other than the polled one, that has had none for standbyInterval. It does not wait for the
+// replies, so an unreachable owner delays nothing.
+func (all standbys) renew(s *Source, q Request, polled message.NodeID) {
+	for n, last := range all {
+		if time.Since(last.sent) >= standbyInterval {
+			last.cancel()
+			delete(all, n)
+		}
+	}
+	q.Cursor = 0 // the owner replies at once, and without changes
+	for _, n := range s.Owners(q) {
+		if _, ok := all[n]; !ok && n != polled {
+			all[n] = standby{time.Now(), s.Transport.Start(n, q.message(n, 0), func(*message.Message, error) {})}
+		}
+	}
+}
+
+func (all standbys) cancel() {
+	for _, last := range all {
+		last.cancel()
+	}
+}
+
+// findBuffer continues a failover from the owner failed, after the owner asked has replied with gap that it lacks the changes. It
+// returns the first other owner that has them, and its reply. If there is none, it returns asked and gap.
+func (s *Source) findBuffer(ctx context.Context, q Request, asked message.NodeID, gap *message.Message, failed message.NodeID) (message.NodeID, *message.Message) {
+	for _, n := range s.Owners(q) {
+		if n == asked || n == failed {
+			continue
+		}
+		if a, err := s.Fetch(ctx, n, q); err == nil && a.Length == 0 {
+			return n, a
+		}
+	}
+	return asked, gap
+}
