@@ -119,6 +119,8 @@ func (s *Shell) watchFor(c *call, names []string, length time.Duration) (result,
 		seen[i] = client.Seen{Name: name}
 	}
 	s.con.unpaged()
+	c.meter.pause() // the events are the output, and silence between them is normal
+	defer c.meter.resume()
 	v := &documentViewer{}
 	err := s.heap.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
 		text := v.words(&e)

@@ -79,6 +79,8 @@ func (s *Shell) watchKeysFor(c *call, p *keyPrinter, length time.Duration) (resu
 	ctx, cancel := context.WithTimeout(c.ctx, length)
 	defer cancel()
 	s.con.unpaged()
+	c.meter.pause() // the events are the output, and silence between them is normal
+	defer c.meter.resume()
 	for e, err := range s.heap.WatchTable(ctx, p.table, p.options) {
 		if errors.Is(err, context.DeadlineExceeded) && c.ctx.Err() == nil {
 			break
@@ -252,14 +254,17 @@ func (p *keyPrinter) line(e *client.TableEvent) string {
 		}
 		return string(harmlessJSON(append(line, data[1:]...)))
 	case "csv":
-		header, version := "", ""
+		header, version, left := "", "", ""
 		if first {
-			header = "event,key,value,version\n"
+			header = "event,key,value,version,ms_left\n"
 		}
 		if e.Row.Version != 0 {
 			version = plain(e.Row.Version)
 		}
-		return header + strings.Join([]string{e.Kind, csvCell(e.Row.Key), csvCell(string(e.Row.Value)), version}, ",")
+		if e.Row.LeftMS != 0 {
+			left = plain(e.Row.LeftMS)
+		}
+		return header + strings.Join([]string{e.Kind, csvCell(e.Row.Key), csvCell(string(e.Row.Value)), version, left}, ",")
 	}
 	return escape(p.words(e, first), false)
 }

@@ -103,7 +103,9 @@ func (s *Shell) lock(c *call) (result, error) {
 		_ = old.Unlock(ctx)
 		cancel()
 	}
+	defer c.meter.resume()
 	o.Waiting = func(held client.LockInfo) {
+		c.meter.pause() // the note explains the wait
 		s.con.say(grey, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, max(o.Wait, 0)+s.timeout)

@@ -63,7 +63,7 @@ t has 0 keys; changes follow
 {"cmd":"kv","ok":true,"event":"ready","table":"t"}
 {"cmd":"kv","ok":true,"event":"expire","table":"t","key":"b","version":7}
 `,
-		"csv": "event,key,value,version\nreset,,,\nput,'=a",
+		"csv": "event,key,value,version,ms_left\nreset,,,,\nput,'=a\\u001b,\"\"\"x\"\"\",7,30000\nready,,,,\nexpire,b,,7,\n",
 	} {
 		if _, got, _ := runOn(t, f, Options{Output: output, Commands: []string{"kv watch t --for 10ms"}}); !strings.HasPrefix(got, want) {
 			t.Errorf("%s:\n%s\nwant\n%s", output, got, want)
