@@ -2,7 +2,6 @@ package message
 
 import (
 	"encoding/binary"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -40,13 +39,15 @@ func ttlTooLong(ttl string) error {
 	return Errorf(InvalidArgument, "invalid TTL %s: the limit is %.0f h (10 years); omit it if the key should not expire", ttl, MaxTTL.Hours())
 }
 
-// ParseTTL reads a time to live as users write it: a Go duration such as 1h30m, or a whole number of days such as 7d.
+// ParseTTL reads a time to live as users write it: a Go duration such as 1h30m, which may begin with days, as in 7d or 1d12h.
 func ParseTTL(text string) (time.Duration, error) {
 	ttl, err := time.ParseDuration(text)
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		var days uint64
-		days, err = strconv.ParseUint(number, 10, 16)
-		ttl = time.Duration(days) * 24 * time.Hour
+	if number, rest, ok := strings.Cut(text, "d"); ok && strings.Trim(number, "0123456789.") == "" {
+		var days time.Duration // read as hours, because Go has no unit for days
+		if days, err = time.ParseDuration(number + "h"); err == nil {
+			ttl, err = time.ParseDuration("0s" + rest)
+		}
+		ttl = min(days, MaxTTL/24+1)*24 + min(ttl, MaxTTL+1) // the bounds prevent an overflow
 	}
 	switch {
 	case err != nil || ttl < time.Millisecond:

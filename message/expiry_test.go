@@ -9,7 +9,8 @@ import (
 
 func TestParseTTL(t *testing.T) {
 	for text, want := range map[string]time.Duration{"1ms": time.Millisecond, "1.5s": 1500 * time.Millisecond, "1h30m": 90 * time.Minute, "7d": 168 * time.Hour, "3650d": MaxTTL,
-		"": 0, "0": 0, "0s": 0, "0d": 0, "-5s": 0, "-1d": 0, "30": 0, "1us": 0, "d": 0, "1.5d": 0, "3651d": 0, "65535d": 0, "999999999h": 0, "soon": 0} {
+		"1.5d": 36 * time.Hour, "1d12h": 36 * time.Hour, "1d-1h": 0, "1d5": 0, "1h1d": 0, "3650d1s": 0, "999999d": 0,
+		"": 0, "0": 0, "0s": 0, "0d": 0, "-5s": 0, "-1d": 0, "30": 0, "1us": 0, "d": 0, "3651d": 0, "65535d": 0, "999999999h": 0, "soon": 0} {
 		if got, err := ParseTTL(text); got != want || (want == 0) != (CodeOf(err) == InvalidArgument) {
 			t.Errorf("%q: got %v, %v", text, got, err)
 		}

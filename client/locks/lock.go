@@ -86,7 +86,7 @@ func (e lostError) Unwrap() error { return ErrLost }
 
 // Lost returns the error for a token that does not hold its lock.
 func Lost(name string, token uint64) error {
-	return lostError(fmt.Sprintf("token %d does not hold lock %s: the lock has expired, was released, or the heap was restored; nothing was changed; acquire the lock again", token, message.Quote(name)))
+	return lostError(fmt.Sprintf("token %d does not hold lock %s: the token is wrong, the lock has expired or was released, or the heap was restored; nothing was changed; acquire the lock again", token, message.Quote(name)))
 }
 
 func checkName(name string) error { return checkText("lock name", name) }

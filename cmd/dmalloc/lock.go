@@ -27,6 +27,8 @@ const (
 
 	// minCommandTTL leaves time to start a command, and to stop it in two steps.
 	minCommandTTL = time.Second
+
+	lockUsage = "expected a lock name, then --, then a command; for example: dmalloc lock backup -- ./backup.sh"
 )
 
 type lockFlags struct {
@@ -75,6 +77,12 @@ not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the com
 	fl.StringVar(&f.Holder, "holder", "", "the name that others see as the lock's holder (default: HOST:PID)")
 	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting and for releasing, and for an answer after --wait or --no-wait")
 	f.where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if fl.NArg() > 1 { // the command has begun, so the flag is meant for it
+			return usage(lockUsage)
+		}
+		return suggestFlag(cmd, err)
+	})
 	return cmd
 }
 
@@ -82,9 +90,9 @@ func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
 	limited := cmd.Flags().Changed("wait")
 	switch {
 	case cmd.ArgsLenAtDash() != 1 || len(args) < 2:
-		return usage("expected a lock name, then --, then a command; for example: dmalloc lock backup -- ./backup.sh")
+		return usage(lockUsage)
 	case f.TTL < minCommandTTL || f.TTL > client.MaxLockTTL:
-		return usage("invalid --ttl %v: expected %v to %v", f.TTL, minCommandTTL, client.MaxLockTTL)
+		return usage("invalid --ttl %v: expected %v to %.0fh", f.TTL, minCommandTTL, client.MaxLockTTL.Hours())
 	case f.Wait < 0:
 		return usage("invalid --wait %v: expected a duration such as 30s", f.Wait)
 	case f.timeout < time.Millisecond:

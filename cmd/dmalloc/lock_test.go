@@ -81,6 +81,7 @@ func TestLockCommand(t *testing.T) {
 		expectRun(t, exitSignal+9, "", "lock", at, "status", "-n", "--timeout=1m", "--", "sh", "-c", "kill -9 $$")
 		expectRun(t, exitNotFound, "not found", "lock", at, "status", "--", "./no-such-command")
 		expectRun(t, exitUsage, "then --", "lock", at, "status", "true")
+		expectRun(t, exitUsage, "then --", "lock", at, "status", "ls", "-d", "/")
 		expectRun(t, exitUsage, "invalid lock name", "lock", at, "", "--", "true")
 	})
 

@@ -17,7 +17,7 @@ const (
 var requiredSamples = map[string]string{
 	"address": sampleAddress, "node": "0", "mode": `"r"`, "every_ms": "3600000", "keep": "24", "fault": `"slow 0 1 50ms"`, "job": `"sum"`,
 	"addresses": `[1]`, "keys": `"text"`, "type": `"any"`, "table": `"accounts"`, "key": `"alice"`, "value": `{"balance": 100}`,
-	"documents": `["todo/groceries"]`,
+	"documents": `["todo/groceries"]`, "token": `"100"`,
 }
 
 // optionalSamples has the optional fields that examples show. The others are left out, because many exclude each other.
