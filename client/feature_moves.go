@@ -7,9 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// BeginMove records a planned move of a table's slots in the directory.
-func (f ForNodes) BeginMove(ctx context.Context, t *message.Table, slots []int, to message.CompanyID) error {
-	return relocate.Begin(ctx, &f.h.keys, t, slots, to)
+// BeginMove records a move of a table's slots that was planned with the directory d.
+func (f ForNodes) BeginMove(ctx context.Context, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
+	return relocate.Begin(ctx, &f.h.keys, d, t, slots, to)
 }
 
 // FinishMove completes the move that a table has in progress, if any.

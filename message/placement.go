@@ -41,6 +41,17 @@ type TableMove struct {
 	// Generations is the sum of both companies' generations, as the mover saw them before it started. A restore or a recovery may
 	// have undone its work since.
 	Generations uint64 `json:"generations"`
+	// After, for the first step, is the Directory.MovesBegun that the move was planned with. Two moves that were planned at the same
+	// time would both count on the free space of the emptiest company.
+	After *uint64 `json:"after,omitempty"`
+}
+
+// MovesBegun returns the number of moves that all existing tables have begun.
+func (d *Directory) MovesBegun() (n uint64) {
+	for i := range d.Tables {
+		n += d.Tables[i].Moves
+	}
+	return n
 }
 
 // Reach returns the number of companies, including the directory, that may hold keys of the table: they are 1 to Reach()-1.

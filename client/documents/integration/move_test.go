@@ -152,7 +152,7 @@ func (m mover) testAbandoned(ctx context.Context, t *testing.T, ns string) {
 		}
 	}
 	x := m.table(ctx, t, ns)
-	if err := m.Heap().BeginMove(ctx, x, x.SlotsOf(1), 2); err != nil {
+	if err := m.begin(ctx, x); err != nil {
 		t.Fatal(err)
 	}
 	m.Wait("the end of the move", func() bool { return m.table(ctx, t, ns).SlotsOf(1) == nil })
@@ -169,7 +169,7 @@ func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
 	}
 	snap()
 	x := m.table(ctx, t, ns)
-	if err := m.Heap().BeginMove(ctx, x, x.SlotsOf(1), 2); err != nil {
+	if err := m.begin(ctx, x); err != nil {
 		t.Fatal(err)
 	}
 	snap()
@@ -222,4 +222,17 @@ func TestRecoveryAfterMove(t *testing.T) {
 	})
 	c.WaitRows(c.Nodes[0], inFirst, "[[0]]")
 	m.expect(ctx, t, "todo", "second")
+}
+
+// begin records a move of all slots of company 1 to company 2. It plans again if a parallel test has begun a move meanwhile.
+func (m mover) begin(ctx context.Context, x *message.Table) error {
+	for {
+		d, err := m.Heap().Decided(ctx)
+		if err == nil {
+			err = m.Heap().BeginMove(ctx, d, x, x.SlotsOf(1), 2)
+		}
+		if message.CodeOf(err) != message.Stale || d.Table(x.Name).Moves != x.Moves {
+			return err
+		}
+	}
 }

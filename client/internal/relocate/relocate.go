@@ -45,11 +45,8 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 		if first < 0 {
 			return nil
 		}
-		if err := awaitCapacity(ctx, st, to); err != nil {
-			return err
-		}
 		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return s.SlotOwner(slot) != s.SlotOwner(slots[first]) })
-		if err := Begin(ctx, st, &s.Table, batch, to); err != nil && message.CodeOf(err) != message.Stale {
+		if err := Begin(ctx, st, d, &s.Table, batch, to); err != nil && message.CodeOf(err) != message.Stale {
 			return err
 		}
 	}
@@ -74,17 +71,20 @@ func awaitCapacity(ctx context.Context, st *kv.Store, id message.CompanyID) erro
 	}
 }
 
-// Begin records a move of slots, which must be ascending and in one company. It fails with Stale if the table has had
-// another move since t was read.
-func Begin(ctx context.Context, st *kv.Store, t *message.Table, slots []int, to message.CompanyID) error {
+// Begin records a move of slots, which must be ascending and in one company. It fails with Stale if any table has begun
+// a move since d, the directory that t is from.
+func Begin(ctx context.Context, st *kv.Store, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	if err := awaitCapacity(ctx, st, to); err != nil {
 		return err
 	}
 	move := message.SlotMove{ID: t.Moves + 1, From: t.SlotOwner(slots[0]), To: to}
 	for _, slot := range slots {
 		move.Slots = append(move.Slots, uint16(slot))
 	}
-	return step(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move})
+	return step(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move, After: new(d.MovesBegun())})
 }
 
 // Finish completes the move that a table has in progress, if any. If the target has no space, it moves the keys back and

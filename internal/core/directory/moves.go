@@ -27,6 +27,9 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 		return refuse(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(said.Name))
 	}
 	if step == message.MoveBegin {
+		if said.After != nil && *said.After != d.MovesBegun() {
+			return refuse(message.Stale, "another move began after this move of table %s was planned; plan it again", t.Name)
+		}
 		return beginMove(d, t, said.Move)
 	}
 	if !t.Move.Equal(&said.Move) || said.Generations != d.Company(t.Move.From).Generation+d.Company(t.Move.To).Generation {

@@ -112,3 +112,18 @@ func TestRestoreOfMovedTables(t *testing.T) {
 		t.Error("the restore has lost the move")
 	}
 }
+
+// Two leaders plan moves of different tables into the same free space.
+func TestMovesPlannedAtTheSameTime(t *testing.T) {
+	s := withTable(t)
+	want(t, apply(t, s, tabling(message.TABLEADD, "b", "text", `"int"`)), message.Done)
+	begin := func(name string, after uint64) *message.Message {
+		move := message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0}}
+		m := describing(message.TABLEMOVE, message.TableMove{Name: name, ID: s.Current().Table(name).ID, Move: move, After: &after})
+		m.Value = message.MoveBegin
+		return m
+	}
+	want(t, apply(t, s, begin("a", 0)), message.Done)
+	want(t, apply(t, s, begin("b", 0)), message.Stale)
+	want(t, apply(t, s, begin("b", 1)), message.Done)
+}

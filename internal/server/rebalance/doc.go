@@ -7,6 +7,7 @@
 //	REBALANCE1  A leader reviews its company only when the placement, the capacities or its own usage have changed, or when it
 //	            has work left. An idle cluster therefore sends no message for this service.
 //	REBALANCE2  A move begins only while no other is in progress, unless that one has made the others wait for a minute.
+//	            Of two moves that were planned at the same time, the directory accepts only the first.
 //	REBALANCE3  The service does nothing in a cluster whose format is older than 6.
 //
 // One goroutine per node does all the work. Next: package balance, and the mover in package client/internal/kv.

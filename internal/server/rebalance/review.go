@@ -63,7 +63,9 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	if now, err := s.host.Heap().Decided(ctx); err != nil || layoutOf(now) != layoutOf(d) {
 		return true, err
 	}
-	if err := s.host.Heap().BeginMove(ctx, m.Table, m.Slots, m.To); err != nil {
+	if err := s.host.Heap().BeginMove(ctx, d, m.Table, m.Slots, m.To); message.CodeOf(err) == message.Stale {
+		return true, nil // another leader was first
+	} else if err != nil {
 		return true, err
 	}
 	return s.finish(m.Table.Name)

@@ -98,13 +98,13 @@ type layout struct {
 }
 
 func layoutOf(d *message.Directory) layout {
-	l := layout{companies: len(d.Companies)}
+	l := layout{companies: len(d.Companies), moves: d.MovesBegun()}
 	for i := range d.Companies {
 		l.capacity += d.Companies[i].Capacity
 		l.generations += d.Companies[i].Generation
 	}
 	for i := range d.Tables {
-		if l.moves += d.Tables[i].Moves; d.Tables[i].Move != nil {
+		if d.Tables[i].Move != nil {
 			l.moving++
 		}
 	}
