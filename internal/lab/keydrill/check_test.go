@@ -108,6 +108,8 @@ func TestWatch(t *testing.T) {
 	}{
 		{"correct", []event{set("e/a", 1, 10), set("e/a", 1, 10), gone("e/a", 5*sec), set("e/a", 2, 20), set(mobileKey(0), 9, 3), gone(mobileKey(0), sec)}, ""},
 		{"a skipped put expires", []event{set("e/b", 3, 11), gone("e/b", 7*sec)}, ""},
+		{"a resumed watcher hears of one removal twice", []event{gone("e/b", 7*sec), gone("e/b", 8*sec)}, ""},
+		{"an unseen key expires early", []event{gone("e/b", 6*sec)}, "is gone"},
 		{"a skipped put expires early", []event{set("e/b", 3, 11), gone("e/b", 6*sec)}, "is gone"},
 		{"gone before its removal", []event{set("e/a", 1, 10), gone("e/a", 4*sec)}, "is gone"},
 		{"an old removal arrives late", []event{set("e/a", 2, 20), gone("e/a", 7*sec)}, "is gone"},

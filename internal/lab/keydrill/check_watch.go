@@ -19,13 +19,19 @@ func checkWatch(watcher string, events []event, puts []*put, clocks skews) (foun
 	}
 	last := map[string]event{} // the latest put of each key, marked gone after a removal
 	for _, e := range events {
-		before, seen := last[e.key]
+		before := last[e.key]
 		expiring := strings.HasPrefix(e.key, expiringPrefix)
 		if e.gone {
-			// A watcher may skip states, so a later put that it never saw can explain the removal.
-			explained := slices.ContainsFunc(since[before.value], func(p *put) bool { return p.removal <= e.at || p.mayExpireBy(e.at, clocks) })
-			if permanent(e.key) || expiring && seen && !explained {
-				found.add(CheckWatch, "%s was told at %s that key %s is gone, but it was neither removed nor due to expire", watcher, at(e.at), e.key)
+			// A watcher may skip states, so a later put that it never saw can explain the removal. A resumed one may also hear of a
+			// removal, even repeatedly, without having seen any put.
+			candidates := since[before.value]
+			if before.version == 0 {
+				candidates = byKey[e.key]
+			}
+			explained := slices.ContainsFunc(candidates, func(p *put) bool { return p.removal <= e.at || p.mayExpireBy(e.at, clocks) })
+			if permanent(e.key) || expiring && !explained {
+				found.add(CheckWatch, "%s was told at %s that key %s is gone, but it was neither removed nor due to expire; the last version it saw was %d",
+					watcher, at(e.at), e.key, before.version)
 			}
 			before.gone = true
 			last[e.key] = before
