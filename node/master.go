@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,8 @@ type master struct {
 
 	mu    sync.Mutex
 	given map[message.CompanyID]uint64 // companies that a user has had this node give away, and the term in which it led them
+	// asking cancels the latest request for each company. A request repeats until it sees this node lead, so it could undo a gift.
+	asking map[message.CompanyID]context.CancelFunc
 }
 
 // take is when this node last asked for a company, and how long it waits before it does so again.
@@ -55,6 +58,21 @@ func (m *master) give(company message.CompanyID, term uint64) {
 		m.given = map[message.CompanyID]uint64{}
 	}
 	m.given[company] = term
+	if cancel := m.asking[company]; cancel != nil {
+		cancel()
+	}
+}
+
+// ask registers a request for a company. It returns false if a user has given the company away.
+func (m *master) ask(company message.CompanyID, cancel context.CancelFunc) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.asking == nil {
+		m.asking = map[message.CompanyID]context.CancelFunc{}
+	}
+	m.asking[company] = cancel
+	_, given := m.given[company]
+	return !given
 }
 
 // gave says whether a user has given a company to others. Who leads it in a later term has got it back.
@@ -112,10 +130,10 @@ func (n *Node) takeAll(d *message.Directory, due []*owner.Replica) {
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(n.ctx, takeTime)
 			defer cancel()
-			if leader, _, known := r.Leader(); !known || !n.readyToTake(ctx, d.Company(r.ID), leader) {
+			if leader, _, known := r.Leader(); !known || !n.master.ask(r.ID, cancel) || !n.readyToTake(ctx, d.Company(r.ID), leader) {
 				return // at one of the next ticks
 			}
-			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && n.ctx.Err() == nil {
+			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 				n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
 			}
 		})
