@@ -1,6 +1,14 @@
 package platform
 
-import "errors"
+import (
+	"errors"
+	"time"
+
+	"golang.org/x/sys/windows"
+)
+
+// Uptime returns the time since the machine started, including the time for which it was suspended. It advances in steps of about 16 ms.
+func Uptime() time.Duration { return windows.DurationSinceBoot() }
 
 // CanWriteNow reports whether WriteNow is implemented. Go's sockets on Windows use overlapped I/O, which has no such write.
 const CanWriteNow = false
