@@ -438,7 +438,8 @@
 //	                                               the name goes, if it stands for that address or the address is 0
 //	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); to drop one, its name and id do
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
-//	                                               1 ends it, 2 cancels it
+//	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other
+//	                                               move has begun since it was planned
 //	94  MASTER           value, size               to company 0. Node value leads all companies that it owns, whenever it is
 //	                                               there; size 1: no node does
 //	81  UPGRADE          value                     to company 0. The cluster keeps format value from now on. If it has
