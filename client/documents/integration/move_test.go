@@ -19,8 +19,12 @@ type mover struct {
 	heap *client.Heap
 }
 
+func (m mover) directory(ctx context.Context, t *testing.T) *message.Directory {
+	return testcluster.Must[*message.Directory](t)(m.heap.Decided(ctx))
+}
+
 func (m mover) table(ctx context.Context, t *testing.T, ns string) *message.Table {
-	return testcluster.Must[*message.Directory](t)(m.heap.Decided(ctx)).Table(ns)
+	return m.directory(ctx, t).Table(ns)
 }
 
 // moveAll moves a whole namespace into one company, through another client than the one that uses it.
@@ -67,7 +71,7 @@ func TestNamespacesMove(t *testing.T) {
 		run  func(ctx context.Context, t *testing.T, ns string)
 	}{
 		{"cluster", m.testWatchers}, {"live", m.testWatchers}, {"readonly", m.testReadOnly}, {"mirrored", m.testMirror},
-		{"recreated", m.testRecreated}, {"abandoned", m.testAbandoned}, {"restored", m.testSnapshots},
+		{"recreated", m.testRecreated}, {"abandoned", m.testAbandoned}, {"restored", m.testSnapshots}, {"stale", m.testStalePlan},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -151,8 +155,7 @@ func (m mover) testAbandoned(ctx context.Context, t *testing.T, ns string) {
 			t.Errorf("slot %d to company %d: %v", bad[0], bad[1], err)
 		}
 	}
-	x := m.table(ctx, t, ns)
-	if err := m.begin(ctx, x); err != nil {
+	if err := m.begin(ctx, m.directory(ctx, t), ns); err != nil {
 		t.Fatal(err)
 	}
 	m.Wait("the end of the move", func() bool { return m.table(ctx, t, ns).SlotsOf(1) == nil })
@@ -168,8 +171,7 @@ func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
 		all = append(all, testcluster.Must[*client.Past](t)(m.heap.Past(ctx, s.ID)))
 	}
 	snap()
-	x := m.table(ctx, t, ns)
-	if err := m.begin(ctx, x); err != nil {
+	if err := m.begin(ctx, m.directory(ctx, t), ns); err != nil {
 		t.Fatal(err)
 	}
 	snap()
@@ -224,15 +226,26 @@ func TestRecoveryAfterMove(t *testing.T) {
 	m.expect(ctx, t, "todo", "second")
 }
 
-// begin records a move of all slots of company 1 to company 2. It plans again if a parallel test has begun a move meanwhile.
-func (m mover) begin(ctx context.Context, x *message.Table) error {
-	for {
-		d, err := m.Heap().Decided(ctx)
-		if err == nil {
-			err = m.Heap().BeginMove(ctx, d, x, x.SlotsOf(1), 2)
+// begin records a move of all slots of company 1 to company 2, as planned with the directory d.
+func (m mover) begin(ctx context.Context, d *message.Directory, ns string) error {
+	x := d.Table(ns)
+	return m.Heap().BeginMove(ctx, d, x, x.SlotsOf(1), 2)
+}
+
+// A move is refused if another namespace has begun one since it was planned, or if it is repeated after a lost reply.
+func (m mover) testStalePlan(ctx context.Context, t *testing.T, ns string) {
+	m.fill(ctx, t, ns, message.Pager{})
+	m.fill(ctx, t, ns+"-other", message.Pager{})
+	planned := m.directory(ctx, t)
+	if err := m.begin(ctx, planned, ns); err != nil {
+		t.Fatal(err)
+	}
+	for name, moves := range map[string]uint64{ns: 1, ns + "-other": 0} {
+		if err := m.begin(ctx, planned, name); message.CodeOf(err) != message.Stale {
+			t.Errorf("a move of %s with the old plan: %v; want Stale", name, err)
 		}
-		if message.CodeOf(err) != message.Stale || d.Table(x.Name).Moves != x.Moves {
-			return err
+		if got := m.table(ctx, t, name).Moves; got != moves {
+			t.Errorf("%s has begun %d moves; want %d", name, got, moves)
 		}
 	}
 }
