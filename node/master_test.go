@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -22,5 +23,30 @@ func TestMasterAsksLessOften(t *testing.T) {
 	}
 	if _, yes := x.next(now.Add(time.Hour)); !yes {
 		t.Error("it never asks again")
+	}
+}
+
+// The master's own request must not undo a user's transfer, whichever of them comes first.
+func TestTransferStopsTheMastersRequest(t *testing.T) {
+	var m master
+	pending, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	other, cancelOther := context.WithCancel(t.Context())
+	defer cancelOther()
+	if !m.ask(1, cancel) || !m.ask(2, cancelOther) {
+		t.Fatal("a request was refused before any transfer")
+	}
+	m.give(1, 7)
+	if pending.Err() == nil {
+		t.Error("the transfer did not cancel the pending request")
+	}
+	if other.Err() != nil {
+		t.Error("the transfer cancelled the request for another company")
+	}
+	if m.ask(1, cancel) {
+		t.Error("a request was allowed after the transfer")
+	}
+	if m.gave(1, true, 8) || !m.ask(1, cancel) {
+		t.Error("requests are still refused after the master has led again")
 	}
 }
