@@ -3,6 +3,7 @@
 package node
 
 import (
+	"slices"
 	"testing"
 
 	"dmalloc/client"
@@ -16,7 +17,8 @@ func init() {
 
 // The other bugs of owners, holders and clients need real processes to show; cmd/dmalloc has them.
 func TestPlantedBugsFail(t *testing.T) {
-	planted.Fail(t, []string{"hasty-all", "loose-restore"}, []planted.Bug{
+	ofClients := slices.DeleteFunc(client.Plants(), func(name string) bool { return name == "unchecked-token" })
+	planted.Fail(t, append(ofClients, "hasty-all"), []planted.Bug{
 		{Name: "hasty-all", Test: "TestAcksAll"},
 		{Name: "loose-restore", Test: "TestRestore"},
 	})
