@@ -42,7 +42,8 @@ func ParseAddress(text string) (string, error) {
 	strange := func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_", r))
 	}
-	if err != nil || notIP != nil && strings.ContainsFunc(host, strange) {
+	// An IPv6 zone may be any text, but with a bracket in it the result could not be split again.
+	if err != nil || strings.ContainsAny(host, "[]") || notIP != nil && strings.ContainsFunc(host, strange) {
 		return "", message.Errorf(message.InvalidArgument, "invalid address %s: expected HOST:PORT, such as alpha:%d", message.Quote(text), cluster.UsualPort)
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil

@@ -20,6 +20,8 @@ func TestParsePeers(t *testing.T) {
 		"0.0.0.0:7000":           "specify a host",
 		"http://a:8000":          "expected HOST:PORT",
 		"a:7000;b:7000":          "expected HOST:PORT",
+		"fe80::1%eth0":           "[fe80::1%eth0]:7000",
+		"::%]7":                  "expected HOST:PORT",
 		"a:70000":                "expected HOST:PORT",
 	} {
 		peers, err := ParsePeers(given)
@@ -32,6 +34,7 @@ func TestParsePeers(t *testing.T) {
 // Nodes compare their lists as text, so the canonical form must be stable.
 func FuzzParsePeers(f *testing.F) {
 	f.Add("b:7000, A [::1]:1,10.0.0.1")
+	f.Add("::%]7")
 	f.Fuzz(func(t *testing.T, text string) {
 		peers, err := ParsePeers(text)
 		if err != nil {
