@@ -24,6 +24,8 @@ var someItems = []Item{
 	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), Version: 812},
 	{Kind: DropKey, Key: []byte("k"), Version: 812, Deadline: 1e12},
 	{Kind: ExtendKey, Key: []byte("k"), TTL: 1},
+	{Kind: CheckKey, Key: []byte("k"), Value: 3, Route: 1},
+	{Kind: MoveKeys, Key: []byte("a"), Last: []byte("b"), Value: 1},
 }
 
 func encodeItems(all []Item) (b []byte) {
@@ -71,13 +73,16 @@ func TestItems(t *testing.T) {
 func FuzzItems(f *testing.F) {
 	for i := range someItems {
 		f.Add(encodeItems(someItems[:i+1]))
+		f.Add(encodeItems(someItems[i : i+1])) // alone, so that an earlier item does not decide NeedsFormat6
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		all, err := ParseItems(b)
 		if err == nil && !bytes.Equal(encodeItems(all), b) {
 			t.Errorf("%x is written as %x", b, encodeItems(all))
 		}
-		want := slices.ContainsFunc(all, func(x Item) bool { return x.TTL != 0 || x.Version != 0 || x.Deadline != 0 })
+		want := slices.ContainsFunc(all, func(x Item) bool {
+			return x.TTL != 0 || x.Version != 0 || x.Deadline != 0 || x.Route != 0 || x.Kind == MoveKeys
+		})
 		if got := (&Message{Op: CHANGE, Data: b}).NeedsFormat6(); err == nil && got != want {
 			t.Errorf("%x: NeedsFormat6 is %v", b, got)
 		}
