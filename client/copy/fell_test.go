@@ -8,7 +8,39 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/document"
 )
+
+// log returns the documents as they are now, for a later call of fall.
+func (h *hub) log() map[string]held {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.docs)
+}
+
+// fall loses every change since the documents were logged, as the crash of a leader does.
+func (h *hub) fall(logged map[string]held) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.version += 100
+	h.lost = map[string][2]uint64{}
+	for key, x := range logged {
+		h.lost[key] = [2]uint64{x.version, h.version}
+		h.docs[key] = held{h.version, x.stored}
+	}
+	h.falls++
+	h.move()
+}
+
+// setSig inserts or replaces an entry.
+func setSig(t *testing.T, c *Copy, name, id, sig string) {
+	t.Helper()
+	if err := c.Edit(name, func(d *client.Document) *client.Document {
+		return d.InsertID(client.DocumentEntry{ID: id, Sig: sig}).Edit(client.DocumentEntry{ID: id, Sig: sig})
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // A leader of live documents dies, and with it the edits of the last second, though they were acknowledged. The copy makes them again, unless
 // others have changed the same entries since: then it tells. COPY6
@@ -16,47 +48,26 @@ func TestFellBack(t *testing.T) {
 	const name = "cursors/ann"
 	h := newHub()
 	a, heard := open(t, h)
-	set := func(c *Copy, id, sig string) {
-		t.Helper()
-		if err := c.Edit(name, func(d *client.Document) *client.Document {
-			return d.InsertID(client.DocumentEntry{ID: id, Sig: sig}).Edit(client.DocumentEntry{ID: id, Sig: sig})
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, id := range []string{"at", "page", "zoom"} {
-		set(a, id, id+"1")
+		setSig(t, a, name, id, id+"1")
 	}
 	sync1(t, a)
-	log := func() map[string]held {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return maps.Clone(h.docs)
-	}
-	logged := log()
-	set(a, "at", "at2") // what is lost
-	set(a, "new", "new1")
-	set(a, "page", "page2")
+	logged := h.log()
+	setSig(t, a, name, "at", "at2") // what is lost
+	setSig(t, a, name, "new", "new1")
+	setSig(t, a, name, "page", "page2")
 	if err := a.Edit(name, func(d *client.Document) *client.Document { return d.Delete("zoom") }); err != nil {
 		t.Fatal(err)
 	}
 	sync1(t, a)
-	fall := func(logged map[string]held) {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.version += 100
-		h.lost = map[string][2]uint64{}
-		for key, x := range logged {
-			h.lost[key] = [2]uint64{x.version, h.version}
-			h.docs[key] = held{h.version, x.stored}
-		}
-		h.falls++
-	}
-	fall(logged)
-	edit := client.DocumentEdit{ID: "b", Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: client.DocumentEntry{ID: "page", Sig: "others"}}}}
-	if _, err := h.EditDocument(t.Context(), name, &edit, client.AnyVersion); err != nil {
+	// Another client's edit is part of the surviving state, so that the copy cannot reapply its own edits first.
+	edit := client.DocumentEdit{ID: "b", Of: "ann", Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: client.DocumentEntry{ID: "page", Sig: "others"}}}}
+	surviving, _, err := document.Merge(logged[name].stored, logged[name].version, document.AppendEdit(nil, &edit))
+	if err != nil {
 		t.Fatal(err)
 	}
+	logged[name] = held{logged[name].version, surviving}
+	h.fall(logged)
 	if e := heard.wait(t, Lost, name); len(e.Loss.Met) != 1 || e.Loss.Met[0].Change.Entry.Sig != "page2" || e.Loss.Met[0].Entry.Sig != "others" || !e.Loss.Met[0].Refused {
 		t.Errorf("told: %+v", e.Loss)
 	}
@@ -73,15 +84,15 @@ func TestFellBack(t *testing.T) {
 	// The copy learns of it from the stream that is open, or from the next one.
 	for _, disconnect := range []bool{false, true} {
 		sig := fmt.Sprint("at-", disconnect)
-		logged = log()
-		set(a, "at", sig)
+		logged = h.log()
+		setSig(t, a, name, "at", sig)
 		sync1(t, a)
 		if disconnect {
 			h.set(true)
 			heard.wait(t, Offline, "")
 		}
-		fall(logged)
-		h.set(false) // wakes the watchers
+		h.fall(logged)
+		h.set(false)
 		for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != sig; sync1(t, a) {
 			if time.Now().After(deadline) {
 				t.Fatalf("the lost edit %s was not repeated", sig)
@@ -90,5 +101,34 @@ func TestFellBack(t *testing.T) {
 		if kinds := heard.kinds(); slices.Contains(kinds, string(Lost)) {
 			t.Errorf("told: %v", kinds)
 		}
+	}
+}
+
+// Two successive streams can report the same loss. The second report must not undo the edit that the copy has reapplied,
+// because the next edit would then conflict with it.
+func TestFellBackReportedTwice(t *testing.T) {
+	const name = "cursors/ann"
+	h := newHub()
+	a, heard := open(t, h)
+	setSig(t, a, name, "at", "logged")
+	sync1(t, a)
+	logged, surviving := h.log(), h.read(t, name)
+	setSig(t, a, name, "at", "lost")
+	sync1(t, a)
+	h.fall(logged)
+	lost := h.lost[name]
+	for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != "lost"; sync1(t, a) {
+		if time.Now().After(deadline) {
+			t.Fatal("the lost edit was not repeated")
+		}
+	}
+	sync1(t, a)
+	h.set(true)
+	heard.wait(t, Offline, "")
+
+	a.hearOne(said{DocumentEvent: client.DocumentEvent{Name: name, Kind: "fell_back", From: lost[0], Rev: lost[1]}})
+	a.hearOne(said{DocumentEvent: client.DocumentEvent{Name: name, Kind: "document", Rev: lost[1], Document: surviving, Fresh: true}})
+	if d, err := a.Document(name); err != nil || d.Entries[0].Sig != "lost" {
+		t.Errorf("after the second report, the copy shows %+v, %v", d, err)
 	}
 }

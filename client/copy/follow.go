@@ -324,6 +324,9 @@ func (c *Copy) hearOne(e said) {
 	}
 	err := c.step(e.Name, false, func(x *offline.Copy) (*offline.Step, error) {
 		if e.Kind == "fell_back" {
+			if x.Rev >= e.Rev { // an earlier stream has reported the same loss, and the copy has recovered from it
+				return nil, nil
+			}
 			c.fall(e.Name, x, e.From, e.Rev)
 		} else if e.Document != nil && !e.Fresh && c.fell(e.Name) { // it may have what is lost
 			return nil, nil
