@@ -117,18 +117,20 @@ func TestRelayOrder(t *testing.T) {
 
 // A refusal by the launcher itself is not retried through other nodes.
 func TestLauncherRefusalIsFinal(t *testing.T) {
-	control, p := newRelayed(t, nil)
-	if err := control.Kill(withTimeout(t, 10*time.Second), 0); err != nil {
-		t.Fatal(err)
-	}
-	err := control.Kill(withTimeout(t, 10*time.Second), 0)
-	if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "itself refuses") || p.takeAsked() != "1 1" {
-		t.Error(err)
-	}
-	nodes, err := control.States(withTimeout(t, 10*time.Second))
-	if err != nil || len(nodes) != 1 || nodes[0].State != "paused" {
-		t.Errorf("%v, %v", nodes, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		control, p := newRelayed(t, nil)
+		if err := control.Kill(withTimeout(t, 10*time.Second), 0); err != nil {
+			t.Fatal(err)
+		}
+		err := control.Kill(withTimeout(t, 10*time.Second), 0)
+		if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "itself refuses") || p.takeAsked() != "1 1" {
+			t.Error(err)
+		}
+		nodes, err := control.States(withTimeout(t, 10*time.Second))
+		if err != nil || len(nodes) != 1 || nodes[0].State != "paused" {
+			t.Errorf("%v, %v", nodes, err)
+		}
+	})
 }
 
 func TestLauncherUnreachable(t *testing.T) {
