@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -106,29 +107,48 @@ func TestFellBack(t *testing.T) {
 
 // Two successive streams can report the same loss. The second report must not undo the edit that the copy has reapplied,
 // because the next edit would then conflict with it.
-func TestFellBackReportedTwice(t *testing.T) {
+func TestFellBackReportedTwice(t *testing.T) { synctest.Test(t, testFellBackReportedTwice) }
+
+func testFellBackReportedTwice(t *testing.T) {
 	const name = "cursors/ann"
 	h := newHub()
 	a, heard := open(t, h)
+	report := func(events ...client.DocumentEvent) {
+		synctest.Wait() // events must not overtake those that the last stream has queued
+		for _, e := range events {
+			a.hearOne(said{DocumentEvent: e})
+		}
+	}
 	setSig(t, a, name, "at", "logged")
 	sync1(t, a)
 	logged, surviving := h.log(), h.read(t, name)
 	setSig(t, a, name, "at", "lost")
 	sync1(t, a)
+	h.set(true)
+	heard.wait(t, Offline, "")
 	h.fall(logged)
 	lost := h.lost[name]
-	for deadline := time.Now().Add(20 * time.Second); h.read(t, name).Entries[0].Sig != "lost"; sync1(t, a) {
-		if time.Now().After(deadline) {
-			t.Fatal("the lost edit was not repeated")
-		}
+	fell := client.DocumentEvent{Name: name, Kind: "fell_back", From: lost[0], Rev: lost[1]}
+	survivor := client.DocumentEvent{Name: name, Kind: "document", Rev: lost[1], Document: surviving, Fresh: true}
+	report(fell, survivor)
+
+	report(fell) // before the reapplied edit is sent
+	if !a.find(name).Ready() {
+		t.Error("the second report holds back the reapplied edit")
 	}
+	h.set(false)
 	sync1(t, a)
 	h.set(true)
 	heard.wait(t, Offline, "")
 
-	a.hearOne(said{DocumentEvent: client.DocumentEvent{Name: name, Kind: "fell_back", From: lost[0], Rev: lost[1]}})
-	a.hearOne(said{DocumentEvent: client.DocumentEvent{Name: name, Kind: "document", Rev: lost[1], Document: surviving, Fresh: true}})
+	report(fell, survivor) // after it is saved
 	if d, err := a.Document(name); err != nil || d.Entries[0].Sig != "lost" {
-		t.Errorf("after the second report, the copy shows %+v, %v", d, err)
+		t.Errorf("after the third report, the copy shows %+v, %v", d, err)
+	}
+	setSig(t, a, name, "at", "next")
+	h.set(false)
+	sync1(t, a)
+	if got := h.read(t, name).Entries[0].Sig; got != "next" {
+		t.Errorf("after the next edit, the cluster has %s", got)
 	}
 }
