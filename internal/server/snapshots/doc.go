@@ -15,7 +15,8 @@
 // reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
-//	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed.
+//	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed,
+//	            and not if it was stored again since the collector selected it.
 //	SNAPSHOTS3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
 //	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
 //

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/client"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -58,4 +60,48 @@ func (s *Service) holdQuerySlots() (release func()) {
 			<-got
 		}
 	}
+}
+
+// pausedHost has a store of its own, and calls beforeRead when the service is about to read the directory.
+type pausedHost struct {
+	service.Host
+	dir        string
+	beforeRead func()
+}
+
+func (h *pausedHost) Dir() string { return h.dir }
+
+func (h *pausedHost) Heap() *client.Heap {
+	h.beforeRead()
+	return h.Host.Heap()
+}
+
+// SurvivesCollection stores an unlisted snapshot in a new store and collects garbage. If storeAgain is set, the snapshot
+// is stored again and listed after the collector has selected it, too late for the collector's read of the directory.
+func (s *Service) SurvivesCollection(t *testing.T, manifest []byte, storeAgain bool) bool {
+	t.Helper()
+	id := manifestChunk(manifest).Name().String()
+	host := &pausedHost{Host: s.host, dir: t.TempDir()}
+	fresh := New(host, s.cfg)
+	defer fresh.close()
+	store := func() {
+		if _, err := fresh.commitSnapshot(t.Context(), manifest, 0, 0); err != nil {
+			t.Fatal(err)
+		}
+		fresh.learn(&message.Directory{Snapshots: []message.Snapshot{{ID: id}}})
+	}
+	store()
+	host.beforeRead = func() {
+		if storeAgain {
+			store()
+		}
+	}
+	if err := fresh.collectGarbage(fresh.opened, s.host.Directory()); err != nil {
+		t.Fatal(err)
+	}
+	_, found, err := fresh.opened.Label(snapshotPrefix + id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
 }

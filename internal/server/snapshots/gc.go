@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dmalloc/internal/server/store"
@@ -85,9 +86,9 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	if err := s.reconcileSeeds(st, d, labels); err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l store.Label) bool {
-		return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) || s.isProtected(l.Name)
-	})
+	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) })
+	removals := s.planRemovals(labels) // before the check for protection, so that no new upload escapes both
+	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return s.isProtected(l.Name) })
 	if len(labels) == 0 {
 		return nil
 	}
@@ -99,12 +100,26 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	}
 	for _, l := range labels {
 		if extra(d)(l) {
-			if _, err := st.Remove(l.Name); err != nil {
-				return err
-			}
+			removals[l.Name].Do(func() { _, err = st.Remove(l.Name) })
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// planRemovals records the labels that a garbage collection may delete. A removed snapshot can be loaded again under the
+// same label meanwhile, and the collector's read of the directory would not show that.
+func (s *Service) planRemovals(labels []store.Label) map[string]*sync.Once {
+	removals := make(map[string]*sync.Once, len(labels))
+	for _, l := range labels {
+		removals[l.Name] = new(sync.Once)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removals = removals
+	return removals
 }
 
 // isProtected reports whether a label is recent enough that its snapshot may still be listed.
@@ -119,9 +134,14 @@ func (s *Service) isProtected(label string) bool {
 	return known
 }
 
-// protectLabel keeps a label from garbage collection for cutTTL, or until its snapshot is listed.
+// protectLabel keeps a label from garbage collection for cutTTL, or until its snapshot is listed. It cancels a planned
+// removal of the label, or waits for one that has begun, so the caller can then write the label.
 func (s *Service) protectLabel(label string) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.recent[label] = time.Now()
+	removal := s.removals[label]
+	s.mu.Unlock()
+	if removal != nil {
+		removal.Do(func() {})
+	}
 }

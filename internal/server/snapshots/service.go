@@ -29,6 +29,9 @@ type Service struct {
 	results map[cutID]*cutResult
 	// recent holds the creation times of labels that this process made, and protects them until their snapshot is listed.
 	recent map[string]time.Time
+	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
+	// protectLabel uses a label's Once first decides whether it is deleted.
+	removals map[string]*sync.Once
 
 	previous map[message.CompanyID]*company.Drawn // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
