@@ -419,7 +419,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return message.Errorf(message.CodeOf(ctx.Err()), "snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
+			return rpc.Expired(ctx, "waiting for copies", fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending))
 		}
 	}
 }
