@@ -16,9 +16,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/testing/allocs"
+	"dmalloc/internal/testing/linear"
 	"dmalloc/internal/testing/slow"
-
-	"github.com/anishathalye/porcupine"
 
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/quorum"
@@ -309,79 +308,45 @@ func TestRegisterSparesReplicas(t *testing.T) {
 	}
 }
 
-// regCall is one operation of a history of registers.
-type regCall struct {
-	key   int
-	write bool
-	value string
-}
-
-var regModel = porcupine.Model{
-	Partition: func(history []porcupine.Operation) (all [][]porcupine.Operation) {
-		parts := map[int][]porcupine.Operation{}
-		for _, o := range history {
-			k := o.Input.(regCall).key
-			parts[k] = append(parts[k], o)
-		}
-		for _, p := range parts {
-			all = append(all, p)
-		}
-		return all
-	},
-	Init: func() any { return "" },
-	Step: func(state, input, output any) (bool, any) {
-		if c := input.(regCall); c.write {
-			return true, c.value
-		}
-		return output.(string) == state.(string), state
-	},
-	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %v", input, output) },
-}
-
 // historyRecorder runs clients and records their operations.
 type historyRecorder struct {
 	mu      sync.Mutex
-	history []porcupine.Operation
+	history []linear.Op
 	begin   time.Time
 	stop    atomic.Bool
-	clients atomic.Int64
 	wg      sync.WaitGroup
 }
 
 // work reads and writes four registers until it is stopped.
 func (w *historyRecorder) work(h *client.Heap, n int) {
 	rng := rand.New(rand.NewPCG(3, uint64(n)))
-	id := int(w.clients.Add(1))
 	for i := 0; !w.stop.Load(); i++ {
-		in := regCall{key: rng.IntN(4), write: rng.IntN(2) == 0, value: fmt.Sprintf("%d.%d", n, i)}
+		o := linear.Op{Register: rng.IntN(4), Write: rng.IntN(2) == 0}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		call := time.Since(w.begin).Nanoseconds()
-		var out string
+		o.Call = time.Since(w.begin).Nanoseconds()
 		var err error
-		if in.write {
-			_, err = h.WriteRegister(ctx, uint64(in.key), []byte(in.value))
+		if o.Write {
+			o.Value = fmt.Sprintf("%d.%d", n, i)
+			_, err = h.WriteRegister(ctx, uint64(o.Register), []byte(o.Value))
 		} else {
 			var r client.Register
-			r, err = h.ReadRegister(ctx, uint64(in.key))
-			out = string(r.Value)
+			r, err = h.ReadRegister(ctx, uint64(o.Register))
+			o.Value = string(r.Value)
 			if message.CodeOf(err) == message.NotWritten {
 				err = nil
 			}
 		}
-		end := time.Since(w.begin).Nanoseconds()
+		o.Return = time.Since(w.begin).Nanoseconds()
 		cancel()
 		if err != nil {
-			if !in.write || strings.Contains(err.Error(), "nothing was changed") {
+			if !o.Write || strings.Contains(err.Error(), "nothing was changed") {
 				continue
 			}
-			end = int64(1) << 62 // it may happen at any time
+			o.Return = linear.Never
 		}
 		w.mu.Lock()
-		w.history = append(w.history, porcupine.Operation{ClientId: id, Input: in, Call: call, Output: out, Return: end})
+		w.history = append(w.history, o)
 		w.mu.Unlock()
-		if err != nil {
-			id = int(w.clients.Add(1))
-		}
 	}
 }
 
@@ -429,9 +394,8 @@ func TestRegistersLinearizable(t *testing.T) {
 	}
 	w.stop.Store(true)
 	w.wg.Wait()
-	result, _ := porcupine.CheckOperationsVerbose(regModel, w.history, time.Minute)
-	if result != porcupine.Ok {
-		t.Fatalf("%d operations: %v", len(w.history), result)
+	if err := linear.Check(w.history); err != nil {
+		t.Fatal(err)
 	}
 	t.Logf("%d operations", len(w.history))
 }

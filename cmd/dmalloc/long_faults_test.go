@@ -7,7 +7,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -21,9 +20,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/testing/linear"
 	"dmalloc/message"
 )
 
@@ -35,8 +33,7 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	nodes := l.do("nodes").Nodes
 	var (
 		mu      sync.Mutex
-		history []porcupine.Operation
-		clients atomic.Int64
+		history []linear.Op
 		stop    atomic.Bool
 		done    atomic.Int64
 		wg      sync.WaitGroup
@@ -45,38 +42,32 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	const frozen = 3 * time.Second // a frozen node answers nothing
 	worker := func(n int) {
 		rng := rand.New(rand.NewPCG(9, uint64(n)))
-		id := int(clients.Add(1))
 		for i := 0; !stop.Load(); i++ {
-			in := word{key: rng.IntN(5), kind: []string{"read", "write"}[rng.IntN(2)], arg: uint64(n)<<32 | uint64(i) | 1<<52}
+			o := linear.Op{Register: rng.IntN(5), Write: rng.IntN(2) == 0}
 			node := nodes[rng.IntN(len(nodes))].HTTP
-			call := time.Since(begin).Nanoseconds()
-			var out outcome
+			o.Call = time.Since(begin).Nanoseconds()
 			var status int
-			if in.kind == "write" {
-				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":"%d"}`, in.key, in.arg))
+			if o.Write {
+				o.Value = fmt.Sprintf("%d.%d", n, i)
+				status, _ = l.askWithin(frozen, "POST", node, "/write?timeout=2s", fmt.Sprintf(`{"addr":%d,"value":%q}`, o.Register, o.Value))
 			} else {
 				var got map[string]any
-				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", in.key), "")
-				if s, ok := got["value"].(string); ok {
-					_, _ = fmt.Sscan(s, &out.value)
-				}
+				status, got = l.askWithin(frozen, "GET", node, fmt.Sprintf("/read/%d?timeout=2s", o.Register), "")
+				o.Value, _ = got["value"].(string)
 			}
-			end := time.Since(begin).Nanoseconds()
+			o.Return = time.Since(begin).Nanoseconds()
 			switch {
-			case status == http.StatusOK, in.kind == "read" && status == http.StatusNotFound:
+			case status == http.StatusOK, !o.Write && status == http.StatusNotFound:
 			case status >= 400 && status < 500 && status != http.StatusNotFound:
-				t.Errorf("%+v: %d", in, status)
-			case in.kind == "read":
+				t.Errorf("%+v: %d", o, status)
+			case !o.Write:
 				continue // it told nothing
 			default:
-				out, end = outcome{unknown: true}, math.MaxInt64
+				o.Return = linear.Never
 			}
 			mu.Lock()
-			history = append(history, porcupine.Operation{ClientId: id, Input: in, Call: call, Output: out, Return: end})
+			history = append(history, o)
 			mu.Unlock()
-			if out.unknown {
-				id = int(clients.Add(1))
-			}
 			done.Add(1)
 		}
 	}
@@ -86,7 +77,9 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	l.underFaults([][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"reg spread 0 1 2 3", "reg spread 0 1 2 3 4"}, {"kill 4", "revive 4 --wipe --yes"}, {"pause 2", "reg spread 0 1 2 3"}, {"resume 2", "reg spread 0 1 2 3 4"}}, &done)
 	stop.Store(true)
 	wg.Wait()
-	judge(t, history)
+	if err := linear.Check(history); err != nil {
+		t.Error(err)
+	}
 }
 
 // The same faults pass on signed registers and fail on plain ones.

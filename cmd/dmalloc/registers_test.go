@@ -37,7 +37,10 @@ func (l *live) askWithin(patience time.Duration, method, address, path, body str
 		return 0, nil
 	}
 	defer a.Body.Close()
-	b, _ := io.ReadAll(a.Body)
+	b, err := io.ReadAll(a.Body)
+	if err != nil {
+		return 0, nil // a status without its body would look like a read of an empty value
+	}
 	var object map[string]any
 	_ = json.Unmarshal(b, &object)
 	return a.StatusCode, object
