@@ -220,14 +220,6 @@ func (c *call) readyz() error {
 	return c.json(http.StatusOK, v)
 }
 
-func (c *call) openapi() error {
-	b, err := describeAPI(c.s.routes)
-	if err != nil {
-		return err
-	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, b)
-}
-
 // profiles serves Go's profiles of this process. They tell much about it, so only Config.Debug shows them.
 func profiles() http.Handler {
 	mux := http.NewServeMux()

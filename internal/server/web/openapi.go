@@ -1,7 +1,6 @@
 package web
 
 import (
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -17,82 +16,55 @@ import (
 
 type object = map[string]any
 
-// describeAPI writes the OpenAPI 3.1 description of the routes. Shapes of answers come from the Go types
-// themselves, so the description cannot fall behind them.
-func describeAPI(routes []route) ([]byte, error) {
+// openapi serves GET /openapi.json.
+func (c *call) openapi() error {
+	description := newSchemaSet().describe(c.s.routes)
+	description["servers"] = c.s.servers(c.r)
+	b, err := json.MarshalIndent(description, "", " ")
+	if err != nil {
+		return fmt.Errorf("encode the OpenAPI description: %w", err)
+	}
+	return writeWhole(c.answer, http.StatusOK, c.route.kind, append(b, '\n'))
+}
+
+// describe returns the OpenAPI 3.1 description of the routes, without servers.
+func (s *schemaSet) describe(routes []route) object {
 	paths := map[string]object{}
 	for i := range routes {
 		rt := &routes[i]
 		if paths[rt.path] == nil {
 			paths[rt.path] = object{}
 		}
-		paths[rt.path][strings.ToLower(rt.method)] = operation(rt)
+		paths[rt.path][strings.ToLower(rt.method)] = s.operation(rt)
 	}
-	text := object{"type": "string"}
-	codes := []string{unauthorized, "not_found", "method_not_allowed", "too_large", "length_required"}
-	for _, c := range message.Codes()[1:] {
-		codes = append(codes, c.String())
-	}
-	b, err := json.MarshalIndent(object{
+	return object{
 		"openapi": "3.1.0",
 		"info": object{"title": "dmalloc", "version": "1",
 			"description": "A replicated heap shared by a cluster. Any node can serve any request. " +
 				"Register numbers are 64-bit integers, but JavaScript and jq round JSON numbers above 2^53. Responses therefore contain each register number twice: as a number in addr or next, and as an exact decimal string in address or next_address. Requests accept both numbers and strings."},
-		"paths":    paths,
-		"security": []object{{}, {"bearer": []string{}}}, // the empty one: nodes may have no tokens
-		"components": object{"securitySchemes": object{"bearer": object{"type": "http", "scheme": "bearer"}}, "schemas": object{"Error": object{
-			"type": "object", "required": []string{"error"},
-			"properties": object{"error": object{
-				"type": "object", "required": []string{"code", "message"},
-				"properties": object{"code": object{"type": "string", "enum": codes}, "message": text,
-					"holder":  object{"type": "string", "description": "who holds the lock that could not be acquired"},
-					"ms_left": object{"type": "integer", "description": "when that lock expires, unless it is renewed"}},
-			}},
-		}}},
-	}, "", " ")
-	if err != nil {
-		return nil, fmt.Errorf("encode the OpenAPI description: %w", err)
+		"paths":      paths,
+		"security":   []object{{}, {"bearer": []string{}}}, // the empty one: nodes may have no tokens
+		"components": object{"securitySchemes": object{"bearer": object{"type": "http", "scheme": "bearer"}}, "schemas": s.named},
 	}
-	return append(b, '\n'), nil
 }
 
 // operation describes one route.
-func operation(rt *route) object {
-	op := object{"operationId": rt.name, "summary": rt.about, "responses": responses(rt), "parameters": parameters(rt)}
+func (s *schemaSet) operation(rt *route) object {
+	op := object{"operationId": rt.name, "summary": rt.about, "responses": s.responses(rt), "parameters": parameters(rt)}
 	if rt.needsToken() {
 		op["x-role"] = rt.access().String()
 	}
 	switch {
 	case rt.bytes:
-		op["requestBody"] = object{"required": true, "content": object{"application/octet-stream": object{}}}
+		content := object{"application/octet-stream": object{}}
+		if name, ok := rawRequests[rt.name]; ok {
+			content["application/json"] = object{"schema": schemaRef(name)}
+		}
+		op["requestBody"] = object{"required": true, "content": content}
 	case rt.body != nil:
-		op["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": objectOf(rt.body)}}}
+		op["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": s.request(rt)}}}
 	}
 	return op
-}
-
-// objectOf describes an object of fields.
-func objectOf(fields []field) object {
-	properties, required := object{}, []string{}
-	for _, f := range fields {
-		properties[f.name] = f.schema()
-		if f.must {
-			required = append(required, f.name)
-		}
-	}
-	return object{"type": "object", "properties": properties, "required": required, "additionalProperties": false}
-}
-
-func (f *field) schema() object {
-	shape := maps.Clone(kinds[f.kind].schema)
-	switch f.kind {
-	case inner:
-		shape = objectOf(f.of())
-	case several:
-		shape["items"] = objectOf(f.of())
-	}
-	shape["description"] = f.about
-	return shape
 }
 
 func parameters(rt *route) []object {
@@ -161,18 +133,12 @@ func parameters(rt *route) []object {
 }
 
 // responses describes success, each refusal that is the route's own, and the others together.
-func responses(rt *route) object {
+func (s *schemaSet) responses(rt *route) object {
 	success := object{"description": http.StatusText(rt.status)}
-	switch {
-	case rt.answer != nil:
-		success["content"] = object{"application/json": object{"schema": schema(reflect.TypeOf(rt.answer))}}
-	case rt.kind != "":
-		success["content"] = object{rt.kind: object{}}
+	if content := s.successContent(rt); len(content) > 0 {
+		success["content"] = content
 	}
-	if slices.Contains(rt.query, watchParam) {
-		success["content"].(object)[eventStream] = object{}
-	}
-	failed := object{"application/json": object{"schema": object{"$ref": "#/components/schemas/Error"}}}
+	failed := object{"application/json": object{"schema": schemaRef("Error")}}
 	out := object{fmt.Sprint(rt.status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
 	words := map[int][]string{}
 	add := func(status int, word string) { words[status] = append(words[status], word) }
@@ -185,6 +151,9 @@ func responses(rt *route) object {
 	}
 	if rt.bytes {
 		add(http.StatusLengthRequired, "length_required")
+	}
+	if rt.versioned && rt.method == http.MethodGet {
+		out[fmt.Sprint(http.StatusNotModified)] = object{"description": http.StatusText(http.StatusNotModified)}
 	}
 	if rt.ranged && rt.method == http.MethodGet {
 		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.kind: object{}}}
@@ -207,82 +176,20 @@ func responses(rt *route) object {
 	return out
 }
 
-var (
-	tagShape = object{"type": "object", "required": []string{"ts", "writer", "op"}, "properties": object{
-		"ts": object{"type": "integer", "minimum": 0}, "op": object{"type": "integer", "minimum": 0}, "writer": object{"type": "string", "pattern": "^[0-9a-f]{32}$"}}}
-	// special are the types that encoding/json writes in a way of their own.
-	special = map[reflect.Type]object{
-		reflect.TypeFor[message.Tag]():     tagShape,
-		reflect.TypeFor[json.RawMessage](): {"description": "any JSON value"},
-		reflect.TypeFor[[]byte]():          {"type": "string", "contentEncoding": "base64"},
-
-		reflect.TypeFor[client.Document]():       documentShape,
-		reflect.TypeFor[client.DocumentChange](): changeShape,
-		reflect.TypeFor[client.DocumentMet](): {"type": "object", "required": []string{"change"}, "properties": object{
-			"change": changeShape, "entry": entryShape, "link": linkShape, "refused": object{"type": "boolean"}}},
+// successContent describes the body of a successful response, by media type.
+func (s *schemaSet) successContent(rt *route) object {
+	content := object{}
+	if rt.kind != "" {
+		content[rt.kind] = object{}
 	}
-)
-
-var textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
-
-// schema describes how encoding/json writes a type of this package's answers.
-func schema(t reflect.Type) object {
-	if shape, ok := special[t]; ok {
-		return shape
+	switch name, raw := rawResponses[rt.name]; {
+	case rt.answer != nil:
+		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.answer))}
+	case raw:
+		content["application/json"] = object{"schema": schemaRef(name)}
 	}
-	if t.Implements(textMarshaler) {
-		return object{"type": "string"}
+	if rt.kind == eventStream || slices.Contains(rt.query, watchParam) {
+		content[eventStream] = s.stream(rt)
 	}
-	switch t.Kind() {
-	case reflect.Pointer:
-		return object{"anyOf": []object{schema(t.Elem()), {"type": "null"}}}
-	case reflect.Slice:
-		if t.Elem().Kind() == reflect.Uint8 {
-			return object{"type": "string", "contentEncoding": "base64"}
-		}
-		return object{"type": "array", "items": schema(t.Elem())}
-	case reflect.Struct:
-		properties, required := object{}, []string{}
-		gather(t, properties, &required)
-		return object{"type": "object", "properties": properties, "required": required}
-	case reflect.Map:
-		return object{"type": "object", "additionalProperties": schema(t.Elem())}
-	case reflect.Float64:
-		return object{"type": "number"}
-	case reflect.Bool:
-		return object{"type": "boolean"}
-	case reflect.String:
-		return object{"type": "string"}
-	case reflect.Int, reflect.Int64:
-		return object{"type": "integer"}
-	case reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return object{"type": "integer", "minimum": 0}
-	}
-	return object{} // anything; a test sees to it that no answer has such a part
-}
-
-// gather lists the properties of a struct, those of embedded ones too.
-func gather(t reflect.Type, properties object, required *[]string) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		if f.Anonymous {
-			gather(f.Type, properties, required)
-			continue
-		}
-		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if name == "-" || !f.IsExported() {
-			continue
-		}
-		switch {
-		case strings.Contains(options, "string"):
-			properties[name] = object{"type": "string", "pattern": "^[0-9]+$"}
-		case strings.Contains(options, "omitempty") && f.Type.Kind() == reflect.Pointer:
-			properties[name] = schema(f.Type.Elem())
-		default:
-			properties[name] = schema(f.Type)
-		}
-		if !strings.Contains(options, "omitempty") {
-			*required = append(*required, name)
-		}
-	}
+	return content
 }

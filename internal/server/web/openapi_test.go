@@ -2,7 +2,6 @@ package web
 
 import (
 	"encoding/json"
-	"reflect"
 	"strings"
 	"testing"
 )
@@ -63,107 +62,4 @@ func TestDescriptionIsComplete(t *testing.T) {
 			t.Errorf("%s: parameters %+v", rt.label(), op.Parameters)
 		}
 	}
-}
-
-// No answer has a part whose shape the description leaves open.
-func TestShapesAreKnown(t *testing.T) {
-	var walk func(path string, v any)
-	walk = func(path string, v any) {
-		o, ok := v.(object)
-		if ok && len(o) == 0 {
-			t.Errorf("%s has no shape", path)
-		}
-		for name, p := range o {
-			if list, ok := p.([]object); ok {
-				for _, e := range list {
-					walk(path+"/"+name, e)
-				}
-			}
-			if name != "properties" || len(p.(object)) > 0 {
-				walk(path+"/"+name, p)
-			}
-		}
-	}
-	for _, rt := range routes() {
-		if rt.answer != nil {
-			walk(rt.label(), schema(reflect.TypeOf(rt.answer)))
-		}
-	}
-}
-
-// conforms compares an answer with the shape that the description gives it.
-func conforms(t *testing.T, rt *route, body []byte) {
-	t.Helper()
-	var v any
-	if err := json.Unmarshal(body, &v); err != nil {
-		t.Errorf("%s: %v", rt.label(), err)
-		return
-	}
-	if problem := compare(schema(reflect.TypeOf(rt.answer)), v); problem != "" {
-		t.Errorf("%s: %s in %s", rt.label(), problem, body)
-	}
-}
-
-// compare knows the words of JSON Schema that schema uses, and says what does not fit.
-func compare(shape object, v any) string {
-	if any, ok := shape["anyOf"].([]object); ok {
-		for _, s := range any {
-			if compare(s, v) == "" {
-				return ""
-			}
-		}
-		return "none of anyOf"
-	}
-	if shape["description"] == "any JSON value" {
-		return ""
-	}
-	switch x := v.(type) {
-	case map[string]any:
-		if each, ok := shape["additionalProperties"].(object); ok {
-			for name, part := range x {
-				if problem := compare(each, part); problem != "" {
-					return name + ": " + problem
-				}
-			}
-			return ""
-		}
-		properties, _ := shape["properties"].(object)
-		for _, name := range shape["required"].([]string) {
-			if _, ok := x[name]; !ok {
-				return name + " is missing"
-			}
-		}
-		for name, part := range x {
-			s, ok := properties[name].(object)
-			if !ok {
-				return name + " is not described"
-			}
-			if problem := compare(s, part); problem != "" {
-				return name + ": " + problem
-			}
-		}
-		return ""
-	case []any:
-		items, ok := shape["items"].(object)
-		if !ok {
-			return "no array"
-		}
-		for _, e := range x {
-			if problem := compare(items, e); problem != "" {
-				return problem
-			}
-		}
-		return ""
-	}
-	want := map[string]string{"string": "string", "float64": "integer", "bool": "boolean"}
-	if v == nil {
-		if shape["type"] != "null" {
-			return "null"
-		}
-	} else if _, ok := v.(float64); ok && shape["type"] == "number" {
-		return ""
-	} else if shape["type"] != want[reflect.TypeOf(v).String()] {
-		return reflect.TypeOf(v).String() + " for " + shape["type"].(string)
-	}
-	return ""
 }

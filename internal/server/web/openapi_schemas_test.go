@@ -1,0 +1,130 @@
+package web
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/document"
+	"dmalloc/message"
+)
+
+func TestSchemasAreNamed(t *testing.T) {
+	s := newSchemaSet()
+	encoded := string(message.JSON(s.describe(routes())))
+	if len(s.problems) > 0 {
+		t.Fatal(strings.Join(s.problems, "\n"))
+	}
+	used := map[string]bool{}
+	for _, match := range regexp.MustCompile(schemaPrefix+`([^"]*)`).FindAllStringSubmatch(encoded, -1) {
+		if used[match[1]] = true; s.named[match[1]] == nil {
+			t.Errorf("the schema %s is used but not defined", match[1])
+		}
+	}
+	pascalCase := regexp.MustCompile(`^[A-Z][A-Za-z0-9]+$`)
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(s.named)), maps.Values(typeNames)) {
+		if !used[name] || !pascalCase.MatchString(name) {
+			t.Errorf("the schema name %s is unused, or is not in PascalCase", name)
+		}
+	}
+	for key := range propertySchemas {
+		name, property, _ := strings.Cut(key, ".")
+		if properties, _ := s.named[name]["properties"].(object); properties[property] == nil {
+			t.Errorf("%s does not exist; remove it from propertySchemas", key)
+		}
+	}
+	for path, operations := range describedAPI().Paths {
+		for method, op := range operations {
+			for _, body := range append(slices.Collect(maps.Values(op.Responses)), op.RequestBody) {
+				if media, ok := body.Content["application/json"]; ok && media.Schema.Ref == "" {
+					t.Errorf("%s %s has a JSON body without a named schema; set the route's answer to a struct, or add the route to rawResponses in openapi_names.go", method, path)
+				}
+			}
+		}
+	}
+}
+
+func TestSchemaNamesAreStable(t *testing.T) {
+	const file = "testdata/schema-names.txt"
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pinned, names := strings.Fields(string(b)), slices.Sorted(maps.Keys(describedAPI().Components.Schemas))
+	for _, name := range pinned {
+		if !slices.Contains(names, name) {
+			t.Fatalf("the schema %s was renamed or removed, which breaks programs that use generated clients", name)
+		}
+	}
+	if os.Getenv("DMALLOC_REWRITE") != "" {
+		if err := os.WriteFile(file, []byte(strings.Join(names, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if added := slices.DeleteFunc(names, func(name string) bool { return slices.Contains(pinned, name) }); len(added) > 0 {
+		t.Errorf("%s lacks %v; run `DMALLOC_REWRITE=1 go test ./internal/server/web -run %s`", file, added, t.Name())
+	}
+}
+
+func TestSchemasOfANewRoute(t *testing.T) {
+	type widget struct{}
+	s := newSchemaSet()
+	s.describe([]route{
+		{name: "addWidget", body: []field{{"spec", anything, must, ""}, {"size", inner, may, ""}}, answer: widget{}},
+		{name: "addWidget", body: []field{}, answer: []any{}},
+		{name: "watchWidgets", kind: eventStream},
+	})
+	got := strings.Join(s.problems, "\n")
+	for _, want := range []string{`add "web.widget": `, `add "AddWidgetRequest.spec": `, `add "size": `, `add "watchWidgets": `,
+		"two different schemas are named AddWidgetRequest", "interface {} cannot be derived"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no problem mentions %s:\n%s", want, got)
+		}
+	}
+}
+
+func TestSchemasRejectInvalidValues(t *testing.T) {
+	for _, row := range [][2]string{
+		{"Lock", `{"name":"a","token":1,"ms_left":1,"holder":"b"}`},
+		{"LockList", `{"locks":null}`},
+		{"LockList", `{"locks":[],"other":1}`},
+		{"DocumentEntry", `{"text":"milk"}`},
+		{"DocumentEdit", `{"changes":[["+",{}]]}`},
+		{"DocumentEdit", `{"changes":[["?","a"]]}`},
+		{"TransactionRequest", `{"do":[{"malloc":{"size":1.5}}]}`},
+	} {
+		if (jsonSchema{Ref: row[0]}).validateJSON([]byte(row[1])) == nil {
+			t.Errorf("%s accepts %s", row[0], row[1])
+		}
+	}
+}
+
+// Some events occur only when nodes fail, so this test calls the encoders directly.
+func TestSchemasOfEvents(t *testing.T) {
+	check := func(path, kind string, event json.Marshaler) {
+		schema, ok := describedAPI().Paths[path]["get"].Responses["200"].Content[eventStream].Events[kind]
+		if err := schema.validateJSON(message.JSON(event)); !ok || err != nil {
+			t.Errorf("%s, event %s: described: %t, error: %v", path, kind, ok, err)
+		}
+	}
+	changes, err := document.ParseChanges([]byte(`[["+",0,{"_id":"a"},null],["-","a","s"],["M",{"_id":"a","n":1}],[">",1,"a","b"],["HEAD_M",null],["NEXT_M","b"]]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range []client.DocumentEvent{
+		{Kind: client.DocumentWhole, Document: &client.Document{Keyed: true, Prev: "p"}, Edits: []string{"e"}},
+		{Kind: client.DocumentChanged, Changes: changes, Edits: []string{"e"}},
+		{Kind: client.DocumentCurrent}, {Kind: client.DocumentGone}, {Kind: client.DocumentFell},
+		{Kind: client.DocumentState}, {Kind: client.DocumentState, Fresh: true},
+	} {
+		check("/v1/documents/{ns}/{id}/watch", e.Kind, e)
+	}
+	for _, kind := range []string{client.WatchReset, client.WatchPut, client.WatchRemove, client.WatchExpire, client.WatchReady, client.WatchState} {
+		check("/v1/tables/{name}", kind, client.TableEvent{Kind: kind, Silence: time.Second})
+	}
+}
