@@ -87,6 +87,9 @@ func TestHintsWork(t *testing.T) {
 			if op.RequestBody.Content["application/json"] == nil || strings.HasPrefix(pattern, "/v1/documents/") { // their errors have no example
 				continue
 			}
+			if op.RequestBody.Content["application/octet-stream"] != nil { // a table value, which has no fixed fields
+				continue
+			}
 			method, path := strings.ToUpper(method), fill.Replace(pattern)+"?timeout=30s"
 			hint := strings.ReplaceAll(a.hint(method, path, "{"), "0x500000001000", address)
 			if op.OperationID == "renewLock" { // the example's token stands for the caller's own
