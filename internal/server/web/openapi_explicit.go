@@ -43,7 +43,7 @@ func documentSchemas() map[string]object {
 		"_sig": withDescription(stringSchema, "a string that changes whenever the entry changes"),
 	}), "additionalProperties", schemaRef("JSONValue"))
 
-	input := documentProperties("Input")
+	input := draftProperties("Input", "DocumentInput")
 	input["entries"] = unionSchema(arraySchema(schemaRef("DocumentEntryInput")), mapSchema(schemaRef("DocumentEntryInput")))
 	for _, f := range documentFields {
 		schema, ok := input[f.name].(object)
@@ -53,9 +53,11 @@ func documentSchemas() map[string]object {
 		input[f.name] = withDescription(schema, f.about)
 	}
 
+	required := []string{"_id", "_head", "_next", "_hash", "entries"}
 	known := object{"type": []string{"string", "integer", "null"}}
 	return map[string]object{
-		"Document":            objectSchema(documentProperties(""), "_id", "_head", "_next", "_hash", "entries"),
+		"Document":            objectSchema(documentProperties(""), required...),
+		"DocumentDraft":       objectSchema(draftProperties("", "DocumentDraft"), required...),
 		"DocumentInput":       withKeyword(objectSchema(input), "additionalProperties", false),
 		"DocumentEntry":       withKeyword(entry, "required", []string{"_id"}),
 		"DocumentEntryInput":  entry,
@@ -83,12 +85,16 @@ func documentProperties(suffix string) object {
 		"_hash":   stringSchema,
 		"entries": arraySchema(schemaRef("DocumentEntry" + suffix)),
 		"__index": schemaRef("DocumentIndex"),
-
-		// The document tools use these for a copy with edits that the cluster has not acknowledged.
-		"__changes":    arraySchema(schemaRef("DocumentChange" + suffix)),
-		"__changes_id": stringSchema,
-		"__base":       schemaRef("Document" + suffix),
 	}
+}
+
+// draftProperties adds what the document tools record in a copy with edits that the cluster has not acknowledged.
+func draftProperties(suffix, base string) object {
+	properties := documentProperties(suffix)
+	properties["__changes"] = arraySchema(schemaRef("DocumentChange" + suffix))
+	properties["__changes_id"] = stringSchema
+	properties["__base"] = schemaRef(base)
+	return properties
 }
 
 // changeSchema describes a change to a document. Each form appears with and without its annotation, because generators ignore

@@ -198,7 +198,7 @@ var propertySchemas = map[string]object{
 	"DocumentToolRequest.older":       schemaRef("DocumentInput"),
 	"DocumentToolRequest.newer":       schemaRef("DocumentInput"),
 	"DocumentToolResult.changes":      arraySchema(schemaRef("DocumentChange")),
-	"DocumentToolResult.document":     schemaRef("Document"),
+	"DocumentToolResult.document":     schemaRef("DocumentDraft"),
 	"DocumentToolResult.index":        schemaRef("DocumentIndex"),
 	"WatchDocumentsRequest.documents": arraySchema(schemaRef("WatchedDocument")),
 }
