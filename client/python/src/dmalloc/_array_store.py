@@ -1,0 +1,165 @@
+"""Publishes the allocations of arrays atomically, and frees those that are no longer needed. It needs no NumPy.
+
+Each version of an array is an allocation with a unique name. It holds a .npy file, followed by that name. A row of the
+catalog table points to the current version.
+
+    writer:     lock the name -> allocate -> write -> set the row, fenced by the lock -> unlock
+    collector:  list the names -> keep those that are locked -> keep those in the catalog -> free the rest
+
+An allocation whose lock has ended can never be published, so the collector is safe at any time and in any process.
+Writes and frees use the unique name, because the address of a collected allocation can be reused.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import logging
+import os
+import re
+from typing import NamedTuple
+
+from . import _transfer, _wire, blocks, errors, tables
+from ._schema import Schema
+from ._transport import Transport
+from .locks import Lock
+
+_log = logging.getLogger("dmalloc")
+
+_CATALOG = "dmalloc-arrays"
+_SCHEMA = Schema("text", {"allocation": "text", "address": "int", "offset": "int", "nbytes": "int"})
+_ALLOCATION = re.compile("ndarray-[0-9a-f]{16}-[0-9a-f]{32}")
+_UPLOAD_TTL = 60.0
+
+
+class Version(NamedTuple):
+    allocation: str
+    address: int
+    offset: int  # of the elements, which follow the header
+    nbytes: int
+
+
+class ArrayStore:
+    def __init__(self, transport: Transport, locks: set[Lock]) -> None:
+        self.transport = transport
+        self._locks = locks
+        self._catalog = tables.Table(transport, _CATALOG, _SCHEMA)
+
+    def names(self) -> list[str]:
+        try:
+            return [row.key for row in self._catalog.scan(values=False)]
+        except errors.Missing:
+            return []
+
+    def current(self, name: str) -> Version:
+        try:
+            return Version(**self._catalog[name])
+        except errors.Missing:
+            raise _missing(name) from None
+
+    def check(self, name: str, version: Version) -> None:
+        """Raise unless the version is current. If it is, it was not freed during any earlier read."""
+        with contextlib.suppress(errors.Missing):
+            if self.current(name) == version:
+                return
+        raise errors.ArrayReplaced(
+            f"array {name!r} was replaced or deleted after it was opened; "
+            "call get_array again, or use read_array, which retries"
+        )
+
+    def put(self, name: str, header: bytes, data: memoryview) -> None:
+        try:
+            self._catalog.get(name)  # this also rejects an invalid name before the upload
+        except errors.Missing:
+            tables.create(self.transport, _CATALOG, _SCHEMA.keys, _SCHEMA.values)
+        try:
+            self._upload(name, header, data)
+        except errors.OutOfMemory:
+            if not self.collect():
+                raise
+            self._upload(name, header, data)
+
+    def _upload(self, name: str, header: bytes, data: memoryview) -> None:
+        allocation = _prefix(name) + os.urandom(16).hex()
+        lock = Lock(self.transport, self._locks, allocation, _UPLOAD_TTL).acquire()
+        try:
+            block = self._allocate(allocation, len(header) + len(data) + len(allocation))
+            _transfer.write(self.transport, allocation, len(header) + len(data), memoryview(allocation.encode()))
+            _transfer.write(self.transport, allocation, 0, memoryview(header))
+            _transfer.write(self.transport, allocation, len(header), data)
+            version = Version(allocation, block.address, len(header), len(data))
+            lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
+        finally:
+            with contextlib.suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
+                lock.release()
+            self._clean_up(name)
+
+    def _allocate(self, allocation: str, size: int) -> blocks.Block:
+        # An allocation that spans companies has no idempotency key, but its unique name serves as one.
+        with contextlib.suppress(errors.OutcomeUnknown):
+            return blocks.allocate(self.transport, size, allocation)
+        with contextlib.suppress(errors.NotAllocated):
+            return blocks.look_up(self.transport, allocation)
+        with contextlib.suppress(errors.Taken):
+            return blocks.allocate(self.transport, size, allocation)
+        return blocks.look_up(self.transport, allocation)
+
+    def delete(self, name: str) -> None:
+        try:
+            self._catalog.remove(name)
+        except errors.Missing:
+            raise _missing(name) from None
+        self._clean_up(name)
+
+    def _clean_up(self, name: str) -> None:
+        try:
+            self.collect(name)
+        except errors.Error as error:
+            _log.warning("cannot free the unused versions of array %r: %s; call collect_arrays() later", name, error)
+
+    def collect(self, name: str | None = None) -> int:
+        prefix = "" if name is None else _prefix(name)
+        unused = {
+            allocation
+            for allocation in blocks.names(self.transport)
+            if allocation.startswith(prefix) and _ALLOCATION.fullmatch(allocation)
+        }
+        if not unused:
+            return 0
+        last = max(unused)
+        for lock in self.transport.pages("/v1/locks", "locks", {"from": min(unused), "limit": 100}):
+            if lock["name"] > last:
+                break
+            unused.discard(lock["name"])
+        with contextlib.suppress(errors.Missing):
+            rows = self._catalog.values() if name is None else [self._catalog[name]]
+            unused -= {row["allocation"] for row in rows}
+        freed = 0
+        for allocation in unused:
+            # A program still has it mapped, or another collector was faster. An unknown name is an InvalidArgument.
+            with contextlib.suppress(errors.InUse, errors.InvalidArgument, errors.NotAllocated, errors.AlreadyFree):
+                self._free(allocation)
+                freed += 1
+        return freed
+
+    def _free(self, allocation: str) -> None:
+        # A node resolves a name and frees its address in two steps. Between them, another collector could free the
+        # allocation, and a new one could get the address. So the free is conditional on the name at the block's end.
+        block = blocks.look_up(self.transport, allocation)
+        condition = {"address": hex(block.address + block.size - len(allocation)), "value": allocation}
+        change = {"free": {"address": hex(block.address)}}
+        try:
+            self.transport.json("POST", "/v1/transactions", {"if": [condition], "do": [change]})
+        except (errors.Conflict, errors.OutOfBounds, errors.Unsupported, errors.InvalidArgument):
+            # Its writer ended early, or it spans companies. All collectors use one key, so only one free is applied.
+            # That would not do for a mapped array, because the key would also repeat the error in_use.
+            path = _wire.path("/v1/allocations", allocation)
+            self.transport.request("DELETE", path, headers={"Idempotency-Key": allocation})
+
+
+def _prefix(name: str) -> str:
+    return f"ndarray-{hashlib.sha256(_wire.utf8(name)).hexdigest()[:16]}-"
+
+
+def _missing(name: str) -> errors.Missing:
+    return errors.Missing(f"array {name!r} does not exist; heap.arrays() lists the arrays")

@@ -1,0 +1,194 @@
+"""One HTTP/1.1 connection.
+
+The standard library's http.client cannot continue a response after a timeout, which polling a watch requires. Its
+buffered reader also has a mutex, which can remain locked in the child of a fork.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import socket
+import ssl
+import time
+from collections.abc import Mapping
+
+from . import _fork
+from ._config import Endpoint
+
+_MAX_HEAD = 64 << 10
+_RECEIVE = 64 << 10
+_SEND = 1 << 20  # a TLS send returns only when all is written, so its size must fit the silence limit
+_STATUS = re.compile(r"HTTP/1\.([01]) ([1-5][0-9][0-9])(?: .*)?")
+_CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
+
+
+class ProtocolError(ConnectionError):
+    """The peer sent something that is not a valid response."""
+
+
+class Connection:
+    """A connection that one thread uses at a time. Any thread may call `interrupt`."""
+
+    def __init__(self, sock: socket.socket, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+        self.silence = 5.0  # how long one socket operation may block
+        self.deadline = math.inf
+        self._socket = sock
+        self._buffer = bytearray()
+        self._left: int | None = 0  # in the body or its current chunk; None if it ends with the connection
+        self._chunked = False
+        self._trailers = False
+        self._keep_alive = False
+        _fork.register(self)
+
+    @classmethod
+    def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> Connection:
+        sock = socket.create_connection((endpoint.host, endpoint.port), timeout)
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if endpoint.secure:
+                assert tls is not None
+                sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
+        except BaseException:
+            sock.close()
+            raise
+        return cls(sock, endpoint)
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def _after_fork(self) -> None:
+        self.close()  # this sends nothing, so the parent's connection continues
+
+    def interrupt(self) -> None:
+        """Make the thread that uses the connection fail now."""
+        with contextlib.suppress(OSError):
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket.shutdown is not thread-safe
+
+    @property
+    def reusable(self) -> bool:
+        return self._keep_alive and self._left == 0 and not self._chunked and not self._buffer
+
+    def still_open(self) -> bool:
+        """Report whether the peer has left an idle connection open."""
+        try:
+            self._socket.settimeout(0)
+            self._socket.recv(1)
+        except OSError as error:
+            return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+        return False
+
+    def exchange(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview
+    ) -> tuple[int, dict[str, str]]:
+        """Send a request, and return the response's status and its headers, with names in lower case."""
+        lines = [f"{method} {target} HTTP/1.1", f"Host: {self.endpoint}"]
+        lines += [f"{name}: {value}" for name, value in headers.items()]
+        if method not in ("GET", "HEAD"):
+            lines.append(f"Content-Length: {len(body)}")
+        head = "\r\n".join([*lines, "", ""]).encode()
+        self._keep_alive, complete = False, True
+        try:
+            for part in [head + body] if len(body) <= _RECEIVE else [head, body]:
+                view = memoryview(part)
+                while view:
+                    self._arm()
+                    view = view[self._socket.send(view[:_SEND]) :]
+        except (ConnectionError, ssl.SSLError):
+            complete = False  # a node that refuses a request does not read its body, but has sent the reason
+        response = self._read_head(method)
+        self._keep_alive &= complete
+        return response
+
+    def _read_head(self, method: str) -> tuple[int, dict[str, str]]:
+        status = 100
+        while status < 200:
+            first, *lines = self._until(b"\r\n\r\n").decode("latin-1").split("\r\n")
+            match = _STATUS.fullmatch(first)
+            if not match:
+                raise ProtocolError(f"the response is not HTTP: {first[:40]!r}")
+            status = int(match[2])
+            persistent = match[1] == "1"
+        headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        length = headers.get("content-length")
+        self._left, self._chunked, self._trailers = 0, False, False
+        if method == "HEAD" or status in (204, 304):
+            pass
+        elif headers.get("transfer-encoding", "").lower() == "chunked":
+            self._chunked = True
+        elif length is None:
+            self._left = None
+        elif re.fullmatch("[0-9]{1,18}", length):
+            self._left = int(length)
+        else:
+            raise ProtocolError(f"the response has an invalid Content-Length: {length[:40]!r}")
+        self._keep_alive = persistent and "close" not in headers.get("connection", "").lower()
+        return status, headers
+
+    def read_some(self) -> bytes:
+        """Return the next bytes of the body, or none at its end. After a TimeoutError, it can be called again."""
+        while self._chunked and self._left == 0:
+            line = self._until(b"\r\n")
+            if self._trailers:
+                self._chunked = bool(line)
+            elif line:  # an empty line ends the previous chunk
+                match = _CHUNK.fullmatch(line)
+                if not match:
+                    raise ProtocolError(f"the response has an invalid chunk size: {line[:40]!r}")
+                self._left = int(match[1], 16)
+                self._trailers = self._left == 0
+        if self._left == 0:
+            return b""
+        if not self._buffer:
+            self._fill(may_end=self._left is None)
+        data = bytes(self._buffer[: self._left])
+        del self._buffer[: len(data)]
+        if self._left is not None:
+            self._left -= len(data)
+        return data
+
+    def read_all(self) -> bytes:
+        return b"".join(iter(self.read_some, b""))
+
+    def read_into(self, view: memoryview) -> None:
+        """Receive a body of exactly the view's size, without an intermediate copy where possible."""
+        while view:
+            if self._left and not self._buffer:
+                self._arm()
+                count = self._socket.recv_into(view[: self._left])
+                self._left -= count
+            else:
+                data = self.read_some()
+                count = len(data)
+                if count > len(view):
+                    break
+                view[:count] = data
+            if not count:
+                break
+            view = view[count:]
+        if view or self.read_some():
+            raise ProtocolError("the response does not have the requested length")
+
+    def _until(self, separator: bytes) -> bytes:
+        while (end := self._buffer.find(separator)) < 0:
+            if len(self._buffer) > _MAX_HEAD:
+                raise ProtocolError(f"the response has a header of more than {_MAX_HEAD} bytes")
+            self._fill()
+        data = bytes(self._buffer[:end])
+        del self._buffer[: end + len(separator)]
+        return data
+
+    def _fill(self, may_end: bool = False) -> None:
+        self._arm()
+        data = self._socket.recv(_RECEIVE)
+        if not data and not may_end:
+            raise ConnectionError("the connection was closed before the response was complete")
+        self._buffer += data
+
+    def _arm(self) -> None:
+        timeout = min(self.silence, self.deadline - time.monotonic())
+        if timeout <= 0:
+            raise TimeoutError("timed out")
+        self._socket.settimeout(timeout)

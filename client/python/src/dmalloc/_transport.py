@@ -1,0 +1,273 @@
+"""Requests with failover, idempotency keys, backoff and deadlines. Every feature sends through `Transport`."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import enum
+import json
+import os
+import random
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, TypeVar
+
+from . import _wire, errors
+from ._config import Endpoint
+from ._http import Connection, ProtocolError
+from ._pool import Pool
+
+_T = TypeVar("_T")
+
+_MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
+_RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
+_TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
+_MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
+# These are not the stored result of an idempotency key, so they say nothing about earlier attempts.
+_INCONCLUSIVE = {"internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed"}
+_jitter = random.SystemRandom()  # it has no state for a fork to copy, and leaves the application's seed alone
+
+
+class Repeat(enum.Enum):
+    """How a request may be repeated after it has reached a node."""
+
+    SAFE = enum.auto()  # repeating it is harmless
+    KEYED = enum.auto()  # the cluster deduplicates it by an idempotency key
+    NEVER = enum.auto()  # it is a change that cannot have a key
+
+
+@dataclasses.dataclass
+class Response:
+    status: int
+    headers: dict[str, str]  # with names in lower case
+    body: bytes = b""
+    connection: Connection | None = None  # of a stream; the caller gives it back to the pool
+
+    def json(self) -> Any:
+        try:
+            return json.loads(self.body) if self.body else None
+        except ValueError:
+            raise errors.Error(f"the response is not JSON: {self.body[:80]!r}; check the nodes' addresses") from None
+
+    def error(self) -> errors.Error:
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            return errors.from_json(json.loads(self.body)["error"], self.status)
+        # A proxy or the HTTP server itself has answered.
+        codes = {401: "unauthorized", 403: "forbidden", 408: "timeout", 413: "too_large", 429: "busy", 431: "too_large"}
+        code = codes.get(self.status, "unavailable" if self.status >= 500 else "unknown")
+        text = self.body[:200].decode(errors="replace").strip()
+        message = f"received HTTP status {self.status} with {text!r}; check the address, certs= and any proxy"
+        return errors.from_json({"code": code, "message": message}, self.status)
+
+
+def backoff(failures: int, first: float = 0.02) -> float:
+    """Return an exponential delay with jitter, of at most one second."""
+    return min(1.0, first * (1 << min(failures, 16))) * _jitter.uniform(0.5, 1)
+
+
+class _ThreadState(threading.local):
+    in_transaction = False
+
+
+@dataclasses.dataclass(frozen=True)
+class Transport:
+    """Immutable settings over a shared pool. It is safe with threads and after a fork."""
+
+    pool: Pool
+    token: str = dataclasses.field(repr=False)
+    timeout: float
+    attempt_timeout: float
+    thread: _ThreadState = dataclasses.field(default_factory=_ThreadState)
+
+    def with_timeout(self, timeout: float) -> Transport:
+        return dataclasses.replace(self, timeout=timeout)
+
+    def unguarded(self) -> Transport:
+        """Return a transport that also works while the thread is in a transaction."""
+        return dataclasses.replace(self, thread=_ThreadState())
+
+    def refuse_in_transaction(self, what: str) -> None:
+        if self.thread.in_transaction:
+            raise errors.InvalidArgument(
+                f"{what} would bypass the transaction that this thread is running; nothing was changed; "
+                "use tx.block(...) or tx.table(...), or move the call out of the transaction"
+            )
+
+    def json(self, method: str, path: str, body: object = None, **options: Any) -> Any:
+        """Send a JSON body, unless it is None, and return the decoded response. The options are those of `request`."""
+        return self.request(method, path, b"" if body is None else _wire.dumps(body), **options).json()
+
+    def pages(self, path: str, field: str, query: Mapping[str, object] | None = None) -> Iterator[Any]:
+        """Yield the elements of a listing that continues through `next` and `from`."""
+        parameters: dict[str, object] = {"limit": 1000, **(query or {})}
+        while True:
+            page = self.json("GET", path, query=parameters)
+            yield from page[field]
+            if not page.get("next"):
+                return
+            parameters["from"] = page["next"]
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: bytes | memoryview = b"",
+        *,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        repeat: Repeat | None = None,
+        wait: float = 0,
+        slow: bool = False,
+        stream: bool = False,
+        into: memoryview | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Response:
+        """Try the nodes in turn until one gives a final response or the deadline passes.
+
+        path:   built with `_wire.path`.
+        repeat: the default is SAFE for reads, and KEYED for other methods.
+        wait:   how long the node may hold a long poll. It is added to the client's time limits, not to ?timeout=.
+        slow:   sends no ?timeout=, so the node uses the route's own limit.
+        stream: returns after the headers, with the open connection.
+        into:   receives the body of a successful response.
+        cancel: ends the retries with Closed. Only closing the pool interrupts an attempt.
+        """
+        what = f"{method} {path}"
+        self.refuse_in_transaction(what)
+        repeat = repeat or (Repeat.SAFE if method in ("GET", "HEAD") else Repeat.KEYED)
+        fields = self._headers(headers, repeat)
+        nodes, first = self.pool.endpoints, self.pool.preferred
+        begin = time.monotonic()
+        deadline = begin + wait + self.timeout
+        # A hung node must leave time for another one.
+        limit = min(self.attempt_timeout, self.timeout / min(len(nodes), 3))
+        failures: dict[Endpoint, errors.Error] = {}
+        attempts, in_doubt = 0, False
+        while True:
+            node = nodes[(first + attempts) % len(nodes)]
+            started = time.monotonic()
+            limit = max(min(limit, deadline - started), 0.01)
+            silence = max(limit, deadline - started) if repeat is Repeat.NEVER else limit  # it has only one chance
+            # The node gives up first, so that its explanation arrives.
+            timeout = None if slow or stream else _wire.duration(min(0.8 * silence, _MAX_ATTEMPT), "timeout")
+            target = _wire.target(path, {"timeout": timeout, **(query or {})})
+            connection = None
+            try:
+                if cancel is not None and cancel.is_set():
+                    raise errors.Closed(f"{what} was canceled")
+                connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
+                connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
+                return self._exchange(connection, method, target, fields, body, stream, into)
+            except OSError as cause:
+                error = _network_error(cause)
+            except errors.Error as refusal:
+                error = refusal
+            if connection is not None and repeat is not Repeat.SAFE and error.code in _MAYBE_APPLIED:
+                in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
+            if error.code not in _TRANSIENT and not isinstance(error, errors.TLSError):
+                if in_doubt and error.code in _INCONCLUSIVE:
+                    raise _unknown(what, str(error)) from error
+                raise error
+            self.pool.failed(node)
+            if error.status or node not in failures or not failures[node].status:
+                failures[node] = error
+            attempts += 1
+            if time.monotonic() - started >= 0.75 * limit:  # the cluster may be slow rather than broken
+                limit *= 2
+            rejected = sum(isinstance(failure, errors.TLSError) for failure in failures.values()) == len(nodes)
+            if rejected or in_doubt and repeat is Repeat.NEVER:
+                break
+            if attempts % len(nodes) == 0:
+                self.pool.sleep(min(backoff(attempts // len(nodes) - 1), deadline - time.monotonic()))
+            if time.monotonic() >= deadline:
+                break
+        raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
+
+    def _headers(self, extra: Mapping[str, str] | None, repeat: Repeat) -> dict[str, str]:
+        headers = {"User-Agent": "dmalloc-python", **(extra or {})}
+        if self.token:
+            headers["Authorization"] = "Bearer " + self.token
+        if repeat is Repeat.KEYED:
+            headers.setdefault("Idempotency-Key", os.urandom(16).hex())
+        for name, value in headers.items():
+            if not value.isprintable():
+                raise errors.InvalidArgument(f"the value for the header {name} has control characters; remove them")
+        return headers
+
+    def _exchange(
+        self,
+        connection: Connection,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes | memoryview,
+        stream: bool,
+        into: memoryview | None,
+    ) -> Response:
+        streaming = False
+        try:
+            response = Response(*connection.exchange(method, target, headers, body))
+            if response.status >= 300:
+                response.body = connection.read_all()
+                raise response.error()
+            if stream:
+                if not response.headers.get("content-type", "").startswith("text/event-stream"):
+                    raise ProtocolError("the response is not an event stream")
+                response.connection, streaming = connection, True
+            elif into is not None:
+                connection.read_into(into)
+            else:
+                response.body = connection.read_all()
+            return response
+        finally:
+            if not streaming:
+                self.pool.give_back(connection)
+
+
+def until_no_conflict(transport: Transport, attempt: Callable[[], _T]) -> _T:
+    """Repeat an optimistic operation while it raises Conflict, until the transport's timeout."""
+    deadline = time.monotonic() + transport.timeout
+    conflicts = 0
+    while True:
+        try:
+            return attempt()
+        except errors.Conflict:
+            if time.monotonic() >= deadline:
+                raise
+        transport.pool.sleep(backoff(conflicts, first=0.002))
+        conflicts += 1
+
+
+def _network_error(cause: OSError) -> errors.Error:
+    reason = getattr(cause, "reason", None) or ""
+    error: errors.Error
+    if isinstance(cause, ssl.SSLError) and any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "VERSION")):
+        error = errors.TLSError(str(cause))
+    elif isinstance(cause, TimeoutError):
+        error = errors.Timeout("no response in time")
+    else:
+        error = errors.Unavailable(cause.strerror or str(cause))
+    error.__cause__ = cause
+    return error
+
+
+def _unknown(what: str, reason: str) -> errors.Error:
+    return errors.OutcomeUnknown(
+        f"the outcome of {what} is unknown ({reason}); the change may have been applied, or may still be; "
+        "read the data before you repeat the call"
+    )
+
+
+def _exhausted(what: str, failures: Mapping[Endpoint, errors.Error], elapsed: float, in_doubt: bool) -> errors.Error:
+    reasons = "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+    if in_doubt:
+        return _unknown(what, reasons)
+    best = max(failures.values(), key=lambda failure: failure.status is not None)  # a node knows more than a socket
+    advice = "check that these are the nodes' HTTP addresses, and run `dmalloc status`"
+    if isinstance(best, errors.TLSError):
+        advice = "check that the cluster uses TLS, and that certs= or DMALLOC_CERTS names its certificates"
+    error = type(best)(f"{what} failed after {elapsed:.1f} s ({reasons}); {advice}")
+    error.status, error.details = best.status, best.details
+    return error

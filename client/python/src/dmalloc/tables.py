@@ -1,0 +1,258 @@
+"""Key-value tables as mappings."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
+from typing import Any, NamedTuple
+
+from . import _wire
+from ._schema import Schema
+from ._transport import Response, Transport, until_no_conflict
+from .errors import Missing, MissingKey
+from .watches import Watch
+
+_REQUIRED: Any = object()
+
+
+class Row(NamedTuple):
+    key: Any
+    value: Any
+    version: int
+    ttl: float | None  # the seconds until the key expires
+
+
+@dataclasses.dataclass(frozen=True)
+class TableEvent:
+    """An event of the kind "reset", "put", "ready", "remove", "expire" or "state".
+
+    A "reset" can come at any time: forget all keys, because the whole state follows, and then "ready".
+    """
+
+    kind: str
+    key: Any
+    value: Any  # None for a file that is stored in chunks
+    version: int
+    ttl: float | None
+    fresh: bool  # false in a "state" event that reports an unreachable shard
+
+
+class TableWatch(Watch[TableEvent]):
+    """Delivers the current keys, and then their changes."""
+
+    def __init__(self, table: Table, query: dict[str, object], resume: str | None) -> None:
+        self._table = table
+        self._query = query
+        super().__init__(table._transport, resume)
+
+    @property
+    def position(self) -> str | None:
+        """The value for `Table.watch(resume=...)` that continues after the events delivered so far."""
+        return self._last_id
+
+    def _request(self) -> dict[str, Any]:
+        return {"method": "GET", "path": self._table._path, "query": self._query}
+
+    def _convert(self, kind: str, data: Any) -> TableEvent:
+        row = self._table._decode(data) if "key" in data else Row(None, None, 0, None)
+        return TableEvent(kind, *row, data.get("fresh", True))
+
+
+class Table(MutableMapping[Any, Any]):
+    """A table, in the order of its keys. Every operation goes to the cluster, and values are copies.
+
+    Keys are str, int, bytes or tuples of those. Operations on one key are atomic, including `pop` and `setdefault`.
+    `if_version` makes a change raise Conflict unless the key has that version; 0 means that it must not exist.
+    """
+
+    def __init__(self, transport: Transport, name: str, schema: Schema) -> None:
+        self._transport = transport
+        self._schema = schema
+        self._path = _wire.path("/v1/tables", name)
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"<dmalloc.Table {self.name!r}, keys {self._schema.keys!r}, values {self._schema.values!r}>"
+
+    def _send(self, method: str, key: Any, body: bytes | memoryview = b"", **options: Any) -> Response:
+        path = _wire.path(self._path, self._schema.encode_key(key))
+        try:
+            return self._transport.request(method, path, body, slow=self._schema.keys == "content", **options)
+        except Missing as error:
+            # A dropped table has the same code, but must not look empty. The wording only saves a request.
+            if not error.message.startswith(f"table {self.name} has no key"):
+                look_up(self._transport, self.name)
+            raise missing_key(self.name, key) from None
+
+    def _decode(self, data: Any) -> Row:
+        key, value = self._schema.decode_key(data["key"]), self._schema.from_json(data.get("value"))
+        return Row(key, value, int(data.get("version", 0)), _ttl(data.get("ms_left")))
+
+    def row(self, key: Any) -> Row:
+        """Return a value with its version and remaining time to live, or raise MissingKey."""
+        response = self._send("GET", key)
+        raw = response.headers.get("content-type") == "application/octet-stream"
+        value = response.body if raw else self._schema.from_json(response.json())
+        version = int(response.headers["etag"].removeprefix("W/").strip('"'))
+        return Row(key, value, version, _ttl(response.headers.get("ms-left")))
+
+    def put(self, key: Any, value: Any, *, ttl: _wire.Duration | None = None, if_version: int | None = None) -> int:
+        """Set a key, and return its new version. Without `ttl`, the key does not expire, even if it did before."""
+        query = {"ttl": None if ttl is None else _wire.duration(ttl, "ttl")}
+        response = self._send("PUT", key, self._schema.to_body(value), query=query, headers=_condition(if_version))
+        return int(response.json()["version"])
+
+    def add(self, value: Any) -> str:
+        """Store a value in a table with `content` keys, and return its key."""
+        return str(self._transport.request("POST", self._path, self._schema.to_body(value), slow=True).json()["key"])
+
+    def remove(self, key: Any, *, if_version: int | None = None) -> None:
+        """Delete a key, or raise MissingKey."""
+        self._send("DELETE", key, headers=_condition(if_version))
+
+    def scan(self, prefix: Any = None, *, start: Any = None, values: bool = True) -> Iterator[Row]:
+        """Iterate over the rows with a prefix, from the key `start`. Each page of up to 1,000 rows is consistent."""
+        encode = self._schema.encode_prefix
+        query = {"prefix": encode(prefix), "from": encode(start), "values": values}
+        for data in self._transport.pages(self._path, "keys", query):
+            row = self._decode(data)
+            if values and "value" not in data:  # a listing omits large files
+                try:
+                    row = self.row(row.key)
+                except MissingKey:
+                    continue
+            yield row
+
+    def count(self, prefix: Any = None) -> int:
+        """Count the keys with a prefix, without transferring them."""
+        query = {"count": True, "prefix": self._schema.encode_prefix(prefix)}
+        return int(self._transport.json("GET", self._path, query=query)["count"])
+
+    def remove_prefix(self, prefix: Any) -> int:
+        """Delete the keys with a non-empty prefix, not atomically. The count omits those of an interrupted attempt."""
+        body = {"prefix": self._schema.encode_prefix(prefix) or ""}
+        return int(self._transport.json("POST", self._path + "/remove", body, slow=True)["removed"])
+
+    def watch(self, prefix: Any = None, *, key: Any = None, resume: str | None = None) -> TableWatch:
+        """Watch the table, a prefix or one key. `resume` is the `position` of an earlier watch of the same keys."""
+        single = None if key is None else self._schema.encode_key(key)
+        return TableWatch(self, {"watch": True, "prefix": self._schema.encode_prefix(prefix), "key": single}, resume)
+
+    def drop(self) -> None:
+        """Delete the table and all its keys."""
+        self._transport.request("DELETE", self._path, slow=True)
+
+    def __getitem__(self, key: Any) -> Any:
+        return self.row(key).value
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        self.put(key, value)
+
+    def __delitem__(self, key: Any) -> None:
+        self.remove(key)
+
+    def __contains__(self, key: object) -> bool:
+        if self._schema.keys == "content":  # the value may be a very large file
+            return len(self._schema.encode_key(key)) == 64 and self.count(key) > 0
+        return super().__contains__(key)
+
+    def __iter__(self) -> Iterator[Any]:
+        return (row.key for row in self.scan(values=False))
+
+    def __len__(self) -> int:
+        return self.count()
+
+    def items(self) -> ItemsView[Any, Any]:
+        return _Items(self)
+
+    def values(self) -> ValuesView[Any]:
+        return _Values(self)
+
+    def setdefault(self, key: Any, default: Any = None) -> Any:
+        def attempt() -> Any:
+            with contextlib.suppress(MissingKey):
+                return self[key]
+            self.put(key, default, if_version=0)
+            return default
+
+        return until_no_conflict(self._transport, attempt)
+
+    def pop(self, key: Any, default: Any = _REQUIRED) -> Any:
+        def attempt() -> Any:
+            row = self.row(key)
+            self.remove(key, if_version=row.version)
+            return row.value
+
+        try:
+            return until_no_conflict(self._transport, attempt)
+        except MissingKey:
+            if default is _REQUIRED:
+                raise
+            return default
+
+    def popitem(self) -> tuple[Any, Any]:
+        """Remove and return the first item. Concurrent callers get different items."""
+        for data in self._transport.pages(self._path, "keys", {"limit": 16}):
+            key = self._decode(data).key
+            with contextlib.suppress(MissingKey):
+                return key, self.pop(key)
+        raise MissingKey(f"cannot pop an item: table {self.name} is empty")
+
+    def clear(self) -> None:
+        """Delete the keys one by one. `remove_prefix` and `drop` are faster."""
+        for key in self:
+            with contextlib.suppress(MissingKey):
+                self.remove(key)
+
+
+# The inherited views would send one request for each key, and fail if a key expires meanwhile.
+class _Items(ItemsView[Any, Any]):
+    _mapping: Table
+
+    def __iter__(self) -> Iterator[tuple[Any, Any]]:
+        return ((row.key, row.value) for row in self._mapping.scan())
+
+
+class _Values(ValuesView[Any]):
+    _mapping: Table
+
+    def __iter__(self) -> Iterator[Any]:
+        return (row.value for row in self._mapping.scan())
+
+    def __contains__(self, value: object) -> bool:
+        return value in iter(self)
+
+
+def _ttl(milliseconds: str | int | None) -> float | None:
+    return int(milliseconds) / 1000 if milliseconds else None
+
+
+def _condition(version: int | None) -> dict[str, str]:
+    if version is None:
+        return {}
+    return {"If-Match": f'"{version:d}"'} if _wire.uint64(version, "version") else {"If-None-Match": "*"}
+
+
+def missing_key(table: str, key: object) -> MissingKey:
+    return MissingKey(f"table {table} has no key {key!r}")
+
+
+def _from_json(transport: Transport, data: Any) -> Table:
+    return Table(transport, data["name"], Schema(data["key"], data["types"][-1]))
+
+
+def create(transport: Transport, name: str, keys: str, values: Any) -> Table:
+    return _from_json(transport, transport.json("PUT", _wire.path("/v1/tables", name), {"keys": keys, "type": values}))
+
+
+def list_all(transport: Transport) -> dict[str, Table]:
+    rows = transport.json("GET", "/v1/tables")["tables"]
+    return {row["name"]: _from_json(transport, row) for row in rows if "pager" not in row}
+
+
+def look_up(transport: Transport, name: str) -> Table:
+    table = list_all(transport).get(name)
+    if table is None:
+        raise Missing(f"table {name!r} does not exist; create it with heap.create_table({name!r})") from None
+    return table

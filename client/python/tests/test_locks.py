@@ -1,0 +1,89 @@
+import contextlib
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import dmalloc
+from harness import PATIENCE, eventually
+
+LONG = 3600  # a TTL that no load on the machine can exhaust
+
+
+def test_exclusion_and_tokens(heap, name):
+    name += "/../é ?%"
+    with heap.lock(name, LONG, holder="first ☃") as lock:
+        token = lock.token
+        assert heap.lock_info(name)[:3] == (name, token, "first ☃")
+        assert name in [info.name for info in heap.locks()]
+        for wait in (0, 0.05):
+            assert pytest.raises(dmalloc.Taken, heap.lock(name, wait=wait).acquire).value.details["holder"] == "first ☃"
+        pytest.raises(dmalloc.InvalidArgument, lock.acquire)
+    assert not lock.held and heap.lock_info(name) is None
+    pytest.raises(dmalloc.LockLost, lock.atomically, id)
+    with lock:
+        assert lock.token > token
+
+
+def test_waiters_take_turns(heap, name):
+    block = heap.malloc(8)
+
+    def increment(_):
+        with heap.lock(name, LONG):
+            block.store(0, block.load() + 1)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(increment, range(20)))
+    assert block.load() == 20
+
+
+def test_the_cluster_fences_a_holder_that_does_not_know(heap, name):
+    block, lock = heap.malloc(8), heap.lock(name, LONG).acquire()
+    lock.atomically(lambda tx: tx.block(block).add(0, 1))
+    heap.break_lock(name, lock.token)
+    with heap.lock(name, LONG):
+        assert lock.held
+        pytest.raises(dmalloc.LockLost, lock.atomically, lambda tx: tx.block(block).add(0, 1))
+        assert not lock.held
+        pytest.raises(dmalloc.LockLost, lock.release)
+    assert block.load() == 1
+
+
+def test_leaving_reports_a_loss_but_hides_no_exception(heap, name):
+    with pytest.raises(dmalloc.LockLost), heap.lock(name, LONG) as lock:
+        heap.break_lock(name, lock.token)
+    with pytest.raises(ZeroDivisionError), heap.lock(name, LONG) as lock:
+        heap.break_lock(name, lock.token)
+        raise ZeroDivisionError
+
+
+def test_renewal_outlasts_the_ttl(proxied, proxy, name):
+    for ttl in (0.5, 2, 8, 32):  # a loaded machine may rightly lose a short lock
+        proxy.requests.clear()
+        with contextlib.suppress(dmalloc.LockLost), proxied.lock(name, ttl) as lock:
+            eventually(lambda: not lock.held or sum(r.method == "PUT" for r in proxy.requests) >= 5)
+            lock.atomically(lambda tx: None)
+            break
+    else:
+        pytest.fail("the lock was lost with every TTL")
+    assert not [thread for thread in threading.enumerate() if thread.name == "dmalloc-lock"]
+
+
+@pytest.mark.parametrize("cause", ["broken", "unreachable"])
+def test_the_renewer_reports_a_loss(proxied, proxy, name, cause):
+    lost = threading.Event()
+    lock = proxied.lock(name, 1, on_lost=lambda lock: lost.set()).acquire()
+    if cause == "broken":
+        with contextlib.suppress(dmalloc.Fenced):
+            proxied.break_lock(name, lock.token)
+    else:
+        proxy.intercept = lambda request: b"" if request.method == "PUT" else None
+    assert lost.wait(PATIENCE) and not lock.held
+    pytest.raises(dmalloc.LockLost, lock.check)
+    pytest.raises(dmalloc.LockLost, lock.release)
+
+
+def test_closing_the_heap_releases(direct, cluster, name):
+    with cluster.connect() as heap:
+        heap.with_timeout(PATIENCE).lock(name, LONG).acquire()
+    assert direct.lock_info(name) is None

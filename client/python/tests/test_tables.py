@@ -1,0 +1,141 @@
+import hashlib
+from datetime import timedelta
+
+import pytest
+
+import dmalloc
+from harness import events_until, eventually, unique
+
+AWKWARD = ["/", "a/b", ".", "..", "../x", "%", "%2F", "?watch=true", "a&b=c", "#", "+", " ", "é☃😀", "remove", "watch"]
+AWKWARD += ["a\r\nX: y", "\0", "\u2028", "a,b", '["x"]', "\\"]
+
+
+def test_mapping(heap, name):
+    table = heap.create_table(name)
+    table.update(b=None, a=[2**64 - 1, -(2**63), 0.1], c={"x": True})
+    assert heap.table(name) == {"a": [2**64 - 1, -(2**63), 0.1], "b": None, "c": {"x": True}}
+    assert list(table) == ["a", "b", "c"] and len(table) == 3
+    assert "b" in table and "z" not in table and None in table.values()
+    assert (table.setdefault("d", 1), table.setdefault("d", 2)) == (1, 1)
+    assert (table.pop("d"), table.pop("d", "gone"), table.popitem()[0]) == (1, "gone", "a")
+    del table["b"]
+    for method in (table.__getitem__, table.__delitem__, table.pop):
+        pytest.raises(KeyError, method, "b")
+    table.clear()
+    pytest.raises(KeyError, table.popitem)
+    table.drop()
+    pytest.raises(dmalloc.Missing, table.get, "a dropped table must not look empty")
+    pytest.raises(dmalloc.Missing, heap.table, name)
+
+
+def test_versions(heap, name):
+    table = heap.create_table(name)
+    first = table.put("k", 1, if_version=0)
+    second = table.put("k", 2, if_version=first)
+    assert table.row("k") == ("k", 2, second, None)
+    for version in (0, first):
+        pytest.raises(dmalloc.Conflict, table.put, "k", 3, if_version=version)
+    pytest.raises(dmalloc.Conflict, table.remove, "k", if_version=first)
+    table.remove("k", if_version=second)
+
+
+def test_expiry(heap, name):
+    table = heap.create_table(name)
+    table.put("long", 1, ttl=timedelta(days=1))
+    table.put("short", 1, ttl=0.001)
+    eventually(lambda: "short" not in table)
+    assert [round(row.ttl / 3600) for row in [*table.scan(), table.row("long")]] == [24, 24]
+    for ttl in (0, -1, float("nan")):
+        pytest.raises(dmalloc.InvalidArgument, table.put, "k", 1, ttl=ttl)
+
+
+def test_keys_stay_text(heap, name):
+    table = heap.create_table(name)
+    table.update({key: key for key in AWKWARD})
+    for key in AWKWARD:
+        assert table[key] == key
+        assert [row.key for row in table.scan(key)] == sorted(k for k in AWKWARD if k.startswith(key))
+        with table.watch(key=key) as watch:
+            assert {e.value for e in events_until(watch, lambda e: e.kind == "ready") if e.key} == {key}
+    for key in ("", "\ud800"):
+        pytest.raises(dmalloc.InvalidArgument, table.remove, key)
+    for key in AWKWARD:
+        del table[key]
+    assert not table
+
+
+def test_key_types(direct, rng):
+    numbers = [-(2**63), -1, 0, 2**63 - 1]
+    composite = [(text, rng.choice(numbers), rng.randbytes(rng.randrange(3))) for text in ["", "a", *AWKWARD]]
+    for kind, keys in [("int", numbers), ("bytes", [b"\0", b"\xff/"]), ("a:text,b:int,c:bytes", composite)]:
+        table = direct.create_table(unique(), kind)
+        table.update(dict.fromkeys(keys))
+        assert list(table) == sorted(keys)
+        assert [row.key for row in table.scan(start=sorted(keys)[1])] == sorted(keys)[1:]
+        pytest.raises(TypeError, table.put, "1", 1)
+    assert (table.count("a"), table.count(("a", None)), table.count("a,")) == (5, 1, 1)
+
+
+def test_value_types(heap, name):
+    table = heap.create_table(name, values={"f": "float", "b": "bytes?", "list?": ["bytes"], "map": {"*": "bytes"}})
+    table["k"] = value = {"f": 1.0, "b": b"\xff", "list": [b""], "map": {"x": b"y"}}
+    assert [table["k"], *table.values()] == [value, value] and isinstance(table["k"]["f"], float)
+    pytest.raises(dmalloc.InvalidArgument, table.put, "k", {"f": "text", "map": {}})
+    pytest.raises(dmalloc.InvalidArgument, table.put, "k", {"f": float("inf"), "map": {}})
+    pytest.raises(TypeError, table.put, "k", {"f": 1, "map": {1: b""}})
+
+
+@pytest.mark.parametrize("size", [0, 100, 10_000_000])
+def test_files(heap, name, rng, size):
+    files, data = heap.create_table(name, "content", "bytes"), rng.randbytes(size)
+    key = files.add(data)
+    assert key in files and key[:10] not in files
+    assert [hashlib.sha256(value).hexdigest() for value in (data, files[key], *files.values())] == [key] * 3
+    del files[key]
+    assert key not in files
+
+
+def test_ten_pages(heap, name):
+    table, keys = heap.create_table(name), [f"k&/{i:05}" for i in range(10_001)]
+    for start in range(0, len(keys), 2000):
+        heap.atomically(lambda tx: [tx.table(table).put(key, 1) for key in keys[start : start + 2000]])
+    assert list(table) == keys
+    with table.watch() as watch:
+        assert {e.key for e in events_until(watch, lambda e: e.kind == "ready") if e.key} == set(keys)
+    for everything in ("", None, ()):
+        pytest.raises(dmalloc.InvalidArgument, table.remove_prefix, everything)
+    assert table.remove_prefix("k&/0") <= 10_000
+    assert list(table) == keys[-1:]
+
+
+def test_watch_resumes(direct, proxied, proxy, name):
+    table = direct.create_table(name)
+    table.update({"p/a": 1, "p/b": 2, "other": 0})
+    state = {}
+
+    def follow(watch, goal):
+        def update(event):
+            if event.kind == "reset":
+                state.clear()
+            elif event.kind == "put":
+                state[event.key] = event.value
+            else:
+                state.pop(event.key, None)
+            return state == goal if goal else event.kind == "ready"
+
+        events_until(watch, update)
+
+    with proxied.table(name).watch("p/") as watch:
+        follow(watch, None)
+        assert state == {"p/a": 1, "p/b": 2}
+        proxy.cut()
+        del table["p/a"]
+        table["p/c"] = 3
+        follow(watch, {"p/b": 2, "p/c": 3})
+    table.put("p/b", 4, ttl=0.001)
+    with table.watch("p/", resume=watch.position) as watch:
+        follow(watch, {"p/c": 3})
+        eventually(lambda: watch.poll(0) is None)
+        table.drop()
+        pytest.raises(dmalloc.Missing, events_until, watch, lambda e: False)
+    pytest.raises(dmalloc.InvalidArgument, table.watch, resume="1\r\nX: y")
