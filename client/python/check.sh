@@ -6,8 +6,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 python=${PYTHON:-/usr/bin/python3}
 
 missing=()
-for module in flake8 mypy pytest numpy redis hiredis pip setuptools wheel ensurepip; do
-	"$python" -c "import $module" 2>/dev/null || missing+=("python3-${module/ensurepip/venv}")
+for module in flake8 mypy pytest numpy redis hiredis pip setuptools wheel; do
+	"$python" -c "import $module" 2>/dev/null || missing+=("python3-$module")
 done
 for program in git redis-server; do
 	command -v "$program" >/dev/null || missing+=("$program")

@@ -1,0 +1,196 @@
+import io
+import re
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy as np
+import pytest
+
+import dmalloc
+from dmalloc._array_store import _prefix
+from harness import run
+from proxy import refusal
+
+SAMPLES = [
+    np.arange(24, dtype=">i2").reshape(2, 3, 4),
+    np.asfortranarray(np.arange(6.0).reshape(2, 3)),
+    np.arange(10, dtype=np.complex64)[::-3],
+    np.array(2**64 - 1, np.uint64),
+    np.zeros((0, 3)),
+    np.zeros((3, 0), bool),
+    np.array(["é☃", ""]),
+    np.array(["2020-01-01"], "datetime64[ns]"),
+    np.ones(2, np.dtype([("☃'", "u1"), ("b", "f8", (2,)), ("c", [("d", "S3")])], align=True)),
+    np.ones(2, [(f"field{i}", "f2") for i in range(1000)]),
+]
+
+
+def same(got, want):
+    return (type(got), got.shape, got.dtype) == (type(want), want.shape, want.dtype) and np.array_equal(got, want)
+
+
+def versions(heap, name):
+    return [allocation for allocation in heap.names() if allocation.startswith(_prefix(name))]
+
+
+def test_shape_and_dtype_survive_and_nothing_leaks(heap, name):
+    name += "/../☃?"
+    before = set(heap.blocks())
+    for sample in SAMPLES:
+        heap.put_array(name, sample)
+        assert same(np.asarray(heap.get_array(name)), sample) and same(heap.read_array(name), sample)
+        assert len(set(heap.blocks()) - before) == len(versions(heap, name)) == 1
+    assert name in heap.arrays()
+    heap.delete_array(name)
+    assert set(heap.blocks()) == before and name not in heap.arrays()
+    pytest.raises(dmalloc.Missing, heap.get_array, name)
+    pytest.raises(dmalloc.Missing, heap.delete_array, name)
+
+
+def test_numpy_can_load_the_allocation(direct, name):
+    direct.put_array(name, SAMPLES[0])
+    assert same(np.load(io.BytesIO(bytes(direct.block(*versions(direct, name))))), SAMPLES[0])
+
+
+def test_refusals(direct, name):
+    for value in (np.array([{}]), np.zeros(1, [("a", "O")]), np.ma.array([1], mask=[True])):
+        pytest.raises(dmalloc.InvalidArgument, direct.put_array, name, value)
+    direct.put_array(name, [1.0, 2.0])
+    for index in (2, -3, [0, 2], 0.5, (0, 0), [True], 2**70):
+        pytest.raises(IndexError, direct.read_array, name, index)
+    for out in (np.empty(3), np.empty(2, int), np.empty(4)[::2]):
+        pytest.raises(dmalloc.InvalidArgument, direct.get_array(name).read, out)
+    pytest.raises(dmalloc.Unsupported, direct.map_array, name).match("dmalloc run")
+
+
+def test_indexing_agrees_with_numpy(direct, name, rng):
+    model = np.arange(20 * 3 * 50).reshape(20, 3, 50)
+    direct.put_array(name, model)
+    array = direct.get_array(name)
+    for _ in range(200):
+        span = slice(*(rng.choice([None, rng.randrange(-25, 25)]) for _ in range(2)), rng.choice([1, -1, 2, -3, 7]))
+        rows = [rng.randrange(-20, 20) for _ in range(6)]
+        mask = np.array([rng.random() < 0.3 for _ in model])
+        first = rng.choice([span, span, span, rows, rows[0], np.int8(rows[0]), [rows, rows], [], mask, ..., None, True])
+        index = (first, *rng.choice([(), (1,), (1, 2), (slice(1), [2]), (None, -1)]))
+        assert same(array[index], model[index]), index
+    assert same(np.array(list(array)), model) and same(array[()], model) and same(array[model > 9], model[model > 9])
+
+
+def test_only_the_selected_rows_are_read(proxied, proxy, name):
+    proxied.put_array(name, np.zeros((1000, 1000)))
+    array = proxied.get_array(name)
+    for index, rows in [(999, 1), (np.s_[10:20, 5], 10), (np.s_[::-100], 10), ([7, 900, 7], 2)]:
+        proxy.requests.clear()
+        array[index]
+        reads = set(re.findall(r"memory/(\w+)\S*size=(\d+)", " ".join(request.target for request in proxy.requests)))
+        assert sum(int(size) for _, size in reads) == rows * 8000
+
+
+def test_ten_times_the_usual_size(heap, name):
+    model = np.arange(10**7).reshape(10_000, 1000)
+    heap.put_array(name, model)
+    assert same(heap.get_array(name).read(np.empty_like(model)), model)
+    heap.delete_array(name)
+
+
+def test_a_stale_handle_never_returns_other_data(direct, name):
+    direct.put_array(name, [0])
+    old = direct.get_array(name)
+    for value in range(3):  # its address is freed, and then reused
+        direct.put_array(name, [value])
+        pytest.raises(dmalloc.ArrayReplaced, old.read)
+
+
+def test_concurrent_writers_readers_and_collectors(direct, name):
+    done = threading.Event()
+
+    def write(value):
+        direct.put_array(name, np.full(150_000, value))
+
+    def read():
+        while not done.is_set():
+            array = direct.read_array(name)
+            assert array.min() == array.max() > 0
+            direct.collect_arrays()
+
+    write(1)
+    with ThreadPoolExecutor(5) as pool:
+        readers = [pool.submit(read) for _ in range(2)]
+        try:
+            list(pool.map(write, range(2, 40)))
+        finally:
+            done.set()
+    assert [reader.result() for reader in readers] == [None, None]
+    assert len(versions(direct, name)) == 1
+
+
+def test_a_late_collector_spares_reused_memory(direct, proxied, proxy, name):
+    direct.put_array(name, [1])
+    old, successors = direct.block(*versions(direct, name)), []
+
+    def overtake(request):
+        if b'"free"' in request.body and not successors:
+            direct.collect_arrays()
+            while old not in successors and len(successors) < 500:
+                successors.append(direct.malloc(old.size))
+
+    proxy.intercept = overtake
+    proxied.delete_array(name)
+    assert old in successors
+    for block in successors:
+        block.free()
+
+
+@pytest.mark.parametrize("step", [b"ndarray-", b"\x93NUMPY", b"elements", b'{"if":[{"lock"'])
+def test_a_failed_replacement_keeps_the_old_array(proxied, proxy, name, step):
+    proxied.put_array(name, [1])
+    proxy.intercept = lambda request: refusal(403, "forbidden") if request.body.startswith(step) else None
+    pytest.raises(dmalloc.Forbidden, proxied.put_array, name, [b"elements"])
+    assert proxied.read_array(name) == [1] and len(versions(proxied, name)) == 1
+
+
+def test_a_crashed_writer_is_cleaned_up(direct, cluster, name):
+    direct.put_array(name, [1])
+    program = f"""if True:
+        import os, dmalloc
+        dmalloc.Lock.atomically = lambda *arguments: os._exit(0)
+        dmalloc.connect({cluster.addresses}).put_array({name!r}, [2])
+    """
+    run(sys.executable, "-c", program)
+    assert len(versions(direct, name)) == 2
+    for lock in direct.locks():
+        if lock.name in versions(direct, name):
+            direct.break_lock(lock.name, lock.token)  # instead of waiting for it to expire
+    assert direct.collect_arrays() >= 1
+    assert direct.read_array(name) == [1] and len(versions(direct, name)) == 1
+
+
+def test_mapping(direct, cluster, mapping_python, name):
+    direct.put_array(name, np.arange(10_000.0).reshape(100, 100))
+    start = f"""if True:
+        import gc, os, time, dmalloc
+        heap, name = dmalloc.connect({cluster.addresses}, timeout=120), {name!r}
+        row = heap.map_array(name)[99]
+        gc.collect()  # the view alone must keep the mapping
+    """
+    writer = """
+        row[0] += 0.5
+        if os.fork() == 0:
+            row[1] = -1
+            os._exit(0)
+        os.wait()
+        heap.sync_array(row[::-1])
+    """
+    run(*mapping_python(1), "-c", start + writer)
+    assert list(direct.get_array(name)[99, :3]) == [9900.5, -1, 9902]
+    replacer = """
+        heap.put_array(name, [7])
+        assert list(row[:2]) == [9900.5, -1] and heap.collect_arrays() == 0 and heap.map_array(name) == [7]
+        del row
+        while not heap.collect_arrays():
+            time.sleep(0.1)
+    """
+    run(*mapping_python(2), "-c", start + replacer)
+    assert len(versions(direct, name)) == 1

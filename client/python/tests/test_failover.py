@@ -1,0 +1,78 @@
+import os
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import dmalloc
+from harness import PATIENCE, events_until, eventually
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause", "drain"])
+def test_work_continues_and_is_applied_once(own_cluster, monkeypatch, fault):
+    monkeypatch.setattr(dmalloc.watches, "_SILENCE", 2.0)
+    cluster, stop, counts = own_cluster, threading.Event(), [0] * 4
+    with cluster.connect(attempt_timeout=1) as heap, heap.lock("job", ttl=3600) as lock, ThreadPoolExecutor(4) as pool:
+        block, table, space = heap.malloc(16), heap.create_table("t"), heap.create_namespace("n")
+        table["count"] = 0
+        keys, documents = table.watch(), space.watch("log")
+
+        def transfer(tx):
+            tx.table(table)["count"] += 1
+            tx.block(block).add(8, 1)
+
+        def repeat(index, change):
+            while not stop.wait(0.05):
+                change()
+                counts[index] += 1
+
+        def await_progress():
+            before = counts.copy()
+            eventually(lambda: all(n > old + 2 for n, old in zip(counts, before)) or any(w.done() for w in workers))
+
+        changes = [
+            lambda: block.fetch_add(0, 1),
+            lambda: lock.atomically(transfer),
+            lambda: space.edit("log", [["+", 0, {}]]),
+            lambda: heap.put_array("m", [counts[3] + 1] * 10_000),
+        ]
+        workers = [pool.submit(repeat, *pair) for pair in enumerate(changes)]
+        try:
+            for last in (False, False, True) if fault == "kill" else (True,):
+                await_progress()
+                node = heap._transport.pool.preferred
+                if fault == "drain":
+                    os.kill(cluster.nodes[node]["pid"], signal.SIGTERM)
+                    eventually(lambda: heap._transport.pool.preferred != node)
+                else:
+                    cluster.do(f"{fault} {node}")
+                await_progress()
+                if not last:
+                    cluster.do(f"revive {node}")
+        finally:
+            stop.set()
+        for worker in workers:
+            worker.result()
+        assert [block.load(0), block.load(8), len(space.read("log").entries), *set(heap.read_array("m"))] == counts
+        assert len(list(heap.blocks())) == 2
+        events_until(keys, lambda e: e.value == counts[1])
+        events_until(documents, lambda e: e.document and len(e.document.entries) == counts[2])
+        if fault == "pause":  # the node now handles the requests that the client gave up on
+            cluster.do(f"resume {node}")
+            with dmalloc.connect(cluster.addresses[node], timeout=PATIENCE) as late:
+                assert [late.block(block.address).load(), late.table("t")["count"]] == counts[:2]
+
+
+def test_without_a_majority(own_cluster):
+    with own_cluster.connect() as heap:
+        block = heap.malloc(8)
+        own_cluster.do("kill 1")
+        own_cluster.do("kill 2")
+        pytest.raises(dmalloc.OutcomeUnknown, heap.with_timeout(2).write_register, 1, b"x")
+        error = pytest.raises((dmalloc.Unavailable, dmalloc.Timeout), heap.with_timeout(1).read_register, 1)
+        error.match(own_cluster.addresses[0])
+        with ThreadPoolExecutor(1) as pool:
+            waiting = pool.submit(block.fetch_add, 0, 1)
+            own_cluster.do("revive 1")
+        assert (waiting.result(), block.load()) == (0, 1)

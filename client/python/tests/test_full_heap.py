@@ -1,0 +1,93 @@
+import contextlib
+import itertools
+
+import numpy as np
+import pytest
+
+import dmalloc
+from harness import Cluster
+
+
+@pytest.fixture
+def cluster(binary):
+    """Three companies of 4 MiB each."""
+    with Cluster(binary, "--memory", "12MiB") as cluster:
+        yield cluster
+
+
+def fill(heap):
+    table, keys = heap.create_table("filler", "int", "bytes"), itertools.count()
+    for size in (1 << 20, 1 << 17, 1 << 14, 1 << 12):
+        with contextlib.suppress(dmalloc.OutOfMemory):
+            while True:
+                heap.malloc(size)
+    for size in (2000, 200, 1):
+        refusals = 0
+        while refusals < 30:  # keys are hashed, so it takes several to try every company
+            try:
+                table[next(keys)], refusals = bytes(size), 0
+            except dmalloc.OutOfMemory:
+                refusals += 1
+
+
+def test_growing_fails_cleanly_and_the_rest_works(heap, direct):
+    block, table, space = heap.malloc(16), heap.create_table("t"), heap.create_namespace("n")
+    files, lock, large = heap.create_table("f", "content", "bytes"), heap.lock("l", 3600).acquire(), "x" * 100_000
+    table.update(a=1, b=2, c=3)
+    space.put("d", [])
+    heap.put_array("m", np.ones(50_000))
+    fill(direct)
+    before = list(heap.blocks())
+    for function, *arguments in [
+        (heap.malloc, 100_000),
+        (table.put, "a", large),
+        (files.add, large.encode()),
+        (space.put, "d", [{"text": large}]),
+        (space.create, [{"text": large}]),
+        (space.edit, "d", [["+", 0, {"text": large}]]),
+        (heap.lock("x" * 255, holder="x" * 255).acquire,),
+        (heap.put_array, "m", np.zeros(50_000)),
+        (heap.atomically, lambda tx: (tx.block(block).add(0, 1), tx.malloc(100_000))),
+        (heap.atomically, lambda tx: (tx.block(block).add(0, 1), tx.table(table).put("a", large))),
+    ]:
+        pytest.raises(dmalloc.OutOfMemory, function, *arguments)
+    assert list(heap.blocks()) == before
+    assert table["a"] == 1 and not space.read("d").entries and heap.read_array("m").all()
+
+    block[8:10] = b"ok"
+    assert block.fetch_add(0, 1) == 0 and block.compare_and_swap(0, 1, 2)
+    lock.atomically(lambda tx: tx.block(block).add(0, 1))
+    block.set_name("b")
+    heap.remove_name("b")
+    heap.write_register(1, b"x")
+    assert table.pop("a") == 1
+    table.remove_prefix("b")
+    space.remove("d")
+    heap.delete_array("m")
+    for undo in (lock.release, table.drop, space.drop, block.free):
+        undo()
+    heap.put_array("m", np.ones(20_000))
+
+
+def test_allocations_that_span_companies(proxied, proxy):
+    heap, model = proxied, np.arange(900_000)
+    block = heap.malloc(model.nbytes)
+    block.write(model)
+    assert block.load(model.nbytes - 8) == model[-1]
+    block.free()
+    proxy.lose = lambda request: request.target.startswith("/v1/malloc") and not request.key
+    heap.put_array("m", model)
+    assert proxy.lost
+    pytest.raises(dmalloc.OutOfMemory, heap.put_array, "m", -model)
+    assert np.array_equal(heap.read_array("m"), model)
+    heap.delete_array("m")
+    assert not list(heap.blocks())
+    pytest.raises(dmalloc.OutcomeUnknown, heap.malloc, model.nbytes)
+    assert len(list(heap.blocks())) == 1
+
+
+def test_arrays_can_use_all_companies(direct):
+    with pytest.raises(dmalloc.OutOfMemory):
+        for count in range(1000):
+            direct.put_array(f"m{count}", np.zeros((64 << 10) - 4200, np.uint8))
+    assert count * (64 << 10) > 10 << 20
