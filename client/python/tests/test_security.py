@@ -31,7 +31,7 @@ def test_environment_transfers_and_fork(secure, certs, monkeypatch, name, rng):
     monkeypatch.setenv("DMALLOC_CERTS", str(certs))
     monkeypatch.setenv("DMALLOC_TOKEN", ADMIN + "\n")
     with dmalloc.connect(timeout=PATIENCE) as heap:
-        data, block = rng.randbytes(10 << 20), heap.malloc(10 << 20)
+        data, block = rng.randbytes(20 << 20), heap.malloc(20 << 20)
         block.write(data)
         assert block.read().startswith(data)
         assert ADMIN not in repr(heap) + repr(heap._transport)

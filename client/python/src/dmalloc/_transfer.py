@@ -11,8 +11,9 @@ from ._transport import Transport
 from .errors import Error, OutcomeUnknown
 
 _PIECE = 1 << 20  # the largest write that a node applies atomically
-_REQUEST = 8 << 20  # large enough to amortize a request's lookups, and small enough to repeat
-_WORKERS = 4
+_REQUEST = 16 << 20  # large enough to amortize a request's lookups, and small enough to repeat
+_READERS = 4
+_WRITERS = 8  # a node writes the pieces of one request in turn, so only concurrent requests share a disk sync
 
 
 def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None:
@@ -22,7 +23,7 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None
         transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view)
 
     transport.refuse_in_transaction("reading memory")
-    _run(fetch, _split(ranges))
+    _run(fetch, _split(ranges), _READERS)
 
 
 def write(transport: Transport, base: int | str, offset: int, data: memoryview) -> None:
@@ -37,7 +38,7 @@ def write(transport: Transport, base: int | str, offset: int, data: memoryview) 
 
     transport.refuse_in_transaction("writing memory")
     try:
-        _run(send, _split([(offset, data)]))
+        _run(send, _split([(offset, data)]), _WRITERS)
     except Error as error:
         if len(data) <= _PIECE or error.code not in ("unavailable", "timeout", "busy", "leased", "closed"):
             raise
@@ -50,9 +51,9 @@ def _split(ranges: Iterable[tuple[int, memoryview]]) -> Iterator[tuple[int, memo
             yield position + start, view[start : start + _REQUEST]
 
 
-def _run(function: Callable[[int, memoryview], None], parts: Iterator[tuple[int, memoryview]]) -> None:
+def _run(function: Callable[[int, memoryview], None], parts: Iterator[tuple[int, memoryview]], workers: int) -> None:
     """Process the parts on this thread and a few others, which end before the call does."""
-    first = list(islice(parts, _WORKERS))
+    first = list(islice(parts, workers))
     remaining = chain(first, parts)
     mutex = threading.Lock()
     failures: list[BaseException] = []
