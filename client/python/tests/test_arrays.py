@@ -9,7 +9,7 @@ import pytest
 
 import dmalloc
 from dmalloc._array_store import _prefix
-from harness import run
+from harness import ROOT, run
 from proxy import refusal
 
 SAMPLES = [
@@ -194,3 +194,16 @@ def test_mapping(direct, cluster, mapping_python, name):
     """
     run(*mapping_python(2), "-c", start + replacer)
     assert len(versions(direct, name)) == 1
+
+
+def test_mapping_without_userfaultfd_is_an_error_and_not_a_crash(direct, cluster, mapping_python, name, tmp_path):
+    direct.put_array(name, [1])
+    run("cc", "-D_GNU_SOURCE", "-o", tmp_path / "confined", ROOT / "cmd/dmalloc/testdata/programs/confined.c")
+    program = f"""if True:
+        import dmalloc
+        try:
+            print(dmalloc.connect({cluster.addresses}, timeout=120).map_array({name!r}))
+        except dmalloc.Unsupported as error:
+            print(error)
+    """
+    assert "cannot use userfaultfd" in run(tmp_path / "confined", *mapping_python(0), "-c", program)

@@ -65,7 +65,7 @@ def test_work_continues_and_is_applied_once(own_cluster, monkeypatch, fault):
 
 
 def test_without_a_majority(own_cluster):
-    with own_cluster.connect() as heap:
+    with dmalloc.connect(own_cluster.addresses[0], timeout=PATIENCE) as heap:
         block = heap.malloc(8)
         own_cluster.do("kill 1")
         own_cluster.do("kill 2")

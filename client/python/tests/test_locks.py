@@ -6,6 +6,7 @@ import pytest
 
 import dmalloc
 from harness import PATIENCE, eventually
+from proxy import Proxy
 
 LONG = 3600  # a TTL that no load on the machine can exhaust
 
@@ -57,10 +58,16 @@ def test_leaving_reports_a_loss_but_hides_no_exception(heap, name):
         raise ZeroDivisionError
 
 
-def test_renewal_outlasts_the_ttl(proxied, proxy, name):
-    for ttl in (0.5, 2, 8, 32):  # a loaded machine may rightly lose a short lock
+def test_renewal_outlasts_the_ttl_and_a_hung_node(cluster, proxy, name):
+    for ttl in (1, 4, 16, 64):  # a loaded machine may rightly lose a short lock
         proxy.requests.clear()
-        with contextlib.suppress(dmalloc.LockLost), proxied.lock(name, ttl) as lock:
+        with (
+            contextlib.suppress(dmalloc.LockLost),
+            Proxy(cluster.addresses) as first,
+            dmalloc.connect([first.address, proxy.address], timeout=PATIENCE) as heap,
+            heap.lock(name, ttl) as lock,
+        ):
+            first.intercept = lambda request: eventually(lambda: not lock.held) and None
             eventually(lambda: not lock.held or sum(r.method == "PUT" for r in proxy.requests) >= 5)
             lock.atomically(lambda tx: None)
             break
