@@ -6,6 +6,7 @@ import ctypes
 import errno
 import functools
 import weakref
+from typing import Any
 
 from . import errors
 
@@ -56,7 +57,8 @@ def attach(allocation: str, size: int) -> ctypes.Array[ctypes.c_ubyte]:
             "cannot map the array: this process cannot use userfaultfd; run `dmalloc doctor`, or call get_array"
         )
     buffer = (ctypes.c_ubyte * size).from_address(address)
-    weakref.finalize(buffer, c.dm_close, address).atexit = False  # other exit handlers may still use the memory
+    finalizer: Any = weakref.finalize(buffer, c.dm_close, address)  # some type stubs reject the assignment
+    finalizer.atexit = False  # other exit handlers may still use the memory
     return buffer
 
 
