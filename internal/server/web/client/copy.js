@@ -13,8 +13,9 @@ import { hash, replay } from "./document.js";
 /** @typedef {import("./document.js").Change} Change */
 /**
  * What an edit has cost somebody: `met`, the entry had been changed by another, and is now replaced or removed; `dropped`, the
- * edit had no effect; `gone`, the whole document was removed. The entries are as they were.
- * @typedef {{why: "met" | "dropped" | "gone", entries: Entry[]}} Loss
+ * edit had no effect; `gone`, the whole document was removed; `rejected`, a custom pager refused the edit for a `reason`. The
+ * entries are as they were.
+ * @typedef {{why: "met" | "dropped" | "gone" | "rejected", entries: Entry[], reason?: string}} Loss
  */
 /**
  * A set of changes under way. `at`: the version that has it, as the answer says. `in`: doc has it.
@@ -28,6 +29,7 @@ import { hash, replay } from "./document.js";
  * @property {Sent} [sent]
  * @property {Change[]} next
  * @property {number} [since] when the first of those was made
+ * @property {number} [singly] how many of those are sent one at a time, because a pager has rejected them together
  * @property {Loss[]} lost what nobody has dismissed yet
  * @property {string} [refused] why the cluster does not take what was sent
  * @property {{[tag: number]: string}} [senders] the tokens that may send the unsaved edits, each with its refusal or "". Copies
@@ -164,12 +166,12 @@ export function take(copy, id, now = 0) {
   let n = 0;
   for (let size = 0; n < copy.next.length && n < mostChanges; n++) {
     size += JSON.stringify(copy.next[n]).length;
-    if (n && size > mostText) {
+    if (n && (size > mostText || copy.singly)) {
       break;
     }
   }
   const rev = now - (copy.since ?? now) > longAgo ? "1" : copy.rev || "0"; // made on so old a version, they replace nothing newer
-  return { ...copy, sent: { id, rev, changes: copy.next.slice(0, n) }, next: copy.next.slice(n) };
+  return { ...copy, sent: { id, rev, changes: copy.next.slice(0, n) }, next: copy.next.slice(n), ...(copy.singly && { singly: copy.singly - 1 }) };
 }
 
 /**
@@ -203,7 +205,7 @@ export function answered(copy, id, { rev, hash: now, met = [], dropped = [] }, w
 }
 
 /**
- * A node does not take what was sent. It stays, unless the document is gone: then it begins a new one.
+ * A node does not take what was sent. It stays, unless a pager has rejected it, or the document is gone: then it begins a new one.
  * @param {Copy} copy
  * @param {string} id
  * @param {string} code
@@ -215,11 +217,31 @@ export function refuse(copy, id, code, text, tag = 0) {
   if (copy.sent?.id !== id) {
     return copy;
   }
+  if (code === "rejected") {
+    return rollBack(copy, copy.sent.changes, text);
+  }
   if (code !== "missing" || copy.sent.rev === "0") {
     return { ...copy, refused: text, senders: copy.senders && { ...copy.senders, [tag]: text } };
   }
   // An answer may be older than the document that is there again: where the two differ, the next event decides.
   return copy.sent.in ? copy : { ...copy, sent: { ...copy.sent, rev: "0" } };
+}
+
+/**
+ * Undoes an edit that a pager has rejected. Several changes only happen to travel together, so each gets a verdict of its own.
+ * @param {Copy} copy
+ * @param {Change[]} changes those that were sent
+ * @param {string} reason
+ * @returns {Copy}
+ */
+function rollBack(copy, changes, reason) {
+  const { sent, refused, ...rest } = copy;
+  if (changes.length > 1) {
+    return { ...rest, next: [...changes, ...copy.next], singly: changes.length };
+  }
+  /** @type {Loss} */
+  const loss = { why: "rejected", entries: changes.flatMap(content), reason };
+  return { ...rest, lost: [...copy.lost, loss].slice(-mostLost) };
 }
 
 /**
@@ -280,7 +302,7 @@ function redone(copy, [from, to], edits) {
  * @returns {Copy}
  */
 export function discard(copy) {
-  const { sent, refused, ...rest } = copy;
+  const { sent, refused, singly, ...rest } = copy;
   return { ...rest, next: [] };
 }
 

@@ -426,7 +426,9 @@ export class Link {
         if (final && (await this.update(name, (copy) => refuse(copy, id, code, message, this.tag))).refused) {
           break;
         }
-        await new Promise((resolve) => setTimeout(resolve, (wait = Math.min(2 * wait, longestPause))));
+        if (code !== "rejected") { // the next request is for another edit
+          await new Promise((resolve) => setTimeout(resolve, (wait = Math.min(2 * wait, longestPause))));
+        }
       }
     }
     this.#sending.delete(name);

@@ -270,3 +270,14 @@ test("a refusal stays until the cluster takes the edit", () => {
   copy = answered(copy, "g", new Shelf().edit(name, { rev: "0", changes_id: "g", changes: unsaved(copy) }));
   assert.deepEqual([copy.refused, copy.sent], [undefined, undefined]);
 });
+
+test("a pager's rejection undoes only the change that it is about", () => {
+  const [good, bad, later] = ["good", "bad", "later"].map((id) => ({ _id: id, _sig: id }));
+  const ids = () => shown(copy).entries.map((e) => e._id);
+  let copy = take(edit(blank(name), [["+", 0, bad], ["+", 1, good]]), "both");
+  copy = take(refuse(edit(copy, [["+", 2, later]]), "both", "rejected", "no"), "first");
+  assert.deepEqual([ids(), copy.lost, copy.sent?.changes.map(about)], [["bad", "good", "later"], [], ["bad"]]);
+  copy = take(refuse(copy, "first", "rejected", "no"), "second");
+  assert.deepEqual([ids(), copy.refused, copy.sent?.changes.map(about), copy.singly], [["good", "later"], undefined, ["good"], 0]);
+  assert.deepEqual(copy.lost, [{ why: "rejected", entries: [bad], reason: "no" }]);
+});
