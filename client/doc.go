@@ -34,6 +34,10 @@
 //	MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
 //	WatchDocuments OpenDocuments Watched WhoWatches
 //
+// [pagers.PagerClient] lets a program serve a namespace of documents.
+//
+//	NewPager PollPager AnswerPager PushDocument
+//
 // [registers.RegisterClient] has leaderless quorum registers. The second line is for signed registers.
 //
 //	ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters

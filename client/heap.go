@@ -19,6 +19,7 @@ import (
 	"dmalloc/client/locks"
 	"dmalloc/client/mapped"
 	"dmalloc/client/names"
+	"dmalloc/client/pagers"
 	"dmalloc/client/proofs"
 	"dmalloc/client/registers"
 	"dmalloc/client/snapshots"
@@ -113,6 +114,7 @@ type Heap struct {
 	// Each feature's methods are documented in its own package.
 	tables.TableClient
 	documents.DocumentClient
+	pagers.PagerClient
 	transfer.TransferClient
 	snapshots.SnapshotClient
 	registers.RegisterClient
@@ -185,6 +187,7 @@ func (h *Heap) bind(from *Heap) {
 	h.bindTables(from)
 	h.bindLocks(from)
 	h.bindDocuments(from)
+	h.PagerClient = pagers.New(&h.keys, h.leaders, h.LockClient)
 	h.bindTransfer(from)
 	h.bindSnapshots(from)
 	h.bindRegisters(from)

@@ -100,6 +100,9 @@ func keyedCases() []keyedCase {
 		{"patchDocument", nil, `PATCH /v1/documents/d4/b {"changes":[["+",0,{"text":"a"}]]}`, "", 200, list("DELETE /v1/namespaces/d4", space("d4")), "GET /v1/documents/d4"},
 		{"dropDocument", list(document("d4/c", "first")), "DELETE /v1/documents/d4/c", "", 204, list(document("d4/c", "second")), "GET /v1/documents/d4"},
 		{"dropDocument", nil, "DELETE /v1/documents/d4/d", "", 404, list(document("d4/d", "second")), "GET /v1/documents/d4"},
+		{"pushDocument", list(`PUT /v1/namespaces/p1 {"pager":"custom"}`, lock("pager:p1")), `PUT /v1/pagers/p1/documents/a?timeout=30s&token=$ [{"text":"first"}]`, "", 200,
+			list(`PUT /v1/pagers/p1/documents/a?token=$ [{"text":"second"}]`, "DELETE /v1/locks/pager:p1?token=$"), "GET /v1/documents/p1"},
+		{"evictDocument", list(lock("pager:p1")), "DELETE /v1/pagers/p1/documents/a?timeout=30s&token=$", "", 204, list(`PUT /v1/pagers/p1/documents/a?token=$ []`), "GET /v1/documents/p1"},
 		{"addJob", nil, "PUT /v1/jobs/j1 " + string(fixture.WaitingJob(false)), "", 200, list("DELETE /v1/jobs/j1"), "GET /v1/jobs"},
 		{"dropJob", list("PUT /v1/jobs/j2 " + string(fixture.WaitingJob(false))), "DELETE /v1/jobs/j2", "", 204, list("PUT /v1/jobs/j2 " + string(fixture.WaitingJob(true))), "GET /v1/jobs"},
 		{"snap", nil, `POST /v1/snapshots {"note":"keyed"}`, "", 201, list("DELETE /v1/snapshots/last"), "GET /v1/snapshots/last"},
@@ -138,7 +141,7 @@ func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
 			return s
 		case strings.Contains(s, "$FILE"):
 			return strings.Replace(s, "$FILE", file, 1)
-		case strings.Contains(s, "/locks/"):
+		case strings.Contains(s, "/locks/"), strings.Contains(s, "/pagers/"):
 			return strings.ReplaceAll(s, "$", fixture.JSONField(t, made, "token"))
 		case strings.Contains(s, "/snapshots/"):
 			return strings.ReplaceAll(s, "$", fixture.JSONField(t, made, "id"))

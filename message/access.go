@@ -67,6 +67,10 @@ func (m *Message) Needs() Access {
 		if m.Value != 0 {
 			return ReadWrite
 		}
+	case PAGER:
+		if m.Value >= PagerWrite {
+			return ReadWrite
+		}
 	case MAP:
 		if m.Value >= MapJoin {
 			return Admin

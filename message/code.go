@@ -44,6 +44,9 @@ const (
 	Conflict   // what a transaction has read is not so any more
 	Lost       // the newest bytes of a mapped page were on a machine that is gone
 	InUse      // programs have the allocation mapped
+	Rejected   // a namespace's custom pager has refused the request
+
+	PagerUnavailable // a namespace's custom pager is not running, or has failed
 
 	codeEnd
 )
@@ -86,6 +89,9 @@ var codes = [...]struct {
 	Conflict:        {"conflict", http.StatusPreconditionFailed},
 	Lost:            {"lost", http.StatusConflict},
 	InUse:           {"in_use", http.StatusConflict},
+	Rejected:        {"rejected", http.StatusUnprocessableEntity},
+
+	PagerUnavailable: {"pager_unavailable", http.StatusServiceUnavailable},
 }
 
 // String is the code's word, as JSON answers carry it.

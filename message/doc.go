@@ -247,7 +247,7 @@
 //	2  NotAllocated     8  AlreadyAlive   20  Corrupt     25  NoSuchJob    29  Taken
 //	3  AlreadyFree     10  Timeout        21  Canceled    26  JobFailed
 //	4  OutOfMemory     11  Unsupported    22  Aborted     32  Lost         33  InUse
-//	5  OutOfBounds     30  Missing        31  Conflict
+//	5  OutOfBounds     30  Missing        31  Conflict    34  Rejected     35  PagerUnavailable
 //
 // # 9. What a node says of itself
 //
@@ -463,6 +463,7 @@
 //	transactions 98 CHANGE, 99 PLEDGE, 100 FULFIL, 101 LOOK, 102 GET, 103 SCAN, 110 REFRESH: section 17
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
 //	changes      109 FEED, 112 SEEK: section 19
+//	pagers       131 PAGER: section 24
 //	signatures   117 REGSHOW, 118 REGPERMIT, 119 REGSTORE, 120 REGKEY, 121 REGLIARS: section 22
 //	repetitions  122 RECORD: section 4
 //	names        124 TAGS, and names in MALLOC, COMMIT and NAME: section 23

@@ -105,7 +105,10 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		nothingDone, "Read the current data and retry in a new transaction. The Go client's `Atomically` does this automatically. Over HTTP, send the request without the condition, or use `POST /v1/memory/{addr}/cas` to update 8 bytes atomically.", failedExit},
 	Lost: {"A page of a mapped allocation may have been modified on a host that is now down or unreachable, so the cluster's copy may be out of date.",
 		nothingDone, "If the host is only unreachable, the page becomes available when the host reconnects. Otherwise, run `map accept NAME` to continue with the older contents.", failedExit},
-	InUse: {"The allocation cannot be freed or unmapped because running programs have it mapped.", nothingDone, "Run `maps` to list the programs, and stop them.", failedExit},
+	InUse:    {"The allocation cannot be freed or unmapped because running programs have it mapped.", nothingDone, "Run `maps` to list the programs, and stop them.", failedExit},
+	Rejected: {"The program that serves the document's namespace (its custom pager) refused the request.", nothingDone, "The message begins with the pager's reason. Correct the request, and send it with a new idempotency key.", failedExit},
+	PagerUnavailable: {"The program that serves the document's namespace (its custom pager) is not running, or reported a failure.",
+		nothingDone, "Run `ns ls` to see whether the pager is running. Start or fix it, and try again. Cached documents can still be read.", failedExit},
 }
 
 // Explain says what a code means. A code of a later version has an explanation, too.

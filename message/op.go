@@ -177,6 +177,8 @@ const (
 
 	OUTBOUND // the end of the next batch of a move of slots or, with Txn, the keys that it has locked: section 17
 
+	PAGER // do step Value of the exchange with a custom pager: section 24
+
 	opEnd
 )
 
@@ -240,6 +242,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	REFRESH:   unlogged("REFRESH", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	FEED:      unlogged("FEED", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	PIN:       unlogged("PIN", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	PAGER:     unlogged("PAGER", ToNode, FromAnyone, ReadOnly, repeatable, refuseLate),
 	SEEK:      unlogged("SEEK", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Receipts.

@@ -67,7 +67,9 @@ func (p *Pager) Mirrors() bool { return p != nil && (p.Kind == "remote" || p.Kin
 const TypeDocument = "document"
 
 // PagerKinds are the kinds of pagers. The first is what a namespace has if nobody says another.
-func PagerKinds() []string { return []string{"cluster", "live", "remote", "readonly", "sim"} }
+func PagerKinds() []string {
+	return []string{"cluster", "live", "remote", "readonly", "sim", PagerCustom}
+}
 
 // Namespaces are the tables whose values are documents, in alphabetical order.
 func (d *Directory) Namespaces() (all []Table) {

@@ -6,6 +6,7 @@ import (
 	"dmalloc/internal/server/job/dispatch"
 	"dmalloc/internal/server/keyviews"
 	"dmalloc/internal/server/naming"
+	"dmalloc/internal/server/pagers"
 	"dmalloc/internal/server/rebalance"
 	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/service"
@@ -50,6 +51,7 @@ func (n *Node) openServices() (err error) {
 		rebalance.New(host{n}).Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),
+		pagers.New(host{n}),
 		n.statusWatch.Service(),
 		n.newDiscovery().Service(),
 		orders,

@@ -152,13 +152,18 @@ func documentLine(e *client.DocumentEvent) []byte {
 }
 
 // documentViewer puts events into words. It has the documents as they were told, nil for one that is not there.
-type documentViewer struct{ known map[string]*client.Document }
+type documentViewer struct {
+	known  map[string]*client.Document
+	cached map[string]bool // the last event was one that a custom pager had not confirmed
+}
 
 func (v *documentViewer) words(e *client.DocumentEvent) string {
 	if v.known == nil {
-		v.known = map[string]*client.Document{}
+		v.known, v.cached = map[string]*client.Document{}, map[string]bool{}
 	}
 	d, again := v.known[e.Name]
+	cached := v.cached[e.Name]
+	v.cached[e.Name] = e.Cached
 	name := escape(e.Name, false)
 	switch e.Kind {
 	case client.DocumentState:
@@ -166,7 +171,14 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 			return "the owners of the watched documents are reachable again"
 		}
 		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale", float64(e.SinceMS)/1000)
+	case client.DocumentCurrent:
+		if cached {
+			return name + " is up to date"
+		}
 	case client.DocumentGone:
+		if e.Cached {
+			return name + " is not cached; waiting for its pager"
+		}
 		if v.known[e.Name] = nil; again {
 			return name + " was removed"
 		}
@@ -174,7 +186,9 @@ func (v *documentViewer) words(e *client.DocumentEvent) string {
 	case client.DocumentFell:
 		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
 	case client.DocumentWhole:
-		v.known[e.Name] = e.Document
+		if v.known[e.Name] = e.Document; e.Cached {
+			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, entries(len(e.Document.Entries)))
+		}
 		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
 	case client.DocumentChanged:
 		lines := make([]string, len(e.Changes))

@@ -1,6 +1,8 @@
 package repl
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -21,16 +23,17 @@ func namespaceForms() []subcommand {
 func namespaceVerb() verb {
 	return verb{name: "ns", run: (*Shell).subcommand, whole: true, long: true,
 		does:     "manage document namespaces",
-		more:     "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With `cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With `live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another cluster whenever it is reachable. Use `doc` to work with the documents.",
+		more:     "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With `cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With `live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another cluster whenever it is reachable. With `custom`, your own program supplies documents and approves changes, and `ns ls` shows which instance of it is active. Use `doc` to work with the documents.",
 		examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.with(namespaceForms())
 }
 
 // namespace is one as the shell answers with it.
 type namespace struct {
-	Name    string          `json:"name"`
-	Pager   string          `json:"pager"`
-	Options json.RawMessage `json:"options,omitempty"`
-	Unsent  *int            `json:"unsent,omitempty"` // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+	Name     string          `json:"name"`
+	Pager    string          `json:"pager"`
+	Options  json.RawMessage `json:"options,omitempty"`
+	Unsent   *int            `json:"unsent,omitempty"`    // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+	ServedBy *string         `json:"served_by,omitempty"` // the active instance of a custom pager, or "" if there is none
 
 	Placement *message.Placement `json:"placement,omitempty"` // only in listings
 }
@@ -100,7 +103,29 @@ func (s *Shell) listNamespaces(c *call) (result, error) {
 		r.rows = append(r.rows, row)
 	}
 	s.addPlacement(c, &r, tables)
+	s.addServedBy(ctx, &r, all)
 	return r, nil
+}
+
+// addServedBy adds a column with the active instances, if any namespace has a custom pager.
+func (s *Shell) addServedBy(ctx context.Context, r *result, all []namespace) {
+	service, err := s.lockService()
+	if err != nil || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
+		return
+	}
+	r.columns = append(r.columns, "served_by")
+	for i := range all {
+		cell := ""
+		if all[i].Pager == message.PagerCustom {
+			switch held, err := service.GetLock(ctx, message.PagerLock(all[i].Name)); message.CodeOf(err) {
+			case message.Done, message.Missing:
+				all[i].ServedBy, cell = &held.Holder, cmp.Or(held.Holder, "(not running)")
+			default: // the listing does not otherwise depend on company 1
+				cell = "(unknown)"
+			}
+		}
+		r.rows[i] = append(r.rows[i], cell)
+	}
 }
 
 func (s *Shell) dropNamespace(c *call) (result, error) {

@@ -113,7 +113,7 @@ var values = map[string]string{
 	"TARGET":      "another document in the same namespace, or - to remove the link",
 	"ENTRY":       "an entry id, a prefix of one, or a position such as @0 (the first entry). `doc r` shows ids and positions",
 	"AT":          "a position in the document, starting at 0",
-	"PAGER":       "the storage backend: cluster (the default) logs every edit; live acknowledges edits from memory and logs them once a second; readonly rejects edits; remote mirrors another cluster; sim mirrors another namespace over a simulated unreliable link",
+	"PAGER":       "the storage backend: cluster (the default) logs every edit; live acknowledges edits from memory and logs them once a second; readonly rejects edits; remote mirrors another cluster; sim mirrors another namespace over a simulated unreliable link; custom lets your own program supply documents and approve edits",
 	"remote":      "the pager for a namespace that both clusters can edit. The copies converge whenever the other cluster is reachable",
 	"--url":       "the cluster whose namespace of the same name is mirrored. Its host must be in the nodes' --pager-hosts list",
 	"URL":         "the HTTP address of a node in another cluster, such as http://hq.example:8000, or a comma-separated list of addresses",

@@ -3,8 +3,8 @@
 // Programs use it through package client: a client.Heap has all methods of [DocumentClient].
 //
 // A document is a list of entries, and its name is NAMESPACE/ID. A namespace is a table whose values are documents. Its pager
-// decides how they are stored: in the log, in the leader's memory first (live), read-only, or as a mirror of another service
-// (remote and sim; mirror.go).
+// decides how they are stored: in the log, in the leader's memory first (live), read-only, as a mirror of another service
+// (remote and sim; mirror.go), or as a cache in front of a user's program (custom; custom.go and package pagers).
 //
 // PutDocument replaces a document by compare-and-swap. EditDocument sends only the changes, and the document's company (a shard,
 // replicated by one Raft group) merges them, so concurrent editors need no retries. In a transaction the client merges, and the

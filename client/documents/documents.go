@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/paging"
 	"dmalloc/message"
 )
 
@@ -64,13 +65,14 @@ func locate(s *kv.Schema, name, id string) (*location, error) {
 	return &location{s, id, key, s.CompanyOf(key), name}, nil
 }
 
-// Document reads the document NAMESPACE/ID and its version. It fails with Missing if the document does not exist.
+// Document reads the document NAMESPACE/ID and its version. It fails with Missing if the document does not exist. If the
+// namespace has a custom pager and the document is not cached, the pager is asked for it.
 //
 // Like the other methods that read or change documents, it takes part in a transaction if ctx is a client.Tx, and reads a
 // snapshot if ctx comes from client.WithPast.
 func (dc *DocumentClient) Document(ctx context.Context, name string) (d *document.Document, rev uint64, err error) {
 	err = withDocument(ctx, dc.store, name, func(x *location) error {
-		k, s, err := load(ctx, dc.store, x)
+		k, s, err := dc.loadThrough(ctx, x)
 		if err != nil {
 			return err
 		}
@@ -112,29 +114,38 @@ func (x *location) conflictError(actual, when uint64) error {
 // PutDocument creates or replaces a document if it meets the condition when: client.AnyVersion, client.NoVersion,
 // client.ExistingVersion, or a version that was read. Entries that lack an ID or a sig get one, and an entry whose body has
 // changed gets a new sig. A put that changes nothing keeps the document's version.
-func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (e Edited, err error) {
-	err = withDocument(ctx, dc.store, name, func(x *location) error {
-		if d.ID != "" && d.ID != x.id {
-			return message.Errorf(message.InvalidArgument, "the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
+func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (Edited, error) {
+	if _, id, err := document.SplitName(name); err == nil && d.ID != "" && d.ID != id {
+		return Edited{}, message.Errorf(message.InvalidArgument, "the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
+	}
+	return dc.write(ctx, name,
+		func(x *location) (Edited, error) { return dc.put(ctx, x, d, when) },
+		func(x *location) (Edited, error) { return dc.putPaged(ctx, x, d, when) })
+}
+
+func (dc *DocumentClient) put(ctx context.Context, x *location, d *document.Document, when uint64) (Edited, error) {
+	for {
+		e, err := replace(ctx, dc.store, x, d, when)
+		retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
+		if !retry || dc.store.InTx(ctx) {
+			return e, err
 		}
-		if kv.SnapshotOf(ctx) != nil {
-			return kv.ErrSnapshot
+		if ctx.Err() != nil { // not a conflict: the caller's condition holds
+			return e, rpc.Expired(ctx, "other writers kept changing document "+message.Quote(x.name), "nothing was changed")
 		}
-		if err := x.CheckWritable(); err != nil {
-			return err
-		}
-		for {
-			e, err = replace(ctx, dc.store, x, d, when)
-			retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
-			if !retry || dc.store.InTx(ctx) {
-				return err
-			}
-			if ctx.Err() != nil { // not a conflict: the caller's condition holds
-				return rpc.Expired(ctx, "other writers kept changing document "+message.Quote(name), "nothing was changed")
-			}
-		}
-	})
-	return e, err
+	}
+}
+
+// signed returns a validated copy of d with all IDs and sigs. old is the document that it replaces, or nil.
+func signed(ctx context.Context, st *kv.Store, x *location, d, old *document.Document) (*document.Document, error) {
+	next := d.Copy()
+	next.ID = x.id
+	newID := NewDocumentID
+	if st.MayRepeat(ctx) {
+		newID = idsForKeyedRequest(st)
+	}
+	next = document.Sign(next, old, newID)
+	return next, next.Check()
 }
 
 func replace(ctx context.Context, st *kv.Store, x *location, d *document.Document, when uint64) (Edited, error) {
@@ -152,14 +163,8 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	} else {
 		k.Data = nil
 	}
-	next := d.Copy()
-	next.ID = x.id
-	newID := NewDocumentID
-	if mayRepeat {
-		newID = idsForKeyedRequest(st)
-	}
-	next = document.Sign(next, old, newID)
-	if err := next.Check(); err != nil {
+	next, err := signed(ctx, st, x, d, old)
+	if err != nil {
 		return Edited{}, err
 	}
 	value, err := document.Put(k.Data, next)
@@ -206,39 +211,37 @@ func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *docu
 		}
 		e = &named
 	}
-	err = withDocument(ctx, dc.store, name, func(x *location) error {
-		if kv.SnapshotOf(ctx) != nil {
-			return kv.ErrSnapshot
-		}
-		if err := x.CheckWritable(); err != nil {
-			return err
-		}
-		done, err = dc.applyEdit(ctx, x, e, when)
-		return err
-	})
-	return done, err
+	return dc.write(ctx, name,
+		func(x *location) (Edited, error) { return dc.applyEdit(ctx, x, e, when) },
+		func(x *location) (Edited, error) { return dc.editPaged(ctx, x, e, when) })
 }
 
-func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
-	st, e := dc.store, *asked
+// signedEdit returns a validated copy of an edit with all IDs and sigs.
+func (dc *DocumentClient) signedEdit(ctx context.Context, x *location, asked *document.Edit) (*document.Edit, error) {
+	e := *asked
 	e.Of = x.id
 	var old *document.Document
 	if mayHaveStaleSigs(e.Changes) {
-		_, was, err := load(ctx, st, x)
+		_, was, err := dc.loadThrough(ctx, x)
 		if err != nil {
-			return Edited{}, err
+			return nil, err
 		}
 		if was != nil {
 			old = &was.Document
 		}
 	}
 	e.Changes = document.SignChanges(e.Changes, old, idsForEdit(&e))
-	if err := e.Check(); err != nil {
+	return &e, e.Check()
+}
+
+func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
+	e, err := dc.signedEdit(ctx, x, asked)
+	if err != nil {
 		return Edited{}, err
 	}
-	edit := document.AppendEdit(nil, &e)
+	st, edit := dc.store, document.AppendEdit(nil, e)
 	if tx := st.Tx(ctx); tx != nil {
-		return editInTx(ctx, st, tx, x, &e, edit, when)
+		return editInTx(ctx, st, tx, x, e, edit, when)
 	}
 	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, when, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
 	if message.CodeOf(err) == message.Conflict && when != kv.AnyVersion && version != when {
@@ -260,7 +263,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *doc
 	if isLiveNamespace(x.Schema) {
 		dc.feed.recordAck(x, version)
 	}
-	return parseEditReport(version, report, &e)
+	return parseEditReport(version, report, e)
 }
 
 func parseEditReport(version uint64, report []byte, e *document.Edit) (Edited, error) {
@@ -306,36 +309,41 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when ui
 	if when == kv.ExistingVersion { // a removal always requires that
 		when = kv.AnyVersion
 	}
-	return withDocument(ctx, dc.store, name, func(x *location) error {
-		if err := x.CheckWritable(); err != nil {
+	_, err := dc.write(ctx, name,
+		func(x *location) (Edited, error) { return Edited{}, dc.drop(ctx, x, when) },
+		func(x *location) (Edited, error) {
+			out, err := dc.submit(ctx, x, paging.Delete, nil, when)
+			return out.Edited, err
+		})
+	return err
+}
+
+func (dc *DocumentClient) drop(ctx context.Context, x *location, when uint64) error {
+	if dc.store.MayRepeat(ctx) {
+		_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missingError())
+		return err
+	}
+	for {
+		k, err := dc.store.Get(ctx, x.Schema, x.key)
+		gone, expected := k.Version == 0 && !k.Pending, k.Version
+		switch {
+		case err != nil:
 			return err
+		case gone:
+			return x.missingError()
+		case when != kv.AnyVersion && (k.Version != when || k.Pending):
+			return x.conflictError(k.Version, when)
+		case k.Pending:
+			expected = kv.AnyVersion
 		}
-		if dc.store.MayRepeat(ctx) && kv.SnapshotOf(ctx) == nil {
-			_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missingError())
+		_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected)
+		switch {
+		case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
 			return err
+		case when != kv.AnyVersion:
+			return x.conflictError(k.Version, when)
 		}
-		for {
-			k, err := dc.store.Get(ctx, x.Schema, x.key)
-			gone, expected := k.Version == 0 && !k.Pending, k.Version
-			switch {
-			case err != nil:
-				return err
-			case gone:
-				return x.missingError()
-			case when != kv.AnyVersion && (k.Version != when || k.Pending):
-				return x.conflictError(k.Version, when)
-			case k.Pending:
-				expected = kv.AnyVersion
-			}
-			_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected)
-			switch {
-			case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
-				return err
-			case when != kv.AnyVersion:
-				return x.conflictError(k.Version, when)
-			}
-		}
-	})
+	}
 }
 
 // Documents lists up to limit documents of a namespace in ID order, starting at the first ID that is not less than from. next is

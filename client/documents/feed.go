@@ -39,10 +39,11 @@ type changeFeed struct {
 	board            watch.Board
 	watchers         map[*watch.Watcher]bool
 	pollers          map[message.CompanyID]*poller
-	stopping         []context.Context  // one for each canceled poller; it ends with the poller's goroutines
+	stopping         []context.Context  // one for each canceled poller or session; it ends with their goroutines
 	checkedDirectory *message.Directory // the last directory that was compared with namespaces
 	namespaces       map[string]string  // the incarnation of each namespace that is or was watched, by name
 	pagers           pagerNotifier
+	custom           customWatches
 }
 
 // poller long-polls the feed of one company that has watched documents.
@@ -63,7 +64,8 @@ type poller struct {
 func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
 	cf := &changeFeed{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, namespaces: map[string]string{}, pollers: map[message.CompanyID]*poller{}}
 	cf.source = feed.Source{Caller: st, Transport: cfg.Transport, Leaders: cfg.Leaders, Home: cfg.Home, HomeFirst: cfg.HomeFirst}
-	cf.pagers = pagerNotifier{[]DocumentPager{mirrorPager{cf}}, map[string]int{}}
+	cf.custom = customWatches{cf, map[string]*customSession{}}
+	cf.pagers = pagerNotifier{[]DocumentPager{mirrorPager{cf}, &cf.custom}, map[string]int{}}
 	if cfg.Pager != nil {
 		cf.pagers.pagers = append(cf.pagers.pagers, cfg.Pager)
 	}
@@ -151,9 +153,14 @@ func (cf *changeFeed) stopIdlePollers() {
 			p.tasks.Wait()
 			end()
 		}()
-		// Moves stop pollers for as long as a watch lasts, so the list must not only grow.
-		cf.stopping = append(slices.DeleteFunc(cf.stopping, func(c context.Context) bool { return c.Err() != nil }), ended)
+		cf.awaitLater(ended)
 	}
+}
+
+// awaitLater makes the next call of unsubscribe wait for ended. cf.mu must be held.
+func (cf *changeFeed) awaitLater(ended context.Context) {
+	// Moves stop pollers for as long as a watch lasts, so the list must not only grow.
+	cf.stopping = append(slices.DeleteFunc(cf.stopping, func(c context.Context) bool { return c.Err() != nil }), ended)
 }
 
 // dispatch starts the reads and revalidations that the Board asks for, and wakes the watchers that have events. cf.mu must be
@@ -259,10 +266,11 @@ func (x *location) feedID() message.CompanyID {
 
 func isLiveNamespace(s *kv.Schema) bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
 
-// incarnation returns a value that changes when a namespace is recreated or its changes move to the other feed.
+// incarnation returns a value that changes when a namespace is recreated, its changes move to the other feed, or it gains or
+// loses a custom pager.
 func incarnation(s *kv.Schema) string {
-	if isLiveNamespace(s) {
-		return s.ID + message.PagerLive
+	if isLiveNamespace(s) || s.Pager.IsCustom() {
+		return s.ID + s.Pager.Kind
 	}
 	return s.ID
 }
@@ -423,13 +431,15 @@ func (cf *changeFeed) rebindNamespaces() {
 		return
 	}
 	cf.checkedDirectory = d
-	recreated := false
+	var changed []string
 	for name, id := range cf.namespaces {
 		if now, err := cf.store.FindNamespace(d, name); err == nil && incarnation(now) != id {
-			recreated, cf.namespaces[name] = true, incarnation(now)
+			changed, cf.namespaces[name] = append(changed, name), incarnation(now)
+		} else if err != nil && cf.custom.sessions[name] != nil {
+			changed, cf.namespaces[name] = append(changed, name), "" // a restore may bring the same incarnation back
 		}
 	}
-	if !recreated {
+	if len(changed) == 0 {
 		return
 	}
 	for w := range cf.watchers {
@@ -445,6 +455,9 @@ func (cf *changeFeed) rebindNamespaces() {
 			}
 			return x.feedID(), string(x.key)
 		})
+	}
+	for _, name := range changed {
+		cf.custom.rebind(name)
 	}
 	cf.startPollers()
 	cf.stopIdlePollers()

@@ -37,6 +37,9 @@ func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.
 	return st.Atomically(ctx, func(ctx context.Context) error {
 		tx := st.Tx(ctx)
 		return withDocument(ctx, st, name, func(x *location) error {
+			if err := x.CheckDirectWrite(); err != nil { // the pager has changed, and the mirror is about to stop
+				return err
+			}
 			k, s, err := load(ctx, st, x)
 			if err != nil {
 				return err

@@ -7,6 +7,8 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
@@ -38,21 +40,28 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		if _, _, err := ParseRemote(p.Options); err != nil {
 			return message.Table{}, err
 		}
+	case message.PagerCustom:
+		if err := rpc.Supports(scope.Without(ctx), st, directory.CanUseCustomPagers); err != nil {
+			return message.Table{}, err
+		}
 	case pagerSim:
 		if err := ensureSimPeer(ctx, st, name, &p); err != nil {
 			return message.Table{}, err
 		}
 	}
-	if p.Kind != kv.PagerReadOnly && !st.InTx(ctx) {
+	if !kv.HasMarkers(&p) && !st.InTx(ctx) {
 		if err := st.ClearReadOnly(ctx, name); err != nil {
 			return message.Table{}, err
 		}
 	}
+	old := st.Directory().Table(name)
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p})
-	if err == nil && p.Kind == message.PagerLive {
-		rpc.PublishDirectory(ctx, st) // a leader assigns new revs when it learns of the pager, which should precede the first edit
+	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
+	// a custom pager's options, and of its end.
+	if err == nil && (p.Kind == message.PagerLive || kv.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
+		rpc.PublishDirectory(ctx, st)
 	}
-	if err != nil || p.Kind != kv.PagerReadOnly {
+	if err != nil || !kv.HasMarkers(&p) {
 		return t, err
 	}
 	s, err := st.FindNamespace(st.Directory(), name)

@@ -9,7 +9,8 @@ import (
 )
 
 // DocumentPager is notified of which documents are watched through a client (V39, V40). Calls do not overlap, and they block the
-// watchers. A method must therefore return at once, and must not use the client.
+// watchers. A method must therefore return at once, and must not use the client. To serve reads and decide on writes, see
+// package pagers.
 type DocumentPager interface {
 	// Watch is called when a document gets its first watcher. seen is what that watcher already has.
 	Watch(name string, seen Seen)

@@ -51,6 +51,8 @@ type DocumentEvent struct {
 	Document *document.Document
 	Fresh    bool  // this is the newest version; if false it may be stale, and an event follows once that is known
 	SinceMS  int64 // for how many milliseconds the owners have been unreachable
+	// Cached is set if the event shows what the cluster has cached, which the namespace's custom pager has not confirmed yet.
+	Cached bool
 
 	shared *sharedEvent
 }
@@ -157,10 +159,10 @@ type eventCache struct {
 }
 
 type eventKey struct {
-	kind  watch.Kind
-	from  uint64
-	name  string
-	fresh bool
+	kind          watch.Kind
+	from          uint64
+	name          string
+	fresh, cached bool
 }
 
 // sharedEvent is an event and its JSON, shared by the watchers that receive it.
@@ -182,7 +184,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 	if e.Kind == watch.Fell {
 		return DocumentEvent{Kind: DocumentFell, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
 	}
-	key := eventKey{e.Kind, e.FromRev, e.Name, e.Fresh}
+	key := eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached}
 	s.mu.Lock()
 	t := s.events[key]
 	if t == nil {
@@ -201,7 +203,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 
 // buildEvent converts an event of the Board. It sends a diff if possible, and otherwise the whole document.
 func buildEvent(e *watch.Event) DocumentEvent {
-	x := DocumentEvent{Name: e.Name, Rev: e.State.Rev, Hash: e.Hash, Fresh: e.Fresh}
+	x := DocumentEvent{Name: e.Name, Rev: e.State.Rev, Hash: e.Hash, Fresh: e.Fresh, Cached: e.Cached}
 	switch e.Kind {
 	case watch.Current:
 		x.Kind = DocumentCurrent
@@ -278,6 +280,9 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 	case DocumentChanged:
 		b = append(strconv.AppendUint(append(b, `,"from":"`...), e.From, 10), '"')
 		b = document.AppendChanges(append(b, `,"changes":`...), e.Changes)
+	}
+	if e.Cached && e.Kind != DocumentWhole {
+		b = append(b, `,"fresh":false`...)
 	}
 	if len(e.Edits) > 0 {
 		b = append(append(b, `,"edits":`...), message.JSON(e.Edits)...)

@@ -89,6 +89,21 @@ func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), a.Low - 1})
 }
 
+// Adopt adds the changes that a node has made on the caller's behalf, as LeafID.String writes them, to the Receipts of ctx.
+func Adopt(ctx context.Context, leaves []string) {
+	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, text := range leaves {
+		if l, err := ParseLeafID(text); err == nil {
+			r.leaves = append(r.leaves, l)
+		}
+	}
+}
+
 // Receipt proves a change to anybody who has the cluster's public keys ([ProofClient.Keys]).
 type Receipt struct {
 	ID   LeafID           `json:"id"`

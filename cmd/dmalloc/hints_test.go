@@ -76,15 +76,16 @@ func TestHintsWork(t *testing.T) {
 	if err := json.Unmarshal([]byte(a.must("GET", "/openapi.json", "")), &spec); err != nil {
 		t.Fatal(err)
 	}
-	// These would disturb the other requests, or never end, so their hints are only compared.
+	// These would disturb the other requests, never end, or need a pager, so their hints are only compared.
 	notSent := map[string]string{"addNode": "{}", "corrupt": "{}", "recover": "{}", "kill": `{"for": "5s"}`, "pause": `{"for": "5s"}`,
-		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`}
-	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy")
+		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`,
+		"pollPager": `{}`, "answerPager": `{"document": {"entries": []}}`}
+	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy", "{handle}", "1")
 	sent := 0
 	for _, pattern := range slices.Sorted(maps.Keys(spec.Paths)) {
 		for _, method := range slices.Sorted(maps.Keys(spec.Paths[pattern])) {
 			op := spec.Paths[pattern][method]
-			if op.RequestBody.Content["application/json"] == nil || strings.HasPrefix(pattern, "/v1/documents/") { // their errors have no example
+			if op.RequestBody.Content["application/json"] == nil || strings.Contains(pattern, "/documents/") { // their errors have no example
 				continue
 			}
 			if op.RequestBody.Content["application/octet-stream"] != nil { // a table value, which has no fixed fields

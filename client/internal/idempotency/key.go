@@ -79,7 +79,7 @@ func confirmCanPin(ctx context.Context, c Caller) (bool, error) {
 func IsFinal(err error) bool {
 	switch message.CodeOf(err) {
 	case message.Timeout, message.Unavailable, message.Canceled, message.Busy, message.Stale, message.Retry, message.NotLeader,
-		message.Leased, message.Fenced, message.Internal, message.Corrupt:
+		message.Leased, message.Fenced, message.Internal, message.Corrupt, message.PagerUnavailable:
 		return false
 	}
 	return true

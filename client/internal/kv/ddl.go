@@ -146,7 +146,7 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 		if err != nil {
 			return t, err
 		}
-		if s.CheckWritable() != nil {
+		if HasMarkers(s.Pager) {
 			err = st.SetReadOnly(ctx, s)
 		}
 		return s.Table, err

@@ -97,6 +97,17 @@ func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
 // ChangeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. failed
 // is the number, from 1, of another check that does not hold, or 0.
 func (st *Store) ChangeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
+	if a, failed, err = st.changeUnblocked(ctx, c, items); failed != 1 {
+		return a, failed, err
+	}
+	if k, readErr := st.ReadKey(ctx, a.Company, s.MarkerKey()); readErr == nil && k.Version != 0 && k.Kind == markerReadOnly {
+		return a, 0, markerError{s.readOnlyError()}
+	}
+	return a, 0, markerError{s.droppedError()}
+}
+
+// changeUnblocked is ChangeChecked without a special meaning for the first check.
+func (st *Store) changeUnblocked(ctx context.Context, c message.CompanyID, items []message.Item) (a *message.Message, failed uint64, err error) {
 	for {
 		if a, err = st.ChangeKeys(ctx, c, items...); a != nil {
 			c = a.Company
@@ -104,11 +115,6 @@ func (st *Store) ChangeChecked(ctx context.Context, c message.CompanyID, s *Sche
 		switch {
 		case message.CodeOf(err) != message.Conflict:
 			return a, 0, err
-		case a.Txn.IsZero() && a.Value == 1:
-			if k, readErr := st.ReadKey(ctx, c, s.MarkerKey()); readErr == nil && k.Version != 0 && k.Kind == markerReadOnly {
-				return a, 0, markerError{s.readOnlyError()}
-			}
-			return a, 0, markerError{s.droppedError()}
 		case a.Txn.IsZero():
 			return a, a.Value, err
 		case !st.AwaitTx(ctx, c, a.Txn):

@@ -10,19 +10,34 @@ import (
 )
 
 // A namespace with the pager readonly refuses changes (V24). Each of its companies has a marker that every change checks. So once
-// MakeNamespace has returned, even a client with a stale directory cannot change a document.
+// MakeNamespace has returned, even a client with a stale directory cannot change a document. A namespace with a custom pager has
+// the same markers: see guarded.go.
 
 // PagerReadOnly is the pager of a read-only namespace.
 const PagerReadOnly = "readonly"
 
 // readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
+	if s.Pager.IsCustom() {
+		return message.Errorf(message.Forbidden, "a transaction cannot change documents of namespace %s, because its custom pager must approve each write and could not roll it back; nothing was changed; make the change outside the transaction", s.Name)
+	}
 	return message.Errorf(message.Forbidden, "namespace %s is read-only; nothing was changed; run `ns add %s cluster` to make it writable", s.Name, s.Name)
 }
 
 // CheckWritable fails if the schema is that of a read-only namespace.
 func (s *Schema) CheckWritable() error {
 	if s.Pager != nil && s.Pager.Kind == PagerReadOnly {
+		return s.readOnlyError()
+	}
+	return nil
+}
+
+// HasMarkers reports whether a namespace with this pager, which may be nil, refuses ordinary changes.
+func HasMarkers(p *message.Pager) bool { return p.IsCustom() || p != nil && p.Kind == PagerReadOnly }
+
+// CheckDirectWrite is CheckWritable for a change that would not go through a custom pager.
+func (s *Schema) CheckDirectWrite() error {
+	if HasMarkers(s.Pager) {
 		return s.readOnlyError()
 	}
 	return nil
@@ -43,8 +58,8 @@ func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
 		return err
 	}
 	s, err := st.FindNamespace(d, name)
-	if err != nil || s.CheckWritable() == nil {
-		return nil // there are no markers
+	if err != nil || !HasMarkers(s.Pager) {
+		return nil
 	}
 	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
 		return message.Item{Kind: message.DropKey, Key: s.MarkerKey()}, k.Kind == markerReadOnly && k.Version != 0

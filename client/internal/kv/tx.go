@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
@@ -50,6 +51,9 @@ func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 }
 
 func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, when uint64) (uint64, error) {
+	if err := s.CheckDirectWrite(); err != nil {
+		return 0, err
+	}
 	c := s.CompanyOf(x.Key)
 	tx.checkMarker(c, s)
 	if when != AnyVersion {
@@ -118,10 +122,10 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	marker := s.MarkerKey()
 	switch {
 	case tx.touches(c, marker):
-	case s.CheckWritable() == nil:
+	case !HasMarkers(s.Pager):
 		tx.CheckKey(c, marker, 0)
-	default: // a read-only namespace has a marker, and cannot be dropped while it has one
-		if _, err := tx.ReadKey(c, marker); err != nil {
+	default:
+		if k, err := tx.ReadKey(c, marker); err != nil || k.Version != 0 && k.Kind == markerDropped {
 			tx.CheckKey(c, marker, 0)
 		}
 	}
@@ -157,6 +161,9 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 		}
 		if string(x.Key) == string(s.MarkerKey()) {
 			if k, failed := st.ReadKey(ctx, c, x.Key); failed == nil && k.Kind == markerReadOnly {
+				if now, failed := st.findSchema(rpc.CurrentDirectory(ctx, st), t.Name); failed == nil { // it knows the marker's reason
+					s = now
+				}
 				return s.readOnlyError()
 			}
 			return message.Errorf(message.Conflict, "table %s is being dropped; nothing was changed", t.Name)

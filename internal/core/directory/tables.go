@@ -45,7 +45,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if t.IsDocument() && said.Key != "text" || !t.IsDocument() && said.Pager != nil {
 		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", said.Name)
 	}
-	if why := pager(said.Pager); why.Code != message.Done {
+	if why := pager(said.Pager, pagerKinds(d)); why.Code != message.Done {
 		return why
 	}
 	for _, to := range t.Refs() {
@@ -112,12 +112,12 @@ func renewTable(x *message.Table, said message.Table, t *table.Type) company.Res
 }
 
 // pager judges what a namespace is to have, and writes its options so that equal ones are equal texts.
-func pager(p *message.Pager) company.Result {
+func pager(p *message.Pager, kinds []string) company.Result {
 	if p == nil {
 		return company.Result{}
 	}
-	if !slices.Contains(message.PagerKinds(), p.Kind) {
-		return refuse(message.InvalidArgument, "%s is no kind of pager; it is %s", message.Quote(p.Kind), strings.Join(message.PagerKinds(), ", "))
+	if !slices.Contains(kinds, p.Kind) {
+		return refuse(message.InvalidArgument, "%s is no kind of pager; it is %s", message.Quote(p.Kind), strings.Join(kinds, ", "))
 	}
 	if len(p.Options) == 0 {
 		return company.Result{}

@@ -70,6 +70,8 @@ type Copy struct {
 	asks     uint64 // questions about it so far
 	sure     uint64 // the last one of them that has an answer
 	after    uint64 // the greatest of items: who came last relies on nothing that was said before
+	supplied uint64 // the first question that was asked after a custom pager had supplied the document
+	source   source
 	late     []message.FeedRow
 	items    []*item
 	acked    uint64        // version that an edit through the caller has made. Its writer may know of it before it is told here
@@ -98,6 +100,7 @@ type item struct {
 	fell renewal // what it was told last is among what is lost; its zero value: it is not
 
 	queued, wants bool
+	uncached      bool // it was told that the document is not cached, and that the pager is unavailable
 }
 
 // Watcher is somebody who watches documents.
@@ -215,6 +218,9 @@ func (b *Board) detach(it *item) {
 		it.w.silent--
 	}
 	b.settle(c)
+	if last == 0 {
+		c.source = confirmed // the namespace may have another pager when the next watcher comes
+	}
 	if last == 0 && (c.state == nil || c.state.Stored == nil) {
 		b.forget(c)
 		return
@@ -297,7 +303,7 @@ func (b *Board) Rows() (all []Row) {
 		if len(c.items) == 0 {
 			continue
 		}
-		r := Row{Company: c.Company, Key: c.Key, Name: c.items[0].name, Watchers: len(c.items), Fresh: b.fresh(c)}
+		r := Row{Company: c.Company, Key: c.Key, Name: c.items[0].name, Watchers: len(c.items), Fresh: b.fresh(c) && c.source == confirmed}
 		if c.state != nil && !c.state.Gone {
 			r.Rev = c.state.Rev
 		}

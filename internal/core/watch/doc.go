@@ -10,6 +10,7 @@
 //	WATCH4  All watchers of a document share one copy and its reads. When the last one has left, nothing is asked any more.
 //	WATCH5  A watcher that is slow has one waiting event a document, the newest, and holds nobody up.
 //	WATCH6  Copies take no more than Limit bytes. Those that nobody watches go first, the oldest before the others.
+//	WATCH7  With a custom pager, a watcher's first fresh state was read or revalidated after the pager had supplied the document.
 //
 // A Board belongs to whoever has its lock. Next: documentwatch.go of package client, which drives it.
 package watch

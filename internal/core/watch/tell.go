@@ -21,6 +21,7 @@ type Event struct {
 	From    *State
 	FromRev uint64 // under which the watcher knows From
 	Fresh   bool   // it is sure that nothing has changed since
+	Cached  bool   // it is not Fresh, because a custom pager has not confirmed it
 	Since   int64
 	Before  uint64 // and After: versions between the two are lost, if it fell
 	After   uint64
@@ -100,15 +101,18 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 // tell is what there is to tell of a document, if anything.
 func (b *Board) tell(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
-	fresh := b.fresh(c) && !c.unsure(it)
+	fresh := b.fresh(c) && !c.unsure(it) && !it.awaitsPager()
 	if s == nil || c.behind {
 		b.want(it)
 	}
 	b.doubt(c)
+	if s != nil && s.Gone && it.awaitsPager() {
+		return b.tellUncached(it)
+	}
 	if s == nil || !fresh && (it.sync || s.Gone || s.Stored == nil) {
 		return Event{}, false
 	}
-	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Memo: s.Memo}
+	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Cached: it.awaitsPager(), Memo: s.Memo}
 	has := it.knows && !it.gone
 	switch {
 	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.same == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):

@@ -12,27 +12,31 @@ func exemptions() map[string]string {
 	const (
 		fault  = "it starts or ends a fault; only the drill's script may, or the script would not reproduce the run"
 		layout = "it moves replicas or leaders, on which the script's choice of victims and its majorities depend"
+		pager  = "it needs a pager that keeps its lock, which faults take away; client/pagers/integration checks pagers under failovers"
 	)
 	return map[string]string{
-		"POST /v1/snapshots/{id}/restore": "it would undo the acknowledged changes of all other clients; the drill restores a snapshot after they have stopped",
-		"PUT /v1/snapshot-schedule":       "it is a single setting of the cluster, and changing it deletes scheduled snapshots that are not the drill's",
-		"POST /v1/companies/{id}/recover": "it accepts the loss of acknowledged changes, which a drill must report",
-		"POST /v1/nodes/{id}/kill":        fault,
-		"POST /v1/nodes/{id}/revive":      fault,
-		"POST /v1/nodes/{id}/pause":       fault,
-		"POST /v1/nodes/{id}/resume":      fault,
-		"POST /v1/nodes/{id}/corrupt":     fault,
-		"POST /v1/faults":                 fault,
-		"DELETE /v1/faults":               fault,
-		"DELETE /v1/faults/{id}":          fault,
-		"POST /v1/monkey":                 fault,
-		"DELETE /v1/monkey":               fault,
-		"POST /v1/nodes":                  layout,
-		"DELETE /v1/nodes/{id}":           layout,
-		"PUT /v1/register-members":        layout,
-		"POST /v1/companies/{id}/lead":    layout,
-		"PUT /v1/master":                  layout,
-		"DELETE /v1/master":               layout,
+		"PUT /v1/pagers/{ns}/calls/{handle}":    pager,
+		"PUT /v1/pagers/{ns}/documents/{id}":    pager,
+		"DELETE /v1/pagers/{ns}/documents/{id}": pager,
+		"POST /v1/snapshots/{id}/restore":       "it would undo the acknowledged changes of all other clients; the drill restores a snapshot after they have stopped",
+		"PUT /v1/snapshot-schedule":             "it is a single setting of the cluster, and changing it deletes scheduled snapshots that are not the drill's",
+		"POST /v1/companies/{id}/recover":       "it accepts the loss of acknowledged changes, which a drill must report",
+		"POST /v1/nodes/{id}/kill":              fault,
+		"POST /v1/nodes/{id}/revive":            fault,
+		"POST /v1/nodes/{id}/pause":             fault,
+		"POST /v1/nodes/{id}/resume":            fault,
+		"POST /v1/nodes/{id}/corrupt":           fault,
+		"POST /v1/faults":                       fault,
+		"DELETE /v1/faults":                     fault,
+		"DELETE /v1/faults/{id}":                fault,
+		"POST /v1/monkey":                       fault,
+		"DELETE /v1/monkey":                     fault,
+		"POST /v1/nodes":                        layout,
+		"DELETE /v1/nodes/{id}":                 layout,
+		"PUT /v1/register-members":              layout,
+		"POST /v1/companies/{id}/lead":          layout,
+		"PUT /v1/master":                        layout,
+		"DELETE /v1/master":                     layout,
 	}
 }
 

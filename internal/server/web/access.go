@@ -22,6 +22,7 @@ var routeAccess = byName(map[message.Access][]string{
 		"malloc", "free", "write", "compareAndSwap", "fetchAdd", "transact", "setName", "dropName", "lease", "release", "sync",
 		"writeRegister",
 		"makeNamespace", "dropNamespace", "postDocument", "putDocument", "patchDocument", "dropDocument",
+		"pollPager", "answerPager", "pushDocument", "evictDocument",
 		"makeTable", "dropTable", "putContent", "putValue", "importTable", "removeKey", "removePrefix",
 		"runJob", "addJob", "dropJob",
 	},

@@ -57,30 +57,20 @@ var documentFields = []field{
 	{"_hash", text, may, "ignored; the hash is computed from the document"}, {"__index", anything, may, "ignored; the index is computed from the entries"},
 }
 
-// The shapes of what documents write as JSON in a way of their own.
-var (
-	linkShape     = object{"anyOf": []object{{"type": "string"}, {"type": "null"}}}
-	entryShape    = object{"type": "object", "additionalProperties": object{"description": "any JSON value"}}
-	changeShape   = object{"type": "array", "items": object{"description": "any JSON value"}, "minItems": 2}
-	documentShape = object{"type": "object", "required": []string{"_id", "_head", "_next", "_hash", "entries"}, "properties": object{
-		"_id": object{"type": "string"}, "_type": object{"type": "string"}, "_head": linkShape, "_next": linkShape, "_prev": linkShape, "_hash": object{"type": "string"},
-		"entries": object{"type": "array", "items": entryShape}, "__index": object{"type": "object", "additionalProperties": object{"type": "integer"}}}}
-)
-
 // created is a document that got its id from the node.
 type created struct {
 	ID string `json:"id"`
 	client.Edited
 }
 
-var documentCodes = []message.Code{message.Missing, message.Conflict, message.OutOfMemory}
+var documentCodes = []message.Code{message.Missing, message.Conflict, message.Rejected, message.PagerUnavailable, message.OutOfMemory}
 
 func documentRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the document namespaces",
 			status: http.StatusOK, answer: namespaceList{}, handle: (*call).namespaces},
 		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "create a namespace, or change its pager",
-			body:   []field{{"pager", text, may, "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote or sim"}, {"options", anything, may, "an object with options for the pager"}},
+			body:   []field{{"pager", text, may, "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"}, {"options", anything, may, "an object with options for the pager"}},
 			status: http.StatusOK, answer: namespace{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).makeNamespace},
 		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "delete a namespace and all its documents",
 			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: (*call).dropNamespace},
@@ -90,7 +80,7 @@ func documentRoutes() []route {
 		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
 			body: documentFields, status: http.StatusCreated, answer: created{}, codes: documentCodes, handle: (*call).postDocument},
 		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
-			status: http.StatusOK, answer: client.Document{}, codes: documentCodes[:2], handle: (*call).getDocument},
+			status: http.StatusOK, answer: client.Document{}, codes: documentCodes, handle: (*call).getDocument},
 		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
 			body: documentFields, status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).putDocument},
 		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
@@ -98,7 +88,7 @@ func documentRoutes() []route {
 				{"changes_id", text, may, "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
 			status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).patchDocument},
 		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "delete a document", versioned: true, keyed: true,
-			status: http.StatusNoContent, codes: documentCodes[:2], handle: (*call).dropDocument},
+			status: http.StatusNoContent, codes: documentCodes, handle: (*call).dropDocument},
 	}
 }
 

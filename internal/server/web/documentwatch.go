@@ -182,7 +182,7 @@ func (c *call) watch(seen []client.Seen) error {
 	if len(seen) == 1 && seen[0].Sync { // V11: who asks for what is there now, and there is nothing, gets an error
 		first, err = c.firstEvent(ctx, w)
 		if errors.Is(err, errEndOfWatch) {
-			return message.Errorf(message.Unavailable, "no owner of the document responded in time; try again, or watch without sync=true")
+			return message.Errorf(message.Unavailable, "no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
 		}
 		if err != nil {
 			return err

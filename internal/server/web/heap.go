@@ -74,6 +74,7 @@ type Heap interface {
 	Transfers
 	DocumentStore
 	DocumentWatches
+	Pagers
 	Proofs
 	Locks
 	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:

@@ -21,6 +21,7 @@ type fakeHeap struct {
 	fakeDocuments
 	fakeProofs
 	fakeLocks
+	fakePagers
 	fakeRegisters
 	mu          sync.Mutex // guards what follows
 	all         []message.Allocation

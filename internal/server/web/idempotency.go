@@ -23,6 +23,7 @@ const (
 	nodeLeases     = "leases and cached writes are local to the node that receives the request, which does not store keys for them"
 	leadership     = "leadership is not stored data and can change at any time"
 	recovery       = "a company without a majority cannot store a key, and a retry after the recovery is rejected and changes nothing"
+	firstAnswer    = "only the first answer to a call counts, so it is always safe to retry"
 	jobRun         = "a job's writes take effect one at a time, so a retry always runs the job again"
 )
 

@@ -75,7 +75,7 @@ func parameters(rt *route) []object {
 			all = append(all, object{"name": "addr", "in": "path", "required": true,
 				"schema": object{"type": "string"}, "description": "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"})
 		case "{id}":
-			if rt.segments[i-1] == "{ns}" {
+			if slices.Contains(rt.segments, "{ns}") {
 				all = append(all, object{"name": "id", "in": "path", "required": true,
 					"schema": object{"type": "string", "minLength": 1, "maxLength": document.MaxID}, "description": "the document's id, which cannot contain /"})
 				continue
@@ -99,6 +99,8 @@ func parameters(rt *route) []object {
 		case "{lock}":
 			all = append(all, object{"name": "lock", "in": "path", "required": true,
 				"schema": object{"type": "string", "minLength": 1, "maxLength": client.MaxLockName}, "description": "the lock's name: any text without control characters"})
+		case "{handle}":
+			all = append(all, object{"name": "handle", "in": "path", "required": true, "schema": object{"type": "string"}, "description": "the handle field of the call"})
 		case "{tool}":
 			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "the tool to run"})
 		case "{name}":

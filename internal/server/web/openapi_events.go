@@ -59,13 +59,14 @@ func eventSchemas() map[string]object {
 	}
 	edits := withDescription(arraySchema(stringSchema), "the changes_id of recent edits that this version includes")
 	fresh := withDescription(booleanSchema, "false if the state may be stale")
+	unconfirmed := withDescription(booleanSchema, "present and false until the namespace's custom pager has confirmed the document")
 	return map[string]object{
 		"DocumentContentEvent": documentEvent(object{"hash": stringSchema, "fresh": fresh, "document": schemaRef("Document"), "edits": edits},
 			"hash", "fresh", "document"),
-		"DocumentChangesEvent": documentEvent(object{"hash": stringSchema, "from": decimalSchema, "changes": arraySchema(schemaRef("DocumentChange")), "edits": edits},
+		"DocumentChangesEvent": documentEvent(object{"hash": stringSchema, "fresh": unconfirmed, "from": decimalSchema, "changes": arraySchema(schemaRef("DocumentChange")), "edits": edits},
 			"hash", "from", "changes"),
 		"DocumentCurrentEvent":  documentEvent(object{"hash": stringSchema}, "hash"),
-		"DocumentGoneEvent":     documentEvent(object{}),
+		"DocumentGoneEvent":     documentEvent(object{"fresh": unconfirmed}),
 		"DocumentRollbackEvent": documentEvent(object{"from": decimalSchema}, "from"),
 		"KeyRemovedEvent":       objectSchema(object{"key": stringSchema, "version": unsignedSchema}, "key", "version"),
 		"EmptyEvent":            objectSchema(object{}),

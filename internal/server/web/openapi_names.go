@@ -58,6 +58,8 @@ var typeNames = map[string]string{
 	"documents.DocumentRow": "DocumentSummary",
 	"documents.Edited":      "DocumentEditResult",
 	"web.created":           "CreateDocumentResult",
+	"web.pagerCalls":        "PagerCallList",
+	"web.pagerCall":         "PagerCall",
 	"web.toolAnswer":        "DocumentToolResult",
 
 	// Tables.
@@ -145,6 +147,7 @@ var requestNames = map[string]string{
 	"makeNamespace":   "CreateNamespaceRequest",
 	"postDocument":    "DocumentInput",
 	"putDocument":     "DocumentInput",
+	"pushDocument":    "DocumentInput",
 	"patchDocument":   "DocumentEdit",
 	"makeTable":       "CreateTableRequest",
 	"kill":            "KillNodeRequest",
@@ -188,6 +191,10 @@ var propertySchemas = map[string]object{
 
 	"CreateNamespaceRequest.options": schemaRef("PagerOptions"),
 	"Namespace.options":              schemaRef("PagerOptions"),
+	"PagerCallList.options":          schemaRef("PagerOptions"),
+	"PagerCall.kind":                 {"type": "string", "enum": []string{"read", "watch", "unwatch", "put", "edit", "delete"}},
+	"PollPagerRequest.watched":       arraySchema(stringSchema),
+	"AnswerPagerRequest.document":    schemaRef("DocumentInput"),
 	"PagerConfig.options":            schemaRef("PagerOptions"),
 
 	"DocumentEdit.changes":            arraySchema(schemaRef("DocumentChangeInput")),

@@ -47,7 +47,7 @@ type param struct{ name, about string }
 func routes() []route {
 	all := slices.Concat(
 		allocationRoutes(), memoryRoutes(), transactionRoutes(), nameRoutes(), snapshotRoutes(), leaseRoutes(),
-		registerRoutes(), documentRoutes(), documentWatchRoutes(), documentToolRoutes(),
+		registerRoutes(), documentRoutes(), documentWatchRoutes(), documentToolRoutes(), pagerRoutes(),
 		tableRoutes(), transferRoutes(), lockRoutes(), receiptRoutes(), jobRoutes(),
 		statusRoutes(), memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes(),
 		companyRoutes(), recoveryRoutes(), masterRoutes(), historyRoutes(),

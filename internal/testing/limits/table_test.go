@@ -10,7 +10,7 @@ import (
 // areas lists every limit that a user can meet. docs/limits.md is generated from it, and TestLimits tries it.
 func areas() []area {
 	return []area{
-		clusterLimits(), faultLimits(), heapLimits(), snapshotLimits(), transactionLimits(), tableLimits(), lockLimits(), documentLimits(),
+		clusterLimits(), faultLimits(), heapLimits(), snapshotLimits(), transactionLimits(), tableLimits(), lockLimits(), pagerLimits(), documentLimits(),
 		registerLimits(), signedLimits(), jobLimits(), programLimits(), httpLimits(), shellLimits(),
 	}
 }

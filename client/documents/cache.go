@@ -1,0 +1,117 @@
+package documents
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/paging"
+	"dmalloc/message"
+)
+
+// CachedDocument is a document in a namespace with a custom pager, as the broker and the pager's pushes see it: they change it
+// without asking the pager. Under an idempotency key, all attempts together change it at most once.
+type CachedDocument struct {
+	store *kv.Store
+	at    *location
+}
+
+// CachedState is the stored bytes and the version of a CachedDocument.
+type CachedState = paging.Cached
+
+// OpenCached locates a document in a directory. It is for packages client and pagers, and sends nothing.
+func OpenCached(st *kv.Store, d *message.Directory, namespace, id string) (*CachedDocument, error) {
+	s, err := st.FindNamespace(d, namespace)
+	if err != nil || !s.Pager.IsCustom() {
+		return nil, paging.NotCustom(namespace)
+	}
+	x, err := locate(s, namespace+"/"+id, id)
+	return &CachedDocument{st, x}, err
+}
+
+// Read returns the document as it is stored.
+func (d *CachedDocument) Read(ctx context.Context) (paging.Cached, error) {
+	k, err := d.store.ReadKey(ctx, d.at.company, d.at.key)
+	if k.Version == 0 {
+		return paging.Cached{}, err
+	}
+	return paging.Cached{Data: k.Data, Rev: k.Version}, err
+}
+
+// Check returns the error of a write whose condition a state does not meet, or nil.
+func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, when uint64) error {
+	switch {
+	case kind == paging.Delete && c.Rev == 0:
+		return d.at.missingError()
+	case !kv.Value{Version: c.Rev}.Meets(when):
+		return d.at.conflictError(c.Rev, when)
+	}
+	return nil
+}
+
+// Swap stores next, or removes the document if next is nil, unless it has changed since was. It returns the document's version,
+// which stays the same if the bytes do.
+func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byte) (rev uint64, swapped bool, err error) {
+	var change []message.Item
+	switch {
+	case bytes.Equal(was.Data, next):
+		if !d.store.MayRepeat(ctx) { // otherwise a retry has to find a stored reply
+			return was.Rev, true, nil
+		}
+	case next == nil:
+		change = []message.Item{{Kind: message.DropKey, Key: d.at.key}}
+	default:
+		change = []message.Item{{Kind: message.SetKey, Key: d.at.key, Value: 1, Data: next}}
+	}
+	for c := d.at.company; ; {
+		marker, err := d.store.ExpectMarker(ctx, d.at.Schema, c)
+		if err != nil {
+			return 0, false, err
+		}
+		a, failed, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, append([]message.Item{marker, d.hasRev(was.Rev)}, change...)...)
+		switch {
+		case err != nil, failed == 0 && next == nil:
+			return 0, err == nil, err
+		case failed == 0:
+			return cmp.Or(a.Length, was.Rev), true, nil
+		case failed == checkAbandoned:
+			return 0, false, errAbandoned
+		case failed == checkRev: // the reply may be the stored one of an earlier attempt
+			if now, err := d.Read(ctx); err != nil || now.Rev != was.Rev {
+				return 0, false, err
+			}
+		}
+		c = a.Company // each company's marker has its own version
+	}
+}
+
+// Abandon makes sure that no attempt under this idempotency key changes the document from now on. If an earlier one has, it
+// returns true and the version that the attempt stored.
+func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool, err error) {
+	for {
+		now, err := d.Read(ctx)
+		if err != nil {
+			return 0, false, err
+		}
+		a, failed, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, d.hasRev(now.Rev), d.hasRev(now.Rev), d.hasRev(now.Rev+1))
+		switch {
+		case err != nil || failed == checkAbandoned:
+			return 0, false, err
+		case failed == 0:
+			return a.Length, true, nil
+		}
+	}
+}
+
+// The checks of Swap and Abandon have fixed numbers, because either may get the stored reply to the other. Check 1 is Swap's marker.
+const (
+	checkRev       = 2
+	checkAbandoned = 3 // never holds
+)
+
+var errAbandoned = message.Errorf(message.Conflict, "this write was refused when it was first received; nothing was changed; to try again, use a new idempotency key")
+
+func (d *CachedDocument) hasRev(rev uint64) message.Item {
+	return message.Item{Kind: message.CheckKey, Key: d.at.key, Value: rev}
+}

@@ -1,0 +1,132 @@
+package documents
+
+import (
+	"context"
+
+	"dmalloc/client/internal/broker"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/scope"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/paging"
+	"dmalloc/message"
+)
+
+// This file sends the reads and writes of a namespace with a custom pager to the broker.
+
+// maxPinnedReport is the size up to which the report of an edit is stored for retries.
+const maxPinnedReport = 16 << 10
+
+func (cf *changeFeed) broker() broker.Client {
+	return broker.Client{Caller: cf.store, Leaders: cf.cfg.Leaders}
+}
+
+// loadThrough is load, but asks a custom pager for a document that is not cached.
+func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
+	if x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil {
+		// A transaction must not record the miss, or the pager's answer would conflict with it.
+		plain := scope.Without(ctx)
+		k, s, err := load(plain, dc.store, x)
+		if err != nil || s != nil && !dc.store.InTx(ctx) {
+			return k, s, err
+		}
+		if s == nil {
+			_, err = dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
+		}
+		if err != nil && message.CodeOf(err) != message.Stale {
+			return k, nil, err
+		}
+	}
+	return load(ctx, dc.store, x)
+}
+
+// write changes a document with direct or, if its namespace has a custom pager, with paged.
+func (dc *DocumentClient) write(ctx context.Context, name string, direct, paged func(*location) (Edited, error)) (e Edited, err error) {
+	for {
+		var custom *location
+		err = withDocument(ctx, dc.store, name, func(x *location) error {
+			if kv.SnapshotOf(ctx) != nil {
+				return kv.ErrSnapshot
+			}
+			if x.Pager.IsCustom() && !dc.store.InTx(ctx) {
+				custom = x // withDocument may call again after a refusal, which must not reach the pager as a new write
+				return nil
+			}
+			if err := x.CheckDirectWrite(); err != nil {
+				return err
+			}
+			e, err = direct(x)
+			return err
+		})
+		if custom == nil {
+			return e, err
+		}
+		if e, err = paged(custom); message.CodeOf(err) != message.Stale {
+			return e, err
+		}
+		if _, err := dc.store.Decided(ctx); err != nil {
+			return Edited{}, err
+		}
+	}
+}
+
+func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document.Document, when uint64) (Edited, error) {
+	next, err := signed(ctx, dc.store, x, d, nil)
+	if err != nil {
+		return Edited{}, err
+	}
+	body, err := document.Put(nil, next)
+	if err != nil {
+		return Edited{}, err
+	}
+	out, err := dc.submit(ctx, x, paging.Put, body, when)
+	return out.Edited, err
+}
+
+func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
+	e, err := dc.signedEdit(ctx, x, asked)
+	if err != nil {
+		return Edited{}, err
+	}
+	out, err := dc.submit(ctx, x, paging.Edit, document.AppendEdit(nil, e), when)
+	if err != nil || out.Report == nil {
+		return out.Edited, err
+	}
+	done, err := parseEditReport(out.Rev, out.Report, e)
+	done.Hash, done.Repeated = out.Hash, out.Repeated // the report describes the edit before the pager changed it
+	return done, err
+}
+
+// submitted is the result of a write, as the directory stores it for a request with an idempotency key.
+type submitted struct {
+	Edited
+	Report   []byte   `json:"report,omitempty"`
+	Receipts []string `json:"receipts,omitempty"`
+}
+
+// submit has the broker call the pager and store the result. The document's company makes sure that all attempts change the
+// document only once. The directory's copy of the outcome also spares the pager a repeated call, and outlasts the pager.
+func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.Kind, body []byte, when uint64) (out submitted, err error) {
+	q := paging.Request{Namespace: x.Name, Document: x.id, ID: idempotency.NewID(), Kind: kind, When: when, Receipt: proofs.Requested(ctx), Body: body}
+	st, found := idempotency.Subkey(dc.store, "pager"), false
+	if st.Key() != nil {
+		q.ID = st.Key().ID
+		out, found, err = idempotency.Recall[submitted](ctx, st, idempotency.ResultLabel)
+		out.Repeated = found && err == nil
+	}
+	if !found && err == nil {
+		var r *paging.Reply
+		out, err = idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (pinned submitted, err error) {
+			r, err = dc.feed.broker().Ask(ctx, message.PagerWrite, q)
+			pinned = submitted{Edited: Edited{Rev: r.Rev, Hash: r.Hash, Repeated: r.Repeated}, Receipts: r.Receipts}
+			if len(r.Body) <= maxPinnedReport {
+				pinned.Report = r.Body
+			}
+			return pinned, err
+		})
+		out.Report = r.Body
+	}
+	proofs.Adopt(ctx, out.Receipts)
+	return out, err
+}

@@ -1,0 +1,97 @@
+package documents
+
+import (
+	"context"
+	"strings"
+
+	"dmalloc/client/internal/broker"
+	"dmalloc/client/internal/kv"
+)
+
+// customWatches is the DocumentPager for namespaces with a custom pager. It tells the broker which documents are watched, and the
+// Board when the pager has supplied them. changeFeed.mu guards it.
+type customWatches struct {
+	feed     *changeFeed
+	sessions map[string]*customSession // by namespace
+}
+
+type customSession struct {
+	*broker.Session
+	schema *kv.Schema
+	cancel context.CancelFunc
+	ended  context.Context
+}
+
+func (s *customSession) key(id string) string {
+	x, err := locate(s.schema, "", id)
+	if err != nil { // cannot happen: the watch has located the document
+		return ""
+	}
+	return string(x.key)
+}
+
+func (w *customWatches) Watch(name string, _ Seen) {
+	ns, id, _ := strings.Cut(name, "/")
+	s := w.sessions[ns]
+	if s == nil {
+		schema, err := w.feed.store.FindNamespace(w.feed.store.Directory(), ns)
+		if err != nil || !schema.Pager.IsCustom() {
+			return
+		}
+		s = w.start(schema)
+	}
+	s.Set(id, true)
+	w.feed.board.AwaitPager(s.key(id))
+}
+
+func (w *customWatches) Unwatch(name string) {
+	ns, id, _ := strings.Cut(name, "/")
+	if s := w.sessions[ns]; s != nil {
+		if s.Set(id, false); s.Len() == 0 {
+			w.stop(s)
+		}
+	}
+}
+
+func (w *customWatches) start(schema *kv.Schema) *customSession {
+	cf, s := w.feed, &customSession{schema: schema}
+	s.Session = broker.NewSession(cf.broker(), schema.Name, &cf.mu, func(fresh map[string]bool) {
+		if w.sessions[schema.Name] != s {
+			return
+		}
+		for id, ok := range fresh {
+			cf.board.PagerAnswered(s.key(id), ok)
+		}
+		cf.dispatch()
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	ended, end := context.WithCancel(context.Background())
+	s.cancel, s.ended, w.sessions[schema.Name] = cancel, ended, s
+	go func() {
+		defer end()
+		s.Run(ctx)
+	}()
+	return s
+}
+
+func (w *customWatches) stop(s *customSession) {
+	s.cancel()
+	delete(w.sessions, s.schema.Name)
+	w.feed.awaitLater(s.ended)
+}
+
+// rebind registers the watched documents of a namespace again after it was recreated or removed, or its pager has changed.
+func (w *customWatches) rebind(ns string) {
+	old := w.sessions[ns]
+	if old != nil {
+		w.stop(old)
+	}
+	for name := range w.feed.pagers.watchers {
+		if id, ok := strings.CutPrefix(name, ns+"/"); ok {
+			if old != nil {
+				w.feed.board.PagerAnswered(old.key(id), true)
+			}
+			w.Watch(name, Seen{})
+		}
+	}
+}

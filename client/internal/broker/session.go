@@ -1,0 +1,121 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/paging"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// updateTimeout is how long watchers wait for a broker that is unreachable before they learn of that.
+	updateTimeout = 2 * replyTimeout
+	updateBackoff = 250 * time.Millisecond
+)
+
+// Session registers the documents of one namespace that are watched through a client. The broker keeps the registration only in
+// memory, and only while Run renews it.
+type Session struct {
+	client    Client
+	namespace string
+	answered  func(fresh map[string]bool)
+
+	mu        sync.Locker // the owner's; guards the fields below
+	watched   map[string]bool
+	dirty     map[string]bool // documents that the broker has yet to be told about
+	interrupt func()          // ends the long poll in progress; may be nil
+}
+
+// NewSession returns a session without documents. The caller holds mu when it calls Set or Len. Run holds it when it calls
+// answered with the documents that the pager has supplied (true) or cannot supply (false).
+func NewSession(c Client, namespace string, mu sync.Locker, answered func(fresh map[string]bool)) *Session {
+	return &Session{client: c, namespace: namespace, answered: answered, mu: mu, watched: map[string]bool{}, dirty: map[string]bool{}}
+}
+
+// Set records that a document has got its first watcher, or has lost its last one.
+func (s *Session) Set(id string, watched bool) {
+	if s.dirty[id] = true; watched {
+		s.watched[id] = true
+	} else {
+		delete(s.watched, id)
+	}
+	if s.interrupt != nil {
+		s.interrupt()
+	}
+}
+
+// Len returns the number of watched documents.
+func (s *Session) Len() int { return len(s.watched) }
+
+// Run keeps the broker informed until ctx ends, and then withdraws the registration.
+func (s *Session) Run(ctx context.Context) {
+	q := paging.Request{Namespace: s.namespace, Session: rand.Uint64() | 1}
+	for epoch := uint64(0); ctx.Err() == nil; {
+		attempt, cancel := context.WithTimeout(ctx, updateTimeout)
+		s.prepare(&q, cancel)
+		r, err := s.client.Ask(attempt, message.PagerWatch, q)
+		cancel()
+		switch {
+		case err == nil:
+			q.Ack = slices.Collect(maps.Keys(r.Fresh))
+			s.received(r.Fresh, epoch != 0 && r.Epoch != epoch)
+			epoch = r.Epoch
+		case message.CodeOf(err) != message.Canceled:
+			// What the broker has applied is unknown, so a new session replaces this one, which expires.
+			q.Session, q.Ack, epoch = rand.Uint64()|1, nil, 0
+			s.failed()
+			wait.Sleep(ctx, updateBackoff)
+		}
+	}
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), paging.MaxHold)
+	defer cancel()
+	_, _ = s.client.Ask(end, message.PagerWatch, paging.Request{Namespace: s.namespace, Session: q.Session, Seq: q.Seq + 1, End: true}) // otherwise it expires
+}
+
+// prepare moves changes into the next request. Only a request without any is a long poll, which Set may interrupt.
+func (s *Session) prepare(q *paging.Request, cancel func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q.Seq++
+	q.Add, q.Remove, s.interrupt = nil, nil, nil
+	for id := range s.dirty {
+		if q.IDs() == paging.MaxIDs {
+			break
+		}
+		if delete(s.dirty, id); s.watched[id] {
+			q.Add = append(q.Add, id)
+		} else {
+			q.Remove = append(q.Remove, id)
+		}
+	}
+	if q.IDs() == 0 {
+		s.interrupt = cancel
+	}
+}
+
+func (s *Session) received(fresh map[string]bool, forgotten bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(fresh, func(id string, _ bool) bool { return s.dirty[id] || !s.watched[id] }) // they concern earlier watchers
+	s.answered(fresh)
+	if forgotten {
+		maps.Copy(s.dirty, s.watched)
+	}
+}
+
+func (s *Session) failed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dirty = maps.Clone(s.watched)
+	none := make(map[string]bool, len(s.watched))
+	for id := range s.watched {
+		none[id] = false
+	}
+	s.answered(none)
+}

@@ -1,0 +1,217 @@
+package pagers
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+	"time"
+	"unicode"
+
+	"dmalloc/client/documents"
+	"dmalloc/client/internal/broker"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/client/locks"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/paging"
+	"dmalloc/message"
+)
+
+// PagerClient has the methods for custom pagers. client.Heap embeds it.
+//
+// A token is that of the lock that message.PagerLock names. A method fails with Fenced if the token does not hold the lock, and
+// with Missing if the namespace does not exist or has another pager.
+type PagerClient struct {
+	store   *kv.Store
+	leaders *rpc.LeaderCache
+	locks   locks.LockClient
+}
+
+// New returns the PagerClient of a Heap. It is for package client.
+func New(store *kv.Store, leaders *rpc.LeaderCache, lc locks.LockClient) PagerClient {
+	return PagerClient{store, leaders, lc}
+}
+
+// checkNamespace also brings the cached directory up to date if it does not have the namespace.
+func (pc PagerClient) checkNamespace(ctx context.Context, namespace string) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	if t := pc.store.Directory().Table(namespace); t != nil && t.Pager.IsCustom() {
+		return nil
+	}
+	d, err := pc.store.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	if t := d.Table(namespace); t == nil || !t.Pager.IsCustom() {
+		return final(paging.NotCustom(namespace))
+	}
+	return nil
+}
+
+// final turns paging.NotCustom, after which other clients take another path, into an error for the user.
+func final(err error) error {
+	if message.CodeOf(err) == message.Stale {
+		return message.Errorf(message.Missing, "%v", err)
+	}
+	return err
+}
+
+func (pc PagerClient) ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
+	if err := pc.checkNamespace(ctx, q.Namespace); err != nil {
+		return nil, err
+	}
+	r, err := broker.Client{Caller: pc.store, Leaders: pc.leaders}.Ask(ctx, step, q)
+	return r, final(err)
+}
+
+// Poll is a request for calls.
+type Poll struct {
+	// Cursor is that of the last Batch. Without one, all open calls are returned.
+	Cursor string
+	// Wait is how long to wait if there is no call.
+	Wait time.Duration
+	// Watched has up to 1,000 documents that have had a Watch call and no Unwatch call. Send them after Batch.Reset, so that
+	// those whose watchers left during the failover get their Unwatch call.
+	Watched []string
+}
+
+// Batch is the result of a Poll.
+type Batch struct {
+	Calls   []*Call
+	Cursor  string
+	Options json.RawMessage // the namespace's options, as a JSON object
+	Reset   bool            // the cluster has lost track of which documents the pager considers watched
+}
+
+// PollPager returns the open calls after a cursor. It removes none, so a poll can be repeated after a lost reply.
+func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uint64, p Poll) (Batch, error) {
+	q := paging.Request{Namespace: namespace, Token: token, Cursor: p.Cursor, Add: p.Watched}
+	for end := time.Now().Add(p.Wait); ; q.Add = nil {
+		q.Wait = time.Until(end)
+		r, err := pc.ask(ctx, message.PagerPoll, q)
+		if err != nil {
+			return Batch{}, err
+		}
+		if q.Cursor = r.Cursor; len(r.Calls) == 0 && !r.Reset && q.Wait > paging.MaxHold {
+			continue
+		}
+		b := Batch{Cursor: r.Cursor, Options: json.RawMessage(cmp.Or(r.Options, "{}")), Reset: r.Reset}
+		for _, c := range r.Calls {
+			call, err := pc.complete(ctx, namespace, token, c)
+			if message.CodeOf(err) == message.TooOld { // it has ended meanwhile
+				continue
+			}
+			if err != nil {
+				return Batch{}, err
+			}
+			call.Options = b.Options
+			b.Calls = append(b.Calls, call)
+		}
+		return b, nil
+	}
+}
+
+// complete decodes a call, and fetches what did not fit into the poll's reply.
+func (pc PagerClient) complete(ctx context.Context, namespace string, token uint64, c paging.Call) (call *Call, err error) {
+	call = &Call{ID: c.ID, Handle: c.Handle, Kind: c.Kind, Document: c.Document, Deadline: time.Now().Add(c.Left)}
+	if c.Partial {
+		r, err := pc.ask(ctx, message.PagerCached, paging.Request{Namespace: namespace, Token: token, Handle: c.Handle})
+		if err != nil {
+			return nil, err
+		}
+		c.Cached = r.Body
+	}
+	if call.Cached, err = paging.Parse(c.Cached); err == nil {
+		call.Proposed, err = paging.Parse(c.Proposed)
+	}
+	return call, err
+}
+
+// AnswerPager answers a call with the results of a [Handler]. It may be repeated, and the first answer counts. TooOld means that
+// the call ended without an answer. After InvalidArgument, the call is still open.
+func (pc PagerClient) AnswerPager(ctx context.Context, namespace string, token uint64, handle string, d *document.Document, refusal error) (err error) {
+	q := paging.Request{Namespace: namespace, Token: token, Handle: handle}
+	switch {
+	case errors.Is(refusal, ErrNoDocument):
+		q.Verdict = paging.Remove
+	case errors.As(refusal, new(rejection)):
+		q.Verdict, q.Reason = paging.Reject, clip(refusal.Error())
+	case refusal != nil:
+		q.Verdict, q.Reason = paging.Fail, clip(refusal.Error())
+	case d != nil:
+		q.Verdict = paging.Store
+		if q.Body, err = paging.Supply(d); err != nil {
+			return err
+		}
+	}
+	_, err = pc.ask(ctx, message.PagerAnswer, q)
+	return err
+}
+
+// clip makes one line of limited length out of a reason, which ends up in other people's terminals and logs.
+func clip(reason string) string {
+	if len(reason) > paging.MaxReason {
+		reason = reason[:paging.MaxReason] + "…"
+	}
+	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(reason, ""), unicode.IsControl), " ")
+}
+
+// PushDocument stores a pager's version of the document NAMESPACE/ID, or removes it from the cache if d is nil. It causes no call.
+// If the content is what the cluster has, the version stays the same and watchers get no event.
+func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint64, d *document.Document) (documents.Edited, error) {
+	namespace, id, err := document.SplitName(name)
+	var body []byte
+	if err == nil && d != nil {
+		body, err = paging.Supply(d)
+	}
+	if err == nil {
+		err = pc.checkNamespace(ctx, namespace)
+	}
+	if err != nil {
+		return documents.Edited{}, err
+	}
+	// The stored outcome answers a retry that comes after the lock has been lost.
+	if pc.store = idempotency.Subkey(pc.store, "push"); pc.store.Key() != nil {
+		if first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel); found || err != nil {
+			return first, err
+		}
+	}
+	return idempotency.Pin(ctx, pc.store, idempotency.ResultLabel, func() (documents.Edited, error) {
+		done, err := pc.push(ctx, namespace, id, token, body)
+		if message.CodeOf(err) == message.Missing { // the namespace may have been removed and created again
+			if _, err = pc.store.Decided(ctx); err == nil {
+				done, err = pc.push(ctx, namespace, id, token, body)
+			}
+		}
+		return done, err
+	})
+}
+
+func (pc PagerClient) push(ctx context.Context, namespace, id string, token uint64, body []byte) (documents.Edited, error) {
+	target, err := documents.OpenCached(pc.store, pc.store.Directory(), namespace, id)
+	if err != nil {
+		return documents.Edited{}, final(err)
+	}
+	for {
+		was, err := target.Read(ctx)
+		if err == nil { // between the read and the swap, so that the swap fails if a successor has written the document
+			_, err = pc.ask(ctx, message.PagerVerify, paging.Request{Namespace: namespace, Token: token})
+		}
+		var next []byte
+		if err == nil && body != nil {
+			next, err = paging.Replace(body, id, was.Data, nil)
+		}
+		if err != nil {
+			return documents.Edited{}, err
+		}
+		if rev, swapped, err := target.Swap(ctx, was, next); swapped || err != nil {
+			return documents.Edited{Rev: rev, Hash: paging.Hash(next)}, err
+		}
+	}
+}

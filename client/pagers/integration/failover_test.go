@@ -1,0 +1,182 @@
+package integration_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/paging"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// Each node is restarted in turn, and the pager is replaced, while clients write. Every write reaches the pager under one ID, and
+// the document exactly once.
+func TestWritesThroughFailovers(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 3, testcluster.Latest, testcluster.Companies(2))
+	s := newScene(t, c, "busy")
+	// A put appends, so the document shows one that was applied twice.
+	cfg := client.PagerConfig{Write: func(_ context.Context, call *client.PagerCall) (*client.Document, error) {
+		return &client.Document{Entries: slices.Concat(call.Cached.Entries, list(fixture.Texts(call.Proposed)).Entries)}, nil
+	}}
+	p := s.serve(cfg)
+	s.push(p, "a", list())
+	v := s.watch(s.heap, "a")
+
+	const perPhase, phases = 40, 4
+	var next, written atomic.Int64
+	permits := make(chan struct{}, perPhase*phases)
+	var writers sync.WaitGroup
+	finish := sync.OnceFunc(func() {
+		close(permits)
+		writers.Wait()
+	})
+	defer finish()
+	for range 4 {
+		writers.Go(func() {
+			for range permits {
+				key, d := idempotency.NewID(), list(fmt.Sprint(next.Add(1)))
+				for s.ctx.Err() == nil {
+					if _, err := s.heap.Idempotent(key).PutDocument(s.ctx, s.name("a"), d, client.AnyVersion); idempotency.IsFinal(err) {
+						if written.Add(1); err != nil {
+							t.Error(err)
+						}
+						break
+					}
+				}
+			}
+		})
+	}
+	for phase := range phases {
+		for range perPhase {
+			permits <- struct{}{}
+		}
+		s.until("some writes", func() bool { return written.Load() > int64(phase*perPhase+2) })
+		if phase < len(c.Nodes) {
+			c.Stop(message.NodeID(phase))
+			s.until("the other writes", func() bool { return written.Load() == int64((phase+1)*perPhase) })
+			c.Ready(c.Start(message.NodeID(phase)))
+		} else {
+			s.standby(cfg)
+			s.ok(p.stop())
+		}
+	}
+	finish()
+
+	d, _, err := s.heap.Document(s.ctx, s.name("a"))
+	s.ok(err)
+	texts := slices.Sorted(strings.FieldsSeq(fixture.Texts(d)))
+	if len(texts) != perPhase*phases || len(slices.Compact(texts)) != perPhase*phases {
+		t.Errorf("%d writes left %s", perPhase*phases, fixture.Texts(d))
+	}
+	ids := map[string]bool{}
+	for _, call := range s.called(client.PagerPut) {
+		ids[call.ID] = true
+	}
+	if len(ids) != perPhase*phases {
+		t.Errorf("%d writes had %d IDs", perPhase*phases, len(ids))
+	}
+	for _, state := v.next(); state != fixture.Texts(d); _, state = v.next() {
+	}
+}
+
+// A broker dies after it has stored writes, and before it has replied. Its successor knows nothing of them (PAGERS4).
+func TestRepliesLostWithTheBroker(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 3, testcluster.Latest)
+	s := newScene(t, c, "lost")
+	p := s.serve(client.PagerConfig{})
+	body := testcluster.Must[[]byte](t)(paging.Supply(list("first")))
+	edit := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "a", Changes: []document.Change{{Kind: document.Insert, Entry: fixture.EntryWithSig("x", "edit")}}})
+	requests := []paging.Request{
+		{Kind: paging.Put, When: client.ExistingVersion, Body: body}, // refused now, and possible later
+		{Kind: paging.Put, When: client.NoVersion, Body: body},       // the reverse
+		{Kind: paging.Edit, When: client.AnyVersion, Body: edit},
+		{Kind: paging.Put, When: client.AnyVersion, Body: body},
+		{Kind: paging.Delete, When: client.AnyVersion},
+	}
+	var first []paging.Reply
+	for i := range requests {
+		q := &requests[i]
+		q.Namespace, q.Document, q.ID = s.ns, "a", idempotency.NewID()
+		if first = append(first, s.send(message.PagerWrite, *q)); (first[i].Code == message.Done) != (i > 0) {
+			t.Fatalf("request %d: %+v", i, first[i])
+		}
+	}
+	later := s.push(p, "a", list("later"))
+	s.stopBroker()
+	for i, q := range requests {
+		if r := s.send(message.PagerWrite, q); r.Code != first[i].Code || r.Code == message.Done && r.Rev != first[i].Rev {
+			t.Errorf("request %d first had the outcome %+v, and now %+v", i, first[i], r)
+		}
+	}
+	if s.expect("a", "later") != later.Rev {
+		t.Error("the repeated requests changed the version")
+	}
+}
+
+// One watcher disappears with the broker, and one stays.
+func TestWatchesThroughFailover(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 3, testcluster.Latest)
+	s := newScene(t, c, "watched")
+	var text atomic.Pointer[string]
+	text.Store(new("before"))
+	s.serve(client.PagerConfig{Load: func(context.Context, *client.PagerCall) (*client.Document, error) { return list(*text.Load()), nil }})
+	stays := s.watch(s.heap, "stays")
+	stays.expectFresh("before")
+	s.until("the watch call", func() bool {
+		return s.send(message.PagerWatch, paging.Request{Namespace: s.ns, Session: 1, Seq: 1, Add: []string{"leaves"}}).Fresh["leaves"]
+	})
+	text.Store(new("after"))
+	s.stopBroker()
+	stays.expectFresh("after")
+	s.until("the unwatch call", func() bool { return len(s.called(client.PagerUnwatch)) > 0 })
+	s.ok(s.add("stays", "x")) // it would follow an unwatch call
+	if history := s.history(); strings.Contains(history, "unwatch stays") {
+		t.Error(history)
+	}
+}
+
+// send gives a request to whichever node is the broker, without the client's deduplication.
+func (s *scene) send(step uint64, q paging.Request) (r paging.Reply) {
+	s.until("the outcome", func() bool {
+		for _, n := range s.cluster.Nodes {
+			r = paging.Reply{}
+			if n != nil && paging.Decode(ask(n, step, paging.Encode(&q)).Data, &r) == nil && !r.Pending && idempotency.IsFinal(r.Err()) {
+				return true
+			}
+		}
+		return false
+	})
+	return r
+}
+
+func ask(n *node.Node, step uint64, data []byte) *message.Message {
+	m, replies := message.New(message.PAGER), make(chan *message.Message, 1)
+	m.Company, m.Value, m.Data = message.LockCompany, step, data
+	n.Handle(m, func(a *message.Message) { replies <- a })
+	return <-replies
+}
+
+func (s *scene) stopBroker() {
+	s.until("a broker", func() bool {
+		for _, n := range s.cluster.Nodes {
+			if a := ask(n, message.PagerLocate, nil); a.Status == message.Done {
+				s.cluster.Stop(message.NodeID(a.Value))
+				return true
+			}
+		}
+		return false
+	})
+}

@@ -1,0 +1,255 @@
+package pagers
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client/documents"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/locks"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/paging"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const retryDelay = 250 * time.Millisecond
+
+// Handler answers a call. Handlers run concurrently for different documents, and must return when ctx ends. The results mean:
+//
+//	nil, nil             accept the write, or keep what is cached
+//	a document, nil      store this document instead; its entries need no IDs or sigs
+//	nil, ErrNoDocument   the document does not exist, so remove it from the cache
+//	nil, Reject(…)       refuse for good
+//	nil, another error   fail for now; the client gets PagerUnavailable and the error's text, and may retry
+type Handler func(ctx context.Context, c *Call) (*document.Document, error)
+
+// Config is what a pager does. Every field is optional.
+type Config struct {
+	// Load answers Read and Watch. Without it, the cached documents are all that there is.
+	Load Handler
+	// Write answers Put, Edit and Delete. Without it, all writes are rejected.
+	Write Handler
+	// Unwatch answers Unwatch. When the instance stops serving, it is also called for each document that is still watched; its
+	// results are ignored then.
+	Unwatch Handler
+	// Active runs while this instance serves the namespace, for example to push documents. ctx ends when it no longer does, and
+	// when the namespace's options change. Active is then called again with the new ones.
+	Active func(ctx context.Context, options json.RawMessage)
+
+	// Holder names this instance in errors and listings. "" means HOST:PID.
+	Holder string
+	// TTL is how long a standby waits after this instance has crashed. 0 means locks.DefaultTTL.
+	TTL time.Duration
+	// Log gets takeovers and failures. nil means slog.Default.
+	Log *slog.Logger
+}
+
+// Pager is one instance of a namespace's custom pager. It is safe for concurrent use.
+type Pager struct {
+	client    PagerClient
+	namespace string
+	cfg       Config
+	token     atomic.Uint64 // 0 while it is not active
+}
+
+// NewPager returns a pager for a namespace. It does nothing until Serve is called, and ignores an idempotency key.
+func (pc PagerClient) NewPager(namespace string, cfg Config) *Pager {
+	pc.store = idempotency.Unkeyed(pc.store)
+	cfg.Log = cmp.Or(cfg.Log, slog.Default()).With("namespace", namespace)
+	return &Pager{client: pc, namespace: namespace, cfg: cfg}
+}
+
+// Push stores a new version of a document, or removes it from the cache if d is nil. See [PagerClient.PushDocument]. It fails with
+// Fenced unless this instance is the active one.
+func (p *Pager) Push(ctx context.Context, id string, d *document.Document) (documents.Edited, error) {
+	token := p.token.Load()
+	if token == 0 {
+		return documents.Edited{}, message.Errorf(message.Fenced, "cannot push %s: this instance is not serving namespace %s; nothing was changed; push from a handler or from the Active function", message.Quote(id), p.namespace)
+	}
+	return p.client.PushDocument(ctx, p.namespace+"/"+id, token, d)
+}
+
+// Serve serves the namespace until ctx ends, and then hands over to a standby and returns nil. While another instance is active,
+// it waits as a standby. It outlasts failures of the cluster, and returns an error only if retrying cannot help, as when the
+// namespace has no custom pager.
+func (p *Pager) Serve(ctx context.Context) error {
+	for {
+		err := p.serveTerm(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case idempotency.IsFinal(err) || message.CodeOf(err) == message.Canceled: // the connection was closed
+			return err
+		}
+		p.cfg.Log.Warn("pager is not serving, and will try again", "error", err)
+		wait.Sleep(ctx, retryDelay)
+	}
+}
+
+// term is the time for which an instance holds the lock.
+type term struct {
+	*Pager
+	lock     *locks.Handle
+	handlers sync.WaitGroup
+	slots    chan struct{} // bounds the handlers, even those that ignore their deadline
+
+	// Only the polling goroutine uses these.
+	options    json.RawMessage
+	stopActive func()
+	watched    map[string]bool
+}
+
+func (p *Pager) serveTerm(ctx context.Context) error {
+	if err := p.client.checkNamespace(ctx, p.namespace); err != nil {
+		return err
+	}
+	lock, err := locks.Hold(ctx, p.client.locks, message.PagerLock(p.namespace), locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder,
+		Waiting: func(held locks.Info) { p.cfg.Log.Info("pager is on standby", "active", held.Holder) }})
+	if err != nil {
+		return err
+	}
+	p.cfg.Log.Info("pager is active")
+	p.token.Store(lock.Token())
+	t := &term{Pager: p, lock: lock, slots: make(chan struct{}, 2*paging.MaxCalls), stopActive: func() {}, watched: map[string]bool{}}
+	defer t.end(context.WithoutCancel(ctx))
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(lock.Context(), cancel)()
+	err = t.poll(ctx)
+	return cmp.Or(context.Cause(lock.Context()), err)
+}
+
+// end releases the lock only after the handlers have returned, so that they do not overlap with a successor's.
+func (t *term) end(ctx context.Context) {
+	t.stopActive()
+	t.handlers.Wait()
+	t.token.Store(0)
+	release, cancel := context.WithTimeout(ctx, rpc.CleanupTimeout)
+	defer cancel()
+	_ = t.lock.Unlock(release) // otherwise it expires
+	deadline := time.Now().Add(paging.CallTimeout)
+	for id := range t.watched {
+		_, _ = t.handle(ctx, &Call{ID: documents.NewDocumentID(), Kind: Unwatch, Document: id, Options: t.options, Deadline: deadline})
+	}
+}
+
+// poll starts a handler for each call until ctx ends or the cluster refuses.
+func (t *term) poll(ctx context.Context) error {
+	var next Poll
+	var unreported []string
+	for ctx.Err() == nil {
+		next.Watched = unreported[:min(len(unreported), paging.MaxIDs)]
+		b, err := t.client.PollPager(ctx, t.namespace, t.lock.Token(), next)
+		if err != nil {
+			if idempotency.IsFinal(err) || message.CodeOf(err) == message.Fenced {
+				return err
+			}
+			wait.Sleep(ctx, retryDelay)
+			continue
+		}
+		if unreported = unreported[len(next.Watched):]; b.Reset {
+			unreported = slices.Collect(maps.Keys(t.watched))
+		}
+		next.Cursor, next.Wait = b.Cursor, paging.MaxHold
+		if !bytes.Equal(b.Options, t.options) {
+			t.options = b.Options
+			t.restartActive(ctx, b.Options)
+		}
+		for _, c := range b.Calls {
+			t.start(ctx, c)
+		}
+	}
+	return ctx.Err()
+}
+
+func (t *term) restartActive(ctx context.Context, options json.RawMessage) {
+	if t.cfg.Active == nil {
+		return
+	}
+	t.stopActive()
+	ctx, cancel := context.WithCancel(ctx)
+	var active sync.WaitGroup
+	active.Go(func() { t.cfg.Active(ctx, options) })
+	t.stopActive = func() {
+		cancel()
+		active.Wait()
+	}
+}
+
+func (t *term) start(ctx context.Context, c *Call) {
+	select {
+	case t.slots <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	switch c.Kind {
+	case Watch:
+		t.watched[c.Document] = true
+	case Unwatch:
+		delete(t.watched, c.Document)
+	}
+	t.handlers.Go(func() {
+		defer func() { <-t.slots }()
+		d, err := t.handle(ctx, c)
+		if err == nil || ctx.Err() == nil { // the successor gets a call that was interrupted
+			t.answer(context.WithoutCancel(ctx), c, d, err)
+		}
+	})
+}
+
+// handle runs the user's handler. Like net/http, it confines a panic to its call.
+func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err error) {
+	h := t.cfg.Load
+	switch {
+	case c.Kind == Unwatch:
+		h = t.cfg.Unwatch
+	case c.Kind.IsWrite():
+		if h = t.cfg.Write; h == nil {
+			return nil, Reject("these documents cannot be changed")
+		}
+	}
+	if h == nil {
+		return nil, nil
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			t.cfg.Log.Error("pager's handler panicked", "call", c.Kind, "document", c.Document, "panic", v, "stack", string(debug.Stack()))
+			d, err = nil, errors.New("its handler panicked")
+		}
+	}()
+	ctx, cancel := context.WithDeadline(ctx, c.Deadline)
+	defer cancel()
+	if err := ctx.Err(); err != nil && c.Kind != Unwatch {
+		return nil, err
+	}
+	return h(ctx, c)
+}
+
+func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusal error) {
+	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxHold))
+	defer cancel()
+	err := t.client.AnswerPager(ctx, t.namespace, t.lock.Token(), c.Handle, d, refusal)
+	if message.CodeOf(err) == message.InvalidArgument {
+		refusal = fmt.Errorf("its answer is invalid: %w", err)
+		err = t.client.AnswerPager(ctx, t.namespace, t.lock.Token(), c.Handle, nil, refusal)
+	}
+	if errors.Is(refusal, ErrNoDocument) || errors.As(refusal, new(rejection)) {
+		refusal = nil
+	}
+	if err = cmp.Or(refusal, err); err != nil {
+		t.cfg.Log.Warn("pager call failed", "call", c.Kind, "document", c.Document, "id", c.ID, "error", clip(err.Error()))
+	}
+}

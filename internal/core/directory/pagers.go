@@ -1,0 +1,20 @@
+package directory
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// CanUseCustomPagers returns an error if the cluster's data format does not support custom pagers, which depend on locks.
+func CanUseCustomPagers(d *message.Directory) error {
+	return errorOf(lacks(d, "custom pagers", message.REAP.Spec().Format))
+}
+
+// pagerKinds returns the kinds of pager in the cluster's format. A stored refusal lists them, so the list of a released format
+// must not change.
+func pagerKinds(d *message.Directory) []string {
+	return slices.DeleteFunc(message.PagerKinds(), func(kind string) bool {
+		return kind == message.PagerCustom && CanUseCustomPagers(d) != nil
+	})
+}

@@ -1,0 +1,48 @@
+package document
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+// SignByContent is Sign with ids and sigs that depend only on the entries. A source that supplies the same content twice gets
+// the same hash, even if it has no ids or versions of its own.
+func SignByContent(d *Document) *Document {
+	x := *d
+	x.Entries = slices.Clone(d.Entries)
+	taken, copies := byID(d), map[string]int{}
+	for i := range x.Entries {
+		for e := &x.Entries[i]; e.ID == ""; {
+			sum := sha256.Sum256(normalBody(e.Body))
+			id := fmt.Sprintf("%x", sum[:8])
+			if copies[id]++; copies[id] > 1 {
+				id += "-" + strconv.Itoa(copies[id])
+			}
+			if taken[id] == nil {
+				e.ID = id
+			}
+		}
+	}
+	for i := range x.Entries {
+		if e := &x.Entries[i]; e.Sig == "" { // the nonce depends on the body too, which makes a collision of two sigs unlikely
+			e.Sig = newSig(e, string(normalBody(e.Body)))
+		}
+	}
+	return Sign(&x, nil, nil)
+}
+
+// KeepSigs returns the signed document d with sigs that differ from those in was, which may be nil, exactly where the entries
+// differ. The exception is a sig that a client chose in place of another that a client chose: that counts as a change.
+func KeepSigs(d, was *Document) *Document {
+	x, old := *d, byID(was)
+	x.Entries = slices.Clone(d.Entries)
+	for i := range x.Entries {
+		e := &x.Entries[i]
+		if o := old[e.ID]; o != nil && (e.Sig == o.Sig || e.hasGeneratedSig() || o.hasGeneratedSig()) && sameBody(o.Body, e.Body) {
+			*e = *o
+		}
+	}
+	return markEdited(&x, was)
+}

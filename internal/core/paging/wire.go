@@ -1,0 +1,206 @@
+package paging
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	// CallTimeout is the time that a pager has for one call.
+	CallTimeout = 10 * time.Second
+	// MaxCalls is the number of calls that a pager has open at most.
+	MaxCalls = 32
+	// MaxHold is how long the broker holds a request before it replies that the work goes on.
+	MaxHold = time.Second
+	// MaxIDs is the number of document IDs in one message. So many fit even if JSON has to escape every byte.
+	MaxIDs = 1000
+	// MaxReason is the length in bytes after which the text of a rejection or a failure is cut off.
+	MaxReason = 400
+)
+
+// Kind says why a pager is called.
+type Kind string
+
+// The kinds of a call.
+const (
+	Read    Kind = "read"    // a client needs a document that is not cached
+	Watch   Kind = "watch"   // a document has its first watcher
+	Unwatch Kind = "unwatch" // its last watcher has left
+	Put     Kind = "put"     // a client creates or replaces a document
+	Edit    Kind = "edit"    // a client merges changes into it
+	Delete  Kind = "delete"  // a client deletes it
+)
+
+// IsWrite reports whether a call of this kind decides on a client's write.
+func (k Kind) IsWrite() bool { return k == Put || k == Edit || k == Delete }
+
+// Verdict is a pager's answer to a call.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Accept Verdict = iota // accept the write, or keep what is cached
+	Store                 // store the document in the answer
+	Remove                // remove the document from the cache
+	Reject                // refuse for good
+	Fail                  // refuse for now
+)
+
+// Request is the data of a PAGER request. Each step uses some of the fields.
+type Request struct {
+	Namespace string
+
+	// PagerRead and PagerWrite.
+	Document string           `json:",omitzero"`
+	Continue bool             `json:",omitzero"` // the last reply was Pending
+	ID       message.ClientID `json:",omitzero"` // the same in all attempts at a write
+	Kind     Kind             `json:",omitzero"`
+	When     uint64           `json:",omitzero"` // the write's condition
+	Receipt  bool             `json:",omitzero"`
+
+	// PagerWatch. The broker applies Ack, Remove and Add in that order, and ignores a request whose Seq it has passed.
+	Session, Seq uint64   `json:",omitzero"`
+	Ack          []string `json:",omitzero"` // the documents in the last reply
+	Remove, Add  []string `json:",omitzero"` // in PagerPoll, Add is what the pager believes to be watched
+	End          bool     `json:",omitzero"` // the client has no watchers left
+
+	// The pager's steps.
+	Token   uint64        `json:",omitzero"`
+	Cursor  string        `json:",omitzero"`
+	Wait    time.Duration `json:",omitzero"`
+	Handle  string        `json:",omitzero"`
+	Verdict Verdict       `json:",omitzero"`
+	Reason  string        `json:",omitzero"`
+
+	Body []byte `json:"-"` // an encoded document or edit
+}
+
+// IDs counts the document IDs in a request, of which there may be MaxIDs.
+func (r *Request) IDs() int { return len(r.Ack) + len(r.Remove) + len(r.Add) }
+
+// Reply is the data of the reply to a PAGER request.
+type Reply struct {
+	Code message.Code `json:",omitzero"`
+	Text string       `json:",omitzero"`
+
+	// PagerRead and PagerWrite.
+	Pending  bool     `json:",omitzero"` // the work goes on; send the request again
+	Holder   string   `json:",omitzero"` // with Pending: the instance that serves the namespace
+	Rev      uint64   `json:",omitzero"`
+	Hash     string   `json:",omitzero"`
+	Repeated bool     `json:",omitzero"`
+	Receipts []string `json:",omitzero"`
+
+	// PagerWatch.
+	Epoch uint64          `json:",omitzero"` // changes if the broker has lost the session
+	Fresh map[string]bool `json:",omitzero"` // by document: whether the pager has supplied it, or cannot
+
+	// PagerPoll.
+	Cursor  string `json:",omitzero"`
+	Reset   bool   `json:",omitzero"` // the cursor was another broker's
+	Options string `json:",omitzero"`
+	Calls   []Call `json:",omitzero"`
+
+	Body []byte `json:"-"` // the report of an edit, or the document of PagerCached
+}
+
+// Call is a call on its way to the pager.
+type Call struct {
+	ID, Handle string
+	Kind       Kind
+	Document   string
+	Left       time.Duration
+	Partial    bool `json:",omitzero"` // Cached did not fit, and has to be fetched with PagerCached
+
+	Cached, Proposed []byte `json:"-"` // stored documents, or nil
+}
+
+// Err returns the outcome of the step.
+func (r *Reply) Err() error {
+	if r.Code == message.Done {
+		return nil
+	}
+	return message.Errorf(r.Code, "%s", r.Text)
+}
+
+// A message is a sequence of parts, each with its length as a varint: the fields as JSON, and then the documents, which would
+// not fit into a message as JSON.
+
+func (r *Request) parts() []*[]byte { return []*[]byte{&r.Body} }
+
+func (r *Reply) parts() []*[]byte {
+	all := []*[]byte{&r.Body}
+	for i := range r.Calls {
+		all = append(all, &r.Calls[i].Cached, &r.Calls[i].Proposed)
+	}
+	return all
+}
+
+// Message is a *Request or a *Reply.
+type Message interface{ parts() []*[]byte }
+
+// Encode returns the data of a message.
+func Encode(m Message) []byte {
+	b := appendPart(nil, message.JSON(m))
+	for _, p := range m.parts() {
+		b = appendPart(b, *p)
+	}
+	return b
+}
+
+func appendPart(b, part []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
+}
+
+var errMalformed = message.Errorf(message.InvalidArgument, "the data of a PAGER message is malformed")
+
+// Decode fills in m, whose documents are then slices of b.
+func Decode(b []byte, m Message) error {
+	fields, b, ok := cutPart(b)
+	if !ok || json.Unmarshal(fields, m) != nil {
+		return errMalformed
+	}
+	for _, p := range m.parts() {
+		if *p, b, ok = cutPart(b); !ok {
+			return errMalformed
+		}
+	}
+	if len(b) > 0 {
+		return errMalformed
+	}
+	return nil
+}
+
+// cutPart returns nil for an empty part.
+func cutPart(b []byte) (part, rest []byte, ok bool) {
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return nil, nil, false
+	}
+	if b = b[n:]; size > 0 {
+		part = b[:size:size]
+	}
+	return part, b[size:], true
+}
+
+// Describe names a pager in a message. holder is the instance that serves the namespace, or "".
+func Describe(namespace, holder string) string {
+	if holder == "" {
+		return "the pager of namespace " + namespace
+	}
+	return "the pager " + message.Quote(holder) + " of namespace " + namespace
+}
+
+// NotCustom is the error for a namespace that does not exist or has another pager. Its code is Stale, because clients ask the broker
+// only if their directory says otherwise.
+func NotCustom(namespace string) error {
+	return message.Errorf(message.Stale, "there is no namespace %s with a custom pager; run `ns add %s custom`", message.Quote(namespace), namespace)
+}
+
+// Replaced is the error of a write whose namespace lost its custom pager while the write was in progress.
+func Replaced(namespace string) error {
+	return message.Errorf(message.Unavailable, "namespace %s was removed or got another pager during the write; the outcome is unknown; read the document before you try again", namespace)
+}

@@ -1,0 +1,53 @@
+package watch
+
+// source is how far a custom pager has confirmed a copy.
+type source uint8
+
+const (
+	confirmed   source = iota // the pager has supplied the document, or there is no pager
+	unconfirmed               // the pager has been asked
+	unavailable               // the pager is not running, or has failed
+)
+
+// awaitsPager reports whether what the cluster has must be marked as not fresh for this watcher. Freshness is never taken back
+// from a watcher, so it gets all later events as usual.
+func (it *item) awaitsPager() bool {
+	return !it.fresh && (it.c.source != confirmed || it.c.supplied > it.c.sure)
+}
+
+// AwaitPager makes the states of a watched document count as not fresh until PagerAnswered.
+func (b *Board) AwaitPager(key string) {
+	if c := b.copies[key]; c != nil {
+		c.source = unconfirmed
+	}
+}
+
+// PagerAnswered records that the pager's version of a document is stored in the cluster or, if ok is false, that it cannot be
+// had for now. The feed may not have reported that version yet, so the copy is revalidated before it counts as fresh.
+func (b *Board) PagerAnswered(key string, ok bool) {
+	c, now := b.copies[key], unavailable
+	if ok {
+		now = confirmed
+	}
+	if c == nil || c.source == now || len(c.items) == 0 {
+		return
+	}
+	if c.source = now; ok {
+		c.supplied = c.asks + 1
+		c.after = c.supplied
+		b.doubt(c)
+	}
+	for _, it := range c.items {
+		b.queue(it)
+	}
+}
+
+// tellUncached tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
+// watcher that has a copy keeps it, because the document may still exist.
+func (b *Board) tellUncached(it *item) (Event, bool) {
+	if c := it.c; c.source != unavailable || it.knows || it.sync || it.uncached || !b.fresh(c) {
+		return Event{}, false
+	}
+	it.uncached = true
+	return Event{Kind: Gone, Name: it.name, State: it.c.state, Cached: true}, true
+}

@@ -1,0 +1,16 @@
+// Package pagers is the broker between clients and custom pagers. It runs on the leader of company 1, which also stores the lock
+// that elects each namespace's pager. Its state is only in memory: after a failover, clients and pagers repeat their requests.
+//
+//	read or write ──▶ job ─────┐                             ┌──▶ poll ──▶ pager
+//	                           ├──▶ one task per document ──▶ call            │
+//	watch ──▶ session ─────────┘            │                └──◀ answer ◀────┘
+//	                                        └──▶ compare-and-swap in the document's company
+//
+//	PAGERS1  A document has one open call at a time, and its jobs run in the order of their arrival.
+//	PAGERS2  An answer is stored only if the document still has the version that the call showed, or the answer's content.
+//	PAGERS3  An answer counts only if its token held the lock after that version was read.
+//	PAGERS4  All attempts at a write, on any broker, change the document at most once.
+//
+// Goroutines: one for each request that is being held, one for each task, and one for each namespace in use. Nothing here runs
+// on the apply path of a log. docs/design/pagers.md describes the design.
+package pagers

@@ -1,0 +1,143 @@
+package pagers
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"strings"
+
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/paging"
+	"dmalloc/message"
+)
+
+// This file has the work on documents. It runs without namespace.mu.
+
+// maxRounds is how often the pager is called for a write that its pushes keep overtaking.
+const maxRounds = 8
+
+// roundTimeout limits one round: a read, a call and a swap.
+const roundTimeout = paging.CallTimeout + 2*clusterTimeout
+
+// load makes a call that is not a write, and stores the answer. If a push has changed the document meanwhile, the push wins.
+func (n *namespace) load(id string, kind paging.Kind) error {
+	ctx, cancel := context.WithTimeout(n.ctx, roundTimeout)
+	defer cancel()
+	d, err := n.cluster.Open(n.name, id, message.ClientID{})
+	if err != nil {
+		return err
+	}
+	was, err := d.Read(ctx)
+	if err != nil || kind == paging.Read && was.Rev != 0 {
+		return err
+	}
+	var callID message.ClientID
+	_, _ = rand.Read(callID[:]) // it never fails
+	next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
+	if err == nil {
+		_, _, err = d.Swap(ctx, was, next)
+	}
+	return err
+}
+
+// writeTask is one attempt at a client's write. Its document is opened under the write's ID, and it returns a final outcome only
+// after a Swap or an Abandon, which find that of an earlier attempt (PAGERS4).
+type writeTask struct {
+	n        *namespace
+	request  *paging.Request
+	document cachedDocument
+	accepted bool   // the pager has accepted the write in an earlier round
+	next     []byte // and made this of the document
+	report   []byte // of the edit in that round
+}
+
+func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
+	w := &writeTask{n: n, request: q}
+	if w.document, err = n.cluster.Open(n.name, q.Document, q.ID); err != nil {
+		return r, err
+	}
+	ctx, receipts := n.ctx, new(proofs.Receipts)
+	if q.Receipt {
+		ctx, receipts = proofs.WithReceipts(ctx)
+	}
+	for range maxRounds {
+		if r, done, err := w.round(ctx); done || err != nil {
+			for _, l := range receipts.Leaves() {
+				r.Receipts = append(r.Receipts, l.String())
+			}
+			return r, w.explain(err)
+		}
+	}
+	return r, w.explain(message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again"))
+}
+
+// explain corrects the error of a write that the pager has accepted, and may therefore have applied to its own data.
+func (w *writeTask) explain(err error) error {
+	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
+		return err
+	}
+	return message.Errorf(message.CodeOf(err), "%s accepted the write, but storing it in the cluster failed: %s",
+		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))
+}
+
+// round returns false if the document has changed while the pager decided (PAGERS2).
+func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
+	defer cancel()
+	q := w.request
+	was, err := w.read(ctx)
+	if err != nil {
+		return w.refuse(ctx, was, err)
+	}
+	p, err := q.Propose(was)
+	switch {
+	case p.Repeated:
+		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
+	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
+		if q.Kind != paging.Edit { // the document has yet to remember an edit
+			w.next = was.Data
+		}
+	default:
+		if unmet := w.document.Check(was, q.Kind, q.When); unmet != nil {
+			err = unmet
+		}
+		if err == nil {
+			w.next, err = w.n.call(paging.Call{ID: q.CallID(), Kind: q.Kind, Document: q.Document, Cached: was.Data, Proposed: p.Data})
+		}
+		if err != nil {
+			return w.refuse(ctx, was, err)
+		}
+		w.accepted, w.report = true, p.Report
+	}
+	rev, done, err := w.document.Swap(ctx, was, w.next)
+	if done && rev == was.Rev { // nothing has changed, or an earlier attempt stored what was read
+		w.next = was.Data
+	}
+	return paging.Reply{Rev: rev, Hash: paging.Hash(w.next), Body: w.report}, done, err
+}
+
+// read returns the document that the write applies to. The pager may have one that is not cached, which an edit would otherwise
+// replace with its own changes alone.
+func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
+	was, err := w.document.Read(ctx)
+	if err != nil || was.Rev != 0 || w.accepted && w.next == nil {
+		return was, err
+	}
+	if err := w.n.load(w.request.Document, paging.Read); err != nil {
+		return was, err
+	}
+	return w.document.Read(ctx)
+}
+
+// refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
+func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
+	switch message.CodeOf(why) {
+	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
+		rev, applied, err := w.document.Abandon(ctx)
+		if applied || err != nil {
+			return paging.Reply{Rev: cmp.Or(rev, was.Rev), Hash: paging.Hash(was.Data), Repeated: applied}, true, err
+		}
+	}
+	return paging.Reply{Rev: was.Rev}, true, why
+}

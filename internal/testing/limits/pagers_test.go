@@ -1,0 +1,14 @@
+package limits
+
+func pagerLimits() area {
+	const broker = "internal/server/pagers "
+	return area{name: "custom pagers", limits: []limit{
+		{what: "time to answer a call", source: "internal/core/paging CallTimeout", unit: inNanoseconds, beyond: "`timeout`", provedBy: broker + "TestCallsTimeOut"},
+		{what: "open calls per namespace", source: "internal/core/paging MaxCalls", beyond: "further calls wait", provedBy: broker + "TestWatchesAreBounded"},
+		{what: "reads and writes waiting for one pager", source: broker + "MaxJobs", beyond: "`busy`", provedBy: broker + "TestJobsAreBounded"},
+		{what: "size of the writes waiting for one pager", source: broker + "MaxJobBytes", unit: inBytes, beyond: "`busy`", provedBy: broker + "TestJobsAreBounded"},
+		{what: "watched documents per namespace, summed over nodes and Go clients", source: broker + "MaxWatches",
+			beyond: "the watchers on the node or client that exceeds it get only cached copies", provedBy: broker + "TestWatchesAreBounded"},
+		{what: "length of a pager's reason for a rejection or failure", source: "internal/core/paging MaxReason", unit: inBytes, beyond: "it is truncated", provedBy: "client/pagers/integration TestPagers"},
+	}}
+}
