@@ -38,6 +38,8 @@ from .errors import (
     OutOfBounds,
     OutOfMemory,
     OutcomeUnknown,
+    PagerUnavailable,
+    Rejected,
     Retry,
     Stale,
     TLSError,
@@ -52,6 +54,7 @@ from .errors import (
 from .heap import Heap, connect
 from .locks import Lock, LockInfo
 from .namespaces import DocumentEvent, DocumentInfo, DocumentWatch, Namespace, NamespaceInfo
+from .pagers import NoDocument, Pager, PagerCall
 from .tables import Row, Table, TableEvent, TableWatch
 from .transactions import Transaction, TxBlock, TxTable
 from .watches import Watch
@@ -97,6 +100,7 @@ __all__ = [
     "MissingKey",
     "Namespace",
     "NamespaceInfo",
+    "NoDocument",
     "NoSuchJob",
     "NoSuchNode",
     "NotAllocated",
@@ -106,6 +110,10 @@ __all__ = [
     "OutOfBounds",
     "OutOfMemory",
     "OutcomeUnknown",
+    "Pager",
+    "PagerCall",
+    "PagerUnavailable",
+    "Rejected",
     "Retry",
     "Row",
     "Stale",

@@ -26,7 +26,9 @@ _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 _TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 _MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
 # These are not the stored result of an idempotency key, so they say nothing about earlier attempts.
-_INCONCLUSIVE = {"internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed"}
+_INCONCLUSIVE = {
+    "internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed", "pager_unavailable"
+}
 _jitter = random.SystemRandom()  # it has no state for a fork to copy, and leaves the application's seed alone
 
 

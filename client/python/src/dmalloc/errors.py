@@ -223,6 +223,18 @@ class InUse(Error):
     code = "in_use"
 
 
+class Rejected(Error):
+    """The namespace's custom pager has refused the request. A pager's handler raises it to refuse one."""
+
+    code = "rejected"
+
+
+class PagerUnavailable(Error):
+    """The namespace's custom pager is not running, or has reported a failure."""
+
+    code = "pager_unavailable"
+
+
 class NotFound(Error):
     """The node has no such HTTP route."""
 

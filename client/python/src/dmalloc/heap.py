@@ -17,6 +17,7 @@ from .blocks import Block
 from .errors import Error, InvalidArgument, Missing
 from .locks import Lock, LockInfo
 from .namespaces import DocumentWatch, Namespace, NamespaceInfo
+from .pagers import Activity, Handler, Handlers, Pager
 from .tables import Table
 
 if TYPE_CHECKING:
@@ -223,6 +224,33 @@ class Heap:
     def namespace(self, name: str) -> Namespace:
         """Return a namespace without checking that it exists, which a scoped token could not do."""
         return Namespace(self._transport, name)
+
+    def pager(
+        self,
+        namespace: str,
+        *,
+        load: Handler | None = None,
+        write: Handler | None = None,
+        unwatch: Handler | None = None,
+        active: Activity | None = None,
+        ttl: _wire.Duration = 10,
+        holder: str | None = None,
+    ) -> Pager:
+        """Return a pager for a namespace that was created with the pager "custom". `serve` or `with` starts it.
+
+        load:    answers the calls "read" and "watch".
+        write:   answers "put", "edit" and "delete". Without it, all writes are rejected.
+        unwatch: answers "unwatch". When the instance stops serving, it is called for each watched document.
+        active:  runs in a thread while this instance serves, with the options and an Event that tells it to return.
+        ttl:     how long a standby waits after this instance has crashed.
+        holder:  names this instance in errors and listings; the default is HOST:PID.
+
+        Handlers run in threads, and get a PagerCall. They return None to accept a write or keep what is cached, or a
+        Document or its entries to store that instead. They can raise NoDocument or Rejected. With any other exception,
+        the client gets PagerUnavailable and the exception's text.
+        """
+        lock = self.lock(f"pager:{namespace}", ttl, wait=0, holder=holder)
+        return Pager(self._transport, namespace, lock, Handlers(load, write, unwatch, active))
 
     def namespaces(self) -> dict[str, NamespaceInfo]:
         """Describe all namespaces by name."""

@@ -99,12 +99,12 @@ class Namespace:
     ) -> Edited:
         """Create or replace a document, given as a Document or as its entries."""
         headers = _condition(if_match) | ({"If-None-Match": "*"} if if_missing else {})
-        result = self._transport.json("PUT", _wire.path(self._path, id), _body(content), headers=headers)
+        result = self._transport.json("PUT", _wire.path(self._path, id), content_json(content), headers=headers)
         return Edited.from_json(id, result)
 
     def create(self, content: Content = ()) -> Edited:
         """Create a document with a generated id."""
-        result = self._transport.json("POST", self._path, _body(content))
+        result = self._transport.json("POST", self._path, content_json(content))
         return Edited.from_json(result["id"], result)
 
     def edit(
@@ -153,7 +153,7 @@ class Namespace:
         self._transport.request("DELETE", _wire.path("/v1/namespaces", self.name), slow=True)
 
 
-def _body(content: Content) -> dict[str, Any]:
+def content_json(content: Content) -> dict[str, Any]:
     if isinstance(content, (Mapping, str)):
         raise TypeError(f"expected a Document or a list of entries, not {type(content).__name__}; put it in a list")
     return content.to_json() if isinstance(content, Document) else {"entries": list(content)}
