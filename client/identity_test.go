@@ -21,6 +21,7 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 	block := ok(setup.Malloc(c.ctx, message.PageSize))(t).Address
 	c.makeTable(setup, "t", "text", "int")
 	ok(setup.MakeNamespace(c.ctx, "n", message.Pager{}))(t)
+	ok(setup.MakeNamespace(c.ctx, "p", message.Pager{Kind: message.PagerCustom}))(t)
 	// Only the first message matters, so the results are ignored.
 	calls := map[string]func(context.Context, *client.Heap){
 		"ForNodes":       func(ctx context.Context, h *client.Heap) { _ = h.Change(ctx, message.SCHEDULE, message.Schedule{}) },
@@ -31,6 +32,7 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 		"ProofClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.Keys(ctx) },
 		"TableClient":    func(ctx context.Context, h *client.Heap) { _ = h.TableRemove(ctx, "t", "x", client.AnyVersion) },
 		"DocumentClient": func(ctx context.Context, h *client.Heap) { _ = h.DropDocument(ctx, "n/x", client.AnyVersion) },
+		"PagerClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.PushDocument(ctx, "p/x", 1, nil) },
 		"SnapshotClient": func(ctx context.Context, h *client.Heap) { _ = h.Schedule(ctx, message.Schedule{Keep: 1}) },
 		"RegisterClient": func(ctx context.Context, h *client.Heap) { _, _ = h.WriteRegister(ctx, 1, []byte("x")) },
 		"LockClient":     func(ctx context.Context, h *client.Heap) { _ = h.ReleaseLock(ctx, "x", 1) },

@@ -66,6 +66,8 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	ok(h.TablePut(ctx, "t", "t", []byte("1"), client.AnyVersion))(t)
 	ok(h.MakeNamespace(ctx, "n", message.Pager{}))(t)
 	ok(h.PutDocument(ctx, "n/d", &client.Document{}, client.AnyVersion))(t)
+	ok(h.MakeNamespace(ctx, "p", message.Pager{Kind: message.PagerCustom}))(t)
+	cached := ok(h.CachedDocument(ok(h.Decided(ctx))(t), "p", "d"))(t)
 	content := client.ContentOf[int](h.Heap, "c", 0)
 	ref := ok(content.Put(ctx, new(int)))(t)
 	f.snapshot = ok(h.Snap(ctx, ""))(t).ID
@@ -88,7 +90,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	for name, v := range map[string]any{
 		"client.Heap": h.Heap, "client.ForNodes": h.ForNodes, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
 		"client.Table": client.TableOf[string, int](h.Heap, "t"), "client.Content": content, "client.Ref": ref,
-		"client.Lock": f.lock, "client.TableWatch": watch,
+		"client.Lock": f.lock, "client.TableWatch": watch, "client.Pager": h.NewPager("p", client.PagerConfig{}), "documents.CachedDocument": cached,
 		"copy.Copy": offline, "copy.Web": copy.HTTP([]string{web.URL}, ""), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
 	} {
 		for method, fn := range methodsOf(v) {

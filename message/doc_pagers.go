@@ -12,5 +12,5 @@
 //	PagerPoll     the pager fetches calls
 //	PagerCached   the pager fetches the cached document of a call that did not fit into one reply
 //	PagerAnswer   the pager answers a call
-//	PagerVerify   check that a token still serves a namespace
+//	PagerVerify   the pager checks its token before it pushes a document
 package message

@@ -108,7 +108,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	InUse:    {"The allocation cannot be freed or unmapped because running programs have it mapped.", nothingDone, "Run `maps` to list the programs, and stop them.", failedExit},
 	Rejected: {"The program that serves the document's namespace (its custom pager) refused the request.", nothingDone, "The message begins with the pager's reason. Correct the request, and send it with a new idempotency key.", failedExit},
 	PagerUnavailable: {"The program that serves the document's namespace (its custom pager) is not running, or reported a failure.",
-		nothingDone, "Run `ns ls` to see whether the pager is running. Start or fix it, and try again. Cached documents can still be read.", failedExit},
+		"Not by this attempt. If an earlier attempt had an unknown outcome, retry with the same idempotency key.", "Run `ns ls` to see whether the pager is running. Start or fix it, and try again. Cached documents can still be read.", failedExit},
 }
 
 // Explain says what a code means. A code of a later version has an explanation, too.

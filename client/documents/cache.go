@@ -56,9 +56,6 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 	var change []message.Item
 	switch {
 	case bytes.Equal(was.Data, next):
-		if !d.store.MayRepeat(ctx) { // otherwise a retry has to find a stored reply
-			return was.Rev, true, nil
-		}
 	case next == nil:
 		change = []message.Item{{Kind: message.DropKey, Key: d.at.key}}
 	default:
@@ -69,6 +66,10 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		if err != nil {
 			return 0, false, err
 		}
+		if change == nil && !d.store.MayRepeat(ctx) { // no retry needs a stored reply, so a read will do
+			now, err := d.Read(ctx)
+			return was.Rev, err == nil && now.Rev == was.Rev, err
+		}
 		a, failed, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, append([]message.Item{marker, d.hasRev(was.Rev)}, change...)...)
 		switch {
 		case err != nil, failed == 0 && next == nil:
@@ -76,7 +77,7 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		case failed == 0:
 			return cmp.Or(a.Length, was.Rev), true, nil
 		case failed == checkAbandoned:
-			return 0, false, errAbandoned
+			return 0, false, ErrAbandoned
 		case failed == checkRev: // the reply may be the stored one of an earlier attempt
 			if now, err := d.Read(ctx); err != nil || now.Rev != was.Rev {
 				return 0, false, err
@@ -110,7 +111,8 @@ const (
 	checkAbandoned = 3 // never holds
 )
 
-var errAbandoned = message.Errorf(message.Conflict, "this write was refused when it was first received; nothing was changed; to try again, use a new idempotency key")
+// ErrAbandoned is the error of a Swap after an Abandon under the same idempotency key.
+var ErrAbandoned = message.Errorf(message.Conflict, "this write was refused when it was first received; nothing was changed; to try again, use a new idempotency key")
 
 func (d *CachedDocument) hasRev(rev uint64) message.Item {
 	return message.Item{Kind: message.CheckKey, Key: d.at.key, Value: rev}

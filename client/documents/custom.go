@@ -24,19 +24,21 @@ func (cf *changeFeed) broker() broker.Client {
 
 // loadThrough is load, but asks a custom pager for a document that is not cached.
 func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
-	if x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil {
-		// A transaction must not record the miss, or the pager's answer would conflict with it.
-		plain := scope.Without(ctx)
+	plain := scope.Without(ctx) // a transaction must not record the miss, or the pager's answer would conflict with it
+	// The pager can evict the document between its answer and the next read.
+	for exists := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil; exists; {
 		k, s, err := load(plain, dc.store, x)
 		if err != nil || s != nil && !dc.store.InTx(ctx) {
 			return k, s, err
 		}
-		if s == nil {
-			_, err = dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
+		if s != nil {
+			break
 		}
+		r, err := dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
 		if err != nil && message.CodeOf(err) != message.Stale {
 			return k, nil, err
 		}
+		exists = r.Exists
 	}
 	return load(ctx, dc.store, x)
 }

@@ -95,6 +95,9 @@ func load(ctx context.Context, st *kv.Store, x *location) (k kv.Value, s *docume
 }
 
 func (x *location) missingError() error {
+	if x.Pager.IsCustom() {
+		return message.Errorf(message.Missing, "document %s does not exist: it is not cached, and the namespace's pager has not supplied it; check the id", message.Quote(x.name))
+	}
 	return message.Errorf(message.Missing, "document %s does not exist; run `doc ls %s` to list the documents", message.Quote(x.name), x.Name)
 }
 

@@ -1,10 +1,12 @@
 package documents
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
@@ -56,6 +58,9 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	}
 	old := st.Directory().Table(name)
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p})
+	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && kv.HasMarkers(old.Pager) { // it keeps that pager
+		return t, cmp.Or(setMarkers(ctx, st, name), err)
+	}
 	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
 	// a custom pager's options, and of its end.
 	if err == nil && (p.Kind == message.PagerLive || kv.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
@@ -64,11 +69,20 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	if err != nil || !kv.HasMarkers(&p) {
 		return t, err
 	}
-	s, err := st.FindNamespace(st.Directory(), name)
-	if err == nil {
-		err = st.SetReadOnly(ctx, s)
+	return t, setMarkers(ctx, st, name)
+}
+
+// setMarkers makes a namespace refuse ordinary changes, if its current pager requires that.
+func setMarkers(ctx context.Context, st *kv.Store, name string) error {
+	d, err := st.Decided(ctx)
+	if err != nil {
+		return err
 	}
-	return t, err
+	s, err := st.FindNamespace(d, name)
+	if err != nil || !kv.HasMarkers(s.Pager) {
+		return err
+	}
+	return st.SetReadOnly(ctx, s)
 }
 
 // DropNamespace deletes a namespace and all its documents. If it fails partway, the namespace refuses changes, and calling

@@ -25,7 +25,8 @@ const (
 
 // Call is a request to a pager. A document has one call at a time.
 type Call struct {
-	// ID is the same when a write is repeated: after a retry by its client, a failover, or a push that overtook it.
+	// ID is the same when a write is repeated: after a retry by its client, a failover, or a push that overtook it. A pager
+	// that has already applied the write answers with its own version of the document, because Proposed may have the write twice.
 	ID       string
 	Handle   string // identifies this delivery, for AnswerPager
 	Kind     Kind

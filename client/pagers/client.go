@@ -166,6 +166,7 @@ func clip(reason string) string {
 // If the content is what the cluster has, the version stays the same and watchers get no event.
 func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint64, d *document.Document) (documents.Edited, error) {
 	namespace, id, err := document.SplitName(name)
+	err = cmp.Or(scope.Refuse(ctx), err)
 	var body []byte
 	if err == nil && d != nil {
 		body, err = paging.Supply(d)
@@ -201,7 +202,7 @@ func (pc PagerClient) push(ctx context.Context, namespace, id string, token uint
 	for {
 		was, err := target.Read(ctx)
 		if err == nil { // between the read and the swap, so that the swap fails if a successor has written the document
-			_, err = pc.ask(ctx, message.PagerVerify, paging.Request{Namespace: namespace, Token: token})
+			_, err = pc.ask(ctx, message.PagerVerify, paging.Request{Namespace: namespace, Document: id, Token: token})
 		}
 		var next []byte
 		if err == nil && body != nil {

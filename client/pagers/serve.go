@@ -18,6 +18,7 @@ import (
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/paging"
@@ -75,9 +76,12 @@ func (pc PagerClient) NewPager(namespace string, cfg Config) *Pager {
 // Push stores a new version of a document, or removes it from the cache if d is nil. See [PagerClient.PushDocument]. It fails with
 // Fenced unless this instance is the active one.
 func (p *Pager) Push(ctx context.Context, id string, d *document.Document) (documents.Edited, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return documents.Edited{}, err
+	}
 	token := p.token.Load()
 	if token == 0 {
-		return documents.Edited{}, message.Errorf(message.Fenced, "cannot push %s: this instance is not serving namespace %s; nothing was changed; push from a handler or from the Active function", message.Quote(id), p.namespace)
+		return documents.Edited{}, message.Errorf(message.Fenced, "cannot push or evict %s: this instance is not serving namespace %s; nothing was changed; push from a handler or from the Active function", message.Quote(id), p.namespace)
 	}
 	return p.client.PushDocument(ctx, p.namespace+"/"+id, token, d)
 }
@@ -105,6 +109,7 @@ type term struct {
 	lock     *locks.Handle
 	handlers sync.WaitGroup
 	slots    chan struct{} // bounds the handlers, even those that ignore their deadline
+	running  sync.Map      // for each document whose handler runs, a channel that is closed afterwards
 
 	// Only the polling goroutine uses these.
 	options    json.RawMessage
@@ -203,11 +208,37 @@ func (t *term) start(ctx context.Context, c *Call) {
 	}
 	t.handlers.Go(func() {
 		defer func() { <-t.slots }()
+		release, ok := t.claim(ctx, c)
+		if !ok {
+			return
+		}
 		d, err := t.handle(ctx, c)
+		release()
 		if err == nil || ctx.Err() == nil { // the successor gets a call that was interrupted
 			t.answer(context.WithoutCancel(ctx), c, d, err)
 		}
 	})
+}
+
+// claim waits until the document's previous handler has returned. The cluster makes the next call without waiting for that after
+// a timeout or a failover.
+func (t *term) claim(ctx context.Context, c *Call) (release func(), ok bool) {
+	ctx, cancel := context.WithDeadline(ctx, c.Deadline)
+	defer cancel()
+	for done := make(chan struct{}); ; {
+		previous, busy := t.running.LoadOrStore(c.Document, done)
+		if !busy {
+			return func() {
+				t.running.Delete(c.Document)
+				close(done)
+			}, true
+		}
+		select {
+		case <-previous.(chan struct{}):
+		case <-ctx.Done():
+			return nil, false
+		}
+	}
 }
 
 // handle runs the user's handler. Like net/http, it confines a panic to its call.

@@ -106,5 +106,7 @@ func TestNewsFeedExample(t *testing.T) {
 	}
 	l.until("the pager's end", func() bool { return l.servedBy() == "" })
 	walk(13)
-	refused(`doc add news/latest {"title":"fake"}`, "pager_unavailable")
+	if a := l.do(`doc add news/latest {"title":"fake"}`); !regexp.MustCompile("the pager of namespace news .*is not running").MatchString(a.Error.Message) {
+		t.Errorf("a write without a pager: %+v", a)
+	}
 }

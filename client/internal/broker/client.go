@@ -61,7 +61,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 			wait.Sleep(ctx, backoff)
 		}
 	}
-	return new(paging.Reply), doubt(rpc.Expired(ctx, "waiting for "+paging.Describe(q.Namespace, holder), unchanged), write && sent)
+	return new(paging.Reply), doubt(rpc.Expired(ctx, "waiting for "+paging.Describe(q.Namespace, holder), unchanged+"; check that the pager is working"), write && sent)
 }
 
 const unchanged = "nothing was changed"

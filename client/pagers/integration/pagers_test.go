@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/core/paging"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
@@ -24,6 +25,7 @@ func TestPagers(t *testing.T) {
 		"options": testOptions, "away": testAway, "takeover": testTakeover, "transactions": testTransactions, "stale": testStaleClients,
 		"retries": testRetries, "overtaken": testPushesDuringWrites, "moved": testMoves, "large": testLargeDocuments,
 		"crowd": testConcurrentWriters, "switch": testSwitchingPagers, "receipts": testReceipts, "faulty": testFaultyHandlers,
+		"evicted": testEvictionDuringLoad, "invalidated": testEvictionDuringWrite, "recreated": testRecreatedNamespace,
 	} {
 		t.Run(name, func(t *testing.T) { test(newScene(t, c, name)) })
 	}
@@ -145,12 +147,18 @@ func testEqualVersions(s *scene) {
 }
 
 func testOptions(s *scene) {
-	s.serve(client.PagerConfig{Load: func(_ context.Context, c *client.PagerCall) (*client.Document, error) {
+	gate := make(chan struct{}, 1)
+	gate <- struct{}{}
+	s.serve(client.PagerConfig{Load: gated(gate, func(_ context.Context, c *client.PagerCall) (*client.Document, error) {
 		return list(string(c.Options)), nil
-	}})
+	})})
 	v := s.watch(s.heap, "a")
 	v.expectFresh("{}")
 	s.setPager("custom", `{"n":1}`)
+	if r := s.send(message.PagerWatch, paging.Request{Namespace: s.ns, Session: 1, Seq: 1, Add: []string{"a"}}); len(r.Fresh) > 0 {
+		s.Errorf("before the pager has answered, a new watcher is told %v", r.Fresh)
+	}
+	close(gate)
 	v.expectFresh(`{"n":1}`)
 }
 
@@ -165,7 +173,7 @@ func testAway(s *scene) {
 	s.fails(err, message.Fenced)
 
 	s.expect("a", "x")
-	s.fails(s.add("a", "y"), message.PagerUnavailable, `the pager "one" of namespace away is not running`, "nothing was changed")
+	s.fails(s.add("a", "y"), message.PagerUnavailable, `the pager of namespace away (instance "one") is not running`, "nothing was changed")
 	s.fails(s.read("b"), message.PagerUnavailable, "not cached")
 	uncached := s.watch(s.heap, "b")
 	uncached.expect("gone", "gone (stale)")
@@ -275,6 +283,8 @@ func testStaleClients(s *scene) {
 		})
 	}
 	s.setPager("custom", "")
+	_, err := s.heap.MakeNamespace(s.ctx, s.ns, message.Pager{Kind: "mistyped"})
+	s.fails(err, message.InvalidArgument)
 	s.serve(client.PagerConfig{Write: func(context.Context, *client.PagerCall) (*client.Document, error) { return nil, client.Reject("no") }})
 	for _, check := range later {
 		check()

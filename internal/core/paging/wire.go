@@ -89,6 +89,7 @@ type Reply struct {
 	// PagerRead and PagerWrite.
 	Pending  bool     `json:",omitzero"` // the work goes on; send the request again
 	Holder   string   `json:",omitzero"` // with Pending: the instance that serves the namespace
+	Exists   bool     `json:",omitzero"` // the pager has supplied the document
 	Rev      uint64   `json:",omitzero"`
 	Hash     string   `json:",omitzero"`
 	Repeated bool     `json:",omitzero"`
@@ -191,7 +192,7 @@ func Describe(namespace, holder string) string {
 	if holder == "" {
 		return "the pager of namespace " + namespace
 	}
-	return "the pager " + message.Quote(holder) + " of namespace " + namespace
+	return "the pager of namespace " + namespace + " (instance " + message.Quote(holder) + ")"
 }
 
 // NotCustom is the error for a namespace that does not exist or has another pager. Its code is Stale, because clients ask the broker

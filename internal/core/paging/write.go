@@ -35,11 +35,21 @@ func Hash(stored []byte) string {
 	return ""
 }
 
-// SameContent reports whether two stored documents, which may be nil, differ at most in the edits that they remember.
-func SameContent(a, b []byte) bool {
-	x, errA := Parse(a)
-	y, errB := Parse(b)
-	return errA == nil && errB == nil && (x == y || x != nil && y != nil && document.Equal(document.KeepSigs(x, y), y))
+// SameContent reports whether a pager has pushed the very document that it accepted, with or without the IDs of its entries.
+// Both are stored documents, or nil.
+func SameContent(accepted, pushed []byte) bool {
+	x, _ := Parse(accepted)
+	y, _ := Parse(pushed)
+	if x == nil || y == nil {
+		return accepted == nil && pushed == nil
+	}
+	if document.Equal(document.KeepSigs(x, y), y) {
+		return true
+	}
+	for i := range x.Entries {
+		x.Entries[i].ID, x.Entries[i].Sig = "", ""
+	}
+	return document.Equal(document.KeepSigs(document.SignByContent(x), y), y)
 }
 
 // CallID returns the ID under which the pager sees a write. Offline copies repeat an edit in new requests, so an edit is

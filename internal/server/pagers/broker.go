@@ -66,7 +66,7 @@ var steps = map[uint64]func(*namespace, *paging.Request) (paging.Reply, error){
 	message.PagerPoll:   (*namespace).poll,
 	message.PagerCached: (*namespace).cachedOfCall,
 	message.PagerAnswer: (*namespace).answer,
-	message.PagerVerify: func(n *namespace, q *paging.Request) (paging.Reply, error) { return paging.Reply{}, n.verify(q.Token) },
+	message.PagerVerify: (*namespace).admitPush,
 }
 
 // serve handles a request, which it may hold for paging.MaxHold.

@@ -23,6 +23,7 @@ type rig struct {
 	goroutines sync.WaitGroup
 	cursor     string
 	swaps      atomic.Int64
+	misses     atomic.Int64 // reads that find nothing
 }
 
 const token = 7
@@ -36,7 +37,10 @@ func (*rig) RefreshTables(context.Context) error                             { r
 func (*rig) Holder(context.Context, string) (uint64, string, error)          { return token, "host:1", nil }
 func (r *rig) Open(string, string, message.ClientID) (cachedDocument, error) { return r, nil }
 func (r *rig) Go(f func()) bool                                              { r.goroutines.Go(f); return true }
-func (*rig) Read(context.Context) (paging.Cached, error) {
+func (r *rig) Read(context.Context) (paging.Cached, error) {
+	if r.misses.Add(-1) >= 0 {
+		return paging.Cached{}, nil
+	}
 	return paging.Cached{Data: empty, Rev: 1}, nil
 }
 func (*rig) Check(paging.Cached, paging.Kind, uint64) error { return nil }
@@ -88,7 +92,7 @@ func (r *rig) answer(want string, v paging.Verdict) {
 	}
 	for _, c := range calls {
 		for range 2 { // as after a lost reply
-			if err := r.ask(message.PagerAnswer, paging.Request{Handle: c.Handle, Verdict: v}).Err(); err != nil {
+			if err := r.ask(message.PagerAnswer, paging.Request{Handle: c.Handle, Verdict: v, Body: empty}).Err(); err != nil {
 				r.Fatal(err)
 			}
 		}
@@ -108,7 +112,7 @@ func TestCallsTimeOut(t *testing.T) {
 		for q.Continue = true; reply.Pending; {
 			reply = r.ask(message.PagerWrite, q)
 		}
-		if reply.Code != message.Timeout || !strings.Contains(reply.Text, `"host:1" of namespace ns`) || !strings.Contains(reply.Text, "unknown") || time.Since(begin) != paging.CallTimeout {
+		if reply.Code != message.Timeout || !strings.Contains(reply.Text, `namespace ns (instance "host:1")`) || !strings.Contains(reply.Text, "unknown") || time.Since(begin) != paging.CallTimeout {
 			r.Errorf("after %v: %v", time.Since(begin), reply.Err())
 		}
 		if late := r.ask(message.PagerAnswer, paging.Request{Handle: calls[0].Handle}); late.Code != message.TooOld || r.swaps.Load() != 0 {
@@ -201,7 +205,29 @@ func TestSessions(t *testing.T) {
 		update(paging.Request{Seq: 4, Ack: a}, "map[a:true]")
 		update(paging.Request{Seq: 5, Ack: a}, "map[]")
 		r.answer("", paging.Accept)
-		time.Sleep(sessionTimeout + 2*tickInterval) // the client has crashed
+		time.Sleep(sessionTimeout + 2*tickInterval)   // the client has crashed
+		time.Sleep(paging.CallTimeout + 2*firstRetry) // and the pager has missed the first call
 		r.answer("unwatch a", paging.Accept)
+	})
+}
+
+// The document is evicted just after it was loaded for a write, which must not take it for missing.
+func TestWriteLoadsAgainAfterAnEviction(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.misses.Store(4)
+		r.ask(message.PagerWrite, deletion(0))
+		r.answer("read a", paging.Store)
+		r.answer("read a", paging.Store)
+		r.answer("delete a", paging.Accept)
+	})
+}
+
+func TestSessionsAreBounded(t *testing.T) {
+	simulate(t, func(r *rig) {
+		for n := uint64(1); n <= maxSessions+1; n++ {
+			if reply := r.ask(message.PagerWatch, paging.Request{Session: n, Seq: 1}); (reply.Code == message.Busy) != (n > maxSessions) {
+				r.Fatalf("session %d: %v", n, reply.Err())
+			}
+		}
 	})
 }

@@ -100,7 +100,7 @@ func (n *namespace) subject(c *call) string {
 	if c.Kind.IsWrite() {
 		return "cannot change " + name
 	}
-	return "cannot load " + name + ", which is not cached"
+	return "cannot access " + name + ", which is not cached"
 }
 
 func (c *call) inDoubt() bool { return c.delivered && c.Kind.IsWrite() }
@@ -164,7 +164,7 @@ func (n *namespace) open(handle string) (*call, error) {
 }
 
 func ended(handle string) error {
-	return message.Errorf(message.TooOld, "no open call has the handle %s: the call has timed out, or the cluster has failed over; the answer was not stored; if you have already applied a write, push the document", message.Quote(handle))
+	return message.Errorf(message.TooOld, "the answer was not stored: call %s has timed out, or was lost in a failover; if you have already applied a write, push the document", message.Quote(handle))
 }
 
 // cachedOfCall serves PagerCached.

@@ -105,7 +105,7 @@ func (n *namespace) runJob(d *docState) {
 	case j.isWrite():
 		n.unlocked(func() { reply, err = n.write(q) })
 	default:
-		n.unlocked(func() { err = n.load(d.id, paging.Read) })
+		n.unlocked(func() { reply.Exists, err = n.load(d.id, paging.Read) })
 	}
 	n.waiting, n.jobBytes = n.waiting-1, n.jobBytes-len(j.request.Body)
 	j.request, j.reply, j.err = nil, reply, err

@@ -67,7 +67,7 @@ func (n *namespace) follow(t *message.Table, used bool) bool {
 		n.used = time.Now()
 	}
 	switch {
-	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), len(n.documents) == 0 && time.Since(n.used) > idleTimeout:
+	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), time.Since(n.used) > idleTimeout:
 		n.cancel()
 	case string(t.Pager.Options) != n.options:
 		n.options = string(t.Pager.Options)
@@ -153,6 +153,7 @@ func (n *namespace) reloadAll() {
 	clear(n.retries)
 	for _, d := range n.documents {
 		d.failures = 0
+		d.setState(pending)
 		n.schedule(d)
 	}
 }

@@ -13,14 +13,15 @@ const reserved = paging.MaxCalls / 4
 
 // docState is a document that is watched or has work to do.
 type docState struct {
-	id   string
-	jobs []*job
+	id     string
+	jobs   []*job
+	pushes uint64
 
 	watchers map[*session]bool
 	state    freshness
 	loaded   uint64 // the presence.generation in which a Watch call succeeded, or 0
 	notified bool   // the pager may consider it watched
-	failures int    // of consecutive Watch calls
+	failures int    // of consecutive Watch or Unwatch calls
 	retryAt  time.Time
 
 	running bool
@@ -48,8 +49,8 @@ func (n *namespace) document(id string) *docState {
 // notification returns the Watch or Unwatch call that a document needs now, or "".
 func (n *namespace) notification(d *docState) paging.Kind {
 	switch {
-	case !n.pager.serving():
-	case len(d.watchers) > 0 && d.loaded != n.pager.generation && !n.retries[d]:
+	case !n.pager.serving() || n.retries[d]:
+	case len(d.watchers) > 0 && d.loaded != n.pager.generation:
 		return paging.Watch
 	case len(d.watchers) == 0 && d.notified:
 		return paging.Unwatch
@@ -68,7 +69,7 @@ func (n *namespace) schedule(d *docState) {
 		queue = &n.withJobs
 	case n.notification(d) != "":
 		queue = &n.others
-	case len(d.watchers) == 0:
+	case len(d.watchers) == 0 && !(d.notified && n.pager.serving()):
 		delete(n.documents, d.id)
 		delete(n.retries, d)
 	}

@@ -16,7 +16,7 @@ const (
 	// client claims get their Unwatch call when it expires.
 	pagerSession = 0
 
-	firstRetry, lastRetry = time.Second, 32 * time.Second // between failed Watch calls
+	firstRetry, lastRetry = time.Second, 32 * time.Second // between failed calls
 )
 
 // freshness is the outcome of a document's Watch call.
@@ -44,10 +44,12 @@ type sessionTable struct {
 }
 
 func (s *session) report(d *docState) {
-	if d.state != pending {
-		s.news[d.id] = false
-		s.wakeUp()
+	if d.state == pending {
+		delete(s.news, d.id)
+		return
 	}
+	s.news[d.id] = false
+	s.wakeUp()
 }
 
 func (s *session) wakeUp() {
@@ -145,7 +147,9 @@ func (n *namespace) unwatch(s *session, id string) {
 	if d := s.documents[id]; d != nil {
 		delete(s.documents, id)
 		delete(s.news, id)
-		delete(d.watchers, s)
+		if delete(d.watchers, s); len(d.watchers) == 0 {
+			delete(n.retries, d)
+		}
 		n.watches--
 		n.schedule(d)
 	}
@@ -186,17 +190,19 @@ func (n *namespace) adoptWatched(ids []string) {
 	}
 }
 
-// notify is the task that makes a Watch or Unwatch call. A failed Watch call is repeated with exponential backoff.
+// notify is the task that makes a Watch or Unwatch call. It is repeated with exponential backoff until the pager has supplied the
+// document, or has at least heard that it is no longer watched.
 func (n *namespace) notify(d *docState, kind paging.Kind) {
 	generation := n.pager.generation
-	if d.notified, d.loaded = kind == paging.Watch, 0; kind == paging.Unwatch {
-		d.state, d.failures = pending, 0
-		delete(n.retries, d)
+	if d.notified, d.loaded = true, 0; kind == paging.Unwatch {
+		d.setState(pending)
 	}
 	var err error
-	n.unlocked(func() { err = n.load(d.id, kind) })
-	switch {
-	case kind == paging.Unwatch || generation != n.pager.generation || n.pager.away:
+	n.unlocked(func() { _, err = n.load(d.id, kind) })
+	switch code := message.CodeOf(err); {
+	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable:
+		d.notified, d.failures = false, 0
+	case generation != n.pager.generation || n.pager.away:
 	case err == nil:
 		d.loaded, d.failures = generation, 0
 		d.setState(supplied)

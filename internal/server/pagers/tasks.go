@@ -1,12 +1,15 @@
 package pagers
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"strings"
 
+	"dmalloc/client/documents"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/paging"
 	"dmalloc/message"
@@ -20,26 +23,53 @@ const maxRounds = 8
 // roundTimeout limits one round: a read, a call and a swap.
 const roundTimeout = paging.CallTimeout + 2*clusterTimeout
 
-// load makes a call that is not a write, and stores the answer. If a push has changed the document meanwhile, the push wins.
-func (n *namespace) load(id string, kind paging.Kind) error {
+// load makes a call that is not a write, stores the answer, and reports whether the document exists. If a push has changed the
+// document meanwhile, the push wins. One that left the version alone, such as the eviction of a document that was not cached yet,
+// may still be newer than the answer, so the call is repeated.
+func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 	ctx, cancel := context.WithTimeout(n.ctx, roundTimeout)
 	defer cancel()
 	d, err := n.cluster.Open(n.name, id, message.ClientID{})
 	if err != nil {
-		return err
+		return false, err
 	}
-	was, err := d.Read(ctx)
-	if err != nil || kind == paging.Read && was.Rev != 0 {
-		return err
+	for round := 1; ; round++ {
+		pushes := n.pushes(id)
+		was, err := d.Read(ctx)
+		if err != nil || round == 1 && kind == paging.Read && was.Rev != 0 {
+			return err == nil, err
+		}
+		var callID message.ClientID
+		_, _ = rand.Read(callID[:]) // it never fails
+		next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
+		if err != nil || bytes.Equal(next, was.Data) {
+			return next != nil, err
+		}
+		if _, swapped, err := d.Swap(ctx, was, next); !swapped || n.pushes(id) == pushes || round == maxRounds {
+			return next != nil, err
+		}
 	}
-	var callID message.ClientID
-	_, _ = rand.Read(callID[:]) // it never fails
-	next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
-	if err == nil {
-		_, _, err = d.Swap(ctx, was, next)
-	}
-	return err
 }
+
+// pushes counts the pushes of a document that has a running task.
+func (n *namespace) pushes(id string) uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.documents[id].pushes
+}
+
+// admitPush serves PagerVerify.
+func (n *namespace) admitPush(q *paging.Request) (paging.Reply, error) {
+	err := n.verify(q.Token)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if d := n.documents[q.Document]; d != nil && err == nil {
+		d.pushes++
+	}
+	return paging.Reply{}, err
+}
+
+var errOvertaken = message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again")
 
 // writeTask is one attempt at a client's write. Its document is opened under the write's ID, and it returns a final outcome only
 // after a Swap or an Abandon, which find that of an earlier attempt (PAGERS4).
@@ -69,15 +99,19 @@ func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 			return r, w.explain(err)
 		}
 	}
-	return r, w.explain(message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again"))
+	return r, w.explain(errOvertaken)
 }
 
 // explain corrects the error of a write that the pager has accepted, and may therefore have applied to its own data.
 func (w *writeTask) explain(err error) error {
-	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
+	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected || errors.Is(err, documents.ErrAbandoned) {
 		return err
 	}
-	return message.Errorf(message.CodeOf(err), "%s accepted the write, but storing it in the cluster failed: %s",
+	code := message.Unavailable // most others promise that nothing was changed
+	if message.CodeOf(err) == message.OutOfMemory {
+		code = message.OutOfMemory
+	}
+	return message.Errorf(code, "%s accepted the write, but storing it in the cluster failed: %s",
 		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))
 }
 
@@ -95,8 +129,10 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	case p.Repeated:
 		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
 	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
-		if q.Kind != paging.Edit { // the document has yet to remember an edit
+		if q.Kind != paging.Edit {
 			w.next = was.Data
+		} else if w.next, err = paging.Replace(was.Data, q.Document, nil, w.next); err != nil { // it has yet to remember the edit
+			return r, true, err
 		}
 	default:
 		if unmet := w.document.Check(was, q.Kind, q.When); unmet != nil {
@@ -120,18 +156,24 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 // read returns the document that the write applies to. The pager may have one that is not cached, which an edit would otherwise
 // replace with its own changes alone.
 func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
-	was, err := w.document.Read(ctx)
-	if err != nil || was.Rev != 0 || w.accepted && w.next == nil {
-		return was, err
+	exists := !w.accepted || w.next != nil
+	for range maxRounds { // an eviction can follow the load
+		was, err := w.document.Read(ctx)
+		if err != nil || was.Rev != 0 || !exists {
+			return was, err
+		}
+		if exists, err = w.n.load(w.request.Document, paging.Read); err != nil {
+			return was, err
+		}
 	}
-	if err := w.n.load(w.request.Document, paging.Read); err != nil {
-		return was, err
-	}
-	return w.document.Read(ctx)
+	return paging.Cached{}, errOvertaken
 }
 
 // refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
+	if w.accepted && message.CodeOf(why) != message.Rejected { // explain makes it a temporary error
+		return paging.Reply{}, true, why
+	}
 	switch message.CodeOf(why) {
 	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
 		rev, applied, err := w.document.Abandon(ctx)

@@ -118,8 +118,8 @@ class Pager:
     def _store(self, method: str, id: str, body: object) -> Any:
         if not self.active:
             raise errors.Fenced(
-                f"cannot push {id!r}: this instance is not serving namespace {self.namespace}; nothing was changed; "
-                "push from a handler or from the `active` function"
+                f"cannot push or evict {id!r}: this instance is not serving namespace {self.namespace}; "
+                "nothing was changed; push from a handler or from the `active` function"
             )
         path = _wire.path(self._path, "documents", id)
         return self._transport.json(method, path, body, query={"token": self._lock.token})
@@ -209,6 +209,8 @@ class _Term:
         self._handlers = handlers
         self._threads = ThreadPoolExecutor(_THREADS, "dmalloc-pager")
         self._slots = threading.Semaphore(2 * _THREADS)  # bounds the executor's queue if handlers hang
+        self._returned = threading.Condition()  # guards _running
+        self._running: set[str] = set()  # the documents whose handler runs
         self._cursor = ""
         self._options: dict[str, Any] | None = None
         self._watched: set[str] = set()
@@ -239,10 +241,24 @@ class _Term:
 
     def _handle(self, handle: str, call: PagerCall) -> None:
         try:
-            if time.monotonic() < call.deadline or call.kind == "unwatch":
-                self._answer(handle, call, self._handlers.decide(call))
+            if (body := self._decide(call)) is not None:
+                self._answer(handle, call, body)
         finally:
             self._slots.release()
+
+    def _decide(self, call: PagerCall) -> bytes | None:
+        """Wait for the document's previous handler, which the cluster does not do after a timeout or a failover."""
+        with self._returned:
+            left = call.deadline - time.monotonic()
+            if left <= 0 or not self._returned.wait_for(lambda: call.document not in self._running, left):
+                return None
+            self._running.add(call.document)
+        try:
+            return self._handlers.decide(call)
+        finally:
+            with self._returned:
+                self._running.remove(call.document)
+                self._returned.notify_all()
 
     def _answer(self, handle: str, call: PagerCall, body: bytes) -> None:
         def send(body: bytes) -> None:
