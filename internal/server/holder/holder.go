@@ -294,16 +294,16 @@ func relayResponse(m, a *message.Message) *message.Message {
 
 // release handles a client's RELEASE. It writes back dirty pages, releases the lease, and reports lost writes.
 func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
-	l, ok := h.cache.At(m.Address, h.clock.Now())
-	if !ok {
-		a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
-		held := h.cache.Held(h.clock.Now())
-		a.Data = message.JSON(held[:min(len(held), 1000)])
-		a.Blocks = h.takeLost(m.Address-m.Address%message.PageSize, message.PageSize)
-		reply(a)
-		return
-	}
 	h.runRequest(m, reply, forwardTimeout+flushTimeout, func(ctx context.Context) *message.Message {
+		// A copy of a running request must not get here, because it would no longer find the lease.
+		l, ok := h.cache.At(m.Address, h.clock.Now())
+		if !ok {
+			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
+			held := h.cache.Held(h.clock.Now())
+			a.Data = message.JSON(held[:min(len(held), 1000)])
+			a.Blocks = h.takeLost(m.Address-m.Address%message.PageSize, message.PageSize)
+			return a
+		}
 		h.flushLease(ctx, l, h.cache.Release(l))
 		if a, err := h.sendRelease(ctx, l); err != nil {
 			return h.unknownOutcome(m, err)

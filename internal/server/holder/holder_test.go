@@ -199,3 +199,27 @@ func TestLeaseAfterRecovery(t *testing.T) {
 		t.Errorf("it reads %q, %v, of what it has written", p, err)
 	}
 }
+
+// A client resends a RELEASE that is slow, here because the company has no majority. The copies must share the outcome of the
+// original, which has already taken the lease out of the cache.
+func TestCopiesOfASlowRelease(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	n := c.Nodes[0]
+	x := testcluster.Must[message.Allocation](t)(n.Heap().Malloc(ctx, message.PageSize))
+	l := testcluster.Must[message.Lease](t)(n.Heap().Lease(ctx, x.Address, "r", 30*time.Second))
+	c.Isolate(0, true)
+	defer c.Isolate(0, false)
+	replies := make(chan *message.Message, 10)
+	for range cap(replies) {
+		m := message.New(message.RELEASE)
+		m.Client, m.Seq, m.Low, m.Company, m.Address = message.ClientID{1}, 1, 1, l.Company, l.Address
+		n.Handle(m, func(a *message.Message) { replies <- a })
+		time.Sleep(5 * time.Millisecond)
+	}
+	if a := <-replies; a.Status == message.Fenced {
+		t.Error(a.Err())
+	}
+}
