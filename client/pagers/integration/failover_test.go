@@ -19,7 +19,7 @@ import (
 	"dmalloc/node"
 )
 
-// Each node is restarted in turn, and the pager is replaced, while clients write. Every write reaches the pager under one ID, and
+// The broker moves, the pager is replaced and a node stops while clients write. Every write reaches the pager under one ID, and
 // the document exactly once.
 func TestWritesThroughFailovers(t *testing.T) {
 	t.Parallel()
@@ -47,12 +47,14 @@ func TestWritesThroughFailovers(t *testing.T) {
 			for range permits {
 				key, d := idempotency.NewID(), list(fmt.Sprint(next.Add(1)))
 				for s.ctx.Err() == nil {
-					if _, err := s.heap.Idempotent(key).PutDocument(s.ctx, s.name("a"), d, client.AnyVersion); idempotency.IsFinal(err) {
+					_, err := s.heap.Idempotent(key).PutDocument(s.ctx, s.name("a"), d, client.AnyVersion)
+					if idempotency.IsFinal(err) {
 						if written.Add(1); err != nil {
 							t.Error(err)
 						}
 						break
 					}
+					t.Log(err)
 				}
 			}
 		})
@@ -62,13 +64,14 @@ func TestWritesThroughFailovers(t *testing.T) {
 			permits <- struct{}{}
 		}
 		s.until("some writes", func() bool { return written.Load() > int64(phase*perPhase+2) })
-		if phase < len(c.Nodes) {
-			c.Stop(message.NodeID(phase))
-			s.until("the other writes", func() bool { return written.Load() == int64((phase+1)*perPhase) })
-			c.Ready(c.Start(message.NodeID(phase)))
-		} else {
+		switch phase {
+		default:
+			s.until("another broker", func() bool { return s.heap.Lead(s.ctx, message.LockCompany, message.NodeID(phase+1)) == nil })
+		case phases - 2:
 			s.standby(cfg)
 			s.ok(p.stop())
+		case phases - 1: // the node stays down, because a test cluster does not tell clients the port of a restarted one
+			s.stopBroker()
 		}
 	}
 	finish()
