@@ -207,3 +207,9 @@ def test_mapping_without_userfaultfd_is_an_error_and_not_a_crash(direct, cluster
             print(error)
     """
     assert "cannot use userfaultfd" in run(tmp_path / "confined", *mapping_python(0), "-c", program)
+
+
+def test_a_handle_compares_by_element(direct, name):
+    direct.put_array(name, np.arange(2))
+    handle = direct.get_array(name)
+    assert ((handle == 0).tolist(), (handle != 0).tolist()) == ([True, False], [False, True])

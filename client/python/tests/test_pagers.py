@@ -58,10 +58,11 @@ def test_reads_and_writes(heap, name):
 
 
 def test_without_a_pager(proxied, name):
-    with pytest.raises(dmalloc.Missing, match="ns add"):
-        proxied.pager(name).serve()
+    with proxied.lock(f"pager:{name}", 3600), pytest.raises(dmalloc.Missing, match="ns add"), proxied.pager(name):
+        pass  # even a standby notices
+    proxied.create_namespace(name, "custom")
     with pytest.raises(dmalloc.PagerUnavailable, match=name):
-        proxied.create_namespace(name, "custom").put("a", [])
+        proxied.create_namespace(name).put("a", [])  # it keeps its pager
 
 
 def test_a_lost_reply_leaves_the_outcome_unknown(proxy, proxied, name):
@@ -74,6 +75,7 @@ def test_a_lost_reply_leaves_the_outcome_unknown(proxy, proxied, name):
 def test_faulty_handlers(proxied, name):
     space = proxied.create_namespace(name, "custom")
     answers = {"TypeError": {"text": "x"}, "two entries": [{"_id": "a"}, {"_id": "a"}], "JSON": [{"n": float("nan")}]}
+    answers["list_iterator"] = iter([])
     with proxied.pager(name, load=lambda call: answers[call.document], ttl=3600) as pager:
         for problem in (*answers, "KeyError"):
             with pytest.raises(dmalloc.PagerUnavailable, match=f"failed: .*{problem}"):

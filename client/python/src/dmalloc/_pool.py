@@ -32,6 +32,9 @@ class Pool:
         self._idle: dict[Endpoint, list[tuple[Connection, float]]] = {endpoint: [] for endpoint in self.endpoints}
         self._busy: weakref.WeakSet[Connection] = weakref.WeakSet()
 
+    def __reduce__(self) -> str:
+        raise TypeError("cannot pickle a dmalloc heap or its objects; pass a name, and open it in the other process")
+
     def failed(self, endpoint: Endpoint) -> None:
         with self._mutex:
             if self.endpoints[self.preferred] == endpoint:

@@ -110,6 +110,12 @@ class Array:
         distinct, positions = np.unique(wanted.astype(np.int64) % max(len(self), 1), return_inverse=True)
         return self._gather(distinct)[(positions.reshape(wanted.shape), *rest)]
 
+    def __eq__(self, other: object) -> Any:
+        return self.read() == other  # by element, as in NumPy
+
+    def __ne__(self, other: object) -> Any:
+        return self.read() != other
+
     def __len__(self) -> int:
         if not self.ndim:
             raise TypeError(f"array {self.name!r} has no dimensions, and so no length; call read()")

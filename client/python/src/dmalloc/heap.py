@@ -214,9 +214,17 @@ class Heap:
     # Documents
 
     def create_namespace(
-        self, name: str, pager: str = "cluster", options: Mapping[str, Any] | None = None
+        self, name: str, pager: str | None = None, options: Mapping[str, Any] | None = None
     ) -> Namespace:
-        """Create a namespace, or set the pager of an existing one."""
+        """Create a namespace, by default with the pager "cluster".
+
+        An existing one is left as it is, unless you give `pager`, which replaces its pager and options, or `options`.
+        """
+        if pager is None:
+            existing = self.namespaces().get(name)
+            if existing and options is None:
+                return self.namespace(name)
+            pager = existing.pager if existing else "cluster"
         body: dict[str, object] = {"pager": pager} if options is None else {"pager": pager, "options": options}
         self._transport.json("PUT", _wire.path("/v1/namespaces", name), body)
         return self.namespace(name)

@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeAlias
 
 from . import _fork, _wire, errors
 from ._transport import Repeat, Transport
-from .documents import Change, Document, Edited
+from .documents import Change, Document, Edited, Entry
 from .locks import Lock
 from .namespaces import Content, content_json
 
@@ -36,19 +36,28 @@ class NoDocument(Exception):
 
 @dataclasses.dataclass(frozen=True)
 class PagerCall:
-    """A request to a pager. A document has one call at a time."""
+    """A request to a pager. A document has one call at a time.
 
-    id: str  # the same when a write is repeated
+    id:       is the same when a write is repeated.
+    document: is the document's id, without the namespace.
+    options:  are the namespace's.
+    deadline: is on the clock of time.monotonic. A later answer is refused.
+    cached:   is what the cluster has, if anything.
+    proposed: is the document after a "put" or an "edit".
+    changes:  are the difference between the two, for a write.
+    """
+
+    id: str
     kind: Literal["read", "watch", "unwatch", "put", "edit", "delete"]
-    document: str  # its id, without the namespace
-    options: dict[str, Any]  # of the namespace
-    deadline: float  # on the clock of time.monotonic; a later answer is refused
-    cached: Document | None = None  # what the cluster has
-    proposed: Document | None = None  # for "put" and "edit": the document after the write
-    changes: Sequence[Change] = ()  # for a write: the difference between the two
+    document: str
+    options: dict[str, Any]
+    deadline: float
+    cached: Document | None = None
+    proposed: Document | None = None
+    changes: Sequence[Change] = ()
 
 
-Handler: TypeAlias = Callable[[PagerCall], "Content | None"]
+Handler: TypeAlias = Callable[[PagerCall], "Document | list[Entry] | None"]
 Activity: TypeAlias = Callable[[dict[str, Any], threading.Event], object]
 
 
@@ -66,12 +75,15 @@ class Handlers:
             if handler is None and call.kind in _WRITES:
                 raise errors.Rejected("these documents cannot be changed")
             content = handler(call) if handler else None
+            # Other iterables are most likely returned by accident. A database cursor would empty the document.
+            if content is not None and not isinstance(content, (Document, list)):
+                raise TypeError(f"a handler must return None, a Document or a list, not {type(content).__name__}")
             return _wire.dumps({} if content is None else {"document": content_json(content)})
         except NoDocument:
             return _wire.dumps({"remove": True})
         except errors.Rejected as rejection:
             return _refusal("reject", str(rejection))
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             _log.exception("the pager's handler failed in the %s call for %r", call.kind, call.document)
             return _refusal("error", f"{type(error).__name__}: {error}")
 
@@ -160,12 +172,14 @@ class Pager:
 
     def _run(self) -> None:
         try:
+            # A poll without the lock checks the role and the namespace, which a standby would otherwise do too late.
+            with contextlib.suppress(errors.Fenced):
+                calls = _wire.path(self._path, "calls")
+                self._transport.json("POST", calls, {}, query={"token": 0}, repeat=Repeat.SAFE, cancel=self._stop)
             while not self._stop.is_set():
                 try:
                     self._serve_if_free()
                 except _TEMPORARY as error:
-                    if not self._started.is_set() and not isinstance(error, (errors.Taken, errors.Fenced)):
-                        raise  # most likely the addresses are wrong
                     _log.warning("the pager of %s is not serving, and will try again: %s", self.namespace, error)
                 self._stop.wait(_RETRY)
         except errors.Closed:
@@ -271,7 +285,7 @@ class _Term:
                 send(_refusal("error", f"its answer is invalid: {error}"))
                 raise
         except errors.Error as error:
-            _log.warning("the answer to the %s call for %r was not stored: %s", call.kind, call.document, error)
+            _log.warning("cannot answer the %s call for %r: %s", call.kind, call.document, error)
 
     def _restart_activity(self) -> None:
         self._end_activity()
