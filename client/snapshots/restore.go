@@ -26,7 +26,8 @@ type RestoreResult struct {
 }
 
 const (
-	maxRestoreAttempts = 8
+	maxRestoreAttempts = 16
+	maxRestoreBackoff  = 4 * time.Second
 	foundersTimeout    = 10 * time.Second // how long to wait for nodes that are still fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
 	servingPoll        = 20 * time.Millisecond
@@ -77,7 +78,8 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 			}
 			return r, err
 		}
-		wait.Sleep(ctx, time.Duration(try)*retryBackoff)
+		// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
+		wait.Sleep(ctx, min(retryBackoff<<(try-1), maxRestoreBackoff))
 	}
 }
 
