@@ -22,7 +22,7 @@ type page struct {
 	Next    string  `json:"next"`
 }
 
-// origin stands in for a web service that knows nothing of dmalloc. A cursor is the ID of a page's newest story, so only the
+// origin simulates a web service that is independent of dmalloc. A cursor is the ID of a page's newest story, so only the
 // page "latest" ever changes.
 type origin struct {
 	mu     sync.Mutex

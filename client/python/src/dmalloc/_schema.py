@@ -69,7 +69,7 @@ def _decode_column(kind: str, text: str) -> Any:
 
 
 def _walk(kind: Any, value: Any, convert: Mapping[str, Callable[[Any], Any]]) -> Any:
-    """Convert the leaves of a value. What does not match the type is left for the node to reject."""
+    """Convert the leaves of a value. The node rejects values that do not match the type."""
     if isinstance(kind, str) and value is not None and (function := convert.get(kind.rstrip("?"))):
         return function(value)
     if isinstance(kind, list) and isinstance(value, (list, tuple)):
