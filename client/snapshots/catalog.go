@@ -2,8 +2,10 @@ package snapshots
 
 import (
 	"context"
+	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
@@ -26,6 +28,22 @@ func (sc SnapshotClient) FindSnapshot(ctx context.Context, prefix string) (messa
 		return message.Snapshot{}, err
 	}
 	return message.FindSnapshot(all, prefix)
+}
+
+// listTimeout is half the time for which the nodes keep a snapshot that the directory does not list (SNAPSHOTS5).
+const listTimeout = time.Minute
+
+// addToList commits a change of the directory that lists a snapshot which was just stored. It gives up after
+// listTimeout, because a later success could list a snapshot that the nodes have already deleted.
+func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change any) error {
+	limited, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	err := rpc.Change(limited, sc.backend, op, change)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return message.Errorf(message.Timeout, "the directory did not confirm the snapshot within the fixed limit of %.0f s; "+
+			"run `status` to check the cluster, and `snap ls` to see whether the snapshot exists", listTimeout.Seconds())
+	}
+	return err
 }
 
 // DropSnapshot removes a snapshot. The nodes then delete the chunks that no other snapshot needs.

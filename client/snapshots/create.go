@@ -92,7 +92,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		row, err = sc.persist(ctx, s, row)
 	}
 	if err == nil {
-		err = rpc.Change(ctx, sc.backend, message.KEEP, row)
+		err = sc.addToList(ctx, message.KEEP, row)
 	}
 	if err != nil {
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", err)

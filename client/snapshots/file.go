@@ -215,7 +215,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 		}
 		f.Allocations, f.Size = f.Allocations+im.Allocations, f.Size+im.Size
 	}
-	if err := rpc.Change(ctx, sc.backend, message.KEEP, f.Snapshot); err != nil {
+	if err := sc.addToList(ctx, message.KEEP, f.Snapshot); err != nil {
 		return f, fmt.Errorf("register the snapshot in the directory: %w", err)
 	}
 	return f, sc.awaitReplication(ctx, file, progress)

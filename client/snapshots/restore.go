@@ -178,7 +178,7 @@ func (sc SnapshotClient) preflush(ctx context.Context) error {
 // commitRestore commits the plan in the directory. If the directory refuses it, the holds are released. If the outcome is
 // unknown, the companies stay held until the directory answers.
 func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, plan message.Restore) error {
-	err := rpc.Change(ctx, sc.backend, message.RESTORE, plan)
+	err := sc.addToList(ctx, message.RESTORE, plan)
 	if err == nil {
 		return nil
 	}

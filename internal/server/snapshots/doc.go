@@ -19,6 +19,8 @@
 //	            and not if it was stored again since the collector selected it.
 //	SNAPSHOTS3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
 //	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
+//	SNAPSHOTS5  A snapshot that a client has stored but not yet listed is kept for cutTTL, which starts again if the node
+//	            restarts. Clients try to list it for half that time.
 //
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot
 // and one backup run at a time. Next: package store, which keeps the chunks on disk.

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/store"
 	"dmalloc/message"
 )
 
@@ -104,4 +105,30 @@ func (s *Service) SurvivesCollection(t *testing.T, manifest []byte, storeAgain b
 		t.Fatal(err)
 	}
 	return found
+}
+
+// Commit stores a manifest, as the client's last request before it lists the snapshot does.
+func (s *Service) Commit(ctx context.Context, manifest []byte) (message.Copy, error) {
+	return s.commitSnapshot(ctx, manifest, 0, 0)
+}
+
+// Collect runs a garbage collection and returns the labels that remain.
+func (s *Service) Collect() ([]store.Label, error) {
+	st, err := s.openStore()
+	if err == nil {
+		err = s.collectGarbage(st, s.host.Directory())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return st.Labels()
+}
+
+// Age makes all protected labels as old as their protection lasts.
+func (s *Service) Age() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for label, at := range s.recent {
+		s.recent[label] = at.Add(-cutTTL)
+	}
 }

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,7 @@ func (s *Service) learn(d *message.Directory) {
 	s.mu.Lock()
 	for _, x := range d.Snapshots {
 		delete(s.recent, snapshotPrefix+x.ID)
+		delete(s.recent, pendingPrefix+x.ID)
 	}
 	s.mu.Unlock()
 	s.triggerReconcile()
@@ -64,23 +66,27 @@ func (s *Service) reconcile() time.Duration {
 			again = reconcileRetry
 		}
 	}
-	if s.expireCuts() && again == 0 {
+	if (s.expireCuts() || s.protectsAny()) && again == 0 {
 		again = cutTTL
 	}
 	return again
 }
 
-// collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what this process has just
-// stored, which may not be listed yet (SNAPSHOTS2).
+// collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what was stored recently,
+// which may not be listed yet (SNAPSHOTS2, SNAPSHOTS5).
 func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
+	if err := s.resumeProtection(st); err != nil {
+		return err
+	}
 	labels, err := st.Labels()
 	if err != nil {
 		return err
 	}
+	s.expireProtection()
 	extra := func(d *message.Directory) func(store.Label) bool {
 		return func(l store.Label) bool {
 			id, snapshot := strings.CutPrefix(l.Name, snapshotPrefix)
-			return !snapshot || !slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == id })
+			return !snapshot || !isListed(d, id)
 		}
 	}
 	if err := s.reconcileSeeds(st, d, labels); err != nil {
@@ -109,6 +115,10 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	return nil
 }
 
+func isListed(d *message.Directory, id string) bool {
+	return slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == id })
+}
+
 // planRemovals records the labels that a garbage collection may delete. A removed snapshot can be loaded again under the
 // same label meanwhile, and the collector's read of the directory would not show that.
 func (s *Service) planRemovals(labels []store.Label) map[string]*sync.Once {
@@ -126,12 +136,57 @@ func (s *Service) planRemovals(labels []store.Label) map[string]*sync.Once {
 func (s *Service) isProtected(label string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, known := s.recent[label]
-	if known && time.Since(at) >= cutTTL {
-		delete(s.recent, label)
-		return false
-	}
+	_, known := s.recent[label]
 	return known
+}
+
+// protectsAny reports whether a later collection may find a label whose protection has expired.
+func (s *Service) protectsAny() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.recent) > 0
+}
+
+func (s *Service) expireProtection() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.recent, func(_ string, at time.Time) bool { return time.Since(at) >= cutTTL })
+}
+
+// markPending protects a snapshot that is about to be stored, and records that in the store for resumeProtection. The
+// commit of the snapshot makes the record durable.
+func (s *Service) markPending(st *store.Store, id string) error {
+	if err := s.resumeProtection(st); err != nil {
+		return err
+	}
+	s.protectSnapshot(id)
+	return st.Draft().CommitSoon(pendingPrefix+id, nil)
+}
+
+// resumeProtection protects the snapshots that were pending when the node stopped. Their clients may still be retrying
+// the request that lists them. It does so once, before this process marks or collects anything.
+func (s *Service) resumeProtection(st *store.Store) error {
+	s.resumeMu.Lock()
+	defer s.resumeMu.Unlock()
+	if s.resumed {
+		return nil
+	}
+	labels, err := st.Labels()
+	if err != nil {
+		return err
+	}
+	for _, l := range labels {
+		if id, pending := strings.CutPrefix(l.Name, pendingPrefix); pending && !isListed(s.host.Directory(), id) {
+			s.protectSnapshot(id)
+		}
+	}
+	s.resumed = true
+	return nil
+}
+
+func (s *Service) protectSnapshot(id string) {
+	s.protectLabel(snapshotPrefix + id)
+	s.protectLabel(pendingPrefix + id)
 }
 
 // protectLabel keeps a label from garbage collection for cutTTL, or until its snapshot is listed. It cancels a planned

@@ -134,7 +134,9 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 			roots, c.Companies = append(roots, n), append(c.Companies, parts[i])
 		}
 	}
-	s.protectLabel(snapshotPrefix + c.ID)
+	if err := s.markPending(st, c.ID); err != nil {
+		return c, errors.Join(err, d.Drop())
+	}
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
 		return c, errors.Join(err, d.Drop())
 	}

@@ -33,6 +33,9 @@ type Service struct {
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals map[string]*sync.Once
 
+	resumeMu sync.Mutex // taken before mu
+	resumed  bool       // resumeProtection has succeeded
+
 	previous map[message.CompanyID]*company.Drawn // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
 	plan     plan
@@ -144,7 +147,11 @@ func (s *Service) run() {
 
 const storeDir = "snapshots" // in the node's directory
 
-const snapshotPrefix = "snap " // a snapshot's label is this prefix and its ID
+// Prefixes of labels. Each is followed by a snapshot's ID.
+const (
+	snapshotPrefix = "snap "    // holds the snapshot
+	pendingPrefix  = "pending " // is empty, and says that this node has not yet seen the snapshot in the directory
+)
 
 // manifestChunk returns a snapshot's manifest as a chunk. Its body is stored as the value of the snapshot's label.
 func manifestChunk(body []byte) image.Piece { return image.Piece{Kind: image.List, Body: body} }
