@@ -19,7 +19,19 @@ const (
 type Load struct {
 	Company          message.CompanyID
 	Stored, Capacity uint64
+	Refuses          bool // it takes no keys although Stored is below Capacity, because its free space is fragmented
 }
+
+// Free returns how many bytes a move may bring to the company.
+func (l Load) Free() uint64 {
+	if l.Refuses || l.Stored >= l.Capacity {
+		return 0
+	}
+	return l.Capacity - l.Stored
+}
+
+// canRelieve reports whether the company may be the target of the relief rule.
+func (l Load) canRelieve(from Load) bool { return l.Free() > 0 && from.fill()-l.fill() >= leastGap }
 
 func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity, 1)) }
 
@@ -69,7 +81,7 @@ func Next(from Load, others []Load, parts []Part) (Move, bool) {
 
 // Relievable reports whether the relief rule could apply, whatever the company stores.
 func Relievable(from Load, others []Load) bool {
-	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return from.fill()-to.fill() >= leastGap })
+	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return to.canRelieve(from) })
 }
 
 // Uneven reports whether the share rule could move slots of a table out of a company, in a heap of so many companies.
@@ -95,10 +107,10 @@ func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
 	return min(len(t.SlotsOf(from))-fair, fair-has)
 }
 
-// level returns how many bytes can move before the target is fuller than the source (BALANCE1).
+// level returns how many bytes can move before the target is full (BALANCE3), or fuller than the source (BALANCE1).
 func level(from, to Load) uint64 {
 	a, b := float64(from.Capacity), float64(to.Capacity)
-	return uint64(max(0, (from.fill()-to.fill())*a*b/max(a+b, 1)))
+	return min(to.Free(), uint64(max(0, (from.fill()-to.fill())*a*b/max(a+b, 1))))
 }
 
 func relieve(from Load, others []Load, p Part) (Move, bool) {
@@ -110,7 +122,7 @@ func relieve(from Load, others []Load, p Part) (Move, bool) {
 		all.Stored, all.Capacity = all.Stored+l.Stored, all.Capacity+l.Capacity
 	}
 	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
-	to := others[0]
+	to := others[slices.IndexFunc(others, func(to Load) bool { return to.canRelieve(from) })]
 	wanted := uint64(max(0, min((from.fill()-all.fill())*float64(from.Capacity), (all.fill()-to.fill())*float64(to.Capacity))))
 	m, moved := Move{Table: p.Table, To: to.Company}, uint64(0)
 	for _, slot := range p.Table.SlotsOf(from.Company) {

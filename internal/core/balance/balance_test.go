@@ -12,6 +12,7 @@ type heap struct {
 	capacity, allocated []uint64 // by company; 0 is the directory
 	tables              []*message.Table
 	bytes               [][]uint64 // by table and slot
+	refusing            int        // a company, or 0
 }
 
 func newHeap(companies int, capacity uint64) *heap {
@@ -37,7 +38,7 @@ func (h *heap) addTable(size func() uint64) *message.Table {
 }
 
 func (h *heap) load(c int) (l Load, parts []Part) {
-	l = Load{message.CompanyID(c), h.allocated[c], h.capacity[c]}
+	l = Load{Company: message.CompanyID(c), Stored: h.allocated[c], Capacity: h.capacity[c], Refuses: c == h.refusing}
 	for i, t := range h.tables {
 		p := Part{t, make([]uint64, t.SlotCount())}
 		for _, slot := range t.SlotsOf(l.Company) {
@@ -77,6 +78,8 @@ func (h *heap) settle(t *testing.T) (moves, slots int) {
 			from, _ = h.load(c)
 			if to, _ := h.load(int(m.To)); to.fill() > from.fill()+1e-9 {
 				t.Fatalf("BALANCE1: %+v is fuller than %+v", to, from)
+			} else if to.Stored > to.Capacity || to.Refuses {
+				t.Fatalf("BALANCE3: the move does not fit into %+v", to)
 			}
 			if moves, slots = moves+1, slots+len(m.Slots); moves > 200 {
 				t.Fatal("the moves do not end")
@@ -146,5 +149,29 @@ func TestMovesEnd(t *testing.T) {
 			h.addCompany(32<<20 + r.Uint64N(64<<20))
 			h.settle(t)
 		}
+	}
+}
+
+func TestOverCapacity(t *testing.T) {
+	h := newHeap(3, 1<<20)
+	h.addTable(each(20 << 10))
+	h.allocated[1] = 512 << 10
+	if moves, _ := h.settle(t); moves != 0 {
+		t.Errorf("%d moves between companies that are all over capacity", moves)
+	}
+	h.addCompany(1 << 20)
+	h.settle(t)
+	if l, _ := h.load(4); l.Free() >= 20<<10 {
+		t.Errorf("the new company has space for another slot: %+v", l)
+	}
+}
+
+func TestReliefSkipsACompanyThatRefuses(t *testing.T) {
+	h := newHeap(3, 100<<20)
+	table := h.addTable(each(200 << 10))
+	h.allocated[1], h.allocated[3], h.refusing = 80<<20, 5<<20, 2
+	h.settle(t)
+	if n := len(table.SlotsOf(1)); n != 0 {
+		t.Errorf("the full company still has %d slots", n)
 	}
 }

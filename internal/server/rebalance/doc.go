@@ -9,6 +9,8 @@
 //	REBALANCE2  A move begins only while no other is in progress, unless that one has made the others wait for a minute.
 //	            Of two moves that were planned at the same time, the directory accepts only the first.
 //	REBALANCE3  The service does nothing in a cluster whose format is older than 6.
+//	REBALANCE4  After a company has refused a move for lack of space, the leader plans no other move to it until it has freed
+//	            space, or for an hour. A cancelled move restores the loads, so the planner alone would repeat it forever.
 //
 // One goroutine per node does all the work. Next: package balance, and the mover in package client/internal/kv.
 package rebalance

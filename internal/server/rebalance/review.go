@@ -31,7 +31,10 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 		return true, err
 	}
 	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }); i >= 0 {
-		if again, err = s.finish(d.Tables[i].Name); err == nil || time.Since(x.changed) < stuckAfter {
+		if move := d.Tables[i].Move; move.Cancelled { // by an earlier attempt or leader
+			x.refused.add(time.Now(), move.To)
+		}
+		if again, err = s.finish(x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
 			return again, err
 		}
 		s.host.Log().Warn("a move of keys is stuck", "table", d.Tables[i].Name, "error", err)
@@ -48,6 +51,7 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	if err != nil || !complete && !from.Full() { // the shares of a table are computed from all companies
 		return true, err
 	}
+	x.refused.mark(time.Now(), others)
 	var parts []balance.Part
 	for i := range d.Tables {
 		if t := &d.Tables[i]; balance.Relievable(from, others) || uneven(d, r.ID)(*t) {
@@ -68,7 +72,7 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	} else if err != nil {
 		return true, err
 	}
-	return s.finish(m.Table.Name)
+	return s.finish(x, m.Table.Name, m.To)
 }
 
 // repair reconciles the tables that have moved, once in each leadership of a recovered or restored company. A recovery may have
@@ -96,10 +100,13 @@ func uneven(d *message.Directory, from message.CompanyID) func(message.Table) bo
 }
 
 // finish runs a table's move to its end.
-func (s *Service) finish(table string) (again bool, err error) {
+func (s *Service) finish(x *schedule, table string, to message.CompanyID) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
 	defer cancel()
-	return true, s.host.Heap().FinishMove(ctx, table)
+	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory {
+		x.refused.add(time.Now(), to)
+	}
+	return true, err
 }
 
 // loads returns how full the other companies are. It leaves out those that have no leader or are changing their owners, and

@@ -59,7 +59,7 @@ func (s *Service) run() {
 			}
 			x := before[r]
 			if x == nil {
-				x = &schedule{}
+				x = &schedule{refused: refusals{}}
 			}
 			s.led[r] = x
 			s.visit(r, x)
@@ -76,7 +76,7 @@ func (s *Service) visit(r *owner.Replica, x *schedule) {
 	}
 	again, err := s.review(r, x)
 	if err != nil && s.host.Context().Err() == nil && message.CodeOf(err) != message.Stale {
-		s.host.Log().Warn("failed to move keys; will try again", "company", r.ID, "error", err)
+		s.host.Log().Warn("failed to move keys", "company", r.ID, "error", err)
 	}
 	x.done(time.Now(), again || err != nil)
 }
@@ -120,6 +120,7 @@ type schedule struct {
 	next          time.Time // of the next review; zero if none is needed
 	backoff       time.Duration
 	repaired      bool
+	refused       refusals
 }
 
 // due takes in the present state, and reports whether a review must start now.

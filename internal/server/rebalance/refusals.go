@@ -1,0 +1,37 @@
+package rebalance
+
+import (
+	"math"
+	"time"
+
+	"dmalloc/internal/core/balance"
+	"dmalloc/message"
+)
+
+// refusalTTL covers a company that becomes able to take keys without a visible drop in its usage.
+const refusalTTL = time.Hour
+
+// refusals holds the companies that have refused a move for lack of space (REBALANCE4).
+type refusals map[message.CompanyID]refusal
+
+type refusal struct {
+	at        time.Time
+	leastFree uint64 // the lowest free space seen since then
+}
+
+func (r refusals) add(now time.Time, id message.CompanyID) {
+	r[id] = refusal{at: now, leastFree: math.MaxUint64}
+}
+
+// mark sets Refuses in the loads of companies that would probably refuse again, and forgets the other refusals.
+func (r refusals) mark(now time.Time, loads []balance.Load) {
+	for i, l := range loads {
+		x, refused := r[l.Company]
+		x.leastFree = min(x.leastFree, l.Free())
+		if refused && l.Free()-x.leastFree <= l.Capacity/usageSteps && now.Sub(x.at) < refusalTTL {
+			r[l.Company], loads[i].Refuses = x, true
+		} else {
+			delete(r, l.Company)
+		}
+	}
+}
