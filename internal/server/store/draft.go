@@ -154,7 +154,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 			s.entries[n] = e
 		}
 	}
-	s.note(s.batch.Set(key('l', []byte(label)), encodeLabel(value, roots), nil))
+	s.note(batchOf(s.batch).Set(key('l', []byte(label)), encodeLabel(value, roots), nil))
 	s.trash(old.Roots)
 	if err := write(); err != nil {
 		return err

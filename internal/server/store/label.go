@@ -78,7 +78,7 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 	if err != nil || !found {
 		return 0, err
 	}
-	s.note(s.batch.Delete(key('l', []byte(name)), nil))
+	s.note(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
 	s.trash(l.Roots)
 	return s.release(l.Roots)
 }
@@ -220,10 +220,10 @@ func (s *Store) Clear() error {
 	defer s.tidies.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.note(s.batch.Close())
-	s.batch = s.db.NewBatch()
+	s.note(batchOf(s.batch).Close())
+	s.batch = newBatch(s.db)
 	clear(s.entries)
-	s.note(s.batch.DeleteRange([]byte{0}, []byte{0xff}, nil))
+	s.note(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
 	var all []uint64
 	for number, x := range s.packs.all {
 		x.live, x.kept, all = 0, 0, append(all, number)

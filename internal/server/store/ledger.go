@@ -25,7 +25,7 @@ import (
 //	h number ─▶ hash of the edge of a tree that came with a state
 //	g first leaf ─▶ last leaf and one more, and the root that they lead to
 type Ledger struct {
-	db      *pebble.DB
+	db      database
 	trouble chan error // what kept Pebble from writing its files; has room for one
 }
 
@@ -62,16 +62,16 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the receipts in %s: %w", dir, err)
 	}
-	l.db = db
+	l.db = database{db}
 	return l, nil
 }
 
 // Close ends the ledger.
-func (l *Ledger) Close() error { return l.db.Close() }
+func (l *Ledger) Close() error { return dbOf(l.db).Close() }
 
 // Put keeps leaves of a company.
 func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
-	b := l.db.NewBatch()
+	b := dbOf(l.db).NewBatch()
 	var row []byte
 	for i := range leaves {
 		x := &leaves[i]
@@ -92,7 +92,7 @@ func (l *Ledger) Sync() error {
 	case <-l.trouble: // of before
 	default:
 	}
-	done, err := l.db.AsyncFlush()
+	done, err := dbOf(l.db).AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("write receipts: %w", err)
 	}
@@ -111,7 +111,7 @@ func (l *Ledger) Adopt(t Tree, edge chain.Edge) error {
 	if err != nil || have == size {
 		return err
 	}
-	b := l.db.NewBatch()
+	b := dbOf(l.db).NewBatch()
 	edge.Stored(func(at int64, h chain.Hash) { err = errors.Join(err, b.Set(t.key('h', at), h[:], nil)) })
 	root := edge.Checkpoint(chain.Origin{}).Root
 	err = errors.Join(err, b.Set(t.key('g', have), append(binary.BigEndian.AppendUint64(nil, uint64(size)), root[:]...), nil))
@@ -123,7 +123,7 @@ func (l *Ledger) Adopt(t Tree, edge chain.Edge) error {
 
 // Size is how many leaves a tree has here, of the first most of them.
 func (l *Ledger) Size(t Tree, most int64) (int64, error) {
-	all, err := l.db.NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', most)})
+	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', most)})
 	if err != nil {
 		return 0, unread(err)
 	}
@@ -136,7 +136,7 @@ func (l *Ledger) Size(t Tree, most int64) (int64, error) {
 
 // Gaps lists what is missing here, by company and place.
 func (l *Ledger) Gaps() (out []Gap, err error) {
-	all, err := l.db.NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
+	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
 	if err != nil {
 		return nil, unread(err)
 	}
@@ -174,7 +174,7 @@ func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 	if edge.Checkpoint(chain.Origin{}).Root != g.Root {
 		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
 	}
-	return l.db.Delete(g.key('g', g.From), pebble.NoSync)
+	return dbOf(l.db).Delete(g.key('g', g.From), pebble.NoSync)
 }
 
 // Leaf is the text of a leaf.
@@ -198,7 +198,7 @@ func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
 }
 
 func (l *Ledger) get(k []byte, what string) ([]byte, error) {
-	v, closer, err := l.db.Get(k)
+	v, closer, err := dbOf(l.db).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, message.Errorf(message.Missing, "%s is not stored on this node", what)
 	}

@@ -22,7 +22,7 @@ func Plants() []string { return []string{"counts-apart"} }
 
 // tear writes the batch as it is, and Pebble's table with it, as happens whenever that is full. s.mu is held.
 func (s *Store) tear() {
-	s.note(s.batch.Commit(pebble.NoSync))
-	s.batch = s.db.NewBatch()
-	s.note(s.db.Flush())
+	s.note(batchOf(s.batch).Commit(pebble.NoSync))
+	s.batch = newBatch(s.db)
+	s.note(dbOf(s.db).Flush())
 }

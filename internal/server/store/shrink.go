@@ -135,7 +135,7 @@ func (s *Store) discard(all []uint64) error {
 		return err
 	}
 	for _, number := range all {
-		s.note(s.batch.Delete(packKey(number), nil))
+		s.note(batchOf(s.batch).Delete(packKey(number), nil))
 	}
 	if err := s.settle(); err != nil {
 		return err

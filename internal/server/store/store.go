@@ -42,14 +42,14 @@ type Config struct {
 // Store is this node's pieces.
 type Store struct {
 	cfg Config
-	db  *pebble.DB
+	db  database
 
 	packs   packs
 	trouble chan error // what kept Pebble from writing its files; has room for one
 	tidies  sync.Mutex // held by shrink
 
 	mu      sync.Mutex // guards what follows, and has packs written by one at a time
-	batch   *pebble.Batch
+	batch   writeBatch
 	entries map[image.Name]entry  // that differ from those in Pebble
 	loose   map[image.Name]uint64 // how often a piece is needed by who ends with the process
 	marked  map[image.Name]bool   // whose count in loose differs from that in Pebble
@@ -107,9 +107,10 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
 	}
-	s.db, s.batch = db, db.NewBatch()
+	s.db = database{db}
+	s.batch = newBatch(s.db)
 	if err := s.recover(); err != nil {
-		return nil, errors.Join(err, s.packs.close(), s.db.Close())
+		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
 	}
 	return s, nil
 }
@@ -183,7 +184,7 @@ func (s *Store) recover() error {
 
 // each lists the keys of a kind.
 func (s *Store) each(kind byte, f func(key, value []byte) error) error {
-	all, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
+	all, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
 	if err != nil {
 		return unread(err)
 	}
@@ -204,11 +205,11 @@ func (s *Store) Close() error {
 		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
 		_ = s.settle()
 	}
-	return errors.Join(s.batch.Close(), s.packs.close(), s.db.Close())
+	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
 }
 
 // Bytes is how much of the disk the store takes.
-func (s *Store) Bytes() uint64 { return s.db.Metrics().DiskSpaceUsage() + s.packs.bytes() }
+func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
 
 func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
 
@@ -216,7 +217,7 @@ func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte
 
 // get reads a key; found is false where it is not there.
 func (s *Store) get(k []byte) (value []byte, found bool, err error) {
-	v, closer, err := s.db.Get(k)
+	v, closer, err := dbOf(s.db).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -328,31 +329,31 @@ func (s *Store) flush() error {
 	}
 	for number, x := range s.packs.all {
 		if x.live != x.kept {
-			s.note(s.batch.Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
+			s.note(batchOf(s.batch).Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
 			x.kept = x.live
 		}
 	}
 	for n, e := range s.entries {
 		if e.count > 0 {
-			s.note(s.batch.Set(key('i', n[:]), e.encode(), nil))
+			s.note(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
 		} else {
-			s.note(s.batch.Delete(key('i', n[:]), nil))
+			s.note(batchOf(s.batch).Delete(key('i', n[:]), nil))
 		}
 	}
 	for n := range s.marked {
 		if count := s.loose[n]; count > 0 {
-			s.note(s.batch.Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
+			s.note(batchOf(s.batch).Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
 			s.noted[n] = true
 		} else if s.noted[n] {
-			s.note(s.batch.Delete(key('t', n[:]), nil))
+			s.note(batchOf(s.batch).Delete(key('t', n[:]), nil))
 			delete(s.noted, n)
 		}
 	}
 	if s.broken == nil {
-		s.note(s.batch.Commit(pebble.NoSync))
+		s.note(batchOf(s.batch).Commit(pebble.NoSync))
 	}
-	s.note(s.batch.Close())
-	s.batch = s.db.NewBatch()
+	s.note(batchOf(s.batch).Close())
+	s.batch = newBatch(s.db)
 	clear(s.entries)
 	clear(s.marked)
 	return s.broken
@@ -373,7 +374,7 @@ func (s *Store) settle() error {
 	case <-s.trouble: // of before
 	default:
 	}
-	done, err := s.db.AsyncFlush()
+	done, err := dbOf(s.db).AsyncFlush()
 	if err != nil {
 		s.note(err)
 		return s.broken
