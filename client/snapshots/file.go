@@ -370,27 +370,16 @@ func (u *uploader) close() {
 // countCopies counts, for each company, the nodes that should store its part of a snapshot and do.
 func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, id string) map[message.CompanyID]int {
 	have := map[message.CompanyID]int{}
-	var mu sync.Mutex // guards have
-	var wg sync.WaitGroup
-	for _, n := range d.Present() {
-		wg.Go(func() {
-			m := message.New(message.KEPT)
-			m.Data = []byte(id)
-			a, err := sc.backend.Call(ctx, n.ID, m, rpc.StatusTimeout)
-			var c message.Copy
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
-				return
+	for n, c := range sc.copiesOf(ctx, d, id) {
+		if c == nil {
+			continue
+		}
+		for _, company := range c.Companies {
+			if slices.Contains(ring.Keepers(d, company), message.NodeID(n)) {
+				have[company]++
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			for _, company := range c.Companies {
-				if slices.Contains(ring.Keepers(d, company), n.ID) {
-					have[company]++
-				}
-			}
-		})
+		}
 	}
-	wg.Wait()
 	return have
 }
 

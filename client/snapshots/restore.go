@@ -261,7 +261,7 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		}
 	}
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
-		inventory := sc.inventory(ctx, d, rpc.StatusTimeout)
+		inventory := sc.copiesOf(ctx, d, heap.ID.String())
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
@@ -279,32 +279,12 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 	return r, checkCapacity(d, heap, r.Companies)
 }
 
-// inventory asks every node for its copies of snapshots. The result is indexed by node, and nil for nodes that do not
-// answer within timeout.
-func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory, timeout time.Duration) [][]message.Copy {
-	inventory := make([][]message.Copy, len(d.Nodes))
-	var wg sync.WaitGroup
-	for _, n := range d.Present() {
-		wg.Go(func() {
-			a, err := sc.backend.Call(ctx, n.ID, message.New(message.KEPT), timeout)
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &inventory[n.ID]) != nil {
-				inventory[n.ID] = nil
-			}
-		})
-	}
-	wg.Wait()
-	return inventory
-}
-
 // chooseFounders chooses the initial replicas of each company. underReplicated reports that a company has too few, and that
 // a reachable owner may still fetch its part.
-func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message.Copy) (all []message.Restored, underReplicated bool, err error) {
+func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.Copy) (all []message.Restored, underReplicated bool, err error) {
 	images, last := map[message.CompanyID]image.Name{}, message.CompanyID(len(d.Companies)-1)
 	for id, name := range heap.Images() {
 		images[id], last = name, max(last, id)
-	}
-	has := func(n message.NodeID, id message.CompanyID) bool {
-		return slices.ContainsFunc(inventory[n], func(c message.Copy) bool { return c.ID == heap.ID.String() && slices.Contains(c.Companies, id) })
 	}
 	for id := message.CompanyID(1); id <= last; id++ {
 		x := message.Restored{Company: id}
@@ -325,7 +305,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory [][]message
 		for _, n := range candidates {
 			switch {
 			case inventory[n] == nil || d.Node(n).Leaving:
-			case inSnapshot && !has(n, id):
+			case inSnapshot && !slices.Contains(inventory[n].Companies, id):
 				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
 					fetching++
 				}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
@@ -31,7 +32,7 @@ func TestChooseFounders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	has := []message.Copy{{ID: heap.ID.String(), Companies: []message.CompanyID{1}}}
+	has := &message.Copy{ID: heap.ID.String(), Companies: []message.CompanyID{1}}
 	for _, c := range []struct {
 		name            string
 		alive, having   []message.NodeID
@@ -43,9 +44,9 @@ func TestChooseFounders(t *testing.T) {
 		{"an owner is back and has not fetched it", all, owners[1:], 2, true},
 		{"nobody has it yet", all, nil, 0, true},
 	} {
-		inventory := make([][]message.Copy, len(d.Nodes))
+		inventory := make([]*message.Copy, len(d.Nodes))
 		for _, n := range c.alive {
-			inventory[n] = []message.Copy{}
+			inventory[n] = &message.Copy{}
 			if slices.Contains(c.having, n) {
 				inventory[n] = has
 			}
@@ -73,5 +74,25 @@ func TestHoldTimeoutDoesNotAdviseMoreTime(t *testing.T) {
 	}
 	if err := explainHoldTimeout(t.Context(), nil); err != nil {
 		t.Errorf("no error: %v", err)
+	}
+}
+
+// manySnapshots is a cluster whose nodes cannot list all their snapshots in time.
+type manySnapshots struct{ Backend }
+
+func (manySnapshots) Call(_ context.Context, _ message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+	if len(m.Data) == 0 {
+		return nil, context.DeadlineExceeded
+	}
+	a := m.Answer(message.Done, "")
+	a.Data = message.JSON(message.Copy{ID: string(m.Data)})
+	return a, nil
+}
+
+func TestRestoreDoesNotListAllSnapshots(t *testing.T) {
+	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
+	plan, err := New(manySnapshots{}).planRestore(t.Context(), d, &past.Heap{})
+	if err != nil || len(plan.Companies[0].Founders) != 3 {
+		t.Errorf("got %+v, %v; want three founders", plan.Companies, err)
 	}
 }
