@@ -3,7 +3,6 @@ package node_test
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -40,9 +39,12 @@ func TestRefusedMoveIsNotRepeated(t *testing.T) {
 	}
 	early := func(at message.Addr) bool { return at < message.CompanyID(2).Base() || at/2048%2 == 0 }
 	free(early)
+	var accepted string
 	for i := range 150 { // company 2 refuses its keys, and company 1 those that no longer fit
-		w := a.Send(0, fmt.Sprintf(`PUT /v1/tables/t/k%d "%s"`, i, strings.Repeat("x", 20_000)))
-		if w.Code >= http.StatusMultipleChoices && w.Code != http.StatusInsufficientStorage {
+		put := fmt.Sprintf("PUT /v1/tables/t/k%d %s", i, textOfSize(20_000))
+		if w := a.Send(0, put); w.Code < http.StatusMultipleChoices {
+			accepted = put
+		} else if w.Code != http.StatusInsufficientStorage {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 	}
@@ -57,7 +59,7 @@ func TestRefusedMoveIsNotRepeated(t *testing.T) {
 
 	free(func(at message.Addr) bool { return !early(at) })
 	a.Wait("keys move once there is space", func() bool {
-		a.Send(0, transactionOf(0, 12, `{"put":{"table":"t","key":"small#","value":""}}`)) // only a company that gets requests looks again
+		a.Do(t, accepted) // only a company that gets requests looks again
 		return table().Slots != nil
 	})
 }

@@ -1,7 +1,6 @@
 package rebalance
 
 import (
-	"math"
 	"time"
 
 	"dmalloc/internal/core/balance"
@@ -16,11 +15,12 @@ type refusals map[message.CompanyID]refusal
 
 type refusal struct {
 	at        time.Time
-	leastFree uint64 // the lowest free space seen since then
+	leastFree uint64 // the lowest free space seen since the move was planned
 }
 
-func (r refusals) add(now time.Time, id message.CompanyID) {
-	r[id] = refusal{at: now, leastFree: math.MaxUint64}
+// add records a refusal. planned is the company's load when the move was planned, so space freed since then counts.
+func (r refusals) add(now time.Time, planned balance.Load) {
+	r[planned.Company] = refusal{at: now, leastFree: planned.Free()}
 }
 
 // mark sets Refuses in the loads of companies that would probably refuse again, and forgets the other refusals.

@@ -31,8 +31,8 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 		return true, err
 	}
 	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }); i >= 0 {
-		if move := d.Tables[i].Move; move.Cancelled { // by an earlier attempt or leader
-			x.refused.add(time.Now(), move.To)
+		if move := d.Tables[i].Move; move.Cancelled && move.To == x.target.Company { // by an attempt that timed out
+			x.refused.add(time.Now(), x.target)
 		}
 		if again, err = s.finish(x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
 			return again, err
@@ -72,6 +72,7 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 	} else if err != nil {
 		return true, err
 	}
+	x.target = others[slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })]
 	return s.finish(x, m.Table.Name, m.To)
 }
 
@@ -103,8 +104,8 @@ func uneven(d *message.Directory, from message.CompanyID) func(message.Table) bo
 func (s *Service) finish(x *schedule, table string, to message.CompanyID) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
 	defer cancel()
-	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory {
-		x.refused.add(time.Now(), to)
+	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
+		x.refused.add(time.Now(), x.target)
 	}
 	return true, err
 }

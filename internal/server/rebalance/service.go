@@ -121,6 +121,7 @@ type schedule struct {
 	backoff       time.Duration
 	repaired      bool
 	refused       refusals
+	target        balance.Load // of the last move that this leader planned
 }
 
 // due takes in the present state, and reports whether a review must start now.
