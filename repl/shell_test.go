@@ -245,7 +245,7 @@ func TestNobodyReadsTheOutput(t *testing.T) {
 
 // 25,000 allocations: page by page, never all at once, in each format (REPL6).
 func TestLongTable(t *testing.T) {
-	slow.Skip(t)
+	slow.Sequential(t)
 	f := newFake()
 	const n = 25_000
 	for range n {

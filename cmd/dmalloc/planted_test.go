@@ -83,6 +83,7 @@ func TestPlantedBugsFail(t *testing.T) {
 		})
 	}
 	t.Run("kill does not show unsynced-registers", func(t *testing.T) {
+		t.Parallel()
 		if v, _ := runDrill(t, binary, "unsynced-registers", "-n 3", "", "--replay kills.txt --leases off"); v.broken() {
 			t.Errorf("%+v", v)
 		}
@@ -95,6 +96,7 @@ func TestPlantedBugsFail(t *testing.T) {
 		}
 		seen[p.options] = true
 		t.Run("none for "+p.bug, func(t *testing.T) {
+			t.Parallel()
 			if v, _ := runDrill(t, binary, "", p.cluster, p.before, p.options); v.broken() {
 				t.Errorf("%+v", v)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -17,6 +18,7 @@ import (
 // An edit that does not fit into a message is refused in the same way by every node, whether it leads or not, and also when it is
 // repeated with a key. The document stays usable.
 func TestOversizedEditIsRefused(t *testing.T) {
+	slow.Sequential(t)
 	t.Parallel()
 	h := testcluster.New(t, 3, func(s *message.Settings) { s.Version, s.Companies = directory.Latest, 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

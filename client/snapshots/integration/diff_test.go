@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -155,6 +156,7 @@ func differingLabels(a, b map[string]string) (labels []string) {
 // PAST2: Diff names exactly the things that look different after a restore, so it is empty if and only if a restore would
 // change nothing that users can see.
 func TestDiffIsWhatRestoreUndoes(t *testing.T) {
+	slow.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -31,11 +31,12 @@ func TestPowerLoss(t *testing.T) {
 	begin := time.Now()
 	var acked, unknown, kills atomic.Int64
 	var nodes sync.WaitGroup
+	each := slow.Rounds(powerLosses / powerNodes)
 	for node := range powerNodes {
 		nodes.Go(func() {
 			rnd := rand.New(rand.NewPCG(uint64(node), 1))
 			var w *world
-			for losses := 0; losses < powerLosses/powerNodes && !t.Failed(); {
+			for losses := 0; losses < each && !t.Failed(); {
 				if w == nil || w.lives > powerLives {
 					w = &world{t: t, rnd: rnd, fs: newCrashFS(), dir: filepath.Join(t.TempDir(), fmt.Sprint(node)), acked: map[uint64]bool{}}
 				}
@@ -46,7 +47,7 @@ func TestPowerLoss(t *testing.T) {
 					w.run(true)
 					losses++
 				}
-				if losses == powerLosses/powerNodes || w.lives > powerLives {
+				if losses == each || w.lives > powerLives {
 					acked.Add(int64(len(w.acked)))
 					unknown.Add(int64(w.next) - int64(len(w.acked)))
 				}
@@ -54,7 +55,7 @@ func TestPowerLoss(t *testing.T) {
 		})
 	}
 	nodes.Wait()
-	t.Logf("%d power losses and %d kills in %s: %d writes acknowledged, %d of unknown outcome", powerLosses, kills.Load(), time.Since(begin).Round(time.Millisecond), acked.Load(), unknown.Load())
+	t.Logf("%d power losses and %d kills in %s: %d writes acknowledged, %d of unknown outcome", each*powerNodes, kills.Load(), time.Since(begin).Round(time.Millisecond), acked.Load(), unknown.Load())
 }
 
 // world is a node and what is known of it.

@@ -12,7 +12,7 @@ import (
 // The minifier can break correct source, for example by moving a destructuring declaration before a constant that its
 // default value uses. So the tests of the API also run against the script that nodes serve.
 func TestClientMinified(t *testing.T) {
-	slow.Skip(t)
+	slow.Sequential(t)
 	node, err := exec.LookPath("node")
 	if err != nil {
 		t.Skip("Node.js is not installed")

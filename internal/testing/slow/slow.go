@@ -19,3 +19,12 @@ func Sequential(t testing.TB) {
 		t.Skip("sequential; runs without -race")
 	}
 }
+
+// Rounds returns how often a test repeats a step: n times, or a quarter of that under the race detector, which needs to
+// see each path only a few times.
+func Rounds(n int) int {
+	if race {
+		return (n + 3) / 4
+	}
+	return n
+}

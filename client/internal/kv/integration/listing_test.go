@@ -14,6 +14,7 @@ import (
 	"dmalloc/client"
 	formats "dmalloc/internal/core/directory"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -124,7 +125,7 @@ func TestListingUnderSteadyTransactions(t *testing.T) {
 					}
 				})
 			}
-			for range listings {
+			for range slow.Rounds(listings) {
 				select {
 				case <-moved: // the writers make progress, too
 				case <-ctx.Done():
