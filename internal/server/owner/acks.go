@@ -171,7 +171,7 @@ func (a *acks) know(look bool) {
 
 // voters are the replicas of a group that vote, as far as this node has applied its log; nil if that is not known.
 func (h *Host) voters(shard uint64) map[uint64]string {
-	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
+	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
 		for _, s := range info.ShardInfoList {
 			if s.ShardID == shard && !s.Pending {
 				return s.Replicas

@@ -96,6 +96,9 @@ type Host struct {
 	// Reports of leaders whose node was not known yet: a replica that joined while this node was away.
 	strangers map[message.CompanyID]raftio.LeaderInfo
 
+	closeMu sync.RWMutex // held for reading during info
+	closed  bool
+
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
 	outgrown chan message.CompanyID // companies whose log wants a snapshot; full means that one is under way
@@ -182,7 +185,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		h.cancel()
 		return nil, err
 	}
-	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{}); info != nil {
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			h.ballots.restarted(n.ShardID)
 		}
@@ -212,8 +215,25 @@ func (h *Host) Close() {
 	for _, r := range all {
 		r.stop()
 	}
-	_ = h.disk.run(func() error { h.nh.Close(); h.disk.closeJournal(); return nil }) // what failed has been reported
+	_ = h.disk.run(func() error { // what failed has been reported
+		h.closeMu.Lock()
+		h.closed = true
+		h.closeMu.Unlock()
+		h.nh.Close()
+		h.disk.closeJournal()
+		return nil
+	})
 	h.tasks.Wait()
+}
+
+// info describes Dragonboat's shards, or returns nil once it is closing. GetNodeHostInfo is not safe to call during Close.
+func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
+	h.closeMu.RLock()
+	defer h.closeMu.RUnlock()
+	if h.closed {
+		return nil
+	}
+	return h.nh.GetNodeHostInfo(o)
 }
 
 // Seat is a replica that this node is to run.
@@ -348,7 +368,7 @@ func (h *Host) nodeOf(id message.CompanyID, replica uint64) (message.NodeID, boo
 
 // Keeps says whether a replica has a log here.
 func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
-	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{}); info != nil {
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			if n.ShardID == shardOf(id, generation) && n.ReplicaID == replica {
 				return true
@@ -361,7 +381,7 @@ func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
 // Kept lists the replicas that have a log here, of each company one: two have while the deletion of one goes on.
 func (h *Host) Kept() map[message.CompanyID]uint64 {
 	kept := map[message.CompanyID]uint64{}
-	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{}); info != nil {
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			id, _ := splitShard(n.ShardID)
 			kept[id] = max(kept[id], n.ReplicaID) // of an earlier one the rest is about to be deleted

@@ -77,7 +77,7 @@ func (r *Replica) sortOut(m *dragonboat.Membership, d *message.Directory) ring.M
 // changed is, for each replica, the entry that changed its members last. Dragonboat tells that of all its groups at once.
 func (h *Host) changed() map[replicaKey]uint64 {
 	members := map[replicaKey]uint64{}
-	if info := h.nh.GetNodeHostInfo(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
+	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
 		for _, s := range info.ShardInfoList {
 			members[replicaKey{s.ShardID, s.ReplicaID}] = s.ConfigChangeIndex
 		}
