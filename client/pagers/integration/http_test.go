@@ -53,6 +53,7 @@ func TestPagerOverHTTP(t *testing.T) {
 	expect(exchange(edit, `"proposed":{`, `{}`), 200, `"rev"`)
 	expect(a.Send(0, "GET /v1/documents/news/a"), 200, `"_id":"n"`)
 	expect(exchange(`POST /v1/import/news {"_id":"a","entries":[]}`, `"kind":"put"`, `{"reject":"no imports"}`), 422, "no imports")
+	expect(a.Send(1, "PUT /v1/pagers/news/calls/x"+query+"null"), 400, "{}")
 
 	for request, want := range map[string]string{
 		"POST /v1/pagers/news/calls":                                        "400 invalid_argument",

@@ -23,7 +23,8 @@ type rig struct {
 	goroutines sync.WaitGroup
 	cursor     string
 	swaps      atomic.Int64
-	misses     atomic.Int64 // reads that find nothing
+	misses     atomic.Int64  // reads that find nothing
+	holder     atomic.Uint64 // the token that holds the pager's lock
 }
 
 const token = 7
@@ -33,8 +34,10 @@ var empty = (&document.Stored{}).Append(nil)
 func (*rig) Table(name string) *message.Table {
 	return &message.Table{Name: name, Pager: &message.Pager{Kind: message.PagerCustom}}
 }
-func (*rig) RefreshTables(context.Context) error                             { return nil }
-func (*rig) Holder(context.Context, string) (uint64, string, error)          { return token, "host:1", nil }
+func (*rig) RefreshTables(context.Context) error { return nil }
+func (r *rig) Holder(context.Context, string) (uint64, string, error) {
+	return r.holder.Load(), "host:1", nil
+}
 func (r *rig) Open(string, string, message.ClientID) (cachedDocument, error) { return r, nil }
 func (r *rig) Go(f func()) bool                                              { r.goroutines.Go(f); return true }
 func (r *rig) Read(context.Context) (paging.Cached, error) {
@@ -49,14 +52,16 @@ func (r *rig) Swap(context.Context, paging.Cached, []byte) (uint64, bool, error)
 	return uint64(r.swaps.Add(1)), true, nil
 }
 
-// simulate also checks that the broker forgets everything once its clients have gone.
+// simulate also checks that the broker forgets everything once its clients and the pager have gone.
 func simulate(t *testing.T, f func(r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{T: t}
 		r.broker = newBroker(t.Context(), r)
 		defer r.goroutines.Wait()
 		defer r.stop()
+		r.holder.Store(token)
 		f(r)
+		r.holder.Store(0)
 		time.Sleep(5 * idleTimeout)
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -67,7 +72,7 @@ func simulate(t *testing.T, f func(r *rig)) {
 }
 
 func (r *rig) ask(step uint64, q paging.Request) *paging.Reply {
-	q.Namespace, q.Token = "ns", token
+	q.Namespace, q.Token = "ns", r.holder.Load()
 	return r.serve(step, paging.Encode(&q))
 }
 
@@ -229,5 +234,36 @@ func TestSessionsAreBounded(t *testing.T) {
 				r.Fatalf("session %d: %v", n, reply.Err())
 			}
 		}
+	})
+}
+
+// The pager crashes while the namespace is idle. The next request arrives after the lock has expired, but before the standby has it.
+func TestRequestsWaitForTheStandby(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 3 * idleTimeout} {
+		simulate(t, func(r *rig) {
+			r.poll()
+			time.Sleep(ttl)
+			r.holder.Store(0)
+			replies := make(chan *paging.Reply, 1)
+			r.Go(func() { replies <- r.ask(message.PagerWrite, deletion(0)) })
+			time.Sleep(tickInterval)
+			r.holder.Store(token + 1)
+			r.answer("delete a", paging.Accept)
+			if reply := <-replies; reply.Err() != nil || reply.Rev != 1 {
+				r.Errorf("with a TTL of %v: %+v", ttl, reply)
+			}
+		})
+	}
+}
+
+func TestAnswerWithTheIDInsteadOfTheHandle(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.ask(message.PagerWrite, deletion(0))
+		calls, _ := r.poll()
+		if reply := r.ask(message.PagerAnswer, paging.Request{Handle: calls[0].ID}); reply.Code != message.InvalidArgument || !strings.Contains(reply.Text, calls[0].Handle) {
+			r.Error(reply.Err())
+		}
+		r.cursor = ""
+		r.answer("delete a", paging.Accept)
 	})
 }

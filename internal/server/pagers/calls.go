@@ -160,6 +160,9 @@ func (n *namespace) open(handle string) (*call, error) {
 	if seq != 0 && n.answered[seq%answersKept] == seq {
 		return nil, nil
 	}
+	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.ID == handle }); i >= 0 {
+		return nil, message.Errorf(message.InvalidArgument, "cannot answer %s: that is the call's id; the call is still open; use its handle, %s", message.Quote(handle), n.calls[i].Handle)
+	}
 	return nil, ended(handle)
 }
 

@@ -15,8 +15,9 @@ import (
 const (
 	tickInterval = 250 * time.Millisecond
 	// takeoverGrace is how long calls wait for a standby after the lock was last found held, which each poll checks.
+	// When the polls stop, the ticks continue the checks.
 	takeoverGrace = paging.MaxHold + time.Second
-	// idleTimeout is how long a namespace's state outlasts its last request.
+	// idleTimeout is how long a namespace's state outlasts its last request, unless a pager still holds the lock.
 	idleTimeout = time.Minute
 )
 
@@ -67,7 +68,7 @@ func (n *namespace) follow(t *message.Table, used bool) bool {
 		n.used = time.Now()
 	}
 	switch {
-	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), time.Since(n.used) > idleTimeout:
+	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), time.Since(n.used) > idleTimeout && !n.pager.serving():
 		n.cancel()
 	case string(t.Pager.Options) != n.options:
 		n.options = string(t.Pager.Options)
@@ -86,8 +87,9 @@ func (n *namespace) tick() {
 		}
 	}
 	busy := len(n.documents) > 0
+	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxHold // it may have crashed
 	n.mu.Unlock()
-	if busy {
+	if busy || silent {
 		_, _ = n.readLock() // the next tick tries again
 	}
 }

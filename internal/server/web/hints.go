@@ -35,6 +35,9 @@ func sampleBody(fields []field) string {
 	var members []string
 	for _, f := range fields {
 		value := optionalSamples[f.name]
+		if f == pagerDocument { // the sample would replace the client's write with an empty document
+			continue
+		}
 		if f.must {
 			value = cmp.Or(requiredSamples[f.name], kinds[f.kind].example)
 		}
