@@ -68,8 +68,28 @@ def test_without_a_pager(proxied, name):
 def test_a_lost_reply_leaves_the_outcome_unknown(proxy, proxied, name):
     space = proxied.create_namespace(name, "custom")
     proxy.lose_first_replies()
-    with pytest.raises(dmalloc.OutcomeUnknown, match="not running"):
+    with pytest.raises(dmalloc.OutcomeUnknown, match="not running") as raised:
         space.put("a", [])
+    assert "nothing was changed" not in str(raised.value)
+
+
+def test_a_pager_with_its_own_store(heap, name):
+    space = heap.create_namespace(name, "custom")
+    store = {"a": Document([{"_id": "1", "text": "milk"}]), "bare": Document([{"text": "milk"}])}
+
+    def write(call):
+        if call.kind != "edit":
+            raise dmalloc.Rejected
+        store[call.document] = store[call.document].apply(call.changes)
+        return store[call.document]
+
+    with heap.pager(name, load=lambda call: store[call.document], write=write, ttl=3600):
+        space.edit("a", Edit().delete(space.read("a").entries[0]))
+        assert texts(space.read("a")) == texts(store["a"]) == []
+        with pytest.raises(dmalloc.Error, match="have no _id"):
+            space.edit("bare", Edit().delete(space.read("bare").entries[0]))
+        with pytest.raises(dmalloc.Rejected, match="no reason"):
+            space.remove("a")
 
 
 def test_faulty_handlers(proxied, name):

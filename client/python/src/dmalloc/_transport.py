@@ -8,6 +8,7 @@ import enum
 import json
 import os
 import random
+import re
 import ssl
 import threading
 import time
@@ -256,6 +257,8 @@ def _network_error(cause: OSError) -> errors.Error:
 
 
 def _unknown(what: str, reason: str) -> errors.Error:
+    # A node describes only one attempt, and addresses callers that manage their own idempotency keys.
+    reason = re.sub("; (nothing was changed|retry with the same Idempotency-Key[^;]*)", "", reason)
     return errors.OutcomeUnknown(
         f"the outcome of {what} is unknown ({reason}); the change may have been applied, or may still be; "
         "read the data before you repeat the call"

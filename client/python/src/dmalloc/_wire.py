@@ -96,6 +96,8 @@ def uint64(value: int, what: str) -> int:
 
 def seconds(value: Duration, what: str) -> float:
     number = value.total_seconds() if isinstance(value, timedelta) else value
+    if not hasattr(number, "__float__"):
+        raise TypeError(f"invalid {what} {value!r}: expected a number of seconds or a timedelta")
     if not 0 <= number < math.inf:
         raise InvalidArgument(f"invalid {what} {value!r}: expected a finite number of seconds that is not negative")
     return float(number)

@@ -56,11 +56,18 @@ class Document:
     def apply(self, changes: Iterable[Change]) -> Document:
         """Return the document after the changes. Like the cluster, it skips those that do not fit.
 
-        The result shares unchanged entries with this document, and has no `rev` or `hash`.
+        The result shares unchanged entries with this document, and has no `rev` or `hash`. Raise InvalidArgument if
+        a change may refer to an entry that has no `_id` in this document.
         """
         result = dataclasses.replace(self, entries=list(self.entries), rev=0, hash="")
         entries = result.entries
         ids = [entry.get("_id") for entry in entries]
+        incomplete = None in ids
+
+        def exists(id: str) -> bool:
+            if incomplete and id not in ids:
+                raise InvalidArgument(f"cannot find entry {id!r}, because some entries have no _id; give each one")
+            return id in ids
 
         def place(entry: Entry, index: int, after: Sequence[str | None]) -> None:
             if after and not after[0]:
@@ -80,13 +87,13 @@ class Document:
                 if "_id" not in rest[0] or rest[0]["_id"] not in ids:
                     place(rest[0], first, rest[1:])
             elif kind == ">":
-                if rest[0] in ids:
+                if exists(rest[0]):
                     place(take(rest[0]), first, rest[1:])
             elif kind == "-":
-                if first in ids:
+                if exists(first):
                     take(first)
             elif kind == "M":
-                if first["_id"] in ids:
+                if exists(first["_id"]):
                     entries[ids.index(first["_id"])] = first
             elif kind == "HEAD_M":
                 result.head = first

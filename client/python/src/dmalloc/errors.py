@@ -228,6 +228,9 @@ class Rejected(Error):
 
     code = "rejected"
 
+    def __init__(self, message: str = "") -> None:
+        super().__init__(message)
+
 
 class PagerUnavailable(Error):
     """The namespace's custom pager is not running, or has reported a failure."""

@@ -162,6 +162,8 @@ def content_json(content: Content) -> dict[str, Any]:
 def _condition(version: Document | Edited | None) -> dict[str, str]:
     if version is None:
         return {}
+    if not hasattr(version, "rev"):
+        raise TypeError(f"invalid if_match {version!r}: expected the Document that was read, or the result of a write")
     if not version.rev:
         raise InvalidArgument("the document in if_match has no version; pass one that was read from the cluster")
     return {"If-Match": f'"{version.hash}-{version.rev}"'}

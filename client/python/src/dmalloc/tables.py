@@ -243,6 +243,8 @@ def _from_json(transport: Transport, data: Any) -> Table:
 
 
 def create(transport: Transport, name: str, keys: str, values: Any) -> Table:
+    if isinstance(keys, type) or isinstance(values, type):
+        raise TypeError(f'cannot create table {name!r} from Python classes; use type names, such as "text" or "int"')
     return _from_json(transport, transport.json("PUT", _wire.path("/v1/tables", name), {"keys": keys, "type": values}))
 
 
@@ -252,7 +254,9 @@ def list_all(transport: Transport) -> dict[str, Table]:
 
 
 def look_up(transport: Transport, name: str) -> Table:
-    table = list_all(transport).get(name)
-    if table is None:
+    row = next((row for row in transport.json("GET", "/v1/tables")["tables"] if row["name"] == name), None)
+    if row is None:
         raise Missing(f"table {name!r} does not exist; create it with heap.create_table({name!r})") from None
-    return table
+    if "pager" in row:
+        raise Missing(f"{name!r} is a namespace of documents, not a table; use heap.namespace({name!r})") from None
+    return _from_json(transport, row)
