@@ -124,8 +124,11 @@ var terms = []topic{
 		"A drill is a chaos test: it injects a seeded series of faults while clients use the cluster, checks the results, and reports PASS or FAIL.",
 		"drills.md", []string{"drill"}},
 	{"pager", []string{"pagers"},
-		"A pager is the storage backend of a document namespace. It determines where edits are stored and when they are acknowledged. `set pager` is unrelated: it controls the paging of long output.",
+		"A pager is the storage backend of a document namespace. It determines where edits are stored and when they are acknowledged. To write your own, see `h custom`. `set pager` is unrelated: it controls the paging of long output.",
 		"documents.md", []string{"ns"}},
+	{"custom", nil,
+		"A custom pager is your own program that serves a namespace. It supplies documents on demand, and accepts, changes or rejects each write. `ns add news custom` creates a namespace for one.",
+		"pagers.md", []string{"ns"}},
 }
 
 func (t *topic) names() []string { return append([]string{t.name}, t.synonyms...) }

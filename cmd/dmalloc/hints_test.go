@@ -79,7 +79,7 @@ func TestHintsWork(t *testing.T) {
 	// These would disturb the other requests, never end, or need a pager, so their hints are only compared.
 	notSent := map[string]string{"addNode": "{}", "corrupt": "{}", "recover": "{}", "kill": `{"for": "5s"}`, "pause": `{"for": "5s"}`,
 		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`,
-		"pollPager": `{}`, "answerPager": `{"document": {"entries": []}}`}
+		"pollPager": `{}`, "answerPager": `{}`}
 	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy", "{handle}", "1")
 	sent := 0
 	for _, pattern := range slices.Sorted(maps.Keys(spec.Paths)) {
