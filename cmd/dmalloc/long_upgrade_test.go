@@ -23,7 +23,7 @@ import (
 const releasedCommit = "6d5d00b"
 
 // unoptimized halves the compile time of a copy of dmalloc that shares nothing with the build cache and runs only briefly.
-const unoptimized = "-gcflags=dmalloc/...=-N -l -dwarf=false"
+const unoptimized = "-gcflags=dmalloc/...=-N -l -dwarf=false -c=1"
 
 // releasedBinary returns the program of the last release: the one that DMALLOC_RELEASED names, or else one that it builds
 // from the git history.

@@ -35,8 +35,8 @@ func TestLongOutside(t *testing.T) {
 		outside.run(strings.Fields(strings.ReplaceAll(line, "HOST/PATH", host+"/heap"))...)
 	}
 	outside.run("go", "mod", "tidy") // keeps what the commands added
-	outside.run("go", "install", unoptimized, "dmalloc/cmd/dmalloc")
-	outside.run("go", "build", unoptimized, "-o", filepath.Join(bin, "outside"), ".")
+	outside.run("go", "install", "dmalloc/cmd/dmalloc")
+	outside.run("go", "build", "-o", filepath.Join(bin, "outside"), ".")
 
 	tested := binary
 	t.Cleanup(func() { binary = tested }) // after the cluster has ended
@@ -84,7 +84,7 @@ func serve(t *testing.T, repository, host string) []string {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	env := append(os.Environ(), "GIT_CONFIG_GLOBAL="+config, "GOPRIVATE="+host, "GOWORK=off", "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -modcacherw"))
+	env := append(os.Environ(), "GIT_CONFIG_GLOBAL="+config, "GOPRIVATE="+host, "GOWORK=off", "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -modcacherw '"+unoptimized+"'"))
 	git := module{t, dir, env, ""}
 	git.run("git", "init", "-q", "--bare", "-b", "main", served)
 	git.run("git", "-C", served, "fetch", "-q", repository, "HEAD:refs/heads/main")
