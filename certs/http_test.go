@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto/tls"
 	"io"
 	"log"
 	"net/http"
@@ -49,7 +50,17 @@ func TestHTTP(t *testing.T) {
 	}
 	bare := client.Client()
 	bare.GetClientCertificate = nil
-	if _, err := get(&http.Transport{TLSClientConfig: bare}); err == nil || !strings.Contains(err.Error(), "certificate required") {
+	if got, err := get(&http.Transport{TLSClientConfig: bare}); err == nil {
+		t.Fatalf("a request without a certificate got %q", got)
+	}
+	// In TLS 1.3 the alert follows the client's handshake, so it races with the request. Only a client that writes nothing
+	// is sure to report it.
+	conn, err := tls.Dial("tcp", s.Listener.Addr().String(), bare)
+	if err == nil {
+		defer conn.Close()
+		_, err = conn.Read(make([]byte, 1))
+	}
+	if err == nil || !strings.Contains(err.Error(), "certificate required") {
 		t.Errorf("without a certificate: %v", err)
 	}
 }
