@@ -65,7 +65,15 @@ func TestSecure(t *testing.T) {
 	}
 	bare := loaded(t, dir, certs.Client).Client()
 	bare.GetClientCertificate = nil
-	if _, err := get(t, url, bare); err == nil || !strings.Contains(err.Error(), "certificate required") {
+	if got, err := get(t, url, bare); err == nil {
+		t.Fatalf("a request without a certificate got %q", got)
+	}
+	conn, err := tls.Dial("tcp", address, bare) // a request would race with the alert, and can fail with another error
+	if err == nil {
+		defer conn.Close()
+		_, err = conn.Read(make([]byte, 1))
+	}
+	if err == nil || !strings.Contains(err.Error(), "certificate required") {
 		t.Errorf("without a certificate: %v", err)
 	}
 	other := t.TempDir()
