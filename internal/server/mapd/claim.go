@@ -65,13 +65,13 @@ func (m *memory) claim(pid int, handle bool) (a ctlsock.Letter, err error) {
 	if handle {
 		flags = unix.O_WRONLY | unix.O_APPEND // and the file cannot grow
 	}
-	f, err := m.pages.reopen(flags)
+	f, err := m.pages.Reopen(flags)
 	if err != nil {
 		return a, err
 	}
 	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid}}
 	if err := ctlsock.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
-		f.close()
+		f.Close()
 		return a, err
 	}
 	m.note(c)

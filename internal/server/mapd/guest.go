@@ -5,7 +5,6 @@ package mapd
 import (
 	"context"
 	"math"
-	"net"
 	"slices"
 	"time"
 
@@ -20,10 +19,9 @@ import (
 // guest is a connection of a program.
 type guest struct {
 	*ctlsock.Conn
-	w    *worker
-	pid  int
-	heap *heap
-	put  func(data []byte) error // ends what it holds; nil if that is nothing
+	w   *worker
+	pid int
+	put func(data []byte) error // ends what it holds; nil if that is nothing
 }
 
 // request is one about some bytes of a shared memory.
@@ -32,27 +30,6 @@ type request struct {
 	m            *memory
 	offset, size uint64
 	first, n     int // pages
-}
-
-func (w *worker) serveProgram(c net.Conn) {
-	g := &guest{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
-	g.control(func(fd int) {
-		if who, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			g.pid = int(who.Pid)
-		}
-	})
-	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
-		a, err := g.answer(&q)
-		if q.Close(); err != nil {
-			a.Close()
-			a = ctlsock.Refusal(err)
-		}
-		_ = g.Send(a) // Receive notices a program that has gone
-		a.Close()
-	}
-	if g.put != nil {
-		_ = g.put(nil)
-	}
 }
 
 func (g *guest) control(f func(fd int)) {
@@ -95,12 +72,6 @@ func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 		a.FDs = []int{fd}
 	case q.Op == ctlsock.Tell:
 		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
-	case q.Op == ctlsock.Heap && len(q.FDs) == 1:
-		g.heap, err = g.w.heaps.meet(file(q.FDs[0]))
-	case q.Op == ctlsock.Stash && g.heap != nil && q.Args[0] < maxChunks && len(q.Data) == chunkSize:
-		err = g.w.heaps.stash(g.heap, q.Args[0], q.Data)
-	case q.Op == ctlsock.Fetch && g.heap != nil && q.Args[0] < maxChunks:
-		a.Data, err = g.w.heaps.fetch(g.heap, q.Args[0])
 	default:
 		err = message.Errorf(message.Unsupported, "mapd does not support request %d here; use the library from the same dmalloc version as the node", q.Op)
 	}
@@ -205,7 +176,7 @@ func (r request) hold(h *hold) (data []byte, err error) {
 		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
 		m.do(func() {
 			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
-				m.pages.write(data, int(r.offset))
+				m.pages.Write(data, int(r.offset))
 			}
 			if m.release(func(x *hold) bool { return x == h }) {
 				err = nil
@@ -217,7 +188,7 @@ func (r request) hold(h *hold) (data []byte, err error) {
 		h.growing = false
 		if m.hold(h, ctlsock.HoldTime); h.copied {
 			m.Protect(r.first, r.n)
-			data = m.pages.read(make([]byte, r.size), int(r.offset))
+			data = m.pages.Read(make([]byte, r.size), int(r.offset))
 		}
 		done(nil)
 	})
@@ -240,7 +211,7 @@ func (r request) sleep(value uint32, ms int64) error {
 	}
 	m, s := r.m, &sleep{offset: r.offset}
 	err := r.pages(&waiter{}, timeout, func(done func(error)) {
-		if order.Uint32(m.pages.read(make([]byte, 4), int(r.offset))) != value {
+		if order.Uint32(m.pages.Read(make([]byte, 4), int(r.offset))) != value {
 			done(nil)
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
 
@@ -40,7 +41,7 @@ type heapHead struct {
 
 type heap struct {
 	*heapHead
-	file   file
+	file   memfile.File
 	mapped []byte          // nil when the program has ended
 	slots  []atomic.Uint32 // by chunk; 0: it is with the program
 }
@@ -73,12 +74,12 @@ func newHeaps(w *worker) *heaps {
 }
 
 // meet finds the heap of a table that a program has sent.
-func (s *heaps) meet(theirs file) (*heap, error) {
+func (s *heaps) meet(theirs memfile.File) (*heap, error) {
 	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
-	if seals < 0 || seals&unix.F_SEAL_SHRINK == 0 || theirs.stat().Size != tableSize {
+	if seals < 0 || seals&unix.F_SEAL_SHRINK == 0 || theirs.Stat().Size != tableSize {
 		return nil, message.Errorf(message.Unsupported, "the heap's page table has an incompatible version; use the library from the same dmalloc version as the node")
 	}
-	f, err := theirs.reopen(unix.O_RDWR) // without the program's lock
+	f, err := theirs.Reopen(unix.O_RDWR) // without the program's lock
 	if err != nil {
 		return nil, err
 	}
@@ -86,33 +87,33 @@ func (s *heaps) meet(theirs file) (*heap, error) {
 }
 
 // add takes the file of a table.
-func (s *heaps) add(f file) (*heap, error) {
+func (s *heaps) add(f memfile.File) (*heap, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := f.stat().Ino
+	id := f.Stat().Ino
 	if h := s.all[id]; h != nil {
-		f.close()
+		f.Close()
 		return h, nil
 	}
 	if len(s.all) >= maxHeaps {
 		if s.bury(); len(s.all) >= maxHeaps {
-			f.close()
+			f.Close()
 			return nil, message.Errorf(message.OutOfMemory, "node %s already serves %d programs with private heaps, which is the limit", s.w.self.Node, maxHeaps)
 		}
 	}
-	b, err := f.mapped()
+	b, err := f.Mapped()
 	if err != nil {
-		f.close()
+		f.Close()
 		return nil, err
 	}
-	head := &as[heapHead](b)[0]
+	head := &memfile.As[heapHead](b)[0]
 	if head.session.Load() != s.w.self.Session && head.away.Load() > 0 {
-		f.close()
+		f.Close()
 		_ = unix.Munmap(b)
 		return nil, message.Errorf(message.Lost, "the mapd that tracked their locations was lost with its machine")
 	}
 	head.session.Store(s.w.self.Session)
-	s.all[id] = &heap{heapHead: head, file: f, mapped: b, slots: as[atomic.Uint32](b[pageSize:])}
+	s.all[id] = &heap{heapHead: head, file: f, mapped: b, slots: memfile.As[atomic.Uint32](b[pageSize:])}
 	if s.w.started.Load() {
 		s.w.keep(keptHeap, id, true, int(f))
 	}
@@ -126,7 +127,7 @@ func (s *heaps) bury() {
 			return false
 		}
 		h.mapped, _ = nil, unix.Munmap(h.mapped)
-		h.file.close()
+		h.file.Close()
 		s.w.keep(keptHeap, id, nil)
 		return true
 	})

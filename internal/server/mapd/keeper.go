@@ -21,6 +21,7 @@ import (
 
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -125,15 +126,15 @@ func (k *keeper) open() error {
 	if err != nil {
 		return err
 	}
-	f, err := newFile("dmalloc-pulse", message.PageSize)
+	f, err := memfile.New("dmalloc-pulse", message.PageSize)
 	if err != nil {
 		return err
 	}
-	page, err := f.mapped()
+	page, err := f.Mapped()
 	if err != nil {
 		return err
 	}
-	k.pulse = &as[pulse](page)[0]
+	k.pulse = &memfile.As[pulse](page)[0]
 	k.pulse.session = rand.Uint64()>>12 + 1 // JSON carries it whole
 	k.files = []*os.File{os.NewFile(doorFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
 	return nil
@@ -237,12 +238,12 @@ func (k *keeper) abandon() {
 				}
 			}
 		}
-		abandon(file(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.brief.Node))
+		abandon(memfile.File(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.brief.Node))
 	}
 }
 
 // abandon is MAPD4. The caller wakes the threads that wait.
-func abandon(pages file, m memoryNote, claims []claimNote, why string) {
+func abandon(pages memfile.File, m memoryNote, claims []claimNote, why string) {
 	told := map[int]bool{}
 	for _, c := range claims {
 		if !told[c.Pid] && ctlsock.Locked(int(pages), c.ID) {

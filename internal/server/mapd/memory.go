@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
 
@@ -35,8 +36,8 @@ type standing struct {
 type memory struct {
 	memoryNote
 	w      *worker
-	pages  file // programs map it
-	spares file // the spares, then a page with standing, then the table
+	pages  memfile.File // programs map it
+	spares memfile.File // the spares, then a page with standing, then the table
 	mapped []byte
 	ctx    context.Context // ends with the memory
 	end    context.CancelFunc
@@ -64,19 +65,19 @@ type memory struct {
 
 // makeMemory makes the files of a mapping that this node has just joined.
 func makeMemory(w *worker, note memoryNote) (*memory, error) {
-	pages, err := newFile(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size)) // the C library reads the name
+	pages, err := memfile.New(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size)) // the C library reads the name
 	if err != nil {
 		return nil, err
 	}
-	spares, err := newFile("dmalloc-spares", (note.count()+1)*pageSize+8*note.count())
+	spares, err := memfile.New("dmalloc-spares", (note.count()+1)*pageSize+8*note.count())
 	if err != nil {
-		pages.close()
+		pages.Close()
 		return nil, err
 	}
 	m, err := newMemory(w, note, pages, spares)
 	if err != nil {
-		pages.close()
-		spares.close()
+		pages.Close()
+		spares.Close()
 		return nil, err
 	}
 	w.keep(keptSpares, uint64(note.Address), true, int(spares))
@@ -84,14 +85,14 @@ func makeMemory(w *worker, note memoryNote) (*memory, error) {
 	return m, nil
 }
 
-func newMemory(w *worker, note memoryNote, pages, spares file) (m *memory, err error) {
+func newMemory(w *worker, note memoryNote, pages, spares memfile.File) (m *memory, err error) {
 	m = &memory{memoryNote: note, w: w, pages: pages, spares: spares, used: time.Now(),
 		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, uses: map[int]*use{}}
-	if m.mapped, err = spares.mapped(); err != nil {
+	if m.mapped, err = spares.Mapped(); err != nil {
 		return nil, err
 	}
 	rest := m.mapped[m.count()*pageSize:]
-	m.standing, m.table = &as[standing](rest)[0], as[grant.Entry](rest[pageSize:])
+	m.standing, m.table = &memfile.As[standing](rest)[0], memfile.As[grant.Entry](rest[pageSize:])
 	m.holder = grant.NewHolder(w.self.Node, m.table, m, m)
 	m.ctx, m.end = context.WithCancel(context.Background())
 	return m, nil
@@ -167,10 +168,10 @@ func (m *memory) clip(b []byte, first int) []byte { return b[:min(len(b), int(m.
 func (m *memory) spare(first, n int) []byte { return m.mapped[first*pageSize:][:n*pageSize] }
 
 // Fill and the next are for grant.Memory.
-func (m *memory) Fill(first int, data []byte) { m.pages.write(m.clip(data, first), first*pageSize) }
-func (m *memory) Punch(first, n int)          { m.pages.punch(first*pageSize, n*pageSize) }
+func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
+func (m *memory) Punch(first, n int)          { m.pages.Punch(first*pageSize, n*pageSize) }
 func (m *memory) Unstow(first, n int)         { m.Fill(first, m.spare(first, n)) }
-func (m *memory) Forget(first, n int)         { m.spares.punch(first*pageSize, n*pageSize) }
+func (m *memory) Forget(first, n int)         { m.spares.Punch(first*pageSize, n*pageSize) }
 
 func (m *memory) Protect(first, n int) {
 	for _, c := range m.claims {
@@ -182,13 +183,13 @@ func (m *memory) Protect(first, n int) {
 
 func (m *memory) Read(first, n int) []byte {
 	m.buffer = slices.Grow(m.buffer[:0], n*pageSize)[:n*pageSize]
-	m.pages.read(m.clip(m.buffer, first), first*pageSize)
+	m.pages.Read(m.clip(m.buffer, first), first*pageSize)
 	return m.buffer
 }
 
 func (m *memory) Stow(first, n int) []byte {
 	b := m.Read(first, n)
-	m.spares.write(b, first*pageSize)
+	m.spares.Write(b, first*pageSize)
 	return b
 }
 
@@ -208,8 +209,8 @@ func (m *memory) close(why string) {
 	m.w.links.give(m.links)
 	m.end()
 	m.holder, _ = nil, unix.Munmap(m.mapped)
-	m.pages.close()
-	m.spares.close()
+	m.pages.Close()
+	m.spares.Close()
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	delete(m.w.memories, m.Address)

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
 
@@ -45,12 +46,12 @@ func (s slot) nodes() (all []message.NodeID) {
 	return all
 }
 
-func (s *heaps) useSlots(f file) error {
-	b, err := f.mapped()
+func (s *heaps) useSlots(f memfile.File) error {
+	b, err := f.Mapped()
 	if err != nil {
 		return err
 	}
-	s.slots = as[slot](b)
+	s.slots = memfile.As[slot](b)
 	for i := s.top(); i > 0; i-- {
 		if s.slots[i] == 0 {
 			s.free = append(s.free, i)
@@ -109,7 +110,7 @@ func (s *heaps) strike(node message.NodeID) {
 // take finds a free slot; 0 if there is none. s.mu is held.
 func (s *heaps) take() (i uint32) {
 	if s.slots == nil {
-		f, err := newFile("dmalloc-slots", 8*maxSlots)
+		f, err := memfile.New("dmalloc-slots", 8*maxSlots)
 		if err != nil || s.useSlots(f) != nil {
 			return 0
 		}

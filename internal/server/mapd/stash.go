@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
 
@@ -44,7 +45,7 @@ type stash struct {
 }
 
 type stashed struct {
-	file    file
+	file    memfile.File
 	session uint64
 	conn    net.Conn // the newest: a request that was given up on an older one must not come late
 	heard   time.Time
@@ -56,7 +57,7 @@ func (s *stash) bytes() (n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range s.of {
-		n += uint64(x.file.stat().Blocks) * 512
+		n += uint64(x.file.Stat().Blocks) * 512
 	}
 	return n
 }
@@ -67,7 +68,7 @@ func (s *stash) forget(f func(message.NodeID, *stashed) bool) {
 	defer s.mu.Unlock()
 	for n, x := range s.of {
 		if f(n, x) {
-			x.file.close()
+			x.file.Close()
 			x.conn = nil
 			delete(s.of, n)
 			s.w.keep(keptStash, uint64(n), nil)
@@ -81,7 +82,7 @@ func (s *stash) open(c net.Conn, h hello) *stashed {
 	defer s.mu.Unlock()
 	x := s.of[h.From]
 	if x == nil {
-		f, err := newFile("dmalloc-stash", maxSlots*chunkSize)
+		f, err := memfile.New("dmalloc-stash", maxSlots*chunkSize)
 		if err != nil {
 			return nil
 		}
@@ -122,16 +123,16 @@ func (s *stash) do(x *stashed, c net.Conn, what byte, n int, b []byte) int {
 	case x.conn != c:
 		return 0
 	case what == stashGet:
-		x.file.read(b[1:], n*chunkSize)
+		x.file.Read(b[1:], n*chunkSize)
 		return len(b)
 	case what == stashDrop:
 		for i := range n {
-			x.file.punch(int(order.Uint32(b[1+4*i:]))%maxSlots*chunkSize, chunkSize)
+			x.file.Punch(int(order.Uint32(b[1+4*i:]))%maxSlots*chunkSize, chunkSize)
 		}
 	case s.full.Load() || s.w.leaving.Load():
 		b[0] = 1
 	default:
-		x.file.write(b[1:], n*chunkSize)
+		x.file.Write(b[1:], n*chunkSize)
 	}
 	return 1
 }

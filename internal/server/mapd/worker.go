@@ -21,6 +21,7 @@ import (
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -74,11 +75,11 @@ func Work() (err error) {
 	if w.shelf, err = ctlsock.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
 		return errors.New("a mapd worker must be started by its supervisor")
 	}
-	page, err := file(pulseFD).mapped()
+	page, err := memfile.File(pulseFD).Mapped()
 	if err != nil {
 		return err
 	}
-	w.pulse = &as[pulse](page)[0]
+	w.pulse = &memfile.As[pulse](page)[0]
 	w.self = message.Mapper{Node: b.Node, Session: w.pulse.session, Listens: peers.Addr().String()}
 	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.Called != "" {
 		w.self.Listens = net.JoinHostPort(b.Called, fmt.Sprint(at.Port))
@@ -184,17 +185,17 @@ func noteOf[T any](l ctlsock.Letter) (note T) {
 
 // inherit goes on with what the worker before has left on the shelf.
 func (w *worker) inherit() {
-	spares := map[uint64]file{}
+	spares := map[uint64]memfile.File{}
 	var claims []*claim
 	for {
 		l, err := w.shelf.Receive()
 		must("receive from the supervisor", err)
-		f := file(append(l.FDs, -1)[0])
+		f := memfile.File(append(l.FDs, -1)[0])
 		switch l.Op {
 		case keptSpares:
 			spares[l.Args[0]] = f
 		case keptMemory:
-			if note := noteOf[memoryNote](l); uint64(f.stat().Size) == note.Size { // or it was being abandoned
+			if note := noteOf[memoryNote](l); uint64(f.Stat().Size) == note.Size { // or it was being abandoned
 				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
 			}
 		case keptClaim:

@@ -1,0 +1,86 @@
+package memfile
+
+import (
+	"fmt"
+	"strconv"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+func must(what string, err error) {
+	if err != nil {
+		panic(fmt.Sprintf("cannot %s: %v", what, err))
+	}
+}
+
+// File is the descriptor of a memory-backed file. Its holes use no memory.
+type File int
+
+// New creates a file that cannot grow.
+func New(name string, size int) (File, error) {
+	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
+	if err != nil {
+		return -1, err
+	}
+	if err = unix.Ftruncate(fd, int64(size)); err == nil {
+		_, err = unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, unix.F_SEAL_GROW)
+	}
+	if err != nil {
+		File(fd).Close()
+	}
+	return File(fd), err
+}
+
+// Close closes the descriptor.
+func (f File) Close() { _ = unix.Close(int(f)) }
+
+// Reopen opens the file again. The new descriptor has its own locks and offset.
+func (f File) Reopen(flags int) (File, error) {
+	fd, err := unix.Open("/proc/self/fd/"+strconv.Itoa(int(f)), flags|unix.O_CLOEXEC, 0)
+	return File(fd), err
+}
+
+// Stat returns the status of the file.
+func (f File) Stat() (s unix.Stat_t) {
+	must("stat a file", unix.Fstat(int(f), &s))
+	return s
+}
+
+// Mapped maps the whole file for reading and writing.
+func (f File) Mapped() ([]byte, error) {
+	return unix.Mmap(int(f), 0, int(f.Stat().Size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+}
+
+// Read fills b from an offset, and returns b.
+func (f File) Read(b []byte, at int) []byte {
+	whole("read pages", unix.Pread, f, b, at)
+	return b
+}
+
+// Write writes b at an offset.
+func (f File) Write(b []byte, at int) { whole("write pages", unix.Pwrite, f, b, at) }
+
+func whole(what string, do func(int, []byte, int64) (int, error), f File, b []byte, at int) {
+	for len(b) > 0 {
+		n, err := do(int(f), b, int64(at))
+		if n == 0 {
+			err = unix.ENXIO
+		}
+		if err != unix.EINTR {
+			must(what, err)
+			b, at = b[n:], at+n
+		}
+	}
+}
+
+// Punch releases the memory of a range, which then reads as zeros.
+func (f File) Punch(at, size int) {
+	must("discard pages", unix.Fallocate(int(f), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(at), int64(size)))
+}
+
+// As returns mapped bytes as a slice of T, which must not contain pointers.
+func As[T any](b []byte) []T {
+	var one T
+	return unsafe.Slice((*T)(unsafe.Pointer(&b[0])), len(b)/int(unsafe.Sizeof(one)))
+}
