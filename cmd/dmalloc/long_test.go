@@ -48,13 +48,16 @@ func TestLongUnmodifiedPrograms(t *testing.T) {
 // Each row of the group mapped gives a number on both sides.
 func TestLongBenchOfPrograms(t *testing.T) {
 	needsPaging(t)
-	for _, name := range []string{"redis-server", "memcached", "python3"} {
+	for _, name := range []string{"redis-server", "memcached", "python3", "sort"} {
 		needsProgram(t, name)
+	}
+	if out, err := exec.Command(systemPath+"/python3", "-c", "import numpy").CombinedOutput(); err != nil {
+		needs(t, fmt.Errorf("cannot import numpy: %w: %s", err, out))
 	}
 	t.Parallel()
 	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
 	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
-	if out, err := cmd.CombinedOutput(); err != nil || strings.Count(string(out), " … ") != 13 {
+	if out, err := cmd.CombinedOutput(); err != nil || strings.Count(string(out), " … ") != 18 {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

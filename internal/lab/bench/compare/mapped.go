@@ -1,6 +1,9 @@
 package compare
 
 import (
+	"fmt"
+
+	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
@@ -20,7 +23,7 @@ const (
 	Second   = "a constant of one second, not measured"
 )
 
-// Peers that run a work of package peer's Programs, or one of the above.
+// Peers that run one of peer.Programs, one of keep.Workloads, or one of the above.
 const (
 	Mapped = "on cluster memory"
 	Plain  = "on its own"
@@ -41,20 +44,32 @@ func mappedRows(bulk uint64) []Row {
 		return r
 	}
 	const held, fault, trip, many = "8 B loads from a resident shared page", "page fault served by the home node", "a loopback round trip in Go", 4096 * page
+	const stream = "one loopback TCP connection, data discarded"
 	size := message.SizeText(bulk)
+	// The paging workloads have their full size if bulk is at least 1 GiB, and shrink with it to a sixteenth of that.
+	scaled := func(full uint64) uint64 { return full * min(max(bulk>>20, 64), 1024) / 1024 }
+	paged := func(name, text, work string, aim float64, size uint64) Row {
+		return row(name, text+", half of the heap paged out", "the same program without dmalloc", Seconds, aim, ours(work, size), plain(work, size))
+	}
+	lines, numbers, entries := scaled(20_000_000), scaled(1_600_000), scaled(1_000_000)
 	return []Row{
 		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300, ours(Held, page), in(peer.RedisVolatile, "read", 8, 64, 64)),
 		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300, ours(Held, page), in(peer.Memcached, "read", 8, 64, 64)),
 		row("held-shm", held, "plain shared memory", PerSecond, 0.98, ours(Held, page), plain(HeldShm, page)),
-		row("fault", fault, trip, Microseconds, 1.8, ours(Fault, many), plain(Trip, many)),
+		row("fault", fault, trip, Microseconds, 2.5, ours(Fault, many), plain(Trip, many)),
 		row("fault-p99", fault, trip, Tail, 4, ours(Fault, many), plain(Trip, many)),
 		row("handover", "page fault on a page written by a third node", trip, Microseconds, 3.5, ours(Handover, many), plain(Trip, many)),
 		row("count-redis", "atomic adds on 16 shared pages, from 3 nodes", "Redis INCR, 3 clients", PerSecond, 2, ours(Count, 16*page), plain(peer.RedisCounts, 0)),
 		row("malloc-redis", "redis-benchmark SET, with the server under dmalloc run", "Redis with its own allocator", PerSecond, 0.95, ours(peer.RedisSets, 0), plain(peer.RedisSets, 0)),
 		row("malloc-python", "JSON encoding and decoding in Python, under dmalloc run", "glibc's malloc", Seconds, 1.1, ours(peer.PythonJSON, 0), plain(peer.PythonJSON, 0)),
 		row("fork-redis", "forking Redis with "+size+" of data, under dmalloc run", "Redis with its own allocator", Seconds, 2, ours(peer.RedisForks, bulk), plain(peer.RedisForks, bulk)),
+		row("keep-miss", "random read of a paged-out heap page", trip, Microseconds, 4, ours(keep.Miss, scaled(128<<20)), plain(Trip, many)),
+		row("keep-scan", "sequential read of "+size+" of heap, half of it paged out", stream, Seconds, 3, ours(keep.Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
+		paged("keep-sort", fmt.Sprintf("GNU sort of %.3g MB of random lines", float64(lines)/1e6), keep.Sort, 8, lines),
+		paged("keep-numpy", "numpy statistics on 8 columns of "+grouped(float64(numbers))+" numbers", keep.Numpy, 1.5, numbers),
+		paged("keep-dict", "a Python dict of "+grouped(float64(entries))+" strings", keep.Dict, 2, entries),
 		row("go-acquire", "remote page reads using Acquire, 0.5 ms added link delay", "plain page faults", PerSecond, 6, ours(Acquire, 512*page), ours(Touch, 512*page)),
 		row("takeover", "program stall when the home node's worker is killed", "a fixed limit of one second", Seconds, 1, ours(Takeover, page), plain(Second, 0)),
-		row("scan", "sequential read of "+size+" of remote shared memory", "one loopback TCP connection, data discarded", Seconds, 2, ours(Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
+		row("scan", "sequential read of "+size+" of remote shared memory", stream, Seconds, 2, ours(Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
@@ -172,6 +173,8 @@ func (t Task) shape() string {
 	switch {
 	case t.Peer == Mapped && slices.Contains(peer.Programs, t.Work):
 		return t.Work + ", " + t.Peer
+	case t.Peer == Mapped && slices.Contains([]string{keep.Sort, keep.Numpy, keep.Dict}, t.Work):
+		return t.Work + ", with --keep at half of the peak heap"
 	case t.Peer == Mapped || t.Peer == Plain:
 		return t.Work
 	}

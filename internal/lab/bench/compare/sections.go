@@ -42,7 +42,7 @@ leader confirms reads with a majority, in batches. [Signed registers](signed.md)
 		`[Heap snapshots](snapshots.md) are compared with restic and borg, which back up the same data to one repository per
 replica.`},
 	{"Programs and shared memory",
-		"malloc-redis malloc-python fork-redis count-redis scan takeover",
+		"malloc-redis malloc-python fork-redis keep-sort keep-numpy keep-dict count-redis scan takeover",
 		`These benchmarks measure [programs](programs.md) that use cluster memory. The cost of individual loads and page faults
 is in the [micro-benchmarks](design/benchmarks.md#shared-memory).`},
 	{"Optional features",
@@ -65,6 +65,17 @@ Dragonboat the same number of groups and the same leaders, and ` + "`writes-raw-
 		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire",
 		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
 of each shared memory region is node 0. See [mapped memory](mapped-memory.md) for the protocol.`},
+	{"Paging",
+		"keep-miss keep-scan",
+		`These benchmarks read a buffer of incompressible data under ` + "`dmalloc run --keep`" + `, and verify what they read. Timing
+starts when the excess has been paged out. ` + "`keep-miss`" + ` uses a 128 MiB buffer, and times only reads of pages that are
+not resident. ` + "`keep-scan`" + ` starts with half of the buffer paged out, and its baseline transfers the size of the whole buffer.
+
+The paging benchmarks of [whole programs](../performance.md#programs-and-shared-memory) first run the program without
+dmalloc, to get its expected output and its peak heap. For Python, the peak heap is the peak resident size without
+mapped files. For sort, it is the input plus 48 bytes per line, or 34 MiB. sort is timed as a whole process, including
+the startup of ` + "`dmalloc run`" + `; the Python programs time themselves, after their imports. A ` + "`--size`" + ` below 1 GiB shrinks all
+five workloads.`},
 	{"Other operations",
 		"file-read-discard picture",
 		"`file-read-discard`" + ` repeats ` + "`file-read`" + ` with a baseline that does not write a file. ` + "`picture`" + ` measures the query behind

@@ -3,12 +3,14 @@ package rig
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/sys/uffd"
@@ -33,8 +35,11 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 		}
 		return peer.RunProgram(ctx, t.Work, cfg, t.Size, c.cfg.Length)
 	}
+	if slices.Contains(keep.Workloads, t.Work) {
+		return c.paging(ctx, t, h)
+	}
 	s := &sharing{Comparison: c, cluster: h}
-	if err := s.possible(); err != nil {
+	if err := c.canMap(); err != nil {
 		return 0, err
 	}
 	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
@@ -60,6 +65,25 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	return float64(r.Value) / r.Took.Seconds(), err
 }
 
+// paging measures one of keep.Workloads.
+func (c *Comparison) paging(ctx context.Context, t compare.Task, h Cluster) (float64, error) {
+	if err := c.canMap(); err != nil {
+		return 0, err
+	}
+	var launch keep.Launcher
+	if t.Peer == compare.Mapped {
+		// The first `dmalloc run` may have to compile the library and start mapd, which must not be timed.
+		if _, err := c.process(ctx, c.dir, nil, "run", "--connect", addresses(h)[0], "--", "true"); err != nil {
+			return 0, err
+		}
+		launch = func(limit uint64) []string {
+			limit = max(limit, 1<<20) // the smallest that --keep accepts
+			return []string{string(c.Program), "run", "--connect", addresses(h)[0], "--keep", fmt.Sprintf("%dKiB", limit>>10), "--"}
+		}
+	}
+	return keep.Run(ctx, t.Work, launch, c.dir, t.Size, c.cfg.Length)
+}
+
 // sharing is a memory with a program on each of three nodes.
 type sharing struct {
 	*Comparison
@@ -67,9 +91,10 @@ type sharing struct {
 	on      [3]*probe.Probe
 }
 
-func (s *sharing) possible() error {
-	if s.cfg.Replicas < len(s.on) {
-		return &peer.Missing{Why: "the shared-memory benchmarks require three nodes; use --replicas 3"}
+// canMap returns a *peer.Missing if the cluster is too small for shared memory and paging, or userfaultfd is unavailable.
+func (c *Comparison) canMap() error {
+	if c.cfg.Replicas < len(sharing{}.on) {
+		return &peer.Missing{Why: "the shared-memory and paging benchmarks require three nodes; use --replicas 3"}
 	}
 	u, err := uffd.New(uffd.OpenDevice)
 	if err != nil {
