@@ -144,6 +144,45 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	return best.Addr, true
 }
 
+// TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an
+// eighth of the extent, but no more than most bytes, which leaves space for the allocation before it to grow as well.
+func (s *Space) TakeWithHeadroom(most uint64) (message.Addr, bool) {
+	e, ok := s.byPages.Max()
+	if !ok {
+		return 0, false
+	}
+	a := e.Addr + message.Addr(min(most, e.Size/8)&^(message.PageSize-1))
+	return a, s.TakeAt(Extent{a, message.PageSize}) == nil
+}
+
+// TakeAvoiding is like Take, but if avoid returns true for the address of the best fit, it takes the last whole pages of
+// that free extent instead of the first.
+func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
+	high := s.high
+	a, ok := s.Take(footprint)
+	if !ok || a%message.PageSize != 0 || !avoid(a) || s.Give(Extent{a, footprint}) != nil {
+		return a, ok
+	}
+	outer, _ := s.Contains(a)
+	if p := outer.pages(); p.Size > 0 && outer.Addr == a {
+		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
+	}
+	s.high = high
+	s.carve(outer, Extent{a, footprint})
+	return a, true
+}
+
+// Resize moves the end of a taken extent. It returns false if the addresses that it would add are not free.
+func (s *Space) Resize(x Extent, size uint64) bool {
+	switch {
+	case size > x.Size:
+		return s.TakeAt(Extent{x.End(), size - x.Size}) == nil
+	case size < x.Size:
+		return s.Give(Extent{x.Addr + message.Addr(size), x.Size - size}) == nil
+	}
+	return true
+}
+
 func first(t ordered.Tree[Extent], least Extent) (e Extent, ok bool) {
 	ordered.AscendFrom(t, least, func(x Extent) bool {
 		e, ok = x, true

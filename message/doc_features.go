@@ -222,6 +222,9 @@
 //	MAPD    value, address                   to any node. The answer is a MapdReport, with the page at address or with the
 //	                                         busiest pages
 //
+// From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
+// allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.
+//
 // Steps from MapJoin on, and RENEW, need a node's certificate where there are certificates.
 //
 // # 22. Signed registers

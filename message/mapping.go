@@ -24,6 +24,35 @@ type Mapping struct {
 	Awaited   []NodeID `json:"awaited,omitempty"` // whose time has run out: their programs may come back, so the mapping stays
 	Units     []Unit   `json:"units,omitempty"`
 	Unlinked  string   `json:"unlinked,omitempty"` // the program that removed the name: the allocation is freed with the mapping
+	File      *File    `json:"file,omitempty"`     // from format 6 on; a mapping that has one outlives its members
+}
+
+// File holds the attributes of a POSIX shared memory object. Its allocation has the same size, but at least one page.
+type File struct {
+	Size     uint64   `json:"size"`
+	Mode     uint32   `json:"mode"`
+	UID      int64    `json:"uid"` // -1: not set
+	GID      int64    `json:"gid"`
+	Creator  uint64   `json:"creator,omitempty"`  // the ID of the request that created it
+	Requests []uint64 `json:"requests,omitempty"` // the IDs of the latest changes, for deduplication
+}
+
+// FileChange is the argument of MapCreate and MapChange. Attributes that are nil keep their values.
+type FileChange struct {
+	Request uint64  `json:"request"` // chosen by the program, and the same when it repeats the request
+	Size    *uint64 `json:"size,omitempty"`
+	AtLeast bool    `json:"at_least,omitempty"` // a larger file keeps its size
+	Mode    *uint32 `json:"mode,omitempty"`
+	UID     *uint32 `json:"uid,omitempty"`
+	GID     *uint32 `json:"gid,omitempty"`
+}
+
+// Attributes returns m.File. An allocation that shm_open did not create has its own size, no owner, and is open to all users.
+func (m *Mapping) Attributes() File {
+	if m.File != nil {
+		return *m.File
+	}
+	return File{Size: m.Size, Mode: 0o666, UID: -1, GID: -1}
 }
 
 // Mapper is the mapd of a node as a member of a mapping. Since, Joined and Left are epochs.
@@ -109,22 +138,26 @@ const (
 	MapReturn            // units are lent no further than Loan
 	MapSave              // Data is written at the offset Size
 	MapExpire            // the time of a member is over
+	MapCreate            // format 6: allocate and map an empty File in the company whose window contains Address
+	MapChange            // format 6: change the File, and resize the allocation in place
 )
 
 // What MAPS asks, in its Value.
 const (
-	MapsList = iota // the mappings from Address on
-	MapsLoad        // Size bytes at Address, however they are lent
-	MapsTerm        // the term of the last leader that the log knows
+	MapsList  = iota // the mappings from Address on
+	MapsLoad         // Size bytes at Address, however they are lent
+	MapsTerm         // the term of the last leader that the log knows
+	MapsFirst        // like MapsList, but only the first mapping
 )
 
 // MapStep is the Data of MAP, for all steps but MapSave.
 type MapStep struct {
-	Member Mapper `json:"member,omitzero"`
-	First  int    `json:"first,omitempty"` // unit
-	End    int    `json:"end,omitempty"`
-	Unit   Unit   `json:"unit,omitzero"`
-	By     string `json:"by,omitempty"`
+	Member Mapper      `json:"member,omitzero"`
+	First  int         `json:"first,omitempty"` // unit
+	End    int         `json:"end,omitempty"`
+	Unit   Unit        `json:"unit,omitzero"`
+	By     string      `json:"by,omitempty"`
+	File   *FileChange `json:"file,omitempty"`
 }
 
 // Renewal is the Data of RENEW.

@@ -89,8 +89,11 @@ func (c *Company) freeable(m *message.Message, off, n uint64) *Result {
 // mapStep is MAP.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
-	if m.Value < message.MapOpen || m.Value > message.MapExpire || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
+	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < withFiles || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
 		return *wrong("MAP at %s has step %d, which there is not, or data that cannot be read", m.Address, m.Value)
+	}
+	if m.Value > message.MapExpire {
+		return c.fileStep(e, m, s)
 	}
 	old, refused := c.mappingFor(e, m, s)
 	if refused != nil {
@@ -114,6 +117,10 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if m.Value != message.MapOpen && m.Value != message.MapAccept && !x.Attended() {
 		c.endMapping(e, x)
 	}
+	return mappingResult(x)
+}
+
+func mappingResult(x *message.Mapping) Result {
 	return Result{Address: x.Address, Size: x.Size, Token: x.Token, Length: x.Epoch, Value: uint64(x.Home)}
 }
 
@@ -184,9 +191,9 @@ func (c *Company) save(x *message.Mapping, m *message.Message) Result {
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
-// endMapping ends a mapping without members, unless one may come back, or it has to remember lost pages.
+// endMapping ends a mapping without members, unless one may come back, or it has to remember lost pages or a File.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
-	if len(x.Awaited) > 0 || len(grant.Unsaved(x)) > 0 && x.Unlinked == "" {
+	if len(x.Awaited) > 0 || (len(grant.Unsaved(x)) > 0 || x.File != nil) && x.Unlinked == "" {
 		return
 	}
 	if x.Unlinked == "" {
@@ -212,7 +219,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	default:
 		all, size := []json.RawMessage{}, 0
 		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
-			if size > message.MaxData-maxMapping {
+			if size > message.MaxData-maxMapping || size > 0 && m.Value == message.MapsFirst {
 				a.Value = uint64(x.Address)
 				return false
 			}

@@ -69,7 +69,7 @@ var decisions = map[message.Op]struct {
 	message.PLEDGE:   {never, sometimes},
 	message.FULFIL:   {sometimes, never},
 	message.PAGEOUT:  {never, never},
-	message.MAP:      {sometimes, never}, // to join, expire or return
+	message.MAP:      {sometimes, sometimes}, // to join, expire or return; to create or change a File
 	message.TAG:      {never, never},
 	message.REAP:     {never, never},
 }

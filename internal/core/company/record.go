@@ -163,7 +163,7 @@ func (c *Company) remove(r record) {
 
 // take finds addresses for a size that fits.
 func (c *Company) take(size uint64) (message.Addr, bool) {
-	a, ok := c.space.Take(block.Footprint(size))
+	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
 	if plantedOverlap && ok {
 		_ = c.space.Give(block.Extent{Addr: a + message.Addr(block.Footprint(size))/2&^(message.Alignment-1), Size: block.Footprint(size) / 2 &^ (message.Alignment - 1)})
 	}

@@ -14,6 +14,7 @@ const (
 	Latest    = 6 // that this program can keep
 	withNames = 5
 	withTags  = 6
+	withFiles = 6
 )
 
 // lacks refuses what the cluster's format does not have (DIRECTORY13).
@@ -26,6 +27,11 @@ func lacks(d *message.Directory, what string, needs int) company.Result {
 
 // HasTags reports whether the cluster ties names to allocations with tags.
 func HasTags(d *message.Directory) bool { return d.Format() >= withTags }
+
+// CanStoreFiles returns an error if the cluster's data format cannot store the size, mode and owner of shared memory objects.
+func CanStoreFiles(d *message.Directory) error {
+	return errorOf(lacks(d, "resizing shared memory", withFiles))
+}
 
 // CanRestore refuses a snapshot from a newer format, whose state the older programs that may open this cluster cannot read.
 func CanRestore(d *message.Directory, r message.SnapshotRecord) error {

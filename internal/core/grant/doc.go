@@ -17,6 +17,7 @@
 //	GRANT6  A page without a valid copy goes on from a spare or from the log only if no absent member can have newer
 //	        bytes. Otherwise it is lost, until the member is back or somebody accepts.
 //	GRANT7  Messages and steps of another epoch count for nothing.
+//	GRANT8  A resize starts a new epoch. The units that it removes, shortens or regroups are not lent at that moment.
 //
 // The caller keeps two promises. Within an epoch, messages from one node to another arrive in order, and none arrives behind
 // a lost one. A Holder is frozen before the log takes its node for absent.

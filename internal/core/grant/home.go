@@ -79,7 +79,7 @@ func NewHome(m message.Mapping, before *Home, out Sender, log Log) *Home {
 		locked: make([]bool, len(m.Units)), stamp: firstStamp(m.Epoch), jobs: map[int]*job{}}
 	knows := before != nil && before.m.HomeSince == m.HomeSince
 	for i := range h.pages {
-		h.pages[i].written = m.Units[h.unit(i)].Loan == message.LentToWrite && (!knows || before.pages[i].written)
+		h.pages[i].written = m.Units[h.unit(i)].Loan == message.LentToWrite && (!knows || i >= len(before.pages) || before.pages[i].written)
 	}
 	for i, x := range m.Members {
 		if x.Left == 0 {

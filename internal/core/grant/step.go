@@ -43,7 +43,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 		m.Epoch++
 		x.Left, m.Awaited = m.Epoch, append(slices.Clip(m.Awaited), x.Node)
 	case step == message.MapClose:
-		m.Awaited = nil
+		m.Awaited, m.File = nil, nil
 	case step == message.MapAccept:
 		m.Epoch++
 		forgetAbsent(&m, m.Epoch)
@@ -64,7 +64,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 func join(m *message.Mapping, who message.Mapper) *message.Error {
 	x := m.Member(who.Node)
 	switch {
-	case m.Epoch >= MaxEpoch-2*message.MaxMappers:
+	case Exhausted(m):
 		return message.Errorf(message.OutOfMemory, "nodes have joined the memory at %s too often; end its programs, and unmap it", m.Address)
 	case x == nil && len(m.Members) == message.MaxMappers:
 		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them", len(m.Members), m.Address)
@@ -133,7 +133,7 @@ func forgetAbsent(m *message.Mapping, epoch uint64) {
 // Orphan is a mapping in a company that has lost the end of its log. Programs may have written any page, so all are lost.
 func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m := Open(old.Address, old.Size, token, old.Home)
-	m.Epoch, m.Dead, m.Unlinked = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked
+	m.Epoch, m.Dead, m.Unlinked, m.File = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked, old.File
 	lend(m, message.MapStep{End: len(m.Units), Unit: message.Unit{Loan: message.LentToWrite}})
 	return m
 }
@@ -145,6 +145,9 @@ func Check(m *message.Mapping) error {
 	}
 	if _, units := m.UnitsOf(m.Address, m.Size); units != len(m.Units) {
 		return errors.New("the number of units does not match the size")
+	}
+	if m.File != nil && m.Size != max(m.File.Size, message.PageSize) {
+		return errors.New("the size of the file does not match the allocation")
 	}
 	return nil
 }

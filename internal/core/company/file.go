@@ -1,0 +1,86 @@
+package company
+
+import (
+	"dmalloc/block"
+	"dmalloc/internal/core/grant"
+	"dmalloc/message"
+)
+
+// withFiles is the first format in which a mapping can be a POSIX shared memory object (message.File). Such an object is
+// resized in place, so it is created with free addresses after it, and other allocations use those addresses last.
+const withFiles = 6
+
+// followsFile reports whether a is the first page after a File.
+func (c *Company) followsFile(a message.Addr) bool {
+	x := c.Mapping(a - message.PageSize)
+	return x != nil && x.File != nil
+}
+
+// fileStep applies MapCreate and MapChange.
+func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Result {
+	if s.File == nil || s.Member.Node >= message.MaxNodes {
+		return *wrong("MAP at %s lacks the attributes of the shared memory object, or names an invalid node", m.Address)
+	}
+	if m.Value == message.MapChange {
+		return c.changeFile(e, m, s)
+	}
+	if c.maps.Len() >= message.MaxMappings {
+		return refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len())
+	}
+	if !c.fits(e, message.PageSize) {
+		return c.noRoom(e, message.PageSize)
+	}
+	a, ok := c.space.TakeWithHeadroom(c.cfg.Capacity)
+	if !ok {
+		return c.noRoom(e, message.PageSize)
+	}
+	c.keep(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
+	return c.storeFile(e, m, grant.Create(a, e.index, s.Member.Node, *s.File))
+}
+
+func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Result {
+	old, refused := c.mappingFor(e, m, s)
+	if refused != nil {
+		return *refused
+	}
+	x, recall := grant.Change(old, *s.File)
+	if x == old {
+		return mappingResult(x)
+	}
+	off, from, to := c.off(x.Address), old.Attributes().Size, x.File.Size
+	before, after, kept := block.Footprint(old.Size), block.Footprint(x.Size), min(from, to)
+	switch next, _ := c.space.Contains(x.Address + message.Addr(before)); {
+	case grant.Exhausted(old):
+		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`", x.Address, x.Address)
+	case after > before && !c.fits(e, after-before):
+		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
+			x.Address, message.SizeText(after-before), c.cfg.ID, message.SizeText(c.room(e.format)))
+	case after > before+next.Size&^inPage:
+		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s to %s: the next allocation limits it to %s; copy it to a new object",
+			x.Address, message.SizeText(to), message.SizeText(before+next.Size&^inPage))
+	}
+	last := min(kept, old.Size-1) // leases and transactions on the last page depend on the size
+	if refused := c.unleased(&message.Message{Op: m.Op}, off+last, old.Size-last); refused != nil {
+		return *refused
+	}
+	if refused := c.lent(m.Op, off+recall, old.Size-recall, message.NotLent); refused != nil {
+		return *refused
+	}
+	if from != to {
+		c.pages.Zero(off+kept, before-kept)
+	}
+	r, _ := c.holder(x.Address)
+	if !c.space.Resize(c.extentOf(r), after) {
+		c.broken("COMPANY1: cannot resize %s", c.extentOf(r))
+	}
+	r.size, c.used, c.charged = x.Size, c.used-r.size+x.Size, c.charged-before+after
+	c.records.ReplaceOrInsert(r)
+	return c.storeFile(e, m, x)
+}
+
+func (c *Company) storeFile(e *entry, m *message.Message, x *message.Mapping) Result {
+	e.Mapped = true
+	c.maps.ReplaceOrInsert(x)
+	c.did(e, m, x.Address, x.Size)
+	return mappingResult(x)
+}
