@@ -7,6 +7,53 @@
 pthread_mutex_t views_lock = PTHREAD_MUTEX_INITIALIZER;
 struct view *_Atomic views;
 
+/* A guard is the range of a read-only view. Guards are reused but never freed, so mprotect can search them without a lock. */
+static struct guard {
+	_Atomic uintptr_t start, end; /* end is 0 in an unused guard */
+	struct guard *next;
+} *_Atomic guards;
+
+sigset_t lock_views(void) {
+	sigset_t all, before;
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	pthread_mutex_lock(&views_lock);
+	return before;
+}
+
+void unlock_views(const sigset_t *signals) {
+	pthread_mutex_unlock(&views_lock);
+	pthread_sigmask(SIG_SETMASK, signals, NULL);
+}
+
+static struct guard *unused_guard(void) {
+	struct guard *g = guards;
+	while (g && g->end)
+		g = g->next;
+	if (!g && (g = __libc_calloc(1, sizeof *g))) {
+		g->next = guards;
+		guards = g;
+	}
+	return g;
+}
+
+bool view_is_read_only(const void *p, size_t size) {
+	for (struct guard *g = guards; g && size > 0; g = g->next)
+		if ((uintptr_t)p < g->end && g->start < (uintptr_t)p + size)
+			return true;
+	return false;
+}
+
+void view_trim(struct view *v, char *start, char *end) {
+	v->offset += (size_t)(start - v->start);
+	v->length = (size_t)(end - start);
+	v->start = start;
+	if (v->guard) {
+		v->guard->start = (uintptr_t)start;
+		v->guard->end = (uintptr_t)end;
+	}
+}
+
 int view_open(struct view *v, const char *name, size_t size, int flags) {
 	int fd;
 	struct call c = {.ask = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}}, .data = name, .take = &fd};
@@ -35,12 +82,11 @@ static void forget(struct view *v) {
 
 /* watch has mapd serve the faults of a view. Only then may the program touch it. */
 static int watch(struct view *v) {
-	size_t size = v->length < v->size - v->offset ? v->length : v->size - v->offset;
 	madvise(v->start, v->length, MADV_DONTDUMP);
 	madvise(v->start, v->length, MADV_NOHUGEPAGE);
 	if (ioctl(v->uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v->start, v->length}, .mode = ALL_FAULTS}))
 		return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
-	if (door_call(&(struct call){.ask = {WATCH, 0, {v->address, v->claim, v->offset, size, (uintptr_t)v->start}}, .give = &v->uffd}))
+	if (door_call(&(struct call){.ask = {WATCH, 0, {v->address, v->claim, v->offset, v->length, (uintptr_t)v->start}}, .give = &v->uffd}))
 		return -1;
 	return mprotect(v->start, v->length, v->prot);
 }
@@ -73,10 +119,11 @@ static int attach(struct view *v, int fd, int place) {
 
 int view_map(struct view *v, int fd, int place) {
 	struct view *kept = __libc_malloc(sizeof *kept);
-	if (!kept || attach(v, fd, place)) {
+	if (!kept || (v->read_only && !(v->guard = unused_guard())) || attach(v, fd, place)) {
 		__libc_free(kept);
 		return -1;
 	}
+	view_trim(v, v->start, v->start + v->length);
 	v->next = views;
 	*kept = *v;
 	views = kept;
@@ -96,6 +143,8 @@ void view_drop(struct view *v) {
 	for (struct view *before = views; before; before = before->next)
 		if (before->next == v)
 			before->next = v->next;
+	if (v->guard)
+		v->guard->end = 0;
 	forget(v);
 	__libc_free(v);
 }

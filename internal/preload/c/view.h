@@ -2,6 +2,13 @@
 #pragma once
 #include "door.h"
 
+#include <signal.h>
+
+/* Requests for POSIX shared memory, with the numbers of package ctlsock. */
+enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE };
+enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER };
+enum { READ_ONLY = 128 };
+
 struct view {
 	uint64_t address, token, size, claim; /* as mapd answers OPEN */
 	char *start;
@@ -11,15 +18,23 @@ struct view {
 	ino_t inode; /* of that, for the program may close it and use its number again */
 	void *file;  /* where pages are copied: a mapping that keeps the claim */
 	int opens;   /* by dm_open; 0: it was made by mmap */
+	bool read_only;      /* its descriptor was opened with O_RDONLY */
+	struct guard *guard; /* and this has its range */
 	struct view *next;
 };
 
 extern pthread_mutex_t views_lock;
 extern struct view *_Atomic views;
 
+/* lock_views blocks signals and takes views_lock, so that a signal handler can fork or unmap. It returns the previous mask. */
+sigset_t lock_views(void);
+void unlock_views(const sigset_t *signals);
+
 int view_open(struct view *v, const char *name, size_t size, int flags); /* returns the memory's file */
-int view_map(struct view *v, int fd, int place);                         /* view_map, view_at and view_drop need the lock */
+int view_map(struct view *v, int fd, int place);                         /* view_map, view_at, view_trim and view_drop need the lock */
 struct view *view_at(const void *p, size_t size);
+void view_trim(struct view *v, char *start, char *end);
+bool view_is_read_only(const void *p, size_t size); /* takes no lock */
 void view_drop(struct view *v);
 int view_unlink(const char *name, int flags);
 void views_in_child(void), holds_in_child(void);

@@ -39,15 +39,35 @@ const (
 	Fetch             // behind Heap: chunk. Answers its bytes
 )
 
+// Requests for POSIX shared memory objects use the numbers 17 to 31. Those from ChangeFile on start with the object's address
+// and token. A request ID is a random number that stays the same when the request is resent.
+const (
+	OpenFile   = iota + 17 // mode, uid, gid, flags, request ID; data: the name. Returns 1 if it created the object, then mode, uid, gid, and a handle
+	FindFile               // data: the name. Returns address, token, the worker's pid, and the owner's uid or -1
+	UnlinkFile             // the first three results of FindFile; data: the name
+	ChangeFile             // …, one of the Set constants, its value, request ID
+	ReadFile               // …, offset, size. Returns how many bytes exist, and size bytes of data
+	WriteFile              // …, offset, request ID; data: the bytes
+)
+
+// The attributes that ChangeFile can set.
+const (
+	SetSize = iota
+	SetMinimumSize
+	SetMode
+	SetOwner // the uid in the upper 32 bits and the gid in the lower; all ones leaves either unchanged
+)
+
 // Flags of requests.
 const (
 	Write    = 1 << iota
 	Copy     // Hold: the program has no userfaultfd
 	Create   // Open: make the memory if it is not there
 	Only     // Open: and refuse if it is
-	Handle   // Open: the file stands for the memory, but can neither be read nor mapped
+	Handle   // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
 	Nameless // Open: make a memory that ends with its last program
 	POSIX    // Open, Unlink: the name is one of shm_open
+	ReadOnly // Open, OpenFile: mark the handle as opened with O_RDONLY
 )
 
 const (
@@ -73,10 +93,21 @@ var errnos = map[message.Code]unix.Errno{
 	message.Forbidden: unix.EACCES, message.Fenced: unix.ESTALE, message.Lost: unix.EOWNERDEAD, message.Unavailable: unix.EHOSTUNREACH,
 }
 
+// WithErrno is an error for which C programs need another errno than that of its code.
+type WithErrno struct {
+	Err   error
+	Errno unix.Errno
+}
+
+func (e WithErrno) Error() string { return e.Err.Error() }
+func (e WithErrno) Unwrap() error { return e.Err }
+
 // Refusal is the answer that carries an error. Its first argument is an errno.
 func Refusal(err error) Letter {
 	code := message.CodeOf(err)
-	return Letter{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(errnos[code], unix.EIO))}, Data: []byte(err.Error())}
+	var chosen WithErrno
+	errors.As(err, &chosen)
+	return Letter{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(chosen.Errno, errnos[code], unix.EIO))}, Data: []byte(err.Error())}
 }
 
 // Close closes the letter's descriptor.

@@ -13,20 +13,24 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
 
 const (
-	maxClaims  = 4096 // on one memory
-	scanBegins = 16   // pages that a program touches in order before the next ones are fetched ahead
-	scanAhead  = 4 * grant.MaxRun
+	maxClaims   = 4096 // on one memory
+	sweptClaims = 64   // in use, that one routine sweep tests
+	scanBegins  = 16   // pages that a program touches in order before the next ones are fetched ahead
+	scanAhead   = 4 * grant.MaxRun
 )
 
 type claimNote struct {
 	ID     uint64 // the byte of the file that is locked: MAPD3
 	Memory message.Addr
 	Pid    int
+	Handle bool // the lock is on the memory's inode file instead
+	Inode  bool // this is not a claim: the note carries the inode file to the next worker
 
 	Start        uint64 // where the program has mapped pages
 	First, Pages int    // and which; none without a userfaultfd
@@ -54,22 +58,27 @@ func (c *claim) wake() {
 	}
 }
 
-// claim opens the memory's file for a program.
-func (m *memory) claim(pid int, handle bool) (a ctlsock.Letter, err error) {
+// claim opens the memory's pages for a program, or with the flag Handle, its inode file.
+func (m *memory) claim(pid int, flags uint64) (a ctlsock.Letter, err error) {
 	if len(m.claims) >= maxClaims {
-		if m.sweep(); len(m.claims) >= maxClaims {
-			return a, message.Errorf(message.OutOfMemory, "the memory at %s is already open %d times on this node, which is the limit; close some of the handles", m.Address, maxClaims)
+		if m.sweep(maxClaims); len(m.claims) >= maxClaims {
+			err = message.Errorf(message.OutOfMemory, "the memory at %s is already open or mapped %d times on this node, which is the limit; close or unmap some of these", m.Address, maxClaims)
+			if flags&ctlsock.Handle != 0 {
+				err = ctlsock.WithErrno{Err: err, Errno: unix.EMFILE}
+			}
+			return a, err
 		}
 	}
-	flags := unix.O_RDWR
-	if handle {
-		flags = unix.O_WRONLY | unix.O_APPEND // and the file cannot grow
+	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid, Handle: flags&ctlsock.Handle != 0}}
+	var f memfile.File
+	if c.Handle {
+		f, err = m.openHandle(flags&ctlsock.ReadOnly != 0)
+	} else {
+		f, err = m.pages.Reopen(unix.O_RDWR)
 	}
-	f, err := m.pages.Reopen(flags)
 	if err != nil {
 		return a, err
 	}
-	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid}}
 	if err := ctlsock.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
 		f.Close()
 		return a, err
@@ -89,6 +98,10 @@ func (m *memory) note(c *claim) {
 
 // adopt begins to serve a claim. Faults that a worker before has read come again when their threads are woken.
 func (m *memory) adopt(c *claim) {
+	if c.Inode {
+		m.inode = memfile.File(c.uffd)
+		return
+	}
 	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
 		return
 	}
@@ -112,11 +125,18 @@ func (m *memory) adopt(c *claim) {
 	}()
 }
 
-// sweep dismisses the claims of programs that have ended, or have closed the memory.
-func (m *memory) sweep() {
+// sweep dismisses the claims of programs that have ended, or have closed the memory. It tests them in random order, and
+// stops after it has found a number of them in use, because the kernel searches all locks of the file for each test.
+func (m *memory) sweep(inUse int) {
 	for _, c := range m.claims {
-		if !ctlsock.Locked(int(m.pages), c.ID) {
+		file := m.pages
+		if c.Handle {
+			file = m.inode
+		}
+		if !ctlsock.Locked(int(file), c.ID) {
 			m.dismiss(c)
+		} else if inUse--; inUse == 0 {
+			return
 		}
 	}
 }
@@ -132,7 +152,7 @@ func (m *memory) dismiss(c *claim) {
 }
 
 func (m *memory) programs() (all []message.Program) {
-	m.sweep()
+	m.sweep(sweptClaims)
 	for _, c := range m.claims {
 		all = append(all, message.Program{Node: m.w.self.Node, Pid: c.Pid})
 	}
@@ -147,6 +167,10 @@ func (m *memory) programs() (all []message.Program) {
 // fault answers a thread, at once or when its page has come.
 func (m *memory) fault(c *claim, f uffd.Fault) {
 	page := c.First + int((f.Address-c.Start)/pageSize)
+	if !m.has(page) { // truncated since the fault; when the thread retries, the kernel raises SIGBUS
+		c.wake()
+		return
+	}
 	if page != c.next && page != c.next-1 { // the latter writes what it has just read
 		c.streak = 0
 	}
@@ -178,6 +202,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		case err == nil:
 			m.allow(c, first)
 			u.arrived(began)
+		case !m.has(page):
+			c.wake()
 		case n == 1:
 			m.poison(c, page, err)
 		}

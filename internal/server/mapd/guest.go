@@ -51,15 +51,24 @@ func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 	switch {
 	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
-	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink:
+	case q.Op == ctlsock.ReadFile || q.Op == ctlsock.WriteFile || q.Op == ctlsock.ChangeFile:
+		return g.file(q)
+	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
 		ctx, cancel := context.WithTimeout(context.Background(), askTime)
 		defer cancel()
 		h, err := g.w.cluster.client(ctx)
 		if err != nil {
 			return a, err
 		}
-		if q.Op == ctlsock.Unlink {
+		switch q.Op {
+		case ctlsock.Unlink:
 			return a, g.unlink(ctx, h, nameOf(*q))
+		case ctlsock.OpenFile:
+			return g.openFile(ctx, h, q)
+		case ctlsock.FindFile:
+			return g.findFile(ctx, h, posixName(q.Data))
+		case ctlsock.UnlinkFile:
+			return a, g.unlinkFile(ctx, h, q)
 		}
 		return g.open(ctx, h, *q)
 	case q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put && g.put == nil:
@@ -81,13 +90,17 @@ func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 // shared answers the requests about a shared memory.
 func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
 	var c *claim
+	var size uint64
 	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
 	m := r.m
-	if m == nil || !m.do(func() { c = m.claims[q.Args[1]] }) || c == nil {
+	if m == nil || !m.do(func() { c, size = m.claims[q.Args[1]], m.Size }) || c == nil {
 		return nil, gone(message.Addr(q.Args[0]))
 	}
-	if r.size == 0 || r.offset >= m.Size || r.size > m.Size-r.offset {
-		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d are out of bounds: the memory at %s has %d bytes", r.size, r.offset, m.Address, m.Size)
+	if q.Op == ctlsock.Watch || q.Op == ctlsock.Fence || q.Op == ctlsock.Accept { // a mapping may extend past the end, and the memory may grow into it
+		size = math.MaxInt64
+	}
+	if r.size == 0 || r.offset >= size || r.size > size-r.offset {
+		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d are out of bounds: the memory at %s has %d bytes", r.size, r.offset, m.Address, size)
 	}
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
@@ -229,7 +242,7 @@ func (r request) sleep(value uint32, ms int64) error {
 
 // until waits for something that needs an answer of the company's leader.
 func (r request) until(most time.Duration, so func() bool) error {
-	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(pollTime) {
 		if !r.m.do(func() { is = so() }) {
 			return gone(r.m.Address)
 		}

@@ -142,7 +142,9 @@ func (m *memory) enter(v *message.Mapping) bool {
 	if clear(m.lost); v.Home == m.w.self.Node {
 		m.home = grant.NewHome(*v, before, m, m)
 	}
+	m.resize(v)
 	m.holder.Enter(v)
+	m.publish()
 	return true
 }
 
@@ -167,7 +169,8 @@ func (m *memory) tick(late bool) time.Duration {
 		m.close("its node stopped before it could save the memory")
 		return math.MaxInt64
 	}
-	if m.sweep(); len(m.claims) > 0 && !m.w.leaving.Load() {
+	m.checkInode()
+	if m.sweep(sweptClaims); len(m.claims) > 0 && !m.w.leaving.Load() {
 		m.used = time.Now()
 	}
 	for _, l := range m.links {

@@ -20,11 +20,24 @@ const pageSize = message.PageSize
 
 type memoryNote struct {
 	Address     message.Addr
-	Size, Token uint64
+	Size, Token uint64 // Size is the length of the pages file: that of the allocation, or 0 for an empty File
 	Name        string
+	Exact       uint64 // the size that fstat reports
+	Slot        uint64 // 0 or 1: see resize
 }
 
-func (n memoryNote) count() int { return int((n.Size + pageSize - 1) / pageSize) }
+// count is the number of pages in the allocation.
+func (n memoryNote) count() int { return max(1, int((n.Size+pageSize-1)/pageSize)) }
+
+// has reports whether programs can access a page.
+func (n memoryNote) has(page int) bool { return uint64(page)*pageSize < n.Size }
+
+// The spares file is sparse. It has a page with the standing, then the table, then the spares, each with space for the largest
+// possible memory, so that a resize moves nothing.
+const (
+	maxPages     = message.WindowSize / pageSize
+	sparesOffset = pageSize + 8*maxPages
+)
 
 // standing is what outlives a worker of its membership.
 type standing struct {
@@ -36,9 +49,9 @@ type standing struct {
 type memory struct {
 	memoryNote
 	w      *worker
-	pages  memfile.File // programs map it
-	spares memfile.File // the spares, then a page with standing, then the table
-	mapped []byte
+	pages  memfile.File    // programs map it
+	spares memfile.File    // see sparesOffset
+	mapped []byte          // the standing and the table
 	ctx    context.Context // ends with the memory
 	end    context.CancelFunc
 
@@ -51,7 +64,8 @@ type memory struct {
 	unsent  []*link
 	buffer  []byte
 	claims  map[uint64]*claim
-	used    time.Time // when it last had a program
+	inode   memfile.File // the file behind handles; -1 until the first is opened
+	used    time.Time    // when it last had a program
 	shedAt  time.Time
 	waiters []*waiter
 	holds   []*hold
@@ -65,11 +79,11 @@ type memory struct {
 
 // makeMemory makes the files of a mapping that this node has just joined.
 func makeMemory(w *worker, note memoryNote) (*memory, error) {
-	pages, err := memfile.New(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size)) // the C library reads the name
+	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size), 0)
 	if err != nil {
 		return nil, err
 	}
-	spares, err := memfile.New("dmalloc-spares", (note.count()+1)*pageSize+8*note.count())
+	spares, err := memfile.New("dmalloc-spares", sparesOffset+message.WindowSize)
 	if err != nil {
 		pages.Close()
 		return nil, err
@@ -80,22 +94,33 @@ func makeMemory(w *worker, note memoryNote) (*memory, error) {
 		spares.Close()
 		return nil, err
 	}
-	w.keep(keptSpares, uint64(note.Address), true, int(spares))
-	w.keep(keptMemory, uint64(note.Address), note, int(pages))
+	m.keepNote(note)
 	return m, nil
 }
 
 func newMemory(w *worker, note memoryNote, pages, spares memfile.File) (m *memory, err error) {
-	m = &memory{memoryNote: note, w: w, pages: pages, spares: spares, used: time.Now(),
+	m = &memory{memoryNote: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
 		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, uses: map[int]*use{}}
-	if m.mapped, err = spares.Mapped(); err != nil {
+	if err := m.mapTable(note.count()); err != nil {
 		return nil, err
 	}
-	rest := m.mapped[m.count()*pageSize:]
-	m.standing, m.table = &memfile.As[standing](rest)[0], memfile.As[grant.Entry](rest[pageSize:])
-	m.holder = grant.NewHolder(w.self.Node, m.table, m, m)
+	m.dropNote(1 - note.Slot) // left over if the previous worker died during a resize
 	m.ctx, m.end = context.WithCancel(context.Background())
 	return m, nil
+}
+
+// mapTable maps the standing and a table of n pages, and starts a holder that continues from the table.
+func (m *memory) mapTable(n int) error {
+	mapped, err := unix.Mmap(int(m.spares), 0, pageSize+8*n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	if m.mapped != nil {
+		_ = unix.Munmap(m.mapped)
+	}
+	m.mapped, m.standing, m.table = mapped, &memfile.As[standing](mapped)[0], memfile.As[grant.Entry](mapped[pageSize:])
+	m.holder = grant.NewHolder(m.w.self.Node, m.table, m, m)
+	return nil
 }
 
 // do runs f and all that follows from it on this node. False means that the memory has ended.
@@ -165,13 +190,19 @@ func (m *memory) handled(x grant.Message) {
 // clip leaves out what lies behind the end of the memory.
 func (m *memory) clip(b []byte, first int) []byte { return b[:min(len(b), int(m.Size)-first*pageSize)] }
 
-func (m *memory) spare(first, n int) []byte { return m.mapped[first*pageSize:][:n*pageSize] }
+// scratch returns a buffer of n pages, which is valid until the next call.
+func (m *memory) scratch(n int) []byte {
+	m.buffer = slices.Grow(m.buffer[:0], n*pageSize)[:n*pageSize]
+	return m.buffer
+}
 
 // Fill and the next are for grant.Memory.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 func (m *memory) Punch(first, n int)          { m.pages.Punch(first*pageSize, n*pageSize) }
-func (m *memory) Unstow(first, n int)         { m.Fill(first, m.spare(first, n)) }
-func (m *memory) Forget(first, n int)         { m.spares.Punch(first*pageSize, n*pageSize) }
+func (m *memory) Unstow(first, n int) {
+	m.Fill(first, m.spares.Read(m.scratch(n), sparesOffset+first*pageSize))
+}
+func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSize, n*pageSize) }
 
 func (m *memory) Protect(first, n int) {
 	for _, c := range m.claims {
@@ -182,14 +213,14 @@ func (m *memory) Protect(first, n int) {
 }
 
 func (m *memory) Read(first, n int) []byte {
-	m.buffer = slices.Grow(m.buffer[:0], n*pageSize)[:n*pageSize]
-	m.pages.Read(m.clip(m.buffer, first), first*pageSize)
-	return m.buffer
+	b := m.scratch(n)
+	clear(b[len(m.pages.Read(m.clip(b, first), first*pageSize)):])
+	return b
 }
 
 func (m *memory) Stow(first, n int) []byte {
 	b := m.Read(first, n)
-	m.spares.Write(b, first*pageSize)
+	m.spares.Write(b, sparesOffset+first*pageSize)
 	return b
 }
 
@@ -204,8 +235,8 @@ func (m *memory) close(why string) {
 		c.wake()
 		m.dismiss(c)
 	}
-	m.w.keep(keptMemory, uint64(m.Address), nil)
-	m.w.keep(keptSpares, uint64(m.Address), nil)
+	m.dropNote(m.Slot)
+	m.closeInode()
 	m.w.links.give(m.links)
 	m.end()
 	m.holder, _ = nil, unix.Munmap(m.mapped)

@@ -15,11 +15,22 @@ import (
 	"dmalloc/message"
 )
 
-// nameOf is the cluster's name for what a request names. shm_open allows more names than the cluster does: these keep what
-// they can, and a hash tells them apart.
+// pollTime is how often a request looks for a change that needs a round trip to the company's leader.
+const pollTime = time.Millisecond
+
+// nameOf returns the cluster name in an Open or Unlink request.
 func nameOf(q ctlsock.Letter) string {
-	name := string(q.Data)
-	if q.Args[3]&ctlsock.POSIX == 0 || name == "" || message.CheckName(name) == nil {
+	if q.Args[3]&ctlsock.POSIX == 0 {
+		return string(q.Data)
+	}
+	return posixName(q.Data)
+}
+
+// posixName returns the cluster name for a name of shm_open. A name that the cluster does not allow keeps its valid characters,
+// and gets a hash that makes it unique.
+func posixName(text []byte) string {
+	name := string(text)
+	if name == "" || message.CheckName(name) == nil {
 		return name
 	}
 	plain := strings.Map(func(r rune) rune {
@@ -28,7 +39,7 @@ func nameOf(q ctlsock.Letter) string {
 		}
 		return '_'
 	}, name)
-	sum := sha256.Sum256(q.Data)
+	sum := sha256.Sum256(text)
 	return fmt.Sprintf("shm-%.40s-%x", plain, sum[:8])
 }
 
@@ -51,28 +62,40 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a c
 	default:
 		note.Address, err = h.Named(ctx, note.Name)
 	}
-	for err == nil && len(a.FDs) == 0 {
-		var m *memory
-		if m, err = g.w.join(ctx, h, note); m != nil {
-			m.do(func() {
-				switch {
-				case note.Token != 0 && note.Token != m.Token:
-					err = gone(m.Address)
-				case note.Size > m.Size:
-					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
-				case !m.leaving:
-					a, err = m.claim(g.pid, flags&ctlsock.Handle != 0)
-				}
-			})
-		}
-		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, 2*time.Millisecond) {
-			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", note.Address)
-		}
+	if err == nil {
+		a, _, err = g.attach(ctx, h, note, flags)
 	}
 	if err == nil && flags&ctlsock.Nameless != 0 {
 		_, err = h.MapStep(ctx, &message.Mapping{Address: note.Address}, message.MapUnlink, message.MapStep{By: g.String()})
 	}
 	return a, err
+}
+
+// attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
+func (g *guest) attach(ctx context.Context, h *client.Heap, note memoryNote, flags uint64) (a ctlsock.Letter, f message.File, err error) {
+	for err == nil && len(a.FDs) == 0 {
+		var m *memory
+		if m, err = g.w.join(ctx, h, note); m != nil {
+			m.do(func() {
+				switch m.expire(); {
+				case note.Token != 0 && note.Token != m.Token:
+					err = gone(m.Address)
+				case note.Size > m.Size:
+					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
+				case m.leaving:
+				case flags&ctlsock.Handle == 0:
+					a, err = m.claim(g.pid, flags)
+				case m.until != 0 && m.view != nil:
+					f = m.view.Attributes()
+					a, err = m.claim(g.pid, flags)
+				}
+			})
+		}
+		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, pollTime) {
+			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", note.Address)
+		}
+	}
+	return a, f, err
 }
 
 // join makes this node a member of a mapping, unless it is one. Nil without an error means that somebody else is at it.
@@ -104,7 +127,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *
 	if err != nil {
 		return nil, err
 	}
-	note.Size, note.Token = x.Size, x.Token
+	note.Size, note.Exact, note.Token = x.Size, x.Size, x.Token
 	return makeMemory(w, note)
 }
 

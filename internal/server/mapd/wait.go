@@ -63,6 +63,10 @@ func (m *memory) serve() { m.waiters = slices.DeleteFunc(m.waiters, m.try) }
 
 // try says whether a waiter has its answer.
 func (m *memory) try(w *waiter) bool {
+	if !m.has(w.first + w.n - 1) {
+		w.then(message.Errorf(message.OutOfBounds, "the memory at %s was truncated to %d bytes during the request", m.Address, m.Exact))
+		return true
+	}
 	if w.hold != nil && !slices.Contains(m.holds, w.hold) {
 		w.done, w.hold.n, m.holds = 0, 0, append(m.holds, w.hold)
 	}
@@ -147,7 +151,8 @@ func (m *memory) flush(f *flush) {
 }
 
 func (m *memory) askFlush(id uint64, f *flush) {
-	m.holder.Tell(grant.Message{Kind: grant.Flush, First: f.first, Pages: f.n, Write: f.drop, Stamp: id})
+	first := min(f.first, m.count()-1) // the memory may have shrunk
+	m.holder.Tell(grant.Message{Kind: grant.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
 }
 
 func (m *memory) flushed(id uint64, lost bool) {

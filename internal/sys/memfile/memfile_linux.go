@@ -18,13 +18,16 @@ func must(what string, err error) {
 type File int
 
 // New creates a file that cannot grow.
-func New(name string, size int) (File, error) {
+func New(name string, size int) (File, error) { return NewSealed(name, size, unix.F_SEAL_GROW) }
+
+// NewSealed creates a file with the given seals, which may be none.
+func NewSealed(name string, size, seals int) (File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		return -1, err
 	}
 	if err = unix.Ftruncate(fd, int64(size)); err == nil {
-		_, err = unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, unix.F_SEAL_GROW)
+		_, err = unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals)
 	}
 	if err != nil {
 		File(fd).Close()
@@ -46,6 +49,9 @@ func (f File) Stat() (s unix.Stat_t) {
 	must("stat a file", unix.Fstat(int(f), &s))
 	return s
 }
+
+// Resize sets the size of the file.
+func (f File) Resize(size int) { must("resize a file", unix.Ftruncate(int(f), int64(size))) }
 
 // Mapped maps the whole file for reading and writing.
 func (f File) Mapped() ([]byte, error) {

@@ -1,0 +1,147 @@
+/* Checks POSIX shared memory within one machine. It prints each failed check, and then "done". The kernel's own shared memory passes too. */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define CHECK(condition) ((condition) ? 0 : printf("line %d: %s (errno %d)\n", __LINE__, #condition, errno))
+#define FAILS(call, error) CHECK((long)(call) == -1 && errno == error)
+#define RW (PROT_READ | PROT_WRITE)
+
+enum { PAGE = 4096, NOBODY = 65534 };
+
+static char name[32];
+static sigjmp_buf touch;
+
+static void caught(int signal) { siglongjmp(touch, signal); }
+
+/* load returns a byte, or the negated number of the signal that reading it raises. */
+static int load(const volatile char *p) {
+	int signal = sigsetjmp(touch, 1);
+	return signal ? -signal : *p;
+}
+
+static struct stat status(int fd) {
+	struct stat s = {.st_size = -1};
+	fstat(fd, &s);
+	return s;
+}
+
+static int create(mode_t mode) {
+	shm_unlink(name);
+	int fd = shm_open(name, O_RDWR | O_CREAT | O_EXCL, mode);
+	CHECK(fd >= 0);
+	return fd;
+}
+
+static void names(void) {
+	int lowest = dup(0);
+	close(lowest);
+	umask(027);
+	int fd = create(0666);
+	struct stat s = status(fd);
+	CHECK(fd == lowest && fcntl(fd, F_GETFD) == FD_CLOEXEC);
+	CHECK(s.st_size == 0 && s.st_mode == (S_IFREG | 0640) && s.st_uid == geteuid() && s.st_gid == getegid());
+	FAILS(shm_open(name, O_RDWR | O_CREAT | O_EXCL, 0600), EEXIST);
+	CHECK(status(shm_open(name, O_RDWR | O_CREAT, 0600)).st_ino == s.st_ino);
+	CHECK(shm_unlink(name) == 0);
+	FAILS(shm_unlink(name), ENOENT);
+	FAILS(shm_open(name, O_RDWR, 0), ENOENT);
+	CHECK(ftruncate(fd, 10) == 0 && status(create(0600)).st_size == 0 && status(fd).st_size == 10);
+}
+
+static void sizes(void) {
+	int fd = create(0600), copy = dup(fd), other = shm_open(name, O_RDONLY, 0);
+	char *p = mmap(NULL, 3 * PAGE, RW, MAP_SHARED, fd, 0);
+	CHECK(load(p) == -SIGBUS);
+	CHECK(ftruncate(fd, 100) == 0 && status(copy).st_size == 100 && status(other).st_size == 100);
+	memset(p, 1, 100);
+	CHECK(load(p + PAGE) == -SIGBUS);
+	CHECK(posix_fallocate(fd, PAGE, 2 * PAGE) == 0 && fallocate(fd, 0, 0, 1) == 0 && status(fd).st_size == 3 * PAGE);
+	CHECK(load(p + 99) == 1 && load(p + 100) == 0 && load(p + 2 * PAGE) == 0);
+	p[2 * PAGE] = 2;
+	CHECK(ftruncate(fd, 50) == 0 && load(p + 2 * PAGE) == -SIGBUS);
+	CHECK(ftruncate(fd, 4 * PAGE) == 0 && load(p + 49) == 1 && load(p + 50) == 0 && load(p + 2 * PAGE) == 0);
+	p = mremap(p, 3 * PAGE, 4 * PAGE, MREMAP_MAYMOVE);
+	CHECK(load(p) == 1 && load(p + 3 * PAGE) == 0);
+	FAILS(ftruncate(fd, -1), EINVAL);
+	CHECK(status(shm_open(name, O_RDWR | O_TRUNC, 0)).st_size == 0 && load(p) == -SIGBUS);
+	CHECK(ftruncate(fd, 1) == 0 && load(p) == 0);
+}
+
+static void transfers(void) {
+	int fd = create(0600), copy = dup(fd);
+	char b[16] = "";
+	CHECK(read(fd, b, 1) == 0);
+	CHECK(write(fd, "abc", 3) == 3 && writev(copy, (struct iovec[]){{"de", 2}, {"f", 1}}, 2) == 3 && lseek(fd, 0, SEEK_CUR) == 6);
+	CHECK(lseek(fd, -5, SEEK_END) == 1 && readv(fd, (struct iovec[]){{b, 2}, {b + 2, 9}}, 2) == 5 && strcmp(b, "bcdef") == 0);
+	CHECK(lseek(fd, 0, SEEK_CUR) == 6 && lseek(fd, 2, SEEK_DATA) == 2 && lseek(fd, 2, SEEK_HOLE) == 6);
+	CHECK(pwritev(fd, &(struct iovec){"xy", 2}, 1, PAGE - 1) == 2 && status(fd).st_size == PAGE + 1);
+	char *p = mmap(NULL, PAGE + 1, RW, MAP_SHARED, fd, 0);
+	CHECK(p[0] == 'a' && p[6] == 0 && p[PAGE] == 'y');
+	p[1] = 'B';
+	CHECK(pread(fd, b, 2, 0) == 2 && memcmp(b, "aB", 2) == 0 && preadv(fd, &(struct iovec){b, 9}, 1, PAGE) == 1 && *b == 'y');
+	CHECK(pwrite(fd, p, 2, 2) == 2 && memcmp(p, "aBaB", 4) == 0);
+
+	FILE *f = fdopen(shm_open(name, O_RDWR, 0), "a+");
+	CHECK(fputs("end", f) >= 0 && fseek(f, PAGE, SEEK_SET) == 0 && fgets(b, sizeof b, f) && strcmp(b, "yend") == 0);
+	CHECK(status(fileno(f)).st_size == PAGE + 4 && fclose(f) == 0);
+
+	size_t size = (5 << 20) + 3; /* needs several requests, and changes the size of the mapping's units */
+	char *out = malloc(size), *in = malloc(size);
+	for (size_t i = 0; i < size; i++)
+		out[i] = (char)(i % 251);
+	CHECK(pwrite(fd, out, size, 7) == (ssize_t)size && pread(fd, in, size, 7) == (ssize_t)size && memcmp(in, out, size) == 0 && p[1] == 'B');
+}
+
+static void protection(void) {
+	int fd = create(0600), reader = shm_open(name, O_RDONLY, 0), exit_status;
+	char b;
+	CHECK(pwrite(fd, "s", 1, PAGE) == 1);
+	FAILS(write(reader, "x", 1), EBADF);
+	FAILS(ftruncate(reader, 0), EINVAL);
+	FAILS(mmap(NULL, PAGE, RW, MAP_SHARED, reader, 0), EACCES);
+	FAILS(mmap(NULL, PAGE, PROT_READ, MAP_SHARED, reader, 1), EINVAL);
+	char *shared = mmap(NULL, PAGE, PROT_READ, MAP_SHARED, reader, PAGE), *own = mmap(NULL, 2 * PAGE, RW, MAP_PRIVATE, reader, PAGE);
+	FAILS(mprotect(shared, PAGE, RW), EACCES);
+	CHECK(own[0]++ == 's' && shared[0] == 's' && load(own + PAGE) == -SIGBUS);
+	if (fork() == 0)
+		_exit(mprotect(shared, PAGE, RW) == 0 || shared[0] != 's' || own[0] != 't' || pread(reader, &b, 1, PAGE) != 1);
+	CHECK(wait(&exit_status) > 0 && exit_status == 0);
+	CHECK(mmap(shared, PAGE, PROT_READ, MAP_SHARED | MAP_FIXED, fd, 0) == shared && mprotect(shared, PAGE, RW) == 0);
+}
+
+static void permissions(void) {
+	int fd = create(0400), root = geteuid() == 0;
+	CHECK(ftruncate(fd, 1) == 0 && fchmod(fd, 0444) == 0);
+	CHECK(!root || seteuid(NOBODY) == 0);
+	FAILS(shm_open(name, O_RDWR, 0), EACCES);
+	FAILS(shm_open(name, O_RDONLY | O_TRUNC, 0), EACCES);
+	CHECK(status(shm_open(name, O_RDONLY, 0)).st_size == 1);
+	if (root) {
+		FAILS(shm_unlink(name), EACCES);
+		CHECK(seteuid(0) == 0 && fchown(fd, NOBODY, -1) == 0 && seteuid(NOBODY) == 0);
+	}
+	CHECK(shm_unlink(name) == 0);
+}
+
+int main(void) {
+	setlinebuf(stdout);
+	signal(SIGBUS, caught);
+	sprintf(name, "/dmalloc-test-%d", getpid());
+	names();
+	sizes();
+	transfers();
+	protection();
+	permissions();
+	puts("done");
+}

@@ -1,0 +1,66 @@
+/* The calls that change the size, mode or owner of a shared memory object. */
+#include "shm.h"
+
+FIND_ORIGINAL(ftruncate)
+FIND_ORIGINAL(fallocate)
+FIND_ORIGINAL(posix_fallocate)
+FIND_ORIGINAL(fchmod)
+FIND_ORIGINAL(fchown)
+
+int change_file(const struct handle *h, int what, uint64_t value) {
+	if (door_call(&(struct call){.ask = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
+		return 0;
+	if (errno == ENOMEM)
+		errno = ENOSPC;
+	return -1;
+}
+
+/* resize returns 1 if fd is not a descriptor of shm_open. */
+static int resize(int fd, off_t size, bool at_least) {
+	struct handle h;
+	if (!is_handle(fd, &h))
+		return format5_first_size(fd, size);
+	if (h.read_only) {
+		errno = at_least ? EBADF : EINVAL;
+		return -1;
+	}
+	int result = change_file(&h, at_least ? SET_MINIMUM_SIZE : SET_SIZE, (uint64_t)size);
+	return report(result && errno == ENOTSUP ? format5_resize(&h, size, at_least) : result);
+}
+
+/* reserve is like resize. It leaves invalid ranges to the kernel, which rejects them. */
+static int reserve(int fd, off_t offset, off_t size) {
+	off_t end;
+	return offset < 0 || size <= 0 || __builtin_add_overflow(offset, size, &end) ? 1 : resize(fd, end, true);
+}
+
+PUBLIC int ftruncate(int fd, off_t size) {
+	int result = size < 0 ? 1 : resize(fd, size, false);
+	return result == 1 ? ORIGINAL(ftruncate)(fd, size) : result;
+}
+
+PUBLIC int posix_fallocate(int fd, off_t offset, off_t size) {
+	int result = reserve(fd, offset, size);
+	return result == 1 ? ORIGINAL(posix_fallocate)(fd, offset, size) : result ? errno : 0;
+}
+
+PUBLIC int fallocate(int fd, int mode, off_t offset, off_t size) {
+	struct handle h;
+	if (mode != 0 && is_handle(fd, &h))
+		return report(fail(EOPNOTSUPP, "cannot use fallocate with mode %#x on cluster shared memory: only mode 0 is supported; use ftruncate, or write zeros", mode));
+	int result = mode == 0 ? reserve(fd, offset, size) : 1;
+	return result == 1 ? ORIGINAL(fallocate)(fd, mode, offset, size) : result;
+}
+
+/* publish makes a change cluster-wide, after the kernel has permitted it on the handle. In data format 5 it stays local. */
+static int publish(int fd, int what, uint64_t value) {
+	struct handle h;
+	return !is_handle(fd, &h) || change_file(&h, what, value) == 0 || errno == ENOTSUP ? 0 : report(-1);
+}
+
+PUBLIC int fchmod(int fd, mode_t mode) { return ORIGINAL(fchmod)(fd, mode) ?: publish(fd, SET_MODE, mode); }
+PUBLIC int fchown(int fd, uid_t uid, gid_t gid) { return ORIGINAL(fchown)(fd, uid, gid) ?: publish(fd, SET_OWNER, (uint64_t)uid << 32 | gid); }
+
+PUBLIC int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
+PUBLIC int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallocate(fd, offset, size); }
+PUBLIC int fallocate64(int fd, int mode, off64_t offset, off64_t size) { return fallocate(fd, mode, offset, size); }

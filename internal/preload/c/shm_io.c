@@ -1,0 +1,174 @@
+/* read, write and their variants. Each calls libc first, and looks at the descriptor only after the error that the kernel returns for
+ * a handle. Other descriptors therefore need no extra system call, and the calls remain cancellation points. No lock is taken. */
+#undef _FORTIFY_SOURCE
+#include "shm.h"
+
+#include <sys/uio.h>
+
+FIND_ORIGINAL(read)
+FIND_ORIGINAL(write)
+FIND_ORIGINAL(pread)
+FIND_ORIGINAL(pwrite)
+FIND_ORIGINAL(readv)
+FIND_ORIGINAL(writev)
+FIND_ORIGINAL(preadv)
+FIND_ORIGINAL(pwritev)
+FIND_ORIGINAL(preadv2)
+FIND_ORIGINAL(pwritev2)
+FIND_ORIGINAL(lseek)
+FIND_ORIGINAL(fdopen)
+
+#define MAX_TRANSFER ((size_t)1 << 20) /* as in package mapd */
+#define CURRENT ((off_t)-1)            /* as an offset: use and advance that of the descriptor */
+
+static size_t least(size_t a, size_t b) { return a < b ? a : b; }
+
+ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset) {
+	struct stat s;
+	size_t done = 0;
+	if (fstat(h->fd, &s) == 0) /* mapd replies with as many bytes as were requested */
+		size = s.st_size > offset ? least(size, (size_t)(s.st_size - offset)) : 0;
+	while (done < size) {
+		size_t n = least(size - done, MAX_TRANSFER);
+		struct call c = {.ask = {READ_FILE, 0, {h->address, h->token, (uint64_t)offset + done, n}}, .into = (char *)into + done, .room = n};
+		if (door_call(&c))
+			return done ? (ssize_t)done : -1;
+		done += c.answer.args[0];
+		if (c.answer.args[0] < n)
+			break;
+	}
+	return (ssize_t)done;
+}
+
+ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t offset) {
+	size_t done = 0;
+	if (size > MAX_TRANSFER) /* one resize instead of many; if it fails, the loop writes as much as fits */
+		change_file(h, SET_MINIMUM_SIZE, (uint64_t)offset + size);
+	for (size_t n; (n = least(size - done, MAX_TRANSFER)) > 0; done += n) {
+		struct call c = {.ask = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, new_request_id()}}, .data = (const char *)from + done};
+		if (door_call(&c)) {
+			errno = errno == ENOMEM ? ENOSPC : errno;
+			return done ? (ssize_t)done : -1;
+		}
+	}
+	return (ssize_t)done;
+}
+
+static off_t seek(int fd, off_t offset, int whence) { return syscall(SYS_lseek, fd, offset, whence); }
+
+/* transfer reads or writes a handle. It advances the descriptor's offset first, which the kernel does atomically, so that threads and
+ * processes that share the descriptor get separate ranges. It then gives back what it has not used. */
+static ssize_t transfer(const struct handle *h, bool writing, const struct iovec *parts, int count, off_t offset, bool append) {
+	struct stat s;
+	if (writing && h->read_only) {
+		errno = EBADF;
+		return -1;
+	}
+	size_t size = 0, done = 0;
+	for (int i = 0; i < count; i++)
+		size += parts[i].iov_len;
+	bool current = offset == CURRENT;
+	off_t position = seek(h->fd, 0, SEEK_CUR);
+	if (fstat(h->fd, &s))
+		return -1;
+	if (current && !writing)
+		size = s.st_size > position ? least(size, (size_t)(s.st_size - position)) : 0;
+	if (writing && (append || fcntl(h->fd, F_GETFL) & O_APPEND))
+		offset = current ? seek(h->fd, s.st_size, SEEK_SET) : s.st_size;
+	if (current && (offset = seek(h->fd, (off_t)size, SEEK_CUR) - (off_t)size) < 0)
+		return -1;
+	ssize_t n = 0;
+	for (int i = 0; i < count && done < size; i++) {
+		size_t wanted = least(parts[i].iov_len, size - done);
+		n = writing ? write_file(h, parts[i].iov_base, wanted, offset + (off_t)done) : read_file(h, parts[i].iov_base, wanted, offset + (off_t)done);
+		done += n > 0 ? (size_t)n : 0;
+		if ((size_t)n != wanted)
+			break;
+	}
+	if (current && done < size)
+		seek(h->fd, -(off_t)(size - done), SEEK_CUR);
+	return done == 0 && n < 0 ? report(-1) : (ssize_t)done;
+}
+
+/* after_read and after_write take libc's result, and do the work if libc failed because the descriptor is a handle. */
+static ssize_t after_read(ssize_t result, int fd, const struct iovec *parts, int count, off_t offset) {
+	struct handle h;
+	return result < 0 && errno == EBADF && is_handle(fd, &h) ? transfer(&h, false, parts, count, offset, false) : result;
+}
+
+static ssize_t after_write(ssize_t result, int fd, const struct iovec *parts, int count, off_t offset, bool append) {
+	struct handle h;
+	return result < 0 && errno == EPERM && is_handle(fd, &h) ? transfer(&h, true, parts, count, offset, append) : result;
+}
+
+#define ONE(p, size) &(struct iovec){(void *)(p), size}, 1
+
+PUBLIC ssize_t read(int fd, void *p, size_t size) { return after_read(ORIGINAL(read)(fd, p, size), fd, ONE(p, size), CURRENT); }
+PUBLIC ssize_t pread(int fd, void *p, size_t size, off_t at) { return after_read(ORIGINAL(pread)(fd, p, size, at), fd, ONE(p, size), at); }
+PUBLIC ssize_t readv(int fd, const struct iovec *v, int n) { return after_read(ORIGINAL(readv)(fd, v, n), fd, v, n, CURRENT); }
+PUBLIC ssize_t preadv(int fd, const struct iovec *v, int n, off_t at) { return after_read(ORIGINAL(preadv)(fd, v, n, at), fd, v, n, at); }
+PUBLIC ssize_t preadv2(int fd, const struct iovec *v, int n, off_t at, int flags) { return after_read(ORIGINAL(preadv2)(fd, v, n, at, flags), fd, v, n, at); }
+
+PUBLIC ssize_t write(int fd, const void *p, size_t size) { return after_write(ORIGINAL(write)(fd, p, size), fd, ONE(p, size), CURRENT, false); }
+PUBLIC ssize_t pwrite(int fd, const void *p, size_t size, off_t at) { return after_write(ORIGINAL(pwrite)(fd, p, size, at), fd, ONE(p, size), at, false); }
+PUBLIC ssize_t writev(int fd, const struct iovec *v, int n) { return after_write(ORIGINAL(writev)(fd, v, n), fd, v, n, CURRENT, false); }
+PUBLIC ssize_t pwritev(int fd, const struct iovec *v, int n, off_t at) { return after_write(ORIGINAL(pwritev)(fd, v, n, at), fd, v, n, at, false); }
+PUBLIC ssize_t pwritev2(int fd, const struct iovec *v, int n, off_t at, int flags) {
+	return after_write(ORIGINAL(pwritev2)(fd, v, n, at, flags), fd, v, n, at, flags & RWF_APPEND);
+}
+
+/* The kernel sees a handle as one hole, so programs that skip holes would skip all the data. */
+PUBLIC off_t lseek(int fd, off_t offset, int whence) {
+	struct handle h;
+	struct stat s;
+	if ((whence == SEEK_DATA || whence == SEEK_HOLE) && is_handle(fd, &h) && fstat(fd, &s) == 0 && offset >= 0 && offset < s.st_size)
+		return seek(fd, whence == SEEK_DATA ? offset : s.st_size, SEEK_SET);
+	return ORIGINAL(lseek)(fd, offset, whence);
+}
+
+static ssize_t stream_read(void *fd, char *p, size_t size) { return read((int)(intptr_t)fd, p, size); }
+static int stream_close(void *fd) { return close((int)(intptr_t)fd); }
+static int stream_seek(void *fd, off64_t *offset, int whence) { return (*offset = lseek((int)(intptr_t)fd, *offset, whence)) < 0 ? -1 : 0; }
+
+static ssize_t stream_write(void *fd, const char *p, size_t size) {
+	ssize_t n = write((int)(intptr_t)fd, p, size);
+	return n < 0 ? 0 : n;
+}
+
+/* libc's own streams do not call the functions above. */
+PUBLIC FILE *fdopen(int fd, const char *mode) {
+	struct handle h;
+	if (!is_handle(fd, &h))
+		return ORIGINAL(fdopen)(fd, mode);
+	if (h.read_only && (*mode != 'r' || strchr(mode, '+'))) {
+		errno = EINVAL;
+		return NULL;
+	}
+	if (*mode == 'a')
+		fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_APPEND);
+	FILE *f = fopencookie((void *)(intptr_t)fd, mode, (cookie_io_functions_t){stream_read, stream_write, stream_seek, stream_close});
+	if (f)
+		f->_fileno = fd;
+	return f;
+}
+
+PUBLIC ssize_t pread64(int fd, void *p, size_t size, off64_t at) { return pread(fd, p, size, at); }
+PUBLIC ssize_t pwrite64(int fd, const void *p, size_t size, off64_t at) { return pwrite(fd, p, size, at); }
+PUBLIC ssize_t preadv64(int fd, const struct iovec *v, int n, off64_t at) { return preadv(fd, v, n, at); }
+PUBLIC ssize_t pwritev64(int fd, const struct iovec *v, int n, off64_t at) { return pwritev(fd, v, n, at); }
+PUBLIC ssize_t preadv64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) { return preadv2(fd, v, n, at, flags); }
+PUBLIC ssize_t pwritev64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) { return pwritev2(fd, v, n, at, flags); }
+PUBLIC off64_t lseek64(int fd, off64_t offset, int whence) { return lseek(fd, offset, whence); }
+
+/* Programs that are built with _FORTIFY_SOURCE call these. */
+_Noreturn void __chk_fail(void);
+
+static size_t checked(size_t size, size_t room) {
+	if (size > room)
+		__chk_fail();
+	return size;
+}
+
+PUBLIC ssize_t __read_chk(int fd, void *p, size_t size, size_t room) { return read(fd, p, checked(size, room)); }
+PUBLIC ssize_t __pread_chk(int fd, void *p, size_t size, off_t at, size_t room) { return pread(fd, p, checked(size, room), at); }
+PUBLIC ssize_t __pread64_chk(int fd, void *p, size_t size, off64_t at, size_t room) { return pread(fd, p, checked(size, room), at); }

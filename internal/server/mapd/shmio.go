@@ -1,0 +1,140 @@
+//go:build linux
+
+package mapd
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/message"
+)
+
+// This file implements ftruncate, fchmod, fchown, read and write for the descriptors of shm_open.
+
+const (
+	maxTransfer = 1 << 20     // bytes in one ReadFile or WriteFile
+	changeTime  = time.Minute // for a resize, which may first have to save all modified pages
+)
+
+// file answers ChangeFile, ReadFile and WriteFile.
+func (g *guest) file(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
+	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0]))}
+	if r.m == nil || r.m.Token != q.Args[1] {
+		return a, gone(message.Addr(q.Args[0]))
+	}
+	if q.Op == ctlsock.ChangeFile {
+		return a, r.change(fileChange(q.Args[2], q.Args[3], q.Args[4]))
+	}
+	if r.offset, r.size = q.Args[2], q.Args[3]; q.Op == ctlsock.WriteFile {
+		r.size = uint64(len(q.Data))
+	}
+	if r.size == 0 || r.size > maxTransfer || r.offset > math.MaxInt64 {
+		return a, message.Errorf(message.InvalidArgument, "cannot transfer %d bytes at offset %d: a request carries 1 to %d bytes", r.size, r.offset, maxTransfer)
+	}
+	if q.Op == ctlsock.WriteFile {
+		return a, r.write(q.Data, q.Args[3])
+	}
+	a.Data = make([]byte, r.size)
+	a.Args[0], err = r.read(a.Data)
+	return a, err
+}
+
+func fileChange(what, value, id uint64) message.FileChange {
+	c, low, high := message.FileChange{Request: id}, uint32(value), uint32(value>>32)
+	switch what {
+	case ctlsock.SetSize, ctlsock.SetMinimumSize:
+		c.Size, c.AtLeast = &value, what == ctlsock.SetMinimumSize
+	case ctlsock.SetMode:
+		c.Mode = &low
+	case ctlsock.SetOwner:
+		if high != math.MaxUint32 {
+			c.UID = &high
+		}
+		if low != math.MaxUint32 {
+			c.GID = &low
+		}
+	}
+	return c
+}
+
+// change logs a change, and waits until every member has applied it: an epoch begins only after all of them have entered it.
+func (r request) change(c message.FileChange) error {
+	m := r.m
+	ctx, cancel := context.WithTimeout(m.ctx, changeTime)
+	defer cancel()
+	h, err := r.w.cluster.client(ctx)
+	if err == nil {
+		err = needsFiles(ctx, h, r.w.cluster.dir.Load())
+	}
+	if err != nil {
+		return err
+	}
+	x, err := h.MapStep(ctx, &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
+	if err != nil {
+		return err
+	}
+	return r.until(askTime, func() bool { return m.epoch >= x.Epoch && m.holder.Begun() })
+}
+
+// exactSize returns the size of the object, once the node's lease guarantees that it is current.
+func (r request) exactSize() (size uint64, err error) {
+	err = r.until(askTime, func() bool {
+		r.m.expire()
+		size = r.m.Exact
+		return r.m.until != 0
+	})
+	return size, err
+}
+
+// transfer calls f while the node has all pages of the request. It returns false if the object no longer contains the range.
+func (r request) transfer(write bool, f func()) (done bool, err error) {
+	m := r.m
+	r.first = int(r.offset / pageSize)
+	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
+	h := &hold{first: r.first, write: write, growing: true}
+	defer m.do(func() { m.release(func(x *hold) bool { return x == h }) })
+	err = r.pages(&waiter{write: write, hold: h}, nil, func(finish func(error)) {
+		if r.offset+r.size > m.Exact {
+			finish(message.Errorf(message.OutOfBounds, "the memory at %s was truncated", m.Address))
+			return
+		}
+		f()
+		finish(nil)
+	})
+	if message.CodeOf(err) == message.OutOfBounds {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// read fills b as far as the object has bytes, and returns their number.
+func (r request) read(b []byte) (uint64, error) {
+	for {
+		size, err := r.exactSize()
+		if err != nil || r.offset >= size {
+			return 0, err
+		}
+		r.size = min(uint64(len(b)), size-r.offset)
+		if done, err := r.transfer(false, func() { r.m.pages.Read(b[:r.size], int(r.offset)) }); done || err != nil {
+			return r.size, err
+		}
+	}
+}
+
+// write grows the object if necessary, and stores b.
+func (r request) write(b []byte, id uint64) error {
+	for end := r.offset + r.size; ; id++ { // another program may truncate the object between the two steps
+		size, err := r.exactSize()
+		if err == nil && size < end {
+			err = r.change(fileChange(ctlsock.SetMinimumSize, end, id))
+		}
+		if err != nil {
+			return err
+		}
+		if done, err := r.transfer(true, func() { r.m.pages.Write(b, int(r.offset)) }); done || err != nil {
+			return err
+		}
+	}
+}
