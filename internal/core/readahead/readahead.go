@@ -1,0 +1,98 @@
+package readahead
+
+import (
+	"iter"
+	"slices"
+)
+
+const (
+	maxScans    = 16
+	maxRecent   = 8
+	firstWindow = 4
+	growth      = 4
+	patience    = 2 // stray faults for each page of its window, after which a scan has ended
+	slack       = 8 // strides by which a scan may have passed its last window, over pages that were resident
+)
+
+// Plan is a run of pages to prefetch. They may be outside the caller's address range.
+type Plan struct {
+	First, Stride, Count int
+	Trigger              int // the page that is omitted
+}
+
+// Pages returns the pages of the plan, in the order in which the program will need them.
+func (p Plan) Pages() iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i := range p.Count {
+			if page := p.First + i*p.Stride; page != p.Trigger && !yield(page) {
+				return
+			}
+		}
+	}
+}
+
+type scan struct {
+	stride, window int
+	trigger, next  int // next is the first page that has not been requested
+	expires        int // the count of stray faults at which it is forgotten
+}
+
+// Tracker follows the scans of one program. The zero value is ready to use.
+type Tracker struct {
+	scans  []scan // the most recently used comes last
+	recent []int  // stray faults, which belong to no scan
+	strays int
+}
+
+// Miss records a fault, and returns the pages to prefetch. The caller does not report faults on pages that are already being fetched.
+func (t *Tracker) Miss(page, maxWindow int) Plan {
+	s, found := t.continued(page)
+	if !found {
+		if s.stride = t.stride(page); s.stride == 0 {
+			t.recent, t.strays = push(t.recent, page, maxRecent), t.strays+1
+			return Plan{}
+		}
+	}
+	s.window = min(max(s.window*growth, firstWindow), maxWindow)
+	p := Plan{First: s.next, Stride: s.stride, Count: s.window}
+	if !found || page != s.trigger {
+		p.First, p.Count = page+s.stride, 2*s.window
+	}
+	s.next = p.First + p.Count*s.stride
+	s.trigger = s.next - s.window*s.stride
+	p.Trigger, s.expires = s.trigger, t.strays+patience*s.window
+	t.scans = push(t.scans, s, maxScans)
+	return p
+}
+
+// continued removes and returns the scan that a fault continues: READAHEAD1.
+func (t *Tracker) continued(page int) (scan, bool) {
+	t.scans = slices.DeleteFunc(t.scans, func(s scan) bool { return t.strays > s.expires })
+	for i, s := range t.scans {
+		if past := page - s.next; page == s.trigger || past%s.stride == 0 && uint(past/s.stride) <= slack {
+			t.scans = slices.Delete(t.scans, i, i+1)
+			return s, true
+		}
+	}
+	return scan{}, false
+}
+
+// stride returns the stride of a scan that begins with recent faults and reaches page, or 0. Two adjacent pages make a scan, as
+// do three at equal distances.
+func (t *Tracker) stride(page int) int {
+	for i, before := range slices.Backward(t.recent) {
+		if d := page - before; d == 1 || d == -1 || d != 0 && slices.Contains(t.recent[:i], before-d) {
+			t.recent = slices.Delete(t.recent, i, i+1)
+			return d
+		}
+	}
+	return 0
+}
+
+// push appends x, and drops the oldest element of a full list.
+func push[T any](list []T, x T, most int) []T {
+	if len(list) == most {
+		list = slices.Delete(list, 0, 1)
+	}
+	return append(list, x)
+}
