@@ -61,10 +61,3 @@ func TestLongBenchOfPrograms(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
-
-// in is the same cluster for a subtest.
-func (h hosting) in(t *testing.T) hosting {
-	l := *h.live
-	l.t, h.live = t, &l
-	return h
-}

@@ -73,6 +73,12 @@ func compiled(t *testing.T, name string) string {
 		files, _ := filepath.Glob(library + "/*.c")
 		// Without PIE, the sanitizer starts however far the kernel spreads addresses.
 		args = append(append(args, files...), "-g", "-no-pie", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
+	} else if name == "habits" {
+		plugins := filepath.Join(filepath.Dir(binary), "plugins")
+		args = append(args, "-Wl,-rpath,"+plugins+",--enable-new-dtags")
+		if said, err := exec.Command("sh", "-c", `mkdir -p "$0" && cc -shared -xc -o "$0/plugin.so" /dev/null`, plugins).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, said)
+		}
 	} else if name == "hand" {
 		so, err := exec.Command("env", libraryCache(), binary, "preload").CombinedOutput()
 		if err != nil {
@@ -110,6 +116,13 @@ func host(t *testing.T, args ...string) hosting {
 	d, err := c.Directory(t.Context())
 	h.check(err)
 	h.heap, h.cluster = c.Heap, d.Settings.Cluster
+	return h
+}
+
+// in is the same cluster for a subtest.
+func (h hosting) in(t *testing.T) hosting {
+	l := *h.live
+	l.t, h.live = t, &l
 	return h
 }
 

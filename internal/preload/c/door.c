@@ -3,14 +3,13 @@
 #include <dirent.h>
 #include <limits.h>
 #include <stdarg.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
 enum { HIGH = 900 }; /* shells use and close low descriptors */
 
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
-static int anchor = -1; /* leads to the socket after the program has given up root */
-static ino_t anchored;
 static __thread char why[448];
 
 int fail(int error, const char *format, ...) {
@@ -44,7 +43,10 @@ void shut(int fd) {
 }
 
 int high(int fd) {
+	struct rlimit most;
 	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
+	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0)
+		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
 	if (moved < 0)
 		return fd;
 	shut(fd);
@@ -98,33 +100,32 @@ int door_find(void) {
 	if (strlen(path) >= sizeof address.sun_path)
 		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set XDG_RUNTIME_DIR to a shorter path");
 	strcpy(address.sun_path, path);
-	struct stat s;
-	if (geteuid() == 0 && fstat(anchor = high(open(path, O_PATH | O_CLOEXEC)), &s) == 0)
-		anchored = s.st_ino;
 	return 0;
 }
 
-int door_anchor(void) {
-	struct stat s;
-	return fstat(anchor, &s) == 0 && S_ISSOCK(s.st_mode) && s.st_ino == anchored ? anchor : -1;
-}
-
 /* Calls to mapd are plain system calls: a thread must not be cancelled inside malloc, mmap or fork. */
-static bool connected(int fd, const struct sockaddr_un *to) { return TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, to, sizeof *to)) == 0; }
-
-int door_dial(int flags) {
+int door_connect(int flags) {
 	if (door_find())
 		return -1;
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
-	if (fd >= 0 && connected(fd, &address))
-		return fd;
-	int error = errno;
-	struct sockaddr_un other = {.sun_family = AF_UNIX};
-	sprintf(other.sun_path, "/proc/thread-self/fd/%d", door_anchor());
-	if (fd >= 0 && connected(fd, &other))
+	if (fd >= 0 && TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, &address, sizeof address)) == 0)
 		return fd;
 	shut(fd);
-	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(error));
+	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(errno));
+}
+
+/* After chroot or setuid the socket's path is out of reach, but the line still works. */
+int door_dial(int flags) {
+	int fd = door_connect(flags), pair[2];
+	if (fd >= 0 || own_fd(LINE) < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0, pair))
+		return fd;
+	if (line_send(CONNECT, 0, pair[1]) == 0)
+		fd = pair[0];
+	else
+		shut(pair[0]);
+	shut(pair[1]);
+	errno = ECONNREFUSED;
+	return fd;
 }
 
 union rights {
@@ -132,7 +133,7 @@ union rights {
 	char room[CMSG_SPACE(sizeof(int))];
 };
 
-int door_send(int socket, const struct call *c) {
+int door_send(int socket, const struct call *c, int flags) {
 	struct iovec parts[] = {{(void *)&c->ask, sizeof c->ask}, {(void *)c->data, c->ask.length}};
 	struct msghdr m = {.msg_iov = parts, .msg_iovlen = 2};
 	union rights r = {.room = {0}};
@@ -143,7 +144,7 @@ int door_send(int socket, const struct call *c) {
 		m.msg_controllen = sizeof r;
 	}
 	for (; parts[0].iov_len + parts[1].iov_len > 0; m.msg_controllen = 0) {
-		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, &m, MSG_NOSIGNAL));
+		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, &m, flags | MSG_NOSIGNAL));
 		if (sent < 0)
 			return -1;
 		for (int i = 0; i < 2 && sent > 0; i++) {
@@ -178,7 +179,7 @@ static int broken(void) {
 int door_ask(int socket, struct call *c) {
 	if (c->take)
 		*c->take = -1;
-	if (door_send(socket, c) || receive(socket, &c->answer, sizeof c->answer, c->take))
+	if (door_send(socket, c, 0) || receive(socket, &c->answer, sizeof c->answer, c->take))
 		return broken();
 	if (c->answer.op == 0 && (c->answer.length != c->room || (c->take && *c->take < 0)))
 		return fail(EMFILE, "incomplete reply from mapd; the program may have too many open files");
@@ -213,8 +214,10 @@ int new_uffd(uint64_t features) {
 #ifndef __x86_64__
 	return fail(ENOTSUP, "page fault handling is supported only on x86-64");
 #endif
-	int flags = O_CLOEXEC | O_NONBLOCK, fd = (int)syscall(SYS_userfaultfd, flags), device;
-	if (fd < 0) {
+	int flags = O_CLOEXEC | O_NONBLOCK, fd = (int)syscall(SYS_userfaultfd, flags), device = own_fd(UFFD_DEVICE);
+	if (fd < 0 && device >= 0) {
+		fd = ioctl(device, _IO(UFFDIO, 0), flags);
+	} else if (fd < 0) {
 		if (door_call(&(struct call){.ask.op = DEVICE, .take = &device}))
 			return -1;
 		fd = ioctl(device, _IO(UFFDIO, 0), flags);

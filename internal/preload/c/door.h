@@ -1,4 +1,4 @@
-/* The way to mapd. Package door explains the letters, and has the same numbers. */
+/* The client of mapd's control socket. Package ctlsock describes the messages, and has the same numbers. */
 #pragma once
 #define _GNU_SOURCE
 #include <errno.h>
@@ -20,7 +20,8 @@
 #define PAGE ((size_t)4096)
 #define ROUND(n, unit) (((n) + (unit)-1) / (unit) * (unit))
 
-enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, TELL, HEAP, STASH, FETCH };
+enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, TELL };
+enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT }; /* on the line, without a reply */
 enum { WRITE = 1, COPY = 2, CREATE = 4, ONLY = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
 
 struct call {
@@ -41,12 +42,20 @@ extern struct options {
 } options;
 
 int door_find(void);
-int door_anchor(void);
-int door_dial(int flags);
-int door_send(int socket, const struct call *c);
+int door_connect(int flags);
+int door_dial(int flags); /* door_connect, or through the line */
+int door_send(int socket, const struct call *c, int flags);
 int door_ask(int socket, struct call *c); /* EPIPE: the connection broke */
 int door_begin(struct call *c);           /* asks until there is an answer, and returns the connection */
 int door_call(struct call *c);
+
+/* line.c: descriptors that the library keeps open in the program. */
+enum own { LINE, HEAP_UFFD, UFFD_DEVICE, OWN };
+int own_fd(enum own which); /* -1 if there is none, or the program has replaced it */
+int own_keep(enum own which, int fd);
+void own_close(enum own which);
+int line_open(void);
+int line_send(uint32_t op, uint64_t argument, int fd); /* never waits */
 
 int new_uffd(uint64_t features);
 int high(int fd);

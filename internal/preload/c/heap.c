@@ -3,27 +3,23 @@
 enum {
 	BINS = 96,    /* of free runs: four for each doubling */
 	LOOKS = 16,   /* at runs that may be too short */
-	GROWTH = 128, /* chunks that get addresses at a time */
+	GROWTH = 8,   /* chunks that get addresses at a time, or an eighth of the heap */
 	SLACK = 1024, /* dirty free chunks that stay, beside a quarter of those in use */
 	PAGED_SLACK = 16,
 };
 
-struct chunk *chunks;
 pthread_mutex_t heap_lock = PTHREAD_MUTEX_INITIALIZER;
 _Atomic uint32_t heap_top, heap_used;
+_Atomic uint32_t heap_dirty; /* free chunks that may be resident */
+__thread volatile int locks_held;
 
 static uint32_t bins[BINS];
-static size_t dirty; /* free chunks that are */
 
 int heap_start(void) {
 	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
 		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
-	int flags = MAP_PRIVATE | MAP_ANONYMOUS; /* the table of chunks, and that for mapd, lie behind the heap */
-	size_t size = CHUNKS * CHUNK + sizeof *table + CHUNKS * sizeof *chunks;
-	if (sys_mmap(HEAP_BASE, size, PROT_NONE, flags | MAP_FIXED_NOREPLACE, -1, 0) != HEAP_BASE)
-		return fail(ENOMEM, "cannot reserve 257 GiB of address space at %p: it is in use, or ulimit -v is too low", (void *)HEAP_BASE);
-	table = (struct table *)chunk_at(CHUNKS);
-	chunks = (struct chunk *)(table + 1);
+	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table)
+		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)HEAP_BASE);
 	return 0;
 }
 
@@ -75,9 +71,8 @@ static uint32_t bin(uint32_t first, uint32_t end, bool soiled) {
 
 /* grow adds at least length chunks, and returns the free run that has them. */
 static uint32_t grow(size_t length) {
-	size_t top = heap_top, end = ROUND(top + length + 1, GROWTH);
-	int rights = PROT_READ | PROT_WRITE;
-	if (end > CHUNKS || mprotect(chunk_at((uint32_t)top), (end - top) * CHUNK, rights) || mprotect(chunks, ROUND(end * sizeof *chunks, PAGE), rights))
+	size_t top = heap_top, least = ROUND(top + length + 1, GROWTH), end = ROUND(top + top / 8, GROWTH);
+	if ((end <= least || !pager_grow(end)) && !pager_grow(end = least))
 		return 0;
 	heap_top = (uint32_t)end;
 	return bin(top ? (uint32_t)top : 1, (uint32_t)end, false);
@@ -95,8 +90,7 @@ static uint32_t find(uint32_t length) {
 
 static void count(int64_t more) {
 	heap_used += (uint32_t)more;
-	if (!paging)
-		table->used = heap_used;
+	atomic_store_explicit(&table->used, heap_used * (CHUNK / PAGE), memory_order_relaxed);
 }
 
 /* carve takes chunks out of a free run. */
@@ -108,21 +102,23 @@ static void carve(uint32_t run, uint32_t first, uint32_t end) {
 		bin(run, first, soiled);
 	if (end < behind)
 		bin(end, behind, soiled);
+	uint32_t dirty = 0;
 	for (uint32_t i = first; i < end; i++)
-		dirty -= chunks[i].dirty;
+		dirty += chunks[i].dirty;
+	heap_dirty -= dirty;
 	count(end - first);
 }
 
 /* purge gives the pages of free runs back to the kernel, those of long ones first. */
 static void purge(size_t most) {
 	for (int b = BINS - 1; b > 0; b--)
-		for (uint32_t run = bins[b]; run && dirty > most; run = chunks[run].next) {
+		for (uint32_t run = bins[b]; run && heap_dirty > most; run = chunks[run].next) {
 			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].soiled && i < end; i++) {
 				uint32_t from = i;
 				while (i < end && chunks[i].dirty)
 					i++;
-				if (i > from && pager_discard(from, i - from))
-					for (; from < i; dirty--)
+				if (i > from && pager_advise(chunk_at(from), (i - from) * CHUNK, MADV_DONTNEED) == 0)
+					for (; from < i; heap_dirty--)
 						chunks[from++].dirty = false;
 			}
 			chunks[run].soiled = false;
@@ -134,25 +130,25 @@ static void release(uint32_t first, uint32_t end) {
 		chunks[i].kind = INSIDE;
 		chunks[i].dirty = true;
 	}
-	dirty += end - first;
+	heap_dirty += end - first;
 	count(-(int64_t)(end - first));
 	bin(first, end, true);
 	size_t most = paging ? PAGED_SLACK + heap_top / 64 : SLACK + heap_used / 4;
-	if (dirty > most)
+	if (heap_dirty > most)
 		purge(most / 2);
 }
 
 uint32_t heap_take(size_t length, size_t align, bool zeroed) {
 	if (length + align >= CHUNKS)
 		return 0;
-	pthread_mutex_lock(&heap_lock);
+	acquire(&heap_lock);
 	uint32_t run = find((uint32_t)(length + align - 1)), first = (uint32_t)ROUND(run, align);
 	if (run) {
 		carve(run, first, first + (uint32_t)length);
 		chunks[first].kind = LARGE;
 		chunks[first].length = (uint32_t)length;
 	}
-	pthread_mutex_unlock(&heap_lock);
+	relinquish(&heap_lock);
 	for (uint32_t i = first; run && zeroed && i < first + length; i++)
 		if (chunks[i].dirty)
 			memset(chunk_at(i), 0, CHUNK);
@@ -160,13 +156,13 @@ uint32_t heap_take(size_t length, size_t align, bool zeroed) {
 }
 
 void heap_give(uint32_t first) {
-	pthread_mutex_lock(&heap_lock);
+	acquire(&heap_lock);
 	release(first, first + chunks[first].length);
-	pthread_mutex_unlock(&heap_lock);
+	relinquish(&heap_lock);
 }
 
 bool heap_resize(uint32_t first, size_t length) {
-	pthread_mutex_lock(&heap_lock);
+	acquire(&heap_lock);
 	uint32_t end = first + chunks[first].length;
 	size_t wanted = first + length, reach = end + (is_free(end) ? chunks[end].length : 0);
 	bool fits = wanted <= reach || (reach == heap_top && grow(wanted - reach));
@@ -176,6 +172,6 @@ bool heap_resize(uint32_t first, size_t length) {
 		release((uint32_t)wanted, end);
 	if (fits)
 		chunks[first].length = (uint32_t)length;
-	pthread_mutex_unlock(&heap_lock);
+	relinquish(&heap_lock);
 	return fits;
 }

@@ -4,12 +4,6 @@
 #include <link.h>
 #include <malloc.h>
 
-#ifdef __SANITIZE_ADDRESS__ /* which has a malloc of its own */
-#define API(name) checked_##name
-#else
-#define API(name) name
-#endif
-
 enum { CLASSES = 40, CACHED = 32 << 10 }; /* bytes of a class that a thread keeps */
 
 static struct class {
@@ -87,12 +81,12 @@ static void give_block(unsigned class, char *p) {
 }
 
 static void drain(unsigned class, int room) {
-	pthread_mutex_lock(&classes[class].lock);
+	acquire(&classes[class].lock);
 	for (void *p; cache.room[class] < room && (p = cache.first[class]); cache.room[class]++) {
 		cache.first[class] = *(void **)p;
 		give_block(class, p);
 	}
-	pthread_mutex_unlock(&classes[class].lock);
+	relinquish(&classes[class].lock);
 }
 
 static void thread_ends(void *unused) {
@@ -123,12 +117,12 @@ static void *got(void *p) {
 
 static __attribute__((noinline)) void *refill(unsigned class) {
 	int n = batch(class);
-	pthread_mutex_lock(&classes[class].lock);
+	acquire(&classes[class].lock);
 	void *p = take_block(class), **last = &cache.first[class];
 	for (; n > 1 && classes[class].roomy; n--, cache.room[class]--)
 		last = *last = take_block(class);
 	*last = NULL;
-	pthread_mutex_unlock(&classes[class].lock);
+	relinquish(&classes[class].lock);
 	return got(p);
 }
 
@@ -270,12 +264,12 @@ void malloc_start(void) {
 
 void malloc_lock(void) {
 	for (unsigned class = 0; class < CLASSES; class++)
-		pthread_mutex_lock(&classes[class].lock);
-	pthread_mutex_lock(&heap_lock);
+		acquire(&classes[class].lock);
+	acquire(&heap_lock);
 }
 
 void malloc_unlock(void) {
-	pthread_mutex_unlock(&heap_lock);
+	relinquish(&heap_lock);
 	for (unsigned class = 0; class < CLASSES; class++)
-		pthread_mutex_unlock(&classes[class].lock);
+		relinquish(&classes[class].lock);
 }

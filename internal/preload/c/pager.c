@@ -1,45 +1,34 @@
-/* The pager is a thread that begins when the heap has grown. It has descriptors of its own, which the program cannot close, takes
- * no signals, and never touches the heap. */
+/* The program's side of paging: it maps the heap, hands it to mapd when pages may have to leave, and prepares it for fork.
+ * Until then the library has no thread and no userfaultfd, and the program does not depend on mapd. */
 #include "heap.h"
 
-#include <dlfcn.h>
 #include <poll.h>
-#include <semaphore.h>
-#include <signal.h>
-#include <stdatomic.h>
-#include <sys/prctl.h>
+#include <sched.h>
+#include <stddef.h>
+#include <sys/random.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
-#include <time.h>
 
 enum {
-	PAGED_FROM = 2048, /* chunks from which on mapd may ask for some, if memory is short */
-	LEAST_KEPT = 32,
-	LIVES = 2,
-	HOT_LIVES = 8, /* of a chunk that was missed soon after it went */
-	LOOK_MS = 200,
+	PAGED_FROM = 16384, /* pages: mapd never asks a smaller heap to shrink */
+	LEAST_KEPT = 256,
+	RESEND_US = 250000,
+	PATIENT = 40, /* resends after which a heap stays local for now */
+	FEATURE_POISON = 1 << 14,
+	POPULATE_READ = 22,
+	DONTNEED_LOCKED = 24,
 };
 
-#define ALL_BACK UINT64_MAX
-#define FEATURE_POISON (1 << 14)
-#define IOCTL_POISON 0xc020aa08
-
-struct table *table;
 _Atomic bool paging;
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards lives, slots and what follows */
-static uint32_t here, hand, gone;
-static bool forking;
-static int childs_table = -1;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
+static size_t chunk_bytes, digest_bytes, table_bytes = PAGE;
+static _Atomic bool finished; /* paging has ended, or can never begin */
+static _Atomic bool asked;    /* for mapd's wish */
+static _Atomic time_t rest_until;
+static struct { struct table *at; uint64_t id; } childs;
+static sigset_t signals_of_fork;
 
-static _Atomic bool begun;
-static sem_t ready;
-static int uffd, line, table_fd = -1;
-static time_t rest_until;
-static _Alignas(4096) char buffer[CHUNK], zeros[CHUNK];
-static char *aside; /* where a chunk lies while it is sent */
-
-/* The program's threads block signals while they have the lock: a handler might wait for the pager. */
+/* Signals are blocked while a thread has the lock, because a handler may fork. */
 static void enter(sigset_t *before) {
 	sigset_t all;
 	sigfillset(&all);
@@ -48,322 +37,401 @@ static void enter(sigset_t *before) {
 }
 
 static void leave(const sigset_t *before) {
+	sigset_t copy = *before;
 	pthread_mutex_unlock(&lock);
-	pthread_sigmask(SIG_SETMASK, before, NULL);
+	pthread_sigmask(SIG_SETMASK, &copy, NULL);
 }
 
-/* new_table makes the file of a table. Its lock tells mapd that the program lives. */
-static int new_table(void) {
-	struct rlimit most;
-	if (getrlimit(RLIMIT_FSIZE, &most) || most.rlim_cur < sizeof *table)
-		return -1;
-	int fd = memfd_create("dmalloc-heap", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-	if (syscall(SYS_ftruncate, fd, sizeof *table) == 0 && fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK) == 0 &&
-	    fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK, .l_len = 1}) == 0)
-		return fd;
-	shut(fd);
-	return -1;
+static void ring(void) {
+	table->bell++;
+	wake_all(&table->bell);
 }
 
-/* use_table maps a table in the place of the last one. Without a file, mapd does not hear of the heap. */
-static void use_table(int fd) {
-	if (sys_mmap(table, sizeof *table, PROT_READ | PROT_WRITE, MAP_FIXED | (fd < 0 ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, 0) != table)
-		abort();
-	madvise(table, sizeof *table, MADV_DONTDUMP);
-	table->pid = (uint64_t)getpid();
-	table->used = heap_used;
+static void advise_heap(int advice) { raw(SYS_madvise, HEAP_BASE, evictor.mapped * PAGE, advice); }
+
+/* seal withholds the heap from a child that the library has not prepared, which would read zeros where pages are away. */
+static void seal(void) {
+	advise_heap(MADV_DONTFORK);
+	if (!paging) /* the evictor has just ended it */
+		advise_heap(MADV_DOFORK);
 }
 
-static void announce(int fd) {
-	use_table(fd);
-	int socket = door_dial(SOCK_NONBLOCK);
-	door_send(socket, &(struct call){.ask.op = HEAP, .give = &fd}); /* a program never waits for mapd to start */
-	shut(socket);
-}
-
-void pager_announce(void) {
-	int fd = new_table();
-	announce(fd);
-	shut(fd);
-}
-
-static int connect_line(void) {
-	if (line < 0)
-		line = door_begin(&(struct call){.ask.op = HEAP, .give = &table_fd});
-	return line;
-}
-
-static int ask(struct call *c) {
-	while (connect_line() >= 0) {
-		if (door_ask(line, c) == 0)
-			return 0;
-		shut(line);
-		line = -1;
-		if (errno != EPIPE)
-			break;
-	}
-	return -1;
-}
-
-/* complain reaches the program's standard error, which this thread does not have. */
-static void complain(const char *what) {
-	int process = (int)syscall(SYS_pidfd_open, getpid(), 0), fd = (int)syscall(SYS_pidfd_getfd, process, STDERR_FILENO, 0);
-	if (fd < 0)
-		fd = open("/proc/self/fd/2", O_WRONLY | O_APPEND | O_NOCTTY);
-	say(fd, "%s: %s", what, failure());
-	shut(fd);
-	shut(process);
-}
-
-static void wake(uint32_t i) { ioctl(uffd, UFFDIO_WAKE, &(struct uffdio_range){(uintptr_t)chunk_at(i), CHUNK}); }
-
-/* fill gives a chunk the pages that it lacks. Those that it has are newer. */
-static void fill(uint32_t i, const char *bytes) {
-	struct uffdio_copy all = {.dst = (uintptr_t)chunk_at(i), .src = (uintptr_t)bytes, .len = CHUNK};
-	if (ioctl(uffd, UFFDIO_COPY, &all) == 0)
-		return;
-	for (size_t at = 0; at < CHUNK; at += PAGE)
-		while (ioctl(uffd, UFFDIO_COPY, &(struct uffdio_copy){.dst = all.dst + at, .src = all.src + at, .len = PAGE}) && (errno == ENOMEM || errno == EAGAIN))
-			usleep(1000);
-	wake(i);
-}
-
-static void set_lives(uint32_t i, uint8_t lives) {
-	here += (uint32_t)((lives > 0) - (chunks[i].lives > 0));
-	chunks[i].lives = lives;
-	table->used = here + table->away;
-}
-
-static void unslot(uint32_t i) {
-	if (table->away && atomic_exchange(&table->slots[i], 0))
-		table->away--;
-}
-
-static int bring(uint32_t i) {
-	bool away = table->slots[i] != 0;
-	if (away && ask(&(struct call){.ask = {FETCH, 0, {i}}, .into = buffer, .room = CHUNK}))
-		return -1;
-	fill(i, away ? buffer : zeros);
-	unslot(i);
-	set_lives(i, away && gone - chunks[i].went < here / 2 ? HOT_LIVES : LIVES);
-	return 0;
-}
-
-static void lose(uint64_t address) {
-	char what[80];
-	sprintf(what, "pages of this program's heap at %#lx are lost", (unsigned long)address);
-	complain(what);
-	ioctl(uffd, IOCTL_POISON, (uint64_t[]){address, PAGE, 0, 0});
-	wake(chunk_of((void *)address));
-}
-
-/* send_away takes a chunk's pages out of the heap in one step, so no store is missed. Locked pages stay: MADV_COLD refuses them. */
-static bool send_away(uint32_t i) {
-	if (madvise(chunk_at(i), CHUNK, MADV_COLD) ||
-	    syscall(SYS_mremap, chunk_at(i), CHUNK, CHUNK, MREMAP_MAYMOVE | MREMAP_FIXED | MREMAP_DONTUNMAP, aside) != (long)aside)
+static bool extend(void *base, size_t *size, size_t wanted) {
+	char *end = (char *)base + *size;
+	wanted = ROUND(wanted, PAGE);
+	if (wanted > *size && sys_mmap(end, wanted - *size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != end)
 		return false;
-	mprotect(aside, CHUNK, PROT_READ); /* it may be a guard of the program's */
-	if (memcmp(aside, zeros, CHUNK) != 0) {
-		table->top = heap_top;
-		table->away++; /* first, for mapd looks only at tables that have some */
-		if (ask(&(struct call){.ask = {STASH, CHUNK, {i}}, .data = aside})) {
-			fill(i, aside);
-			table->slots[i] = 0;
-			table->away--;
-			rest_until = time(NULL) + 1;
-			return false;
-		}
-	}
-	chunks[i].went = ++gone;
-	set_lives(i, 0);
+	if (wanted > *size)
+		*size = wanted;
 	return true;
 }
 
-static uint64_t limit(void) {
-	uint64_t keep = options.keep ? options.keep / CHUNK : UINT64_MAX, wish = table->wish;
-	if (wish == ALL_BACK || (wish && wish < keep))
-		keep = wish;
-	return keep < LEAST_KEPT ? LEAST_KEPT : keep;
-}
+static size_t table_size(size_t pages) { return ROUND(offsetof(struct table, entries) + pages * sizeof(uint64_t), PAGE); }
 
-/* shed sends the next cold chunk away if there are too many, and says whether it has. */
-static bool shed(void) {
-	if (!paging || forking || here <= limit() || time(NULL) < rest_until)
+static bool extend_table(size_t pages) {
+	if (table_size(pages) > table_bytes && raw(SYS_mremap, table, table_bytes, table_size(pages)) != (long)table)
 		return false;
-	for (uint64_t steps = (uint64_t)HOT_LIVES * heap_top; steps > 0 && connect_line() >= 0; steps--) {
-		if (++hand >= heap_top)
-			hand = 0;
-		if (chunks[hand].lives > 1)
-			chunks[hand].lives--;
-		else if (chunks[hand].lives == 1 && send_away(hand))
-			return true;
-		else if (chunks[hand].lives == 1 && time(NULL) < rest_until)
-			return false;
-	}
-	rest_until = time(NULL) + 1;
-	return false;
+	if (table_size(pages) > table_bytes)
+		table_bytes = table_size(pages);
+	return extend(digests, &digest_bytes, pages * sizeof *digests);
 }
 
-/* begin_paging has faults of the heap come here. A child that no fork handler has prepared must not read zeros, so it gets no heap. */
-static int begin_paging(void) {
-	struct uffdio_register all = {.range = {(uintptr_t)HEAP_BASE, CHUNKS * CHUNK}, .mode = UFFDIO_REGISTER_MODE_MISSING};
-	if (table_fd < 0 || aside == MAP_FAILED)
-		return fail(ENOMEM, "cannot create the heap's page table; check ulimit -f and ulimit -n");
-	if (uffd < 0 && (uffd = new_uffd(FEATURE_POISON)) < 0)
-		return -1;
-	if (madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DONTFORK) || ioctl(uffd, UFFDIO_REGISTER, &all))
-		return fail(errno, "cannot register the heap with userfaultfd: %s", strerrordesc_np(errno));
-	madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_NOHUGEPAGE);
-	paging = true;
-	here = 0;
-	for (uint32_t i = 1; i < heap_top; i++)
-		here += chunks[i].lives = table->slots[i] == 0;
-	return 0;
-}
-
-static void end_paging(void) {
-	for (uint32_t i = 1; i < heap_top; i++)
-		if (table->slots[i] && bring(i))
-			return;
-	ioctl(uffd, UFFDIO_UNREGISTER, &(struct uffdio_range){(uintptr_t)HEAP_BASE, CHUNKS * CHUNK});
-	madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DOFORK);
-	paging = false;
-}
-
-/* follow begins or ends paging as the limit asks. */
-static void follow(void) {
-	static bool hopeless;
-	if (forking || hopeless)
-		return;
-	if (table->wish == ALL_BACK)
-		options.keep = 0; /* the cluster is ending, also for children */
-	if (paging && table->wish == ALL_BACK)
-		end_paging();
-	if (paging || (!table->away && heap_used <= limit()) || begin_paging() == 0)
-		return;
-	hopeless = true;
-	if (options.keep || table->away)
-		complain(table->away ? "this child process cannot fetch its parent's heap" : "the whole heap stays on this machine");
-	if (table->away)
-		abort();
-	madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DOFORK);
-}
-
-/* own_files leaves this thread with the two descriptors that it needs. */
-static int own_files(int a, int b) {
-	unsigned from = 0;
-	int keep[] = {a < b ? a : b, a < b ? b : a};
-	if (syscall(SYS_close_range, keep[1] + 1, ~0U, 2 /* CLOSE_RANGE_UNSHARE */))
-		return -1;
-	for (int i = 0; i < 2; from = (unsigned)keep[i++] + 1)
-		if (keep[i] > (int)from)
-			syscall(SYS_close_range, from, keep[i] - 1, 0);
-	return 0;
-}
-
-static void *run(void *threads) {
-	prctl(PR_SET_NAME, "dmalloc-pager");
-	uffd = line = -1;
-	if (own_files(door_anchor(), table_fd))
-		table_fd = -1;
-	else if (table_fd < 0)
-		announce(table_fd = new_table());
-	aside = sys_mmap(NULL, CHUNK, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	follow(); /* start has the lock */
-	if (threads) /* libc ends a program with its last thread, and must not count this one */
-		--*(_Atomic unsigned *)threads;
-	sem_post(&ready);
-	for (bool busy = true;;) {
-		struct uffd_msg fault;
-		bool faulted = poll(&(struct pollfd){uffd, POLLIN, 0}, 1, busy ? 0 : LOOK_MS) > 0 && read(uffd, &fault, sizeof fault) > 0;
-		pthread_mutex_lock(&lock);
-		if (faulted && bring(chunk_of((void *)fault.arg.pagefault.address)))
-			lose(fault.arg.pagefault.address);
-		follow();
-		busy = shed() && shed();
-		pthread_mutex_unlock(&lock);
-	}
-	return NULL;
-}
-
-static bool start(void) {
-	static void *threads;
-	if (!threads)
-		threads = dlvsym(RTLD_DEFAULT, "__nptl_nthreads", "GLIBC_PRIVATE");
-	int error = errno, cancel;
-	sigset_t before;
-	pthread_t thread;
-	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
-	enter(&before);
-	sem_init(&ready, 0, 0);
-	bool runs = pthread_create(&thread, NULL, run, threads) == 0;
-	while (runs && sem_wait(&ready)) {
-	}
-	leave(&before);
-	pthread_setcancelstate(cancel, NULL);
-	errno = error;
-	return runs;
-}
-
-void pager_consider(void) {
-	if (!begun && (heap_used > PAGED_FROM || heap_used > limit()) && !atomic_exchange(&begun, true) && !start() && options.keep)
-		say(STDERR_FILENO, "the whole heap stays on this machine: the program cannot start a thread");
-}
-
-bool pager_discard(uint32_t first, uint32_t length) {
+bool pager_grow(size_t top) {
 	int error = errno;
 	sigset_t before;
 	enter(&before);
-	bool done = madvise(chunk_at(first), length * CHUNK, MADV_DONTNEED) == 0;
-	for (uint32_t i = first; done && paging && i < first + length; i++) {
-		unslot(i);
-		set_lives(i, 0);
+	size_t pages = top * (CHUNK / PAGE), bytes = evictor.mapped * PAGE, old = bytes;
+	bool grown = top <= CHUNKS && extend(HEAP_BASE, &bytes, pages * PAGE);
+	if (grown && !(grown = extend(chunks, &chunk_bytes, top * sizeof *chunks) && (!paging || extend_table(pages))))
+		sys_munmap(HEAP_BASE + old, bytes - old);
+	if (grown)
+		evictor.mapped = (uint32_t)pages;
+	if (grown && paging) {
+		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_NOHUGEPAGE);
+		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_DONTFORK);
+		ring();
+		for (uint32_t watched; paging && (watched = evictor.watched) < pages;)
+			sleep_on(&evictor.watched, watched, 10000);
+		if (!paging)
+			advise_heap(MADV_DOFORK);
 	}
 	leave(&before);
 	errno = error;
-	return done;
+	return grown;
 }
 
-/* During a fork chunks come, but none goes. So a copy of the table names all that the child lacks, and mapd keeps those for it. */
-void pager_before_fork(void) {
+/* new_table creates a table file and maps size bytes of it anywhere. The file's lock tells mapd that a process still uses it. */
+static struct table *new_table(size_t size, int *fd, uint64_t *id) {
+	struct rlimit most;
+	struct stat s;
+	size_t length = size == PAGE ? PAGE : sizeof *table;
+	struct table *t = MAP_FAILED;
+	*fd = getrlimit(RLIMIT_FSIZE, &most) || most.rlim_cur < length ? -1 : memfd_create("dmalloc-heap", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+	if (*fd >= 0 && raw(SYS_ftruncate, *fd, length) == 0 && raw(SYS_fcntl, *fd, F_ADD_SEALS, F_SEAL_SHRINK) == 0 &&
+	    raw(SYS_fcntl, *fd, F_OFD_SETLK, (&(struct flock){.l_type = F_WRLCK, .l_len = 1})) == 0 && raw(SYS_fstat, *fd, &s) == 0)
+		t = sys_mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, *fd, 0);
+	if (t == MAP_FAILED) {
+		shut(*fd);
+		fail(ENOMEM, "cannot create the heap's page table; check ulimit -f, -n and -v");
+		return NULL;
+	}
+	raw(SYS_madvise, t, size, MADV_DONTDUMP);
+	t->pid = (uint64_t)getpid();
+	t->used = heap_used * (CHUNK / PAGE);
+	*id = s.st_ino;
+	return t;
+}
+
+/* use_table puts a table in the place of the current one. With NULL, mapd does not know the heap. */
+static void use_table(struct table *t, size_t size, uint64_t id) {
+	if (table_bytes > PAGE)
+		sys_munmap((char *)table + PAGE, table_bytes - PAGE);
+	if (!t || raw(SYS_mremap, t, size, size, MREMAP_MAYMOVE | MREMAP_FIXED, table) != (long)table) {
+		if (size > PAGE || sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) != table)
+			say(STDERR_FILENO, "cannot map the heap's page table: the program is out of memory or mappings"), abort();
+	}
+	table_bytes = size;
+	table->pid = (uint64_t)getpid();
+	evictor.id = id;
+}
+
+/* pager_announce lists the heap in `maps`, and lets mapd ask it to shrink. It does not wait for mapd. */
+void pager_announce(void) {
+	int fd;
+	uint64_t id = 0;
+	struct table *t = new_table(PAGE, &fd, &id);
+	use_table(t, PAGE, id);
+	asked = false;
+	if (t && line_send(ANNOUNCE, 0, fd) && errno != EAGAIN && line_open() >= 0)
+		line_send(ANNOUNCE, 0, fd);
+	if (t)
+		shut(fd);
+}
+
+/* request sends a message until mapd has answered in the table, because a worker that is killed can lose one. */
+static int request(uint32_t op, uint64_t id, int fd, _Atomic uint64_t *answer, unsigned tries) {
+	for (; !*answer && tries > 0; tries--) {
+		if (line_send(op, id, fd) && errno != EAGAIN && (op == ATTACH || line_open() < 0 || line_send(op, id, fd)))
+			return -1; /* a new line may lead to a new mapd, which could not answer ATTACH */
+		sleep_on(answer, 0, RESEND_US);
+	}
+	return *answer == ACCEPTED ? 0 : fail(EAGAIN, "mapd does not accept the heap: its node is stopping, has restarted or serves too many programs");
+}
+
+static bool start_evictor(void) {
+	static _Atomic uint32_t started;
+	const int flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM | CLONE_SETTLS | CLONE_PARENT_SETTID | CLONE_CHILD_CLEARTID;
+	uint64_t all = ~0ULL, before; /* with the signals that libc keeps for itself */
+	int __clone(int (*)(void *), void *, int, void *, ...);
+	started = evictor.quit = false;
+	raw(SYS_rt_sigprocmask, SIG_SETMASK, &all, &before, sizeof all);
+	/* A debugger that stopped the thread could wait forever for a page that it is evicting. */
+	int thread = __clone(evict_thread, workspace + 1, flags | CLONE_UNTRACED, &started, &evictor.thread, workspace->tls, &evictor.thread);
+	raw(SYS_rt_sigprocmask, SIG_SETMASK, &before, NULL, sizeof all);
+	while (thread > 0 && !started)
+		sleep_on(&started, 0, RESEND_US);
+	if (started != ACCEPTED)
+		return fail(EAGAIN, "the program cannot start a thread"), false;
+	table->paused = 0;
+	ring();
+	return true;
+}
+
+static void join_evictor(void) {
+	for (uint32_t thread; (thread = evictor.thread);) {
+		sleep_on(&evictor.thread, thread, RESEND_US);
+		while (!evictor.thread && raw(SYS_tgkill, getpid(), thread, 0) == 0) /* it is still a member of the process */
+			sched_yield();
+	}
+}
+
+static void stays_local(void) { say(STDERR_FILENO, "the whole heap stays on this machine: %s", failure()); }
+
+/* end_paging has mapd bring all pages back. It is the fallback whenever paging cannot continue. */
+static void end_paging(void) {
+	table->recall = 1;
+	ring();
+	join_evictor();
+	evictor.quit = false;
+	if (paging)
+		evict_until_done();
+	own_close(HEAP_UFFD);
+}
+
+/* find_resident marks the pages that the program touched before paging began. */
+static void find_resident(void) {
+	static unsigned char present[GROUP];
+	for (size_t first = 0; first < evictor.mapped; first += GROUP) {
+		size_t n = evictor.mapped - first < GROUP ? evictor.mapped - first : GROUP;
+		for (size_t i = raw(SYS_mincore, page_at(first), n * PAGE, present) ? n : 0; i < n; i++)
+			if (present[i] & 1 && atomic_compare_exchange_strong(&table->entries[first + i], &(uint64_t){ABSENT}, HERE)) {
+				table->groups[first / GROUP] = OCCUPIED;
+				table->resident++;
+			}
+	}
+}
+
+static int open_uffd(void) { return evictor.uffd = own_keep(HEAP_UFFD, new_uffd(FEATURE_POISON)); }
+
+/* serve has mapd serve the faults of the heap, whose table it already knows. */
+static int serve(unsigned tries) {
+	evictor.watched = evictor.thread = 0;
+	evictor.alone = false;
+	table->paused = 1; /* until the evictor runs, because this thread's stack may be in the heap */
+	int result = request(ATTACH, evictor.id, evictor.uffd, &table->served, tries);
+	evictor.line = own_fd(LINE);
+	if (!evict_register())
+		return fail(ENOTSUP, "cannot register the heap with userfaultfd");
+	return result;
+}
+
+static int begin_paging(size_t limit) {
+	static size_t workspace_bytes;
+	int fd;
+	uint64_t id;
+	/* Children need the device if they have lost the right to the system call. */
+	if (own_fd(UFFD_DEVICE) < 0)
+		own_keep(UFFD_DEVICE, (int)raw(SYS_openat, AT_FDCWD, "/dev/userfaultfd", O_RDWR | O_CLOEXEC));
+	if (open_uffd() < 0)
+		return -1;
+	if (!extend(workspace, &workspace_bytes, sizeof *workspace) || !extend(digests, &digest_bytes, evictor.mapped * sizeof *digests) ||
+	    raw(SYS_getrandom, workspace->key, sizeof workspace->key) != sizeof workspace->key)
+		return fail(ENOMEM, "cannot create the heap's page table; check ulimit -v");
+	size_t size = table_size(evictor.mapped);
+	struct table *t = new_table(size, &fd, &id);
+	if (!t)
+		return -1;
+	t->wish = table->wish;
+	t->keep = ROUND(options.keep, PAGE) / PAGE;
+	for (t->ring = 32; t->ring < RING && t->ring < limit / 32;)
+		t->ring *= 2;
+	int result = request(ANNOUNCE, 0, fd, &t->known, PATIENT);
+	shut(fd);
+	if (result)
+		return sys_munmap(t, size), -1;
+	use_table(t, size, id);
+	advise_heap(MADV_NOHUGEPAGE);
+	if (serve(PATIENT))
+		return evict_settle(), -1;
+	finished = paging = true;
+	seal();
+	find_resident();
+	if (start_evictor())
+		return 0;
+	end_paging();
+	return -1;
+}
+
+static size_t smaller(size_t a, size_t b) { return a && a < b ? a : b; }
+
+/* limit is the number of pages that the heap may have on this machine. */
+static size_t limit(void) {
+	size_t pages = smaller(table->wish, smaller(ROUND(options.keep, PAGE) / PAGE, SIZE_MAX));
+	return pages < LEAST_KEPT ? LEAST_KEPT : pages;
+}
+
+/* pager_consider begins paging before malloc returns memory that could exceed the limit. */
+void pager_consider(void) {
+	static bool said;
+	size_t pages = ((size_t)heap_used + heap_dirty) * (CHUNK / PAGE);
+	if (finished || (pages <= limit() ? asked || pages <= PAGED_FROM : time(NULL) < rest_until))
+		return;
+	int error = errno;
 	sigset_t before;
 	enter(&before);
-	forking = true;
-	size_t size = PAGE + heap_top * sizeof *table->slots;
-	if (table->away && syscall(SYS_write, childs_table = new_table(), table, size) == (long)size)
-		door_call(&(struct call){.ask.op = HEAP, .give = &childs_table}); /* without mapd the child finds them lost, as the parent does */
-	else if (table->away)
-		childs_table = -2;
-	if (paging)
-		madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DOFORK);
+	if (table->pid != (uint64_t)getpid()) /* a child of vfork, or of a raw system call, has its parent's table */
+		rest_until = time(NULL) + 1;
+	if (!atomic_exchange(&asked, true) && pages <= limit() && line_send(NUDGE, evictor.id, -1) == 0)
+		sleep_on(&table->wish, 0, RESEND_US);
+	if (!finished && pages > limit() && time(NULL) >= rest_until && begin_paging(limit())) {
+		finished |= errno == ENOTSUP;
+		if (options.keep && !said)
+			stays_local(), said = true;
+		own_close(HEAP_UFFD);
+		rest_until = time(NULL) + 10;
+	}
 	leave(&before);
+	errno = error;
+}
+
+/* forget clears the entries of pages whose contents are about to be dropped, so that old contents never come back. */
+static void forget(char *start, size_t size) {
+	size_t first = (size_t)(start - HEAP_BASE) / PAGE, end = first + size / PAGE + (size % PAGE != 0);
+	for (size_t page = first; paging && page < end && page < evictor.mapped; page++) {
+		if (table->groups[page / GROUP] == UNUSED) {
+			page |= GROUP - 1;
+			continue;
+		}
+		uint64_t e = table->entries[page];
+		for (unsigned tries = 0; e & (FILLING | LEAVING) || (e && !atomic_compare_exchange_strong(&table->entries[page], &e, ABSENT)); e = table->entries[page])
+			if (++tries > 100)
+				sleep_on(&table->entries[page], e, 50);
+		if ((e & STATE) == HERE)
+			table->resident--;
+	}
+	table->discards++;
+}
+
+void pager_forget(char *start, size_t size) {
+	if (!paging || !in_heap(start) || (uintptr_t)start % PAGE)
+		return;
+	sigset_t before;
+	enter(&before);
+	forget(start, size);
+	leave(&before);
+}
+
+/* pager_advise is madvise for the heap. It returns a negated error number. */
+int pager_advise(char *start, size_t size, int advice) {
+	sigset_t before;
+	enter(&before);
+	if (paging && advice == MADV_FREE)
+		advice = MADV_DONTNEED;
+	if (paging && advice == MADV_HUGEPAGE)
+		advice = MADV_NOHUGEPAGE;
+	if ((advice == MADV_DONTNEED || advice == DONTNEED_LOCKED) && (uintptr_t)start % PAGE == 0)
+		forget(start, size);
+	int result = (int)raw(SYS_madvise, start, size, advice);
+	leave(&before);
+	return result;
+}
+
+PUBLIC int madvise(void *start, size_t size, int advice) {
+	long result = has_heap && in_heap(start) ? pager_advise(start, size, advice) : raw(SYS_madvise, start, size, advice);
+	return result < 0 ? (errno = (int)-result, -1) : 0;
+}
+
+/* touch fetches the pages around an address in the heap. A child uses its stack and thread-local storage before mapd serves it. */
+static void touch(const void *p, size_t below, size_t above) {
+	for (uintptr_t at = ((uintptr_t)p - below) / PAGE * PAGE; in_heap(p) && at < (uintptr_t)p + above; at += PAGE)
+		raw(SYS_madvise, at, PAGE, POPULATE_READ);
+}
+
+/* No page leaves during a fork. A copy of the table therefore names all that the child lacks, and mapd keeps those pages for it. */
+void pager_before_fork(const char *child_stack) {
+	sigset_t before;
+	enter(&before);
+	signals_of_fork = before;
+	childs.at = NULL;
+	if (!paging)
+		return;
+	table->paused = 1;
+	while (table->evicting)
+		sleep_on(&table->evicting, 1, 1000);
+	touch(&before, 8 * PAGE, 2 * PAGE);
+	touch(child_stack, 8 * PAGE, 0);
+	touch((void *)pthread_self(), 0, PAGE);
+	touch(&errno, PAGE, PAGE);
+	touch(failure(), PAGE, PAGE);
+	int fd;
+	if ((childs.at = new_table(table_bytes, &fd, &childs.id))) {
+		if (request(INHERIT, evictor.id, fd, &childs.at->known, ~0U))
+			sys_munmap(childs.at, table_bytes), childs.at = NULL;
+		shut(fd);
+	}
+	if (!childs.at) {
+		bool expected = table->recall || evictor.alone;
+		end_paging();
+		if (!expected && !evictor.alone)
+			stays_local();
+	}
+	advise_heap(MADV_DOFORK);
 }
 
 void pager_in_parent(void) {
-	sigset_t before;
-	enter(&before);
-	if (paging)
-		madvise(HEAP_BASE, CHUNKS * CHUNK, MADV_DONTFORK);
-	shut(childs_table);
-	childs_table = -1;
-	forking = false;
-	leave(&before);
+	if (childs.at) {
+		sys_munmap(childs.at, table_bytes);
+		seal();
+		table->paused = 0;
+		ring();
+	}
+	leave(&signals_of_fork);
 }
 
-void pager_in_child(void) {
-	int fd = table_fd = childs_table;
-	childs_table = -1;
-	pthread_mutex_init(&lock, NULL);
-	paging = forking = false;
-	begun = fd != -1;
-	if (!begun) {
+void pager_in_child(bool shares_files) {
+	if (!shares_files)
+		own_close(HEAP_UFFD);
+	evictor.thread = 0;
+	if (!(paging = childs.at != NULL)) {
 		pager_announce();
-		return;
+		return leave(&signals_of_fork);
 	}
-	use_table(fd);
-	if (fd < 0 || !start()) {
-		say(STDERR_FILENO, "this child process cannot fetch its parent's heap: it needs one more thread and three more file descriptors");
-		abort();
+	use_table(childs.at, table_bytes, childs.id);
+	if (open_uffd() < 0) {
+		if (table->away)
+			say(STDERR_FILENO, "this child process cannot fetch its parent's heap: %s", failure()), abort();
+		paging = false;
+	} else if (serve(~0U)) {
+		evict_settle();
+	} else if (seal(), !start_evictor()) {
+		stays_local();
+		end_paging();
 	}
-	shut(fd);
+	leave(&signals_of_fork);
+}
+
+bool pager_suspend(sigset_t *signals) {
+	if (!paging || table->pid != (uint64_t)getpid()) /* a child of vfork shares the memory, but not the thread */
+		return false;
+	enter(signals);
+	table->paused = 1;
+	if (own_fd(LINE) != evictor.line || own_fd(HEAP_UFFD) != evictor.uffd) {
+		fail(EBADF, "the program has closed the descriptors of dmalloc");
+		stays_local();
+		end_paging();
+	}
+	evictor.quit = true;
+	ring();
+	join_evictor();
+	return true;
+}
+
+void pager_resume(const sigset_t *signals) {
+	int error = errno;
+	if (paging && !start_evictor()) {
+		stays_local();
+		end_paging();
+	}
+	leave(signals);
+	errno = error;
 }

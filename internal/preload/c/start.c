@@ -1,65 +1,11 @@
-/* The start of a process, and of its children. */
+/* The start of a process. */
 #include "heap.h"
-#include "view.h"
 
 #include <ctype.h>
 #include <dlfcn.h>
-#include <signal.h>
 
 struct options options;
-
-static bool has_heap;
-static sigset_t signals; /* of the thread that forks */
-
-/* Signals wait until the child has its memory. */
-static void before_fork(void) {
-	int error = errno;
-	sigset_t all, before;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	pthread_mutex_lock(&views_lock);
-	signals = before;
-	if (has_heap) {
-		malloc_lock();
-		pager_before_fork();
-	}
-	errno = error;
-}
-
-static void after_fork(void (*pager)(void)) {
-	int error = errno;
-	sigset_t before = signals;
-	if (has_heap) {
-		pager();
-		malloc_unlock();
-	}
-	pthread_mutex_unlock(&views_lock);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	errno = error;
-}
-
-static void in_parent(void) { after_fork(pager_in_parent); }
-
-static void in_child(void) {
-	views_in_child();
-	holds_in_child();
-	after_fork(pager_in_child);
-}
-
-typedef int registrar(void (*)(void), void (*)(void), void (*)(void), void *);
-static registrar *libc_register;
-static pthread_once_t registered = PTHREAD_ONCE_INIT;
-
-static void register_ours(void) {
-	libc_register = (registrar *)dlsym(RTLD_NEXT, "__register_atfork");
-	libc_register(before_fork, in_parent, in_child, NULL);
-}
-
-/* This is pthread_atfork. Ours are registered first, so the handlers of all others can use the heap. */
-PUBLIC int __register_atfork(void (*prepare)(void), void (*parent)(void), void (*child)(void), void *object) {
-	pthread_once(&registered, register_ours);
-	return libc_register(prepare, parent, child, object);
-}
+bool has_heap;
 
 /* read_size reads 4096, 512k, 512MiB or 2GB; 0 if it is none. */
 static size_t read_size(const char *text) {
@@ -96,13 +42,26 @@ static __attribute__((constructor)) void start(void) {
 	const char *text = secure_getenv("DMALLOC");
 	if (text && !strchr(text, '/')) /* scripts also keep the path of the command in a variable of this name */
 		read_options(text);
-	pthread_once(&registered, register_ours);
+	fork_start();
 	if (door_find() || heap_start()) {
 		say(STDERR_FILENO, "falling back to ordinary memory: %s", failure());
 	} else {
+		line_open();
 		pager_announce();
 		has_heap = true;
 		malloc_start();
 	}
 	errno = error;
+}
+
+/* A library that is loaded with RTLD_DEEPBIND calls libc's free directly, which cannot be intercepted. The call at the end must be a
+ * tail call, because dlopen searches the RUNPATH of the object that it returns to. */
+PUBLIC void *API(dlopen)(const char *path, int flags) {
+	static void *(*_Atomic next)(const char *, int);
+	static _Atomic bool said;
+	if (!next)
+		next = (void *(*)(const char *, int))dlsym(RTLD_NEXT, "dlopen");
+	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&said, true))
+		say(STDERR_FILENO, "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated", path);
+	return next(path, flags);
 }

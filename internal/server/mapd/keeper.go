@@ -57,10 +57,8 @@ const (
 	keptSpares = iota + 1
 	keptMemory
 	keptClaim
-	keptSlots
-	keptPeer
-	keptHeap
 	keptStash
+	keptSwap // plus a swap.Kind
 )
 
 type keeper struct {

@@ -39,7 +39,7 @@ type hello struct {
 	Cluster  [16]byte
 	From, To message.NodeID
 	Session  uint64
-	Stash    bool // the connection is for chunks of private heaps
+	Stash    bool // the connection is for pages of private heaps
 }
 
 const (
@@ -153,7 +153,7 @@ func (w *worker) servePeer(raw net.Conn) {
 	switch {
 	case err != nil:
 	case h.Stash:
-		w.stash.serve(c, h)
+		w.stash.Serve(c, h.From, h.Session)
 	default:
 		readFrames(c, func(a message.Addr, token uint64, x grant.Message) {
 			if m := w.memory(a); m != nil && m.Token == token {
@@ -288,7 +288,8 @@ func lag(f fault.Link) time.Duration {
 	return f.Delay
 }
 
-func (w *worker) cut(to message.NodeID) bool {
+// Cut reports whether an injected fault has cut the link to a node.
+func (w *worker) Cut(to message.NodeID) bool {
 	f := w.fault(to)
 	return f.Cut || f.Drop >= 1
 }
@@ -328,7 +329,7 @@ func (l *link) drain(c net.Conn) bool {
 	l.mu.Unlock()
 	for _, p := range queue {
 		time.Sleep(time.Until(p.due))
-		for l.w.cut(l.to.Node) {
+		for l.w.Cut(l.to.Node) {
 			if !wait.Sleep(l.ctx, resend) {
 				return false
 			}

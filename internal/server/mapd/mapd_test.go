@@ -4,10 +4,8 @@ package mapd
 
 import (
 	"bytes"
-	"math"
 	"strings"
 	"testing"
-	"testing/fstest"
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
@@ -41,25 +39,4 @@ func FuzzNames(f *testing.F) {
 			t.Fatalf("%q is %q: %v", name, posix(name), err)
 		}
 	})
-}
-
-func TestShortMemory(t *testing.T) {
-	root := fstest.MapFS{}
-	for _, step := range []struct {
-		file, text string
-		share      float64
-		wish       uint64
-	}{
-		{"proc/7/cgroup", "0::/a/b\n", 1, 0},
-		{"proc/meminfo", "MemTotal:    1000 kB\nMemFree: 1 kB\nMemAvailable:   500 kB\n", 0.5, 0},
-		{"sys/fs/cgroup/a/b/memory.max", "max\n", 0.5, 0},
-		{"sys/fs/cgroup/a/memory.current", "98\n", 0.5, 0},
-		{"sys/fs/cgroup/a/memory.max", "100\n", 0.02, 15000},
-		{"sys/fs/cgroup/a/memory.stat", "anon 92\ninactive_file 4\nactive_file 2\n", 0.08, 17000},
-	} {
-		root[step.file] = &fstest.MapFile{Data: []byte(step.text)}
-		if share := freeShare(root, 7); math.Abs(share-step.share) > 1e-9 || wish(17000, 16000, share) != step.wish {
-			t.Errorf("with %s: %v is left, and the wish is %d", step.file, share, wish(17000, 16000, share))
-		}
-	}
 }

@@ -8,10 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/sys/memfile"
 )
 
-// serveProgram answers the requests on one connection of a program.
+// serveProgram answers the requests on one connection of a program. It passes a line on to package swap.
 func (w *worker) serveProgram(c net.Conn) {
 	g := &guest{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
 	g.control(func(fd int) {
@@ -19,19 +18,17 @@ func (w *worker) serveProgram(c net.Conn) {
 			g.pid = int(who.Pid)
 		}
 	})
-	var h *heap
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
-		var a ctlsock.Letter
-		switch {
-		case q.Op == ctlsock.Heap && len(q.FDs) == 1:
-			h, err = g.w.heaps.meet(memfile.File(q.FDs[0]))
-		case q.Op == ctlsock.Stash && h != nil && q.Args[0] < maxChunks && len(q.Data) == chunkSize:
-			err = g.w.heaps.stash(h, q.Args[0], q.Data)
-		case q.Op == ctlsock.Fetch && h != nil && q.Args[0] < maxChunks:
-			a.Data, err = g.w.heaps.fetch(h, q.Args[0])
-		default:
-			a, err = g.answer(&q)
+		if q.Op >= ctlsock.Announce && q.Op <= ctlsock.Connect {
+			g.control(func(fd int) {
+				if line, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
+					w.heaps.Line(line, &q)
+				}
+			})
+			q.Close()
+			break
 		}
+		a, err := g.answer(&q)
 		if q.Close(); err != nil {
 			a.Close()
 			a = ctlsock.Refusal(err)
@@ -41,5 +38,14 @@ func (w *worker) serveProgram(c net.Conn) {
 	}
 	if g.put != nil {
 		_ = g.put(nil)
+	}
+}
+
+// ServeSocket takes a socket that a program has sent on its line, and serves it like an accepted connection.
+func (w *worker) ServeSocket(fd int) {
+	if domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); domain != unix.AF_UNIX {
+		_ = unix.Close(fd)
+	} else if c, err := ctlsock.Socket(fd); err == nil {
+		w.guests.serve(c.UnixConn, w.serveProgram)
 	}
 }

@@ -127,7 +127,7 @@ func (m *memory) pageUse(page int) message.PageUse {
 
 // report is what this node has, with the page at an address or, for 0, the busiest.
 func (w *worker) report(page message.Addr) message.MapdReport {
-	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.bytes(), Memories: w.heaps.report()}
+	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(programName)}
 	for _, m := range w.all() {
 		m.do(func() {
 			valid, _ := m.holder.Holds()

@@ -20,6 +20,8 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/mapd/stash"
+	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
@@ -39,7 +41,7 @@ const (
 type worker struct {
 	self    message.Mapper
 	brief   atomic.Pointer[brief]
-	started atomic.Bool // it has all that the keeper had
+	full    atomic.Bool // this machine is short of memory
 	leaving atomic.Bool
 	pulse   *pulse
 	certs   *certs.Config
@@ -47,8 +49,9 @@ type worker struct {
 	pending auth.Pending
 	cluster *cluster
 	links   links
-	heaps   *heaps
-	stash   *stash
+	heaps   *swap.Heaps
+	stash   *stash.Server
+	guests  crowd
 
 	shelfMu sync.Mutex
 	shelf   *ctlsock.Conn
@@ -62,7 +65,7 @@ type worker struct {
 func Work() (err error) {
 	briefs := readBriefs(os.Stdin)
 	b := <-briefs
-	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, pending: auth.Pending{Max: maxPending}}
+	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, guests: make(crowd, maxGuests), pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
 		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
 			return err
@@ -87,14 +90,14 @@ func Work() (err error) {
 	if w.cluster, err = newCluster(w); err != nil {
 		return err
 	}
-	w.links.w, w.heaps, w.stash = w, newHeaps(w), newStash(w)
+	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
 	w.take(b)
 	w.inherit()
-	w.started.Store(true)
 	hurry()
-	go accept(programs, w.serveProgram)
-	go accept(peers, w.servePeer)
-	go w.heaps.run()
+	w.heaps.Start()
+	go w.guests.accept(programs, w.serveProgram)
+	go make(crowd, maxGuests).accept(peers, w.servePeer)
+	go w.relieve()
 	w.run(briefs)
 	return nil
 }
@@ -148,7 +151,7 @@ func (w *worker) run(briefs <-chan ctlsock.Brief) {
 		switch {
 		case !w.leaving.Load():
 			stayed = time.Now()
-		case !left && len(w.all()) == 0 && (w.heaps.recall() || late):
+		case !left && len(w.all()) == 0 && (w.heaps.Recall() || late):
 			left = true
 			fmt.Println("left")
 		}
@@ -200,17 +203,13 @@ func (w *worker) inherit() {
 			}
 		case keptClaim:
 			claims = append(claims, &claim{claimNote: noteOf[claimNote](l), uffd: uffd.FD(f)})
-		case keptSlots:
-			err = w.heaps.useSlots(f)
-		case keptPeer:
-			w.heaps.peer(message.NodeID(l.Args[0])).peerNote = noteOf[peerNote](l)
-		case keptHeap:
-			_, err = w.heaps.add(f)
 		case keptStash:
-			w.stash.of[message.NodeID(l.Args[0])] = &stashed{file: f, session: noteOf[uint64](l), heard: time.Now()}
-		default:
+			w.stash.Restore(message.NodeID(l.Args[0]), noteOf[uint64](l), f)
+		case 0:
 			w.resume(claims)
 			return
+		default:
+			err = w.heaps.Restore(swap.Kind(l.Op-keptSwap), l.Args[0], l.Data, int(f))
 		}
 		must("take over from the previous worker", err)
 	}
@@ -237,17 +236,24 @@ func (w *worker) resume(claims []*claim) {
 	}
 }
 
-func accept(l net.Listener, serve func(net.Conn)) {
-	for room := make(chan struct{}, maxGuests); ; {
-		c, err := l.Accept()
-		if err != nil {
+// crowd bounds the connections that are served at a time.
+type crowd chan struct{}
+
+// serve waits for a free place, and then serves the connection in a goroutine.
+func (places crowd) serve(c net.Conn, f func(net.Conn)) {
+	places <- struct{}{}
+	go func() {
+		defer func() { _ = c.Close(); <-places }()
+		f(c)
+	}()
+}
+
+func (places crowd) accept(l net.Listener, f func(net.Conn)) {
+	for {
+		if c, err := l.Accept(); err == nil {
+			places.serve(c, f)
+		} else {
 			time.Sleep(tickTime) // no descriptor is left
-			continue
 		}
-		room <- struct{}{}
-		go func() {
-			defer func() { _ = c.Close(); <-room }()
-			serve(c)
-		}()
 	}
 }

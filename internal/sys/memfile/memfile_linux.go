@@ -60,33 +60,40 @@ func (f File) Mapped() ([]byte, error) {
 
 // Read fills b from an offset, and returns b.
 func (f File) Read(b []byte, at int) []byte {
-	whole("read pages", unix.Pread, f, b, at)
+	whole("read pages", unix.SYS_PREAD64, f, b, at)
 	return b
 }
 
 // Write writes b at an offset.
-func (f File) Write(b []byte, at int) { whole("write pages", unix.Pwrite, f, b, at) }
+func (f File) Write(b []byte, at int) { whole("write pages", unix.SYS_PWRITE64, f, b, at) }
 
-func whole(what string, do func(int, []byte, int64) (int, error), f File, b []byte, at int) {
+// whole repeats a read or write until it is complete. Memory files do not block, so it bypasses the scheduler, as package nonblock does.
+func whole(what string, number uintptr, f File, b []byte, at int) {
 	for len(b) > 0 {
-		n, err := do(int(f), b, int64(at))
+		n, _, errno := unix.RawSyscall6(number, uintptr(f), uintptr(unsafe.Pointer(&b[0])), uintptr(min(len(b), 1<<20)), uintptr(at), 0, 0)
 		if n == 0 {
-			err = unix.ENXIO
+			errno = unix.ENXIO
 		}
-		if err != unix.EINTR {
-			must(what, err)
-			b, at = b[n:], at+n
+		if errno == 0 {
+			b, at = b[n:], at+int(n)
+		} else if errno != unix.EINTR {
+			must(what, errno)
 		}
 	}
 }
 
 // Punch releases the memory of a range, which then reads as zeros.
 func (f File) Punch(at, size int) {
-	must("discard pages", unix.Fallocate(int(f), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(at), int64(size)))
+	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+	if size > 1<<20 {
+		must("discard pages", unix.Fallocate(int(f), mode, int64(at), int64(size)))
+	} else if _, _, errno := unix.RawSyscall6(unix.SYS_FALLOCATE, uintptr(f), mode, uintptr(at), uintptr(size), 0, 0); errno != 0 {
+		must("discard pages", errno)
+	}
 }
 
 // As returns mapped bytes as a slice of T, which must not contain pointers.
 func As[T any](b []byte) []T {
-	var one T
-	return unsafe.Slice((*T)(unsafe.Pointer(&b[0])), len(b)/int(unsafe.Sizeof(one)))
+	first := (*T)(unsafe.Pointer(&b[0]))
+	return unsafe.Slice(first, len(b)/int(unsafe.Sizeof(*first)))
 }

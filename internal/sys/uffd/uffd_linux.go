@@ -20,6 +20,7 @@ const (
 	iocAPI          = 0xc018aa3f
 	iocRegister     = 0xc020aa00
 	iocWake         = 0x8010aa02
+	iocCopy         = 0xc028aa03
 	iocWriteProtect = 0xc018aa06
 	iocContinue     = 0xc020aa07
 	iocPoison       = 0xc020aa08
@@ -116,6 +117,22 @@ func (u FD) Allow(start, size uint64, write bool) {
 	case err != unix.EEXIST || !write || u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil:
 		u.Wake(start, size)
 	}
+}
+
+// Copy fills missing pages with data, and wakes the threads that wait for them. It returns how many bytes it has filled, or the
+// error of the first page.
+func (u FD) Copy(start uint64, data []byte) (int, error) {
+	args := struct {
+		to         uint64
+		from       *byte
+		size, mode uint64
+		done       int64
+	}{to: start, from: &data[0], size: uint64(len(data))}
+	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(u), iocCopy, uintptr(unsafe.Pointer(&args))) // see package nonblock
+	if args.done > 0 {
+		return int(args.done), nil
+	}
+	return 0, errno
 }
 
 // Poison makes each access to a page a SIGBUS, until Allow.

@@ -1,0 +1,91 @@
+/* The line is a connection to mapd that a program opens at its start and its children inherit. They therefore need neither a new
+ * socket, which a sandbox may forbid, nor the socket's path, which chroot and setuid hide. Messages on it have no replies.
+ *
+ * Daemons close all their descriptors, so the functions that close descriptors skip those of the library. */
+#include "door.h"
+
+#include <dlfcn.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+
+static struct {
+	_Atomic int fd;
+	dev_t device;
+	ino_t inode;
+} owned[OWN] = {{.fd = -1}, {.fd = -1}, {.fd = -1}};
+
+int own_fd(enum own which) {
+	struct stat s;
+	int error = errno, fd = owned[which].fd;
+	bool same = fd >= 0 && syscall(SYS_fstat, fd, &s) == 0 && s.st_dev == owned[which].device && s.st_ino == owned[which].inode;
+	errno = error;
+	return same ? fd : -1;
+}
+
+int own_keep(enum own which, int fd) {
+	struct stat s;
+	owned[which].fd = -1;
+	if (fd < 0 || syscall(SYS_fstat, fd = high(fd), &s))
+		return -1;
+	owned[which].device = s.st_dev;
+	owned[which].inode = s.st_ino;
+	return owned[which].fd = fd;
+}
+
+void own_close(enum own which) {
+	int fd = own_fd(which);
+	owned[which].fd = -1;
+	if (fd >= 0)
+		shut(fd);
+}
+
+/* line_open replaces the line. It does nothing in a program that has entered a seccomp sandbox, which may kill it for a socket. */
+int line_open(void) {
+	static int seccomp = -2;
+	int now = prctl(PR_GET_SECCOMP);
+	if (seccomp == -2)
+		seccomp = now;
+	if (now != seccomp)
+		return fail(ECONNREFUSED, "the connection to mapd is closed, and the program's seccomp filter may forbid a new one");
+	int fd = door_connect(SOCK_NONBLOCK);
+	if (fd < 0)
+		return -1;
+	own_close(LINE);
+	return own_keep(LINE, fd);
+}
+
+int line_send(uint32_t op, uint64_t argument, int fd) {
+	int line = own_fd(LINE);
+	if (line < 0)
+		return errno = EPIPE, -1;
+	return door_send(line, &(struct call){.ask = {op, 0, {argument}}, .give = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
+}
+
+/* next_owned returns the lowest descriptor of the library in a range, or -1. */
+static int next_owned(unsigned first, unsigned last) {
+	int lowest = -1;
+	for (enum own which = 0; which < OWN; which++) {
+		int fd = owned[which].fd;
+		if (fd >= 0 && (unsigned)fd >= first && (unsigned)fd <= last && (lowest < 0 || fd < lowest) && own_fd(which) == fd)
+			lowest = fd;
+	}
+	return lowest;
+}
+
+int __close(int fd);
+PUBLIC int close(int fd) { return next_owned((unsigned)fd, (unsigned)fd) >= 0 ? 0 : __close(fd); }
+
+PUBLIC int close_range(unsigned first, unsigned last, int flags) {
+	for (int fd; (fd = next_owned(first, last)) >= 0; first = (unsigned)fd + 1) {
+		if (first < (unsigned)fd && syscall(SYS_close_range, first, fd - 1, flags))
+			return -1;
+		if ((unsigned)fd == last)
+			return 0;
+	}
+	return (int)syscall(SYS_close_range, first, last, flags);
+}
+
+PUBLIC void closefrom(int first) {
+	if (close_range(first < 0 ? 0 : (unsigned)first, ~0U, 0))
+		((void (*)(int))dlsym(RTLD_NEXT, "closefrom"))(first);
+}

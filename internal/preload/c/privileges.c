@@ -1,0 +1,51 @@
+/* Linux keeps credentials and namespaces for each thread, and libc changes only the threads that it knows. The evictor is therefore
+ * replaced by a new thread, which inherits them from the caller. */
+#include "heap.h"
+
+#include <dlfcn.h>
+#include <grp.h>
+#include <sched.h>
+
+static int replace_evictor(int result) {
+	sigset_t signals;
+	if (result == 0 && pager_suspend(&signals))
+		pager_resume(&signals);
+	return result;
+}
+
+/* dlsym is not safe in a signal handler or after _Fork, so the constructor looks the functions up. Other constructors may run earlier. */
+#define CREDENTIALS(name, parameters, arguments)                                              \
+	static int(*libc_##name) parameters;                                                      \
+	static __attribute__((constructor)) void find_##name(void) { libc_##name = (int(*) parameters)dlsym(RTLD_NEXT, #name); } \
+	PUBLIC int name parameters {                                                              \
+		if (!libc_##name)                                                                     \
+			find_##name();                                                                    \
+		return replace_evictor(libc_##name arguments);                                        \
+	}
+
+CREDENTIALS(setuid, (uid_t id), (id))
+CREDENTIALS(setgid, (gid_t id), (id))
+CREDENTIALS(seteuid, (uid_t id), (id))
+CREDENTIALS(setegid, (gid_t id), (id))
+CREDENTIALS(setreuid, (uid_t real, uid_t effective), (real, effective))
+CREDENTIALS(setregid, (gid_t real, gid_t effective), (real, effective))
+CREDENTIALS(setresuid, (uid_t real, uid_t effective, uid_t saved), (real, effective, saved))
+CREDENTIALS(setresgid, (gid_t real, gid_t effective, gid_t saved), (real, effective, saved))
+CREDENTIALS(setgroups, (size_t n, const gid_t *groups), (n, groups))
+CREDENTIALS(initgroups, (const char *user, gid_t group), (user, group))
+
+PUBLIC int capset(void *header, const void *data) { return replace_evictor((int)syscall(SYS_capset, header, data)); }
+
+/* alone repeats a system call without the evictor, if the kernel may have refused it because the program has several threads. */
+static int alone(long number, int a, int b) {
+	sigset_t signals;
+	int result = (int)syscall(number, a, b);
+	if (result < 0 && (errno == EINVAL || errno == EUSERS) && pager_suspend(&signals)) {
+		result = (int)syscall(number, a, b);
+		pager_resume(&signals);
+	}
+	return result;
+}
+
+PUBLIC int unshare(int flags) { return alone(SYS_unshare, flags, 0); }
+PUBLIC int setns(int fd, int type) { return alone(SYS_setns, fd, type); }

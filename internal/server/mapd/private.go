@@ -1,0 +1,92 @@
+//go:build linux
+
+package mapd
+
+import (
+	"context"
+	"net"
+	"os"
+	"time"
+
+	"dmalloc/internal/server/mapd/swap"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+// This file connects the worker to packages swap and stash, which page private heaps. The exported methods are for their interfaces.
+
+const (
+	reliefTime = 200 * time.Millisecond
+	roomyShare = 0.10 // of the memory: with less free, this node accepts no pages from others
+)
+
+func (w *worker) Leaving() bool                      { return w.leaving.Load() }
+func (w *worker) Full() bool                         { return w.full.Load() || w.leaving.Load() }
+func (w *worker) Lag(n message.NodeID) time.Duration { return lag(w.fault(n)) }
+
+func (w *worker) DialStash(n message.NodeID, address string) (net.Conn, uint64, error) {
+	return w.dial(n, address, true)
+}
+
+func (w *worker) KeepSwap(k swap.Kind, id uint64, note any, fds ...int) {
+	w.keep(keptSwap+uint32(k), id, note, fds...)
+}
+
+func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
+	if f < 0 {
+		w.keep(keptStash, uint64(n), nil)
+	} else {
+		w.keep(keptStash, uint64(n), session, int(f))
+	}
+}
+
+func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
+	h, err := w.cluster.client(ctx)
+	if err != nil {
+		return "", err
+	}
+	r, err := h.Mapd(ctx, n, true, 0)
+	return r.Listens, err
+}
+
+func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.NodeID) {
+	if h, err := w.cluster.client(ctx); err == nil && refresh {
+		_, _ = h.Decided(ctx) // the caller asks again
+	}
+	d := w.cluster.dir.Load()
+	if d == nil || d.Node(w.self.Node) == nil {
+		return nil, nil
+	}
+	for _, n := range d.Nodes {
+		switch {
+		case n.Gone || n.ID == w.self.Node:
+		case n.Host == d.Node(w.self.Node).Host:
+			near = append(near, n.ID)
+		default:
+			far = append(far, n.ID)
+		}
+	}
+	return far, near
+}
+
+// relieve frees memory where it is short, for as long as the worker runs.
+func (w *worker) relieve() {
+	root, pid := os.DirFS("/"), uint64(os.Getpid())
+	for range time.Tick(reliefTime) {
+		if w.full.Store(swap.Spare(root, pid, roomyShare) < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
+			for _, m := range w.all() {
+				m.do(m.shed)
+			}
+		}
+		w.heaps.Relieve()
+		w.stash.Expire()
+	}
+}
+
+// shed returns this node's shared pages to the log, at most once in idleTime. Programs fetch again what they use.
+func (m *memory) shed() {
+	if !m.flushing && time.Since(m.shedAt) >= idleTime {
+		m.flushing = true
+		m.flush(&flush{n: m.count(), drop: true, then: func(error) { m.flushing, m.shedAt = false, time.Now() }})
+	}
+}

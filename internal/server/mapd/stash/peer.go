@@ -1,0 +1,209 @@
+//go:build linux
+
+package stash
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/nonblock"
+	"dmalloc/message"
+)
+
+const (
+	requestTime = 3 * time.Second
+	maxReaders  = 8 // connections for concurrent gets
+)
+
+// ErrFull means that the node refuses new pages.
+var ErrFull = errors.New("the node has no free space")
+
+var errCut = errors.New("the link is partitioned")
+
+// Location identifies the mapd of a node.
+type Location struct {
+	Listens string
+	Session uint64
+}
+
+// PeerHost is what a Peer needs from mapd.
+type PeerHost interface {
+	// Cut and Lag describe the injected faults on the link to a node.
+	Cut(message.NodeID) bool
+	Lag(message.NodeID) time.Duration
+	// Locate asks a node to start its mapd, and returns the address at which it listens.
+	Locate(ctx context.Context, n message.NodeID) (string, error)
+	// DialStash connects to a node's Server, and returns its session.
+	DialStash(n message.NodeID, address string) (net.Conn, uint64, error)
+}
+
+// Peer is the client of one node's Server. It is safe for concurrent use.
+type Peer struct {
+	Node message.NodeID
+
+	host  PeerHost
+	moved func(before, now Location)
+	down  atomic.Int64 // since when it has not answered, in Unix nanoseconds; 0 while it does
+
+	writer, readers pool
+
+	dialing  sync.Mutex // guards location
+	location Location
+}
+
+// pool is a bounded set of connections. It reuses the most recent one first, whose buffers are still in the cache.
+type pool struct {
+	turns chan struct{}
+	mu    sync.Mutex
+	idle  []*conn
+}
+
+type conn struct {
+	net.Conn
+	in   *bufio.Reader
+	out  io.Writer
+	head []byte
+}
+
+// NewPeer returns a Peer for the mapd at a location, which is zero if it is unknown. When the Peer finds the mapd somewhere else or
+// in a new session, it calls moved before it sends a request there.
+func NewPeer(host PeerHost, n message.NodeID, at Location, moved func(before, now Location)) *Peer {
+	return &Peer{Node: n, host: host, location: at, moved: moved,
+		writer: pool{turns: make(chan struct{}, 1)}, readers: pool{turns: make(chan struct{}, maxReaders)}}
+}
+
+// Silent reports whether the node has been failing to answer for at least d.
+func (p *Peer) Silent(d time.Duration) bool {
+	down := p.down.Load()
+	return down != 0 && time.Since(time.Unix(0, down)) >= d
+}
+
+// Put stores at most MaxPages pages, which are the concatenation of the parts.
+func (p *Peer) Put(slots []uint32, parts ...[]byte) error {
+	return p.ask(&p.writer, request{put, slots}, parts, nil)
+}
+
+// Get reads at most MaxPages pages.
+func (p *Peer) Get(slots []uint32, into []byte) error {
+	return p.ask(&p.readers, request{get, slots}, nil, into)
+}
+
+// Drop releases the memory of slots.
+func (p *Peer) Drop(slots []uint32) error {
+	for some := range slices.Chunk(slots, maxDropped) {
+		if err := p.ask(&p.writer, request{drop, some}, nil, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Ping checks whether the node answers.
+func (p *Peer) Ping() { _ = p.Get(nil, nil) } // Silent reports the result
+
+func (p *Peer) ask(from *pool, q request, body [][]byte, answer []byte) (err error) {
+	from.turns <- struct{}{} // each request has a deadline
+	defer func() { <-from.turns }()
+	for retry := true; retry; {
+		c := from.take()
+		reused := c != nil
+		if c, err = p.exchange(c, q, body, answer); c != nil {
+			from.give(c)
+		}
+		retry = reused && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)) // it has a new worker
+	}
+	if err == nil || err == ErrFull {
+		p.down.Store(0)
+	} else {
+		p.down.CompareAndSwap(0, time.Now().UnixNano())
+	}
+	return err
+}
+
+func (s *pool) take() (c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.idle); n > 0 {
+		c, s.idle = s.idle[n-1], s.idle[:n-1]
+	}
+	return c
+}
+
+func (s *pool) give(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.idle = append(s.idle, c)
+}
+
+// exchange sends a request on c, or on a new connection if c is nil. It returns the connection if that can be used again.
+func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *conn, err error) {
+	if p.host.Cut(p.Node) {
+		return c, errCut
+	}
+	if c == nil {
+		if c, err = p.connect(); err != nil {
+			return nil, err
+		}
+	}
+	time.Sleep(p.host.Lag(p.Node))
+	c.head = q.append(c.head[:0])
+	_ = c.SetDeadline(time.Now().Add(requestTime)) // it fails only on a closed connection, and so does the write
+	if body == nil {
+		_, err = c.out.Write(c.head)
+	} else {
+		all := append(net.Buffers{c.head}, body...)
+		_, err = all.WriteTo(c.Conn)
+	}
+	var status byte
+	if err == nil {
+		status, err = c.in.ReadByte()
+	}
+	if err == nil {
+		_, err = io.ReadFull(c.in, answer)
+	}
+	switch {
+	case err != nil:
+		_ = c.Close()
+		return nil, err
+	case status != 0:
+		return c, ErrFull
+	}
+	return c, nil
+}
+
+// connect dials the last known address. If no mapd answers there, it asks the node to start one.
+func (p *Peer) connect() (_ *conn, err error) {
+	p.dialing.Lock()
+	defer p.dialing.Unlock()
+	var c net.Conn
+	now := p.location
+	if now.Listens != "" {
+		c, now.Session, err = p.host.DialStash(p.Node, now.Listens)
+	}
+	if c == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), requestTime)
+		defer cancel()
+		var silent error
+		if now.Listens, silent = p.host.Locate(ctx, p.Node); silent != nil {
+			return nil, errors.Join(err, silent)
+		}
+		if c, now.Session, err = p.host.DialStash(p.Node, now.Listens); err != nil {
+			return nil, err
+		}
+	}
+	if now != p.location {
+		p.moved(p.location, now)
+		p.location = now
+	}
+	stream := nonblock.Wrap(c)
+	return &conn{Conn: c, in: bufio.NewReaderSize(stream, 1+pageSize), out: stream}, nil
+}

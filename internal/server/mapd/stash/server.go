@@ -1,0 +1,157 @@
+//go:build linux
+
+package stash
+
+import (
+	"bufio"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/nonblock"
+	"dmalloc/message"
+)
+
+// forgetTime is how long pages are stored for a node that sends no requests.
+const forgetTime = time.Hour
+
+// ServerHost is what a Server needs from mapd.
+type ServerHost interface {
+	// Cut reports whether an injected fault has cut the link to a node.
+	Cut(message.NodeID) bool
+	// Full reports whether this node must refuse new pages.
+	Full() bool
+	// KeepStash hands a node's file to the supervisor, or takes it back if f is negative.
+	KeepStash(n message.NodeID, session uint64, f memfile.File)
+}
+
+// Server stores pages for other nodes.
+type Server struct {
+	host ServerHost
+
+	mu          sync.Mutex // guards what follows
+	of          map[message.NodeID]*store
+	connections uint64
+}
+
+type store struct {
+	file    memfile.File // negative once it is forgotten
+	session uint64
+	writer  uint64 // the number of the newest connection that has changed it: STASH1
+	heard   time.Time
+}
+
+// NewServer returns a Server without pages.
+func NewServer(host ServerHost) *Server { return &Server{host: host, of: map[message.NodeID]*store{}} }
+
+// Restore takes over a file from the previous worker.
+func (s *Server) Restore(n message.NodeID, session uint64, f memfile.File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.of[n] = &store{file: f, session: session, heard: time.Now()}
+}
+
+// Bytes returns the memory that the stored pages use.
+func (s *Server) Bytes() (n uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range s.of {
+		n += uint64(x.file.Stat().Blocks) * 512
+	}
+	return n
+}
+
+// Expire drops the pages of nodes that have been silent for an hour.
+func (s *Server) Expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n, x := range s.of {
+		if time.Since(x.heard) > forgetTime {
+			s.forget(n)
+		}
+	}
+}
+
+func (s *Server) forget(n message.NodeID) {
+	s.of[n].file.Close()
+	s.of[n].file = -1
+	delete(s.of, n)
+	s.host.KeepStash(n, 0, -1)
+}
+
+func (s *Server) open(from message.NodeID, session uint64) (x *store, connection uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if x := s.of[from]; x != nil && x.session != session {
+		s.forget(from)
+	}
+	if s.of[from] == nil {
+		f, err := memfile.New("dmalloc-stash", MaxSlots*pageSize)
+		if err != nil {
+			return nil, 0
+		}
+		s.of[from] = &store{file: f, session: session, heard: time.Now()}
+		s.host.KeepStash(from, session, f)
+	}
+	s.connections++
+	return s.of[from], s.connections
+}
+
+// Serve answers the requests of a node until the connection ends or a request is malformed.
+func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
+	c = nonblock.Wrap(c)
+	x, connection := s.open(from, session)
+	in, scratch := bufio.NewReader(c), make([]byte, 4*maxDropped)
+	var q request
+	var reply []byte // the status, and then the pages of a put or get
+	for x != nil && q.read(in, scratch) == nil {
+		size := 1
+		if q.op != drop {
+			size += len(q.slots) * pageSize
+		}
+		reply = slices.Grow(reply[:0], size)[:size]
+		if q.op == put {
+			if _, err := io.ReadFull(in, reply[1:]); err != nil {
+				return
+			}
+		}
+		if s.host.Cut(from) || !s.do(x, connection, &q, reply) {
+			return
+		}
+		if q.op == put {
+			reply = reply[:1]
+		}
+		if _, err := c.Write(reply); err != nil {
+			return
+		}
+	}
+}
+
+// do executes a request, and returns false if the connection is obsolete.
+func (s *Server) do(x *store, connection uint64, q *request, reply []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if x.file < 0 || q.op != get && connection < x.writer {
+		return false
+	}
+	if reply[0], x.heard = 0, time.Now(); q.op != get {
+		x.writer = connection
+	}
+	if q.op == put && s.host.Full() {
+		reply[0] = 1
+		return true
+	}
+	runs(q.slots, func(i, n int) {
+		switch at := int(q.slots[i]) * pageSize; q.op {
+		case put:
+			x.file.Write(reply[1+i*pageSize:][:n*pageSize], at)
+		case get:
+			x.file.Read(reply[1+i*pageSize:][:n*pageSize], at)
+		default:
+			x.file.Punch(at, n*pageSize)
+		}
+	})
+	return true
+}

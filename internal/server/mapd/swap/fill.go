@@ -1,0 +1,312 @@
+//go:build linux
+
+package swap
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/nonblock"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	jobPages  = 64
+	maxWindow = 512 // pages that a scan prefetches at a time
+	zeroPages = 8   // an aligned cluster that the first touch of one page fills
+	maxComing = 4096
+	fetchTime = time.Minute // for which a fault waits for nodes that do not answer
+
+	coldLives, hotLives = 1, 4
+)
+
+var zeros [jobPages * pageSize]byte
+
+// job brings pages into a heap. They are all zeros, or all stored on the same nodes.
+type job struct {
+	pages   []int
+	entries []entry // as they were when the job was made; a page whose entry has changed is skipped
+	slots   []uint32
+	stored  []slot
+	demand  bool // a thread waits for its page, so a loss raises SIGBUS
+	buffer  []byte
+}
+
+var jobs = sync.Pool{New: func() any { return new(job) }}
+
+func address(page int) uint64 { return uint64(message.PrivateBase) + uint64(page)*pageSize }
+
+// attach takes a userfaultfd, and serves its faults.
+func (h *heap) attach(fd int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.faults != nil || h.table == nil || h.ctx.Err() != nil {
+		_ = unix.Close(fd)
+	} else {
+		h.s.host.KeepSwap(keptFaults, h.id, true, fd)
+		h.uffd, h.faults = uffd.FD(fd), os.NewFile(uintptr(fd), "userfaultfd")
+		h.setTarget()
+		h.uffd.Wake(address(0), 2*message.PrivateSize) // the previous worker may have read faults; they now occur again
+		h.users.Go(h.readFaults)
+	}
+	answer(&h.served, accepted)
+}
+
+func (h *heap) readFaults() {
+	in, b := nonblock.Wrap(h.faults), make([]byte, 16*uffd.MessageSize)
+	for {
+		n, err := in.Read(b)
+		if err != nil {
+			return
+		}
+		for one := range slices.Chunk(b[:n], uffd.MessageSize) {
+			if f, ok := uffd.ParseFault(one); ok {
+				h.fault(f.Address / pageSize * pageSize)
+			}
+		}
+	}
+}
+
+// fault answers a thread, or starts the jobs that will.
+func (h *heap) fault(at uint64) {
+	if at-address(0) >= message.PrivateSize { // mlockall populates the evictor's staging area
+		_, _ = h.uffd.Copy(at, zeros[:pageSize])
+		h.uffd.Wake(at, pageSize)
+		return
+	}
+	page := int((at - address(0)) / pageSize)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for h.entry(page)&leaving != 0 || len(h.fetching) >= maxComing {
+		if !h.awaitEvictor(func() bool { return h.entry(page)&leaving == 0 && len(h.fetching) < maxComing }) {
+			return
+		}
+	}
+	e := h.entry(page)
+	if h.fetching[page] {
+		return
+	}
+	if e.state() == here || e.state() == pinned { // the fault is stale, or the program has dropped the page with a raw system call
+		h.install([]int{page}, []entry{e}, zeros[:pageSize], 0)
+		return
+	}
+	var ahead []int
+	if e.state() == absent {
+		p := h.ahead.Miss(page, min(maxWindow, max(h.capacity()/32, 4)))
+		for next := range p.Pages() {
+			if next >= 0 && next < h.pages() && (e.remote() && h.entry(next).remote() || !e.remote() && p.Stride*p.Stride == 1) {
+				ahead = append(ahead, next)
+			}
+		}
+		if len(ahead) == 0 && !e.remote() {
+			for next := page / zeroPages * zeroPages; next/zeroPages == page/zeroPages && next < h.pages(); next++ {
+				if h.entry(next) == 0 {
+					ahead = append(ahead, next)
+				}
+			}
+		}
+	}
+	first := h.plan([]int{page})
+	if int(h.coming.Load()) < h.capacity()/4 {
+		first = append(first, h.plan(ahead)...)
+	}
+	if len(first) == 0 || first[0].pages[0] != page { // the entry has just changed
+		h.uffd.Wake(at, pageSize)
+	} else {
+		first[0].demand = true
+	}
+	for i := range first { // the scheduler runs the goroutine that was started last before the others
+		j := first[(i+1)%len(first)]
+		h.users.Go(func() { h.run(j) })
+	}
+}
+
+// plan makes the jobs for those of the pages that are neither resident nor on their way. The caller holds h.mu.
+func (h *heap) plan(pages []int) (all []*job) {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	for _, page := range pages {
+		e := h.entry(page)
+		if e.state() == here || e.state() == pinned || h.fetching[page] {
+			continue
+		}
+		x := h.s.slot(e.slot())
+		i := slices.IndexFunc(all, func(j *job) bool {
+			return len(j.pages) < jobPages && j.stored[0].nodes() == x.nodes() && j.entries[0].remote() == e.remote() && e.state() == absent && j.entries[0].state() == absent
+		})
+		if i < 0 {
+			j := jobs.Get().(*job)
+			*j = job{pages: j.pages[:0], entries: j.entries[:0], slots: j.slots[:0], stored: j.stored[:0], buffer: j.buffer}
+			i, all = len(all), append(all, j)
+		}
+		j := all[i]
+		j.pages, j.entries, j.slots, j.stored = append(j.pages, page), append(j.entries, e), append(j.slots, e.slot()), append(j.stored, x)
+		h.fetching[page] = true
+		h.coming.Add(1)
+	}
+	return all
+}
+
+// run fetches and installs the pages of a job. Threads that wait for a page that it could not install repeat their faults.
+func (h *heap) run(j *job) {
+	defer jobs.Put(j)
+	if j.pages[0] > j.pages[len(j.pages)-1] { // one call installs a run of ascending pages
+		slices.Reverse(j.pages)
+		slices.Reverse(j.entries)
+		slices.Reverse(j.slots)
+		slices.Reverse(j.stored)
+	}
+	data, e, fetched := zeros[:len(j.pages)*pageSize], j.entries[0], true
+	if e.remote() {
+		j.buffer = slices.Grow(j.buffer[:0], len(data))[:len(data)]
+		data, fetched = j.buffer, h.fetch(j)
+	}
+	h.mu.Lock()
+	if fetched {
+		h.admit(len(j.pages))
+	}
+	lives := entry(coldLives)
+	if j.demand && e != 0 && e.age(h.left.Load()) < uint64(h.capacity()) {
+		lives = hotLives
+	}
+	if e.state() == queued {
+		data = h.buffer(uint64(e.position()))
+	}
+	for _, page := range j.pages {
+		delete(h.fetching, page)
+	}
+	if fetched {
+		h.install(j.pages, j.entries, data, lives)
+	} else {
+		h.abandon(j)
+	}
+	h.coming.Add(-int64(len(j.pages)))
+	h.makeRoom()
+	h.mu.Unlock()
+}
+
+// fetch reads a job's pages into its buffer. If a thread waits for them, it tries until they are lost.
+func (h *heap) fetch(j *job) bool {
+	for end := time.Now().Add(fetchTime); ; {
+		ok, final := h.s.load(j.slots, j.stored, j.buffer)
+		if ok || !j.demand || h.entry(j.pages[0]) != j.entries[0] {
+			return ok
+		}
+		if final || time.Now().After(end) {
+			h.say("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), j.stored[0].nodes().list()))
+			return false
+		}
+		if !wait.Sleep(h.ctx, 50*time.Millisecond) {
+			return false
+		}
+		h.s.mu.Lock()
+		if x := h.s.slot(j.slots[0]); x.sum() == j.stored[0].sum() { // a repair may have added a node
+			j.stored[0] = x
+		}
+		h.s.mu.Unlock()
+	}
+}
+
+// abandon ends a job whose pages could not be fetched.
+func (h *heap) abandon(j *job) {
+	if page, e := j.pages[0], j.entries[0]; j.demand && h.swap(page, e, e|filling) {
+		h.uffd.Poison(address(page))
+		h.swap(page, e|filling, e)
+	}
+	for _, page := range j.pages {
+		h.uffd.Wake(address(page), pageSize)
+	}
+}
+
+// install copies data into those pages whose entries are unchanged, and wakes the threads that wait for any of them.
+func (h *heap) install(pages []int, entries []entry, data []byte, lives entry) {
+	for i := 0; i < len(pages); {
+		n := 0
+		for ; i+n < len(pages) && pages[i+n] == pages[i]+n; n++ {
+			h.groups[pages[i+n]/groupSize].CompareAndSwap(unused, occupied)
+			if !h.swap(pages[i+n], entries[i+n], entries[i+n]|filling) {
+				break
+			}
+		}
+		if n == 0 {
+			h.uffd.Wake(address(pages[i]), pageSize)
+			i++
+		}
+		for end, step := i+n, n; i < end; {
+			size, err := h.uffd.Copy(address(pages[i]), data[i*pageSize:][:min(step, end-i)*pageSize])
+			if err == unix.ENOENT && step > 1 { // the program has split the mapping
+				step = 1
+				continue
+			}
+			n := max(size/pageSize, 1)
+			// A page that is present although its entry says zeros may be in the middle of being discarded.
+			h.settle(pages[i], entries[i:][:n], size > 0 || err == unix.EEXIST && entries[i] != 0, lives)
+			if size == 0 {
+				h.uffd.Wake(address(pages[i]), pageSize)
+			}
+			i += n
+		}
+	}
+}
+
+// settle clears the flag filling of consecutive pages.
+func (h *heap) settle(first int, entries []entry, present bool, lives entry) {
+	var added int64
+	for i, e := range entries {
+		if present && (e.state() == absent || e.state() == queued) {
+			e = here | entry(e.slot()) | lives*life
+			added++
+		}
+		h.entries[first+i].Store(uint64(e))
+		if group := &h.groups[(first+i)/groupSize]; group.Load() != occupied {
+			group.Store(occupied)
+		}
+	}
+	h.resident.Add(added)
+}
+
+// bringBack returns all pages to the program, and tells it when it no longer needs mapd.
+func (h *heap) bringBack() {
+	if h.evicting.Load() != 0 || h.recalled.Load() != 0 {
+		return
+	}
+	var pages []int
+	flush := func() {
+		h.mu.Lock()
+		var all []*job
+		if h.faults != nil {
+			all = h.plan(pages)
+		}
+		h.mu.Unlock()
+		var running sync.WaitGroup
+		for _, j := range all {
+			running.Go(func() { h.run(j) })
+		}
+		running.Wait()
+		pages = pages[:0]
+	}
+	for page, e := range h.all() {
+		if e.remote() || e.state() == queued {
+			if pages = append(pages, page); len(pages) == maxWindow {
+				flush()
+			}
+		}
+	}
+	flush()
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	for _, e := range h.all() {
+		if e.state() == queued || e.remote() && h.s.answering(h.s.slot(e.slot()), fetchTime).count() > 0 {
+			return
+		}
+	}
+	h.recalled.Store(1)
+	h.wakeEvictor()
+}

@@ -1,0 +1,148 @@
+//go:build linux
+
+package swap
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// ShortShare is the share of a machine's or a cgroup's memory that paging keeps free.
+	ShortShare = 0.05
+
+	leastKept = 256                 // pages
+	pagedFrom = 64 << 20 / pageSize // a smaller heap is never asked to shrink
+	stallTime = 5 * time.Second     // without an eviction, after which faults no longer wait for one
+)
+
+// capacity returns how many pages may be resident. The limit also covers the outbox and the evictor's staging area.
+func (h *heap) capacity() int {
+	limit := min(cmp.Or(h.keep.Load(), heapPages), cmp.Or(h.wish.Load(), heapPages), heapPages)
+	return max(int(limit)-int(h.ringSize()), leastKept-32) - evictSize
+}
+
+// reserve returns how many pages the evictor keeps free, so that a fault does not have to wait for it.
+func reserve(capacity int) int { return min(max(capacity/16, 32), 2*maxWindow) }
+
+func (h *heap) setTarget() { h.target.Store(uint64(h.capacity() - reserve(h.capacity()))) }
+
+// makeRoom wakes the evictor once it has a batch to do.
+func (h *heap) makeRoom() {
+	if h.resident.Load()+h.coming.Load()-int64(h.target.Load()) >= int64(min(reserve(h.capacity())/2, evictSize)) {
+		h.wakeEvictor()
+	}
+}
+
+// awaitEvictor releases h.mu until the evictor has finished a batch, or for a short time. It does not wait if done is already true.
+// False means that the program has ended.
+func (h *heap) awaitEvictor(done func() bool) bool {
+	if h.progress == nil {
+		h.progress = make(chan struct{})
+	}
+	progress := h.progress
+	if h.awaited.Store(1); done() {
+		return true
+	}
+	h.wakeEvictor()
+	h.mu.Unlock()
+	defer h.mu.Lock()
+	select {
+	case <-progress:
+	case <-time.After(5 * time.Millisecond): // a discard also makes room, and sends no Nudge
+	case <-h.ctx.Done():
+	}
+	return h.ctx.Err() == nil
+}
+
+// admit waits until n more pages may be resident: SWAP6. The caller holds h.mu.
+func (h *heap) admit(n int) {
+	fits := func() bool {
+		return int(h.resident.Load())+n <= h.capacity() || h.paused.Load() != 0 || h.recall.Load() != 0 || h.stalled == h.left.Load()+1
+	}
+	for left, since := h.left.Load(), time.Now(); !fits() && h.awaitEvictor(fits); {
+		if now := h.left.Load(); now != left {
+			left, since = now, time.Now()
+		} else if time.Since(since) > stallTime {
+			if h.stalled = left + 1; h.unstored {
+				h.mu.Unlock()
+				h.say("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
+				h.mu.Lock()
+			}
+		}
+	}
+}
+
+// Relieve tells large heaps how much memory their machine or cgroup has for them.
+func (s *Heaps) Relieve() {
+	s.each(func(h *heap) {
+		if h.wish.Load() != 0 || h.used.Load() > pagedFrom {
+			h.updateWish()
+		}
+	})
+}
+
+func (h *heap) updateWish() {
+	root, pid := os.DirFS("/"), h.pid.Load()
+	resident := uint64(number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:")) << 10 / pageSize
+	if h.pages() > 0 {
+		resident = uint64(max(h.resident.Load(), 0)) + h.ringSize() + evictSize
+	}
+	answer(&h.wish, wish(resident, Spare(root, pid, ShortShare)))
+	if h.table != nil {
+		h.setTarget()
+		h.makeRoom()
+	}
+}
+
+// wish returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
+// same shortage, so each gives up at most a sixteenth at a time.
+func wish(resident uint64, spare int64) uint64 {
+	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), pagedFrom))
+}
+
+// number returns the number that follows a word at the start of a line in a file of the kernel, or 0.
+func number(root fs.FS, name, word string) float64 {
+	text, _ := fs.ReadFile(root, name)
+	_, rest, _ := strings.Cut("\n"+string(text), "\n"+word)
+	line, _, _ := strings.Cut(rest, "\n")
+	n, _ := strconv.ParseFloat(strings.Trim(line, " \tkB"), 64)
+	return n
+}
+
+// Spare returns how many bytes a process can allocate before less than a share of the memory is free, on the machine or in one of the
+// cgroups around it. It is negative if that is already the case.
+func Spare(root fs.FS, pid uint64, share float64) int64 {
+	spare := float64(math.MaxInt64 / 2)
+	if all := number(root, "proc/meminfo", "MemTotal:"); all > 0 {
+		spare = 1024 * (number(root, "proc/meminfo", "MemAvailable:") - share*all)
+	}
+	groups, _ := fs.ReadFile(root, fmt.Sprintf("proc/%d/cgroup", pid))
+	for line := range strings.Lines(string(groups)) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(fields) < 3 {
+			continue
+		}
+		top, limit, usage, total := "sys/fs/cgroup", "/memory.max", "/memory.current", ""
+		if slices.Contains(strings.Split(fields[1], ","), "memory") { // cgroup v1
+			top, limit, usage, total = top+"/memory", "/memory.limit_in_bytes", "/memory.usage_in_bytes", "total_"
+		} else if fields[1] != "" {
+			continue
+		}
+		for dir := path.Join(top, fields[2]); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
+			if most := number(root, dir+limit, ""); most > 0 && most < math.MaxInt64/2 {
+				cache := number(root, dir+"/memory.stat", total+"inactive_file") + number(root, dir+"/memory.stat", total+"active_file")
+				spare = min(spare, (1-share)*most-number(root, dir+usage, "")+cache)
+			}
+		}
+	}
+	return int64(spare)
+}

@@ -1,0 +1,151 @@
+//go:build linux
+
+package swap
+
+import (
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/wait"
+)
+
+// Line takes the socket of a line, and serves it until the last process has closed it. first is the message that identified it as
+// a line, or nil.
+func (s *Heaps) Line(fd int, first *ctlsock.Letter) {
+	id := memfile.File(fd).Stat().Ino
+	s.host.KeepSwap(keptLine, id, true, fd) // a paging program takes the end of its line for the end of mapd
+	c, err := ctlsock.Socket(fd)
+	admitted := s.lines.Add(1) <= maxHeaps && err == nil
+	if admitted && first != nil {
+		s.handle(first)
+	}
+	go func() {
+		for admitted {
+			q, err := c.Receive()
+			if admitted = err == nil; admitted {
+				s.handle(&q)
+				q.Close()
+			}
+		}
+		if s.lines.Add(-1); c != nil {
+			_ = c.Close()
+		}
+		s.host.KeepSwap(keptLine, id, nil)
+	}()
+}
+
+// handle executes a message, which may be a repetition. It removes the descriptor from q if it takes it.
+func (s *Heaps) handle(q *ctlsock.Letter) {
+	switch id := q.Args[0]; {
+	case q.Op == ctlsock.Nudge:
+		s.with(id, (*heap).nudge)
+	case len(q.FDs) != 1:
+	case q.Op == ctlsock.Announce:
+		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return true })
+	case q.Op == ctlsock.Inherit:
+		s.inherit(id, memfile.File(q.FDs[0]))
+	case q.Op == ctlsock.Attach:
+		s.with(id, func(h *heap) {
+			h.attach(q.FDs[0])
+			q.FDs = nil
+		})
+	case q.Op == ctlsock.Connect:
+		s.host.ServeSocket(q.FDs[0])
+		q.FDs = nil
+	}
+}
+
+// add begins to track a table that a program has sent, and answers in it. prepare runs under s.mu, and may refuse the heap.
+func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
+	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
+	if size := theirs.Stat().Size; seals < 0 || seals&unix.F_SEAL_SHRINK == 0 || size != pageSize && size != tableSize {
+		return
+	}
+	f, err := theirs.Reopen(unix.O_RDWR) // without the program's lock
+	if err != nil {
+		return
+	}
+	h, err := s.open(f)
+	if err != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.heaps) >= maxHeaps {
+		s.bury()
+	}
+	switch {
+	case s.heaps[h.id] != nil:
+		answer(&h.known, accepted)
+	case len(s.heaps) >= maxHeaps || s.host.Leaving() || !prepare(h):
+		answer(&h.known, refused)
+	default:
+		s.heaps[h.id] = h
+		s.host.KeepSwap(keptTable, h.id, true, int(f))
+		h.start()
+		answer(&h.known, accepted)
+		return
+	}
+	h.close()
+}
+
+// inherit copies a table for a child that is about to be forked. The parent has paused its evictor.
+func (s *Heaps) inherit(id uint64, childs memfile.File) {
+	found := s.with(id, func(parent *heap) {
+		parent.mu.Lock()
+		defer parent.mu.Unlock()
+		s.add(childs, func(h *heap) bool {
+			if h.table == nil || parent.pages() == 0 {
+				return false
+			}
+			h.copyFrom(parent)
+			return true
+		})
+	})
+	if !found {
+		s.add(childs, func(*heap) bool { return false })
+	}
+}
+
+func (h *heap) copyFrom(parent *heap) {
+	h.keep.Store(parent.keep.Load())
+	h.wish.Store(parent.wish.Load())
+	h.ring.Store(parent.ring.Load())
+	h.left.Store(parent.left.Load())
+	h.stored.Store(parent.stored.Load())
+	h.queued.Store(parent.queued.Load())
+	h.top.Store(parent.top.Load())
+	h.outboxPages = parent.outboxPages
+	var resident, away int64
+	for page, e := range parent.all() {
+		h.groups[page/groupSize].Store(occupied)
+		h.entries[page].Store(uint64(e))
+		switch {
+		case e.state() == here:
+			resident++
+		case e.state() == queued:
+			copy(h.buffer(uint64(e.position())), parent.buffer(uint64(e.position())))
+			away++
+		case e.remote():
+			away++
+		}
+	}
+	h.resident.Store(resident)
+	h.away.Store(uint64(away))
+}
+
+// nudge wakes all that waits for a change in the table.
+func (h *heap) nudge() {
+	if h.table == nil {
+		h.updateWish()
+		return
+	}
+	wait.Signal(h.nudged)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.progress != nil {
+		close(h.progress)
+		h.progress = nil
+	}
+}

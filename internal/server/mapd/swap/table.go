@@ -1,0 +1,161 @@
+//go:build linux
+
+package swap
+
+import (
+	"iter"
+	"math"
+	"sync/atomic"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/message"
+)
+
+// table.h of the C library has the same layout and constants. A program can write anything to its table, so every value that is used
+// as an index is checked.
+
+const (
+	pageSize  = message.PageSize
+	heapPages = message.PrivateSize / pageSize
+	groupSize = 512  // entries
+	maxRing   = 1024 // pages in the outbox
+	evictSize = 64   // pages that the evictor removes at a time
+	tableSize = int64(unsafe.Sizeof(table{}))
+)
+
+// head is the first page of a table, and all of it for a program that is not paging. Sizes are in pages.
+type head struct {
+	pid, used, keep, ring atomic.Uint64 // from the program
+	top                   atomic.Uint64 // registered with userfaultfd; 0 unless the program is paging
+
+	known, served atomic.Uint64 // the answers to Announce or Inherit, and to Attach
+	away          atomic.Uint64 // when Inherit copied the table
+	wish          atomic.Uint64 // how many the machine has memory for; 0 if unknown
+	target        atomic.Uint64 // the evictor works while resident and coming exceed it
+
+	resident, coming atomic.Int64 // pinned pages are not counted as resident
+	queued, stored   atomic.Uint64
+	left, discards   atomic.Uint64 // counters of evicted pages, and of discarded ranges
+
+	paused, evicting atomic.Uint64
+	recall, recalled atomic.Uint64 // all pages are to return, and have returned
+
+	bell, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
+	awaited      atomic.Uint64 // the evictor is to send Nudge after its batch
+	unsaid       atomic.Uint64 // the length of text, which the evictor writes to standard error
+	text         [512]byte
+}
+
+type table struct {
+	_           [pageSize]byte // the head
+	outboxPages [maxRing]uint32
+	groups      [heapPages / groupSize]atomic.Uint32
+	outbox      [maxRing * pageSize]byte
+	entries     [heapPages]atomic.Uint64
+}
+
+// Answers in the head.
+const (
+	accepted = iota + 1
+	refused
+)
+
+// States of a group. They let scans skip the parts of a sparse heap, whose entries would take memory if they were read.
+const (
+	unused = iota
+	_      // no page is resident
+	occupied
+)
+
+// entry describes a page: SWAP1.
+type entry uint64
+
+const (
+	absent entry = iota << 32 // in its slot, or zeros
+	here                      // resident; its slot has an earlier copy, which may still be current
+	queued                    // in the outbox
+	pinned                    // resident, and the kernel refused to move it
+
+	filling entry = 1 << 34 // mapd is adding the page
+	leaving entry = 1 << 35 // the evictor is removing it
+	life    entry = 1 << 36 // three bits count how often the clock may pass before it is evicted
+
+	stampShift = 40 // above it, head.left/stampUnit at the last eviction
+	stampUnit  = 16
+)
+
+func (e entry) state() entry { return e & pinned }
+
+// position is where in the outbox a queued page is.
+func (e entry) position() uint32 { return uint32(e) }
+
+// slot returns 0 if the page has none.
+func (e entry) slot() uint32 {
+	if e.state() == queued {
+		return 0
+	}
+	return uint32(e)
+}
+
+func (e entry) remote() bool { return e.state() == absent && e.slot() != 0 }
+
+// age returns how many pages have been evicted since this one.
+func (e entry) age(left uint64) uint64 {
+	return (left/stampUnit - uint64(e>>stampShift)) % (1 << (64 - stampShift)) * stampUnit
+}
+
+func (t *table) entry(page int) entry { return entry(t.entries[page].Load()) }
+
+func (t *table) swap(page int, old, next entry) bool {
+	return t.entries[page].CompareAndSwap(uint64(old), uint64(next))
+}
+
+// pages returns how many entries the heap has.
+func (h *heap) pages() int {
+	if h.table == nil {
+		return 0
+	}
+	return int(min(h.top.Load(), heapPages))
+}
+
+// all returns the pages whose entries are not zero.
+func (h *heap) all() iter.Seq2[int, entry] {
+	return func(yield func(int, entry) bool) {
+		for first, top := 0, h.pages(); first < top; first += groupSize {
+			if h.groups[first/groupSize].Load() == unused {
+				continue
+			}
+			for page := first; page < min(first+groupSize, top); page++ {
+				if e := h.entry(page); e != 0 && !yield(page, e) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (h *heap) ringSize() uint64 { return min(max(h.ring.Load(), 1), maxRing) }
+
+// buffer returns the page at a position of the outbox.
+func (h *heap) buffer(position uint64) []byte {
+	return h.outbox[position%h.ringSize()*pageSize:][:pageSize]
+}
+
+// wake wakes the threads that wait on the low half of a word.
+func wake(word *atomic.Uint64) {
+	const futexWake = 1
+	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWake, math.MaxInt32) // the word is mapped
+}
+
+func answer(word *atomic.Uint64, value uint64) {
+	word.Store(value)
+	wake(word)
+}
+
+func (h *head) wakeEvictor() {
+	if h.bell.Add(1); h.asleep.Swap(0) != 0 {
+		wake(&h.bell)
+	}
+}

@@ -1,0 +1,70 @@
+package nonblock
+
+import (
+	"io"
+	"syscall"
+	"unsafe"
+)
+
+// File is a descriptor in Go's poller, with the deadlines of its owner. One Read and one Write may run at a time.
+type File struct {
+	raw     syscall.RawConn
+	in, out call
+}
+
+type call struct {
+	number uintptr
+	b      []byte
+	n      uintptr
+	errno  syscall.Errno
+	try    func(fd uintptr) bool // made once, so that a call does not allocate
+}
+
+func (c *call) once(fd uintptr) (done bool) {
+	for c.errno = syscall.EINTR; c.errno == syscall.EINTR; {
+		c.n, _, c.errno = syscall.RawSyscall(c.number, fd, uintptr(unsafe.Pointer(unsafe.SliceData(c.b))), uintptr(len(c.b)))
+	}
+	return c.errno != syscall.EAGAIN
+}
+
+func (c *call) run(wait func(func(uintptr) bool) error, b []byte) (int, error) {
+	c.b = b
+	err := wait(c.try)
+	if c.b = nil; err == nil && c.errno != 0 {
+		err = c.errno
+	}
+	if err != nil {
+		return 0, err
+	}
+	return int(c.n), nil
+}
+
+// Wrap returns a File for a socket or an os.File. Any other stream, such as a TLS connection, is returned unchanged.
+func Wrap(stream io.ReadWriter) io.ReadWriter {
+	c, ok := stream.(syscall.Conn)
+	if !ok {
+		return stream
+	}
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return stream
+	}
+	f := &File{raw: raw, in: call{number: syscall.SYS_READ}, out: call{number: syscall.SYS_WRITE}}
+	f.in.try, f.out.try = f.in.once, f.out.once
+	return f
+}
+
+func (f *File) Read(b []byte) (int, error) {
+	n, err := f.in.run(f.raw.Read, b)
+	if n == 0 && err == nil && len(b) > 0 {
+		err = io.EOF
+	}
+	return n, err
+}
+
+func (f *File) Write(b []byte) (done int, err error) {
+	for n := 0; done < len(b) && err == nil; done += n {
+		n, err = f.out.run(f.raw.Write, b[done:])
+	}
+	return done, err
+}
