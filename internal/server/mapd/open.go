@@ -78,11 +78,11 @@ func (g *guest) attach(ctx context.Context, h *client.Heap, note memoryNote, fla
 		if m, err = g.w.join(ctx, h, note); m != nil {
 			m.do(func() {
 				switch m.expire(); {
+				case m.leaving: // its address may already belong to a new object
 				case note.Token != 0 && note.Token != m.Token:
 					err = gone(m.Address)
 				case note.Size > m.Size:
 					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
-				case m.leaving:
 				case flags&ctlsock.Handle == 0:
 					a, err = m.claim(g.pid, flags)
 				case m.until != 0 && m.view != nil:

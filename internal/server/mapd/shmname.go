@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"dmalloc/client"
@@ -21,6 +22,10 @@ import (
 
 // surveyTime limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
 const surveyTime = 500 * time.Millisecond
+
+// creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs wait for
+// it, because each creator that loses the race occupies a mapping for idleTime.
+var creating sync.Map
 
 // needsFiles returns an error if the cluster's data format cannot store a message.File.
 func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) error {
@@ -43,7 +48,14 @@ func (g *guest) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter)
 		at, err := h.Named(ctx, name)
 		switch {
 		case message.CodeOf(err) == message.NotAllocated && flags&ctlsock.Create != 0:
-			if a, f, err = g.createFile(ctx, h, name, q); message.CodeOf(err) == message.Taken {
+			done := make(chan struct{})
+			if other, busy := creating.LoadOrStore(name, done); busy {
+				<-other.(chan struct{})
+				continue
+			}
+			a, f, err = g.createFile(ctx, h, name, q)
+			creating.Delete(name)
+			if close(done); message.CodeOf(err) == message.Taken {
 				continue
 			}
 		case err != nil:
