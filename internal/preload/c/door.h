@@ -65,6 +65,11 @@ int fail(int error, const char *format, ...) __attribute__((format(printf, 2, 3)
 const char *failure(void);
 void say(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
+/* locks_held counts the locks that this thread holds with signals enabled, so that a fork in a signal handler does not wait for them. */
+extern __thread __attribute__((tls_model("initial-exec"))) volatile int locks_held;
+static inline void acquire(pthread_mutex_t *lock) { locks_held++, pthread_mutex_lock(lock); }
+static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock), locks_held--; }
+
 /* The library has its own mmap and munmap, and these go round them. */
 static inline void *sys_mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
 	return (void *)syscall(SYS_mmap, at, size, (long)prot, (long)flags, (long)fd, offset);

@@ -40,11 +40,6 @@ static struct chunk {
 extern pthread_mutex_t heap_lock;
 extern _Atomic uint32_t heap_top, heap_used, heap_dirty;
 
-/* locks_held counts this thread's allocator locks, so that a fork in a signal handler does not wait for them. */
-extern __thread __attribute__((tls_model("initial-exec"))) volatile int locks_held;
-static inline void acquire(pthread_mutex_t *lock) { locks_held++, pthread_mutex_lock(lock); }
-static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock), locks_held--; }
-
 extern bool has_heap;
 void fork_start(void);
 
@@ -62,7 +57,7 @@ void pager_announce(void);
 bool pager_grow(size_t top); /* in chunks */
 void pager_consider(void);
 int pager_advise(char *start, size_t size, int advice);
-void pager_forget(char *start, size_t size);
+void *pager_replaced(void *start, size_t size); /* returns start */
 void pager_before_fork(const char *child_stack), pager_in_parent(void), pager_in_child(bool shares_files);
 bool pager_suspend(sigset_t *signals); /* stops the evictor; false if there is none */
 void pager_resume(const sigset_t *signals);

@@ -32,12 +32,12 @@ int dm_unlink(const char *name) { return view_unlink(name, 0); }
 static int no_view(const void *p) { return fail(EINVAL, "%p is not in a shared memory of this program, or the range extends past its end", p); }
 
 static int find(const void *p, size_t size, struct part *x) {
-	pthread_mutex_lock(&views_lock);
+	acquire(&views_lock);
 	struct view *v = view_at(p, 1);
 	size_t at = v ? (size_t)((const char *)p - v->start) : 0;
 	bool inside = v && size > 0 && size <= v->length - at;
 	*x = inside ? (struct part){v->address, v->claim, v->offset + at, size, v->uffd < 0} : (struct part){0};
-	pthread_mutex_unlock(&views_lock);
+	relinquish(&views_lock);
 	return inside ? 0 : no_view(p);
 }
 
@@ -53,34 +53,34 @@ void *dm_open(const char *name, size_t size, int flags) {
 		return NULL;
 	v.start = (char *)v.address;
 	v.length = ROUND(v.size, PAGE);
-	pthread_mutex_lock(&views_lock);
+	acquire(&views_lock);
 	struct view *has = view_at(v.start, 1);
 	if (has && has->opens && has->token == v.token)
 		has->opens++;
 	else if (view_map(&v, fd, MAP_FIXED_NOREPLACE))
 		v.start = NULL;
-	pthread_mutex_unlock(&views_lock);
+	relinquish(&views_lock);
 	shut(fd);
 	return v.start;
 }
 
 int dm_close(void *p) {
-	pthread_mutex_lock(&views_lock);
+	acquire(&views_lock);
 	struct view *v = view_at(p, 1);
 	bool opened = v && v->opens;
 	if (opened && --v->opens == 0) {
 		sys_munmap(v->start, v->length);
 		view_drop(v);
 	}
-	pthread_mutex_unlock(&views_lock);
+	relinquish(&views_lock);
 	return opened ? 0 : no_view(p);
 }
 
 size_t dm_size(const void *p) {
-	pthread_mutex_lock(&views_lock);
+	acquire(&views_lock);
 	struct view *v = view_at(p, 1);
 	size_t size = v ? v->size : 0;
-	pthread_mutex_unlock(&views_lock);
+	relinquish(&views_lock);
 	return size;
 }
 
@@ -165,10 +165,10 @@ int dm_wait(const uint32_t *word, uint32_t value, int milliseconds) { return ask
 
 int dm_fence(void) {
 	int result = 0;
-	pthread_mutex_lock(&views_lock);
+	acquire(&views_lock);
 	for (struct view *v = views; v && result == 0; v = v->next)
 		result = door_call(&(struct call){.ask = {FENCE, 0, {v->address, v->claim, 0, 1}}});
-	pthread_mutex_unlock(&views_lock);
+	relinquish(&views_lock);
 	return result;
 }
 

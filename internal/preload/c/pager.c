@@ -312,13 +312,15 @@ static void forget(char *start, size_t size) {
 	table->discards++;
 }
 
-void pager_forget(char *start, size_t size) {
-	if (!paging || !in_heap(start) || (uintptr_t)start % PAGE)
-		return;
+/* A mapping that replaces a part of the heap is not registered with userfaultfd, so its pages must not leave. */
+void *pager_replaced(void *start, size_t size) {
+	if (!paging || !in_heap(start))
+		return start;
 	sigset_t before;
 	enter(&before);
 	forget(start, size);
 	leave(&before);
+	return start;
 }
 
 /* pager_advise is madvise for the heap. It returns a negated error number. */

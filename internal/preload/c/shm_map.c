@@ -1,4 +1,5 @@
 /* mmap for handles, and the calls that change the views that it creates. */
+#include "heap.h"
 #include "shm.h"
 
 #include <stdarg.h>
@@ -74,7 +75,7 @@ PUBLIC void *mmap(void *at, size_t size, int prot, int flags, int fd, off_t offs
 	struct handle h;
 	int type = flags & MAP_TYPE;
 	if (flags & MAP_ANONYMOUS || !is_handle(fd, &h))
-		return map_other(at, size, prot, flags, fd, offset);
+		return pager_replaced(map_other(at, size, prot, flags, fd, offset), size);
 	if (size == 0 || offset < 0 || (size_t)offset % PAGE || (flags & MAP_FIXED && (uintptr_t)at % PAGE) || type == 0 || type > MAP_SHARED_VALIDATE)
 		errno = EINVAL;
 	else if (size > PTRDIFF_MAX)
