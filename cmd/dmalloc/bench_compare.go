@@ -68,7 +68,7 @@ that are not installed are skipped and marked as such. All processes stop when t
 	fl.StringSliceVar(&f.peers, "peers", nil, "measure only the rows for these peers: "+strings.Join(compare.Groups, ", "))
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, csv or json")
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
-	fl.Var(&f.size, "size", "size of the file in the file transfer rows")
+	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
 	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
 	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file; for docs/performance.md, micro-benchmarks go to docs/"+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")

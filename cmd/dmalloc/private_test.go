@@ -19,7 +19,7 @@ func (h hosting) paged() *process {
 	return p
 }
 
-// MAPD1, MAPD5: workers are killed, and one after the other both machines that kept the pages at first.
+// MAPD1, SWAP5: workers are killed, and one after the other both machines that kept the pages at first.
 func TestPrivatePagesSurvive(t *testing.T) {
 	h := host(t, "-n", "3")
 	p := h.paged()

@@ -51,9 +51,9 @@ program, so the output and exit status are the program's own. A node must be run
   dmalloc run --keep 512MiB -- redis-server   keep 512 MiB here, and move the coldest pages to other nodes
   dmalloc run --shm -- python3 worker.py      make shm_open, and so Python's SharedMemory, cluster-wide
 
-The shell command maps lists the running programs. Only memory from malloc is covered: a program that has its own
-allocator, or loads libraries with RTLD_DEEPBIND, keeps that memory locally or fails. Semaphores and pthread mutexes
-work only within one node. See docs/programs.md.`,
+The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
+program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
+Semaphores and pthread mutexes work only within one node. See docs/programs.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch changed := cmd.Flags().Changed; {
 			case len(args) == 0:
@@ -70,7 +70,7 @@ work only within one node. See docs/programs.md.`,
 	}
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
-	fl.Var(&f.keep, "keep", "how much of each process's heap stays on this machine; the rest moves to other nodes")
+	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine; the rest moves to other nodes")
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
 	fl.IntVar(&f.node, "node", 0, "the local node that serves the program (default: the --connect node, or the lowest-numbered one)")
 	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")

@@ -11,13 +11,15 @@ const (
 	firstWindow = 4
 	growth      = 4
 	patience    = 2 // stray faults for each page of its window, after which a scan has ended
-	slack       = 8 // strides by which a scan may have passed its last window, over pages that were resident
+	slack       = 8 // strides, or a quarter of its window, by which a scan may have skipped past its last window
 )
 
 // Plan is a run of pages to prefetch. They may be outside the caller's address range.
 type Plan struct {
 	First, Stride, Count int
 	Trigger              int // the page that is omitted
+	Passed               int // strides that the scan has advanced since its previous plan
+	Length               int // and since it began
 }
 
 // Pages returns the pages of the plan, in the order in which the program will need them.
@@ -34,6 +36,7 @@ func (p Plan) Pages() iter.Seq[int] {
 type scan struct {
 	stride, window int
 	trigger, next  int // next is the first page that has not been requested
+	first, last    int // faults
 	expires        int // the count of stray faults at which it is forgotten
 }
 
@@ -52,15 +55,16 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 			t.recent, t.strays = push(t.recent, page, maxRecent), t.strays+1
 			return Plan{}
 		}
+		s.first, s.last = page, page
 	}
 	s.window = min(max(s.window*growth, firstWindow), maxWindow)
-	p := Plan{First: s.next, Stride: s.stride, Count: s.window}
+	p := Plan{First: s.next, Stride: s.stride, Count: s.window, Passed: (page - s.last) / s.stride, Length: (page - s.first) / s.stride}
 	if !found || page != s.trigger {
 		p.First, p.Count = page+s.stride, 2*s.window
 	}
 	s.next = p.First + p.Count*s.stride
 	s.trigger = s.next - s.window*s.stride
-	p.Trigger, s.expires = s.trigger, t.strays+patience*s.window
+	p.Trigger, s.last, s.expires = s.trigger, page, t.strays+patience*s.window
 	t.scans = push(t.scans, s, maxScans)
 	return p
 }
@@ -69,7 +73,7 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 func (t *Tracker) continued(page int) (scan, bool) {
 	t.scans = slices.DeleteFunc(t.scans, func(s scan) bool { return t.strays > s.expires })
 	for i, s := range t.scans {
-		if past := page - s.next; page == s.trigger || past%s.stride == 0 && uint(past/s.stride) <= slack {
+		if past := page - s.next; page == s.trigger || past%s.stride == 0 && uint(past/s.stride) <= uint(max(slack, s.window/4)) {
 			t.scans = slices.Delete(t.scans, i, i+1)
 			return s, true
 		}

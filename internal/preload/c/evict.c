@@ -109,18 +109,19 @@ static void take(size_t first, size_t n, char *to, enum outcome *outcomes) {
 }
 
 /* dispose returns the entry of a page that has left. Only a page that has changed since it was last sent goes to the outbox. */
-static uint64_t dispose(size_t page, uint64_t slot, const uint64_t *words) {
+static uint64_t dispose(size_t page, uint64_t old, const uint64_t *words) {
 	if (is_zero(words))
 		return ABSENT;
+	uint64_t slot = old & SLOT, history = (old & RETURNS) | STAMP(table->left);
 	unsigned __int128 sum = digest(words);
 	if (slot && sum == digests[page])
-		return ABSENT | slot | STAMP(table->left);
+		return ABSENT | slot | history;
 	struct page { uint64_t words[PAGE / 8]; };
 	uint64_t position = table->queued;
 	digests[page] = sum;
 	table->outbox_pages[position % table->ring] = (uint32_t)page;
 	*(struct page *)table->outbox[position % table->ring] = *(const struct page *)words;
-	return QUEUED | (position & SLOT) | STAMP(table->left);
+	return QUEUED | (position & SLOT) | history;
 }
 
 static void clear_staging(void) {
@@ -146,7 +147,7 @@ static void evict(const uint32_t *pages, size_t n) {
 		if (refused || outcomes[i] == UNMOVABLE)
 			entry = PINNED | (old & SLOT), stuck++;
 		else if (outcomes[i] == MOVED)
-			entry = dispose(pages[i], old & SLOT, (const uint64_t *)workspace->staging[i]);
+			entry = dispose(pages[i], old, (const uint64_t *)workspace->staging[i]);
 		freed += (old & STATE) == HERE;
 		table->entries[pages[i]] = entry;
 		if ((entry & STATE) == QUEUED)
@@ -183,6 +184,25 @@ static size_t choose(uint32_t *pages, size_t most, bool *any) {
 	return n;
 }
 
+/* choose_behind marks up to most pages that a long scan has passed. */
+static size_t choose_behind(uint32_t *pages, size_t most) {
+	static uint64_t taken, page, end;
+	size_t n = 0;
+	while (n < most && (page < end || taken != table->spent)) {
+		if (page == end) {
+			taken = table->spent - taken > BEHIND ? table->spent - BEHIND : taken;
+			uint64_t range = table->behind[taken++ % BEHIND];
+			page = range & SLOT, end = page + (range >> 32);
+			continue;
+		}
+		uint64_t e = page < table->top ? table->entries[page] : ABSENT;
+		if ((e & (STATE | FILLING | LEAVING)) == HERE && atomic_compare_exchange_strong(&table->entries[page], &e, e | LEAVING))
+			pages[n++] = (uint32_t)page;
+		page++;
+	}
+	return n;
+}
+
 /* may_evict returns how many pages the next batch may have. The caller has set evicting, so whoever sets paused or recall and then
  * finds evicting clear knows that no page is leaving. */
 static size_t may_evict(void) {
@@ -204,11 +224,13 @@ static bool shed(void) {
 	if (excess <= 0)
 		return false;
 	table->evicting = 1;
-	size_t most = may_evict(), n = choose(pages, most < (size_t)excess ? most : (size_t)excess, &any);
+	size_t most = may_evict(), n = choose_behind(pages, most);
+	if (n == 0)
+		n = choose(pages, most < (size_t)excess ? most : (size_t)excess, &any);
 	if (n > 0)
 		evict(pages, n);
 	end_batch();
-	return any;
+	return any || n > 0;
 }
 
 /* retry evicts the PINNED pages that have since been released. It uses at most 2% of the time. */

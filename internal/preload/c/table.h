@@ -10,6 +10,7 @@
 #define HEAP_BASE ((char *)0x540000000000)
 #define HEAP_PAGES ((size_t)1 << 26)
 #define GROUP 512 /* entries */
+#define BEHIND 16 /* ranges that a long scan has passed */
 #define RING 1024 /* the largest outbox */
 
 /* The library's own data follows the heap at fixed addresses, so each part can grow in place and nothing has to be reserved. */
@@ -28,6 +29,7 @@ struct table {
 	_Atomic uint64_t bell, asleep, awaited;
 	_Atomic uint64_t unsaid; /* the length of a line for standard error */
 	char text[512];
+	_Atomic uint64_t spent, behind[BEHIND];
 
 	/* The table of a program that is not paging ends here. */
 	_Alignas(4096) uint32_t outbox_pages[RING];
@@ -50,7 +52,8 @@ enum { UNUSED, VACANT, OCCUPIED }; /* groups */
 #define LEAVING (1ULL << 35)
 #define LIFE (1ULL << 36)
 #define LIVES (7 * LIFE)
-#define STAMP(left) ((uint64_t)(left) >> 4 << 40)
+#define RETURNS (3ULL << 39)
+#define STAMP(left) ((uint64_t)(left) >> 4 << 41)
 
 static inline char *page_at(size_t i) { return HEAP_BASE + i * PAGE; }
 

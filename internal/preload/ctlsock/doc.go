@@ -10,5 +10,6 @@
 //	CTLSOCK1  Only its owner can enter the directory. The socket itself is open to all, so a program that has found it can go on using
 //	       it after it has changed its user.
 //	CTLSOCK2  Two locks on the file beside the socket say that a Porter listens, and that mapd runs. So looking starts nothing.
-//	CTLSOCK3  A connection keeps no state, but between Hold and Put and after Heap. Where one breaks, the request is sent again.
+//	CTLSOCK3  A connection keeps no state, except between Hold and Put. If one breaks, the request is sent again.
+//	CTLSOCK4  A line (see line.go) is held open by mapd's supervisor, so it ends only when mapd has exited.
 package ctlsock

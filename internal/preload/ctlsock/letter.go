@@ -34,9 +34,7 @@ const (
 	Unlink            // data: the name
 	Device            // answers /dev/userfaultfd
 	Tell              // address of a page, or 0. Answers a message.MapdReport
-	Heap              // with the table of a private heap
-	Stash             // behind Heap: chunk; data: its bytes
-	Fetch             // behind Heap: chunk. Answers its bytes
+	// Older libraries send 14 to 16 for their private heaps, and are refused.
 )
 
 // Requests for POSIX shared memory objects use the numbers 17 to 31. Those from ChangeFile on start with the object's address

@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/nonblock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -108,12 +109,13 @@ func (m *memory) adopt(c *claim) {
 	c.faults = os.NewFile(uintptr(c.uffd), "userfaultfd")
 	c.wake()
 	go func() { // ends when the claim is dismissed
-		b := make([]byte, 16*uffd.MessageSize)
+		in, b := nonblock.Wrap(c.faults), make([]byte, 16*uffd.MessageSize)
 		for {
-			n, err := c.faults.Read(b)
+			n, err := in.Read(b)
 			if err != nil {
 				return
 			}
+			m.w.Expect()
 			m.do(func() {
 				for one := range slices.Chunk(b[:n], uffd.MessageSize) {
 					if f, ok := uffd.ParseFault(one); ok && f.Address-c.Start < uint64(c.Pages)*pageSize {

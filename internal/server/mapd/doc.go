@@ -11,5 +11,6 @@
 //	       The keeper replaces a worker that is late with this, and the next one does it first.
 //	MAPD3  A program has a memory for as long as it has the file open or mapped: a lock on the file says so, and no connection.
 //	MAPD4  A shared memory that can no longer be served is cut to no bytes, so that each access is a SIGBUS. Its programs get a line.
-//	MAPD5  A chunk of a private heap lies on two other nodes where there are two, and comes back only if its checksum is right.
+//
+// Packages swap and stash implement the paging of private heaps.
 package mapd

@@ -17,11 +17,10 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/sys/nonblock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -155,7 +154,7 @@ func (w *worker) servePeer(raw net.Conn) {
 	case h.Stash:
 		w.stash.Serve(c, h.From, h.Session)
 	default:
-		readFrames(c, func(a message.Addr, token uint64, x grant.Message) {
+		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x grant.Message) {
 			if m := w.memory(a); m != nil && m.Token == token {
 				m.do(func() { m.hear(h.From, x) })
 			}
@@ -208,11 +207,12 @@ type link struct {
 	snap  context.CancelFunc
 	wake  chan struct{} // has room for one
 
-	mu     sync.Mutex      // guards what follows
-	raw    syscall.RawConn // nil with TLS, and until it is connected
-	next   []byte
-	queue  []parcel
-	queued int // bytes, with those that are being written
+	mu       sync.Mutex      // guards what follows
+	raw      syscall.RawConn // nil with TLS, and until it is connected
+	next     []byte
+	deferred time.Time // since when next has been waiting for another message
+	queue    []parcel
+	queued   int // bytes, with those that are being written
 }
 
 type parcel struct {
@@ -249,6 +249,29 @@ func (s *links) give(all map[message.NodeID]*link) {
 	}
 }
 
+// flushDeferred sends the messages that have waited long enough for another, or all of them.
+func (s *links) flushDeferred(all bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.all {
+		l.mu.Lock()
+		due := !l.deferred.IsZero() && (all || time.Since(l.deferred) >= nonblock.PollTime)
+		if l.mu.Unlock(); due {
+			l.flush()
+		}
+	}
+}
+
+// deferFlush lets what was put wait briefly for the next message, which saves a packet. False means that the caller must flush.
+func (l *link) deferFlush() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.deferred.IsZero() {
+		l.deferred = time.Now()
+	}
+	return l.w.Expect()
+}
+
 func (l *link) put(a message.Addr, token uint64, x *grant.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -260,13 +283,12 @@ func (l *link) flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b, f := l.next, l.w.fault(l.to.Node)
-	if l.next = b[:0]; len(b) == 0 || l.ctx.Err() != nil {
+	if l.next, l.deferred = b[:0], (time.Time{}); len(b) == 0 || l.ctx.Err() != nil {
 		return
 	}
 	if l.raw != nil && l.queued == 0 && f == (fault.Link{}) {
 		_ = l.raw.Write(func(fd uintptr) bool { // run meets the same error
-			n, _ := unix.Write(int(fd), b)
-			b = b[max(n, 0):]
+			b = b[nonblock.TryWrite(fd, b):]
 			return true
 		})
 	}

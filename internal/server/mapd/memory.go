@@ -58,23 +58,24 @@ type memory struct {
 	mu sync.Mutex // guards what follows
 	*standing
 	membership
-	table   []grant.Entry
-	holder  *grant.Holder
-	own     []grant.Message // to this node
-	unsent  []*link
-	buffer  []byte
-	claims  map[uint64]*claim
-	inode   memfile.File // the file behind handles; -1 until the first is opened
-	used    time.Time    // when it last had a program
-	shedAt  time.Time
-	waiters []*waiter
-	holds   []*hold
-	held    []grant.Message // that wait for holds to end
-	lost    map[int]bool    // in this epoch
-	flushes map[uint64]*flush
-	serial  uint64
-	sleeps  []*sleep
-	uses    map[int]*use
+	table     []grant.Entry
+	holder    *grant.Holder
+	own       []grant.Message // to this node
+	deferDone bool            // during handle
+	unsent    []*link
+	buffer    []byte
+	claims    map[uint64]*claim
+	inode     memfile.File // the file behind handles; -1 until the first is opened
+	used      time.Time    // when it last had a program
+	shedAt    time.Time
+	waiters   []*waiter
+	holds     []*hold
+	held      []grant.Message // that wait for holds to end
+	lost      map[int]bool    // in this epoch
+	flushes   map[uint64]*flush
+	serial    uint64
+	sleeps    []*sleep
+	uses      map[int]*use
 }
 
 // makeMemory makes the files of a mapping that this node has just joined.
@@ -149,7 +150,9 @@ func (m *memory) Send(to message.NodeID, x grant.Message) {
 		m.own = append(m.own, x)
 	} else if l := m.links[to]; l != nil {
 		l.put(m.Address, m.Token, &x)
-		m.unsent = append(m.unsent, l)
+		if !m.deferDone || x.Kind != grant.Done || !l.deferFlush() {
+			m.unsent = append(m.unsent, l)
+		}
 	}
 }
 
@@ -166,9 +169,17 @@ func (m *memory) hear(from message.NodeID, x grant.Message) {
 	case x.Kind.Takes() && m.keeps(x):
 		x.Data = nil
 		m.held = append(m.held, x)
-	case m.holder.Handle(x):
+	case m.handle(x):
 		m.handled(x)
 	}
+}
+
+// handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
+func (m *memory) handle(x grant.Message) bool {
+	u := m.uses[x.First]
+	m.deferDone = x.Kind == grant.Bytes && x.Pages == 1 && u != nil && u.rate(time.Now()) == 0
+	defer func() { m.deferDone = false }()
+	return m.holder.Handle(x)
 }
 
 // handled does what programs need after the holder has done a message.

@@ -24,6 +24,7 @@ import (
 	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/nonblock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -39,6 +40,7 @@ const (
 
 // worker is the process that does the work. Its goroutines end with it.
 type worker struct {
+	nonblock.Poller
 	self    message.Mapper
 	brief   atomic.Pointer[brief]
 	full    atomic.Bool // this machine is short of memory
@@ -98,6 +100,7 @@ func Work() (err error) {
 	go w.guests.accept(programs, w.serveProgram)
 	go make(crowd, maxGuests).accept(peers, w.servePeer)
 	go w.relieve()
+	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
 	w.run(briefs)
 	return nil
 }

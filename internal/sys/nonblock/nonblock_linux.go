@@ -68,3 +68,12 @@ func (f *File) Write(b []byte) (done int, err error) {
 	}
 	return done, err
 }
+
+// TryWrite writes as much as a non-blocking descriptor accepts at once, and returns 0 on any error.
+func TryWrite(fd uintptr, b []byte) int {
+	c := call{number: syscall.SYS_WRITE, b: b}
+	if c.once(fd); c.errno != 0 {
+		return 0
+	}
+	return int(c.n)
+}

@@ -37,8 +37,9 @@ const (
 // FD is a userfaultfd. It belongs to the memory of the process that made it.
 type FD int
 
+// ioctl never waits for I/O, so it bypasses the scheduler for the reason that package nonblock gives.
 func (u FD) ioctl(request uintptr, args [4]uint64) error {
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(u), request, uintptr(unsafe.Pointer(&args))); errno != 0 {
+	if _, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(u), request, uintptr(unsafe.Pointer(&args))); errno != 0 {
 		return errno
 	}
 	return nil
@@ -128,7 +129,7 @@ func (u FD) Copy(start uint64, data []byte) (int, error) {
 		size, mode uint64
 		done       int64
 	}{to: start, from: &data[0], size: uint64(len(data))}
-	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(u), iocCopy, uintptr(unsafe.Pointer(&args))) // see package nonblock
+	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(u), iocCopy, uintptr(unsafe.Pointer(&args)))
 	if args.done > 0 {
 		return int(args.done), nil
 	}

@@ -19,12 +19,10 @@ import (
 
 const (
 	jobPages  = 64
-	maxWindow = 512 // pages that a scan prefetches at a time
-	zeroPages = 8   // an aligned cluster that the first touch of one page fills
 	maxComing = 4096
 	fetchTime = time.Minute // for which a fault waits for nodes that do not answer
 
-	coldLives, hotLives = 1, 4
+	coldLives, hotLives = 1, 7
 )
 
 var zeros [jobPages * pageSize]byte
@@ -36,6 +34,8 @@ type job struct {
 	slots   []uint32
 	stored  []slot
 	demand  bool // a thread waits for its page, so a loss raises SIGBUS
+	hot     bool // its pages were missed soon after their eviction
+	random  bool // nothing is prefetched with it, so only its latency matters
 	buffer  []byte
 }
 
@@ -84,52 +84,43 @@ func (h *heap) fault(at uint64) {
 	page := int((at - address(0)) / pageSize)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for h.entry(page)&leaving != 0 || len(h.fetching) >= maxComing {
-		if !h.awaitEvictor(func() bool { return h.entry(page)&leaving == 0 && len(h.fetching) < maxComing }) {
+	var e entry
+	ready := func() bool {
+		e = h.entry(page)
+		return e&leaving == 0 && len(h.fetching) < maxComing
+	}
+	for !ready() {
+		if !h.awaitEvictor(ready) {
 			return
 		}
 	}
-	e := h.entry(page)
 	if h.fetching[page] {
 		return
 	}
 	if e.state() == here || e.state() == pinned { // the fault is stale, or the program has dropped the page with a raw system call
-		h.install([]int{page}, []entry{e}, zeros[:pageSize], 0)
+		h.install([]int{page}, []entry{e}, zeros[:pageSize], false)
 		return
 	}
-	var ahead []int
-	if e.state() == absent {
-		p := h.ahead.Miss(page, min(maxWindow, max(h.capacity()/32, 4)))
-		for next := range p.Pages() {
-			if next >= 0 && next < h.pages() && (e.remote() && h.entry(next).remote() || !e.remote() && p.Stride*p.Stride == 1) {
-				ahead = append(ahead, next)
-			}
-		}
-		if len(ahead) == 0 && !e.remote() {
-			for next := page / zeroPages * zeroPages; next/zeroPages == page/zeroPages && next < h.pages(); next++ {
-				if h.entry(next) == 0 {
-					ahead = append(ahead, next)
-				}
-			}
-		}
-	}
-	first := h.plan([]int{page})
-	if int(h.coming.Load()) < h.capacity()/4 {
-		first = append(first, h.plan(ahead)...)
-	}
-	if len(first) == 0 || first[0].pages[0] != page { // the entry has just changed
+	p := h.predict(page, e)
+	all := h.plan([]int{page}, p.hot)
+	if len(all) == 0 { // the entry has just changed
 		h.uffd.Wake(at, pageSize)
-	} else {
-		first[0].demand = true
+		return
 	}
-	for i := range first { // the scheduler runs the goroutine that was started last before the others
-		j := first[(i+1)%len(first)]
+	if all[0].random = e.remote() && len(p.ahead) == 0; all[0].random {
+		h.s.host.Expect() // the reply
+	}
+	if all[0].demand = true; int(h.coming.Load()) < h.capacity()/4 {
+		all = append(all, h.plan(p.ahead, p.hot)...)
+	}
+	for i := range all { // the scheduler runs the goroutine that was started last before the others
+		j := all[(i+1)%len(all)]
 		h.users.Go(func() { h.run(j) })
 	}
 }
 
 // plan makes the jobs for those of the pages that are neither resident nor on their way. The caller holds h.mu.
-func (h *heap) plan(pages []int) (all []*job) {
+func (h *heap) plan(pages []int, hot bool) (all []*job) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	for _, page := range pages {
@@ -143,7 +134,7 @@ func (h *heap) plan(pages []int) (all []*job) {
 		})
 		if i < 0 {
 			j := jobs.Get().(*job)
-			*j = job{pages: j.pages[:0], entries: j.entries[:0], slots: j.slots[:0], stored: j.stored[:0], buffer: j.buffer}
+			*j = job{pages: j.pages[:0], entries: j.entries[:0], slots: j.slots[:0], stored: j.stored[:0], buffer: j.buffer, hot: hot}
 			i, all = len(all), append(all, j)
 		}
 		j := all[i]
@@ -172,10 +163,6 @@ func (h *heap) run(j *job) {
 	if fetched {
 		h.admit(len(j.pages))
 	}
-	lives := entry(coldLives)
-	if j.demand && e != 0 && e.age(h.left.Load()) < uint64(h.capacity()) {
-		lives = hotLives
-	}
 	if e.state() == queued {
 		data = h.buffer(uint64(e.position()))
 	}
@@ -183,7 +170,10 @@ func (h *heap) run(j *job) {
 		delete(h.fetching, page)
 	}
 	if fetched {
-		h.install(j.pages, j.entries, data, lives)
+		if j.random {
+			h.s.host.Expect() // the next fault
+		}
+		h.install(j.pages, j.entries, data, j.hot)
 	} else {
 		h.abandon(j)
 	}
@@ -194,23 +184,24 @@ func (h *heap) run(j *job) {
 
 // fetch reads a job's pages into its buffer. If a thread waits for them, it tries until they are lost.
 func (h *heap) fetch(j *job) bool {
+	first := j.stored[0].nodes()
 	for end := time.Now().Add(fetchTime); ; {
 		ok, final := h.s.load(j.slots, j.stored, j.buffer)
 		if ok || !j.demand || h.entry(j.pages[0]) != j.entries[0] {
 			return ok
 		}
+		h.s.mu.Lock()
+		if x := h.s.slot(j.slots[0]); x != j.stored[0] && x.sum() == j.stored[0].sum() { // a repair may have added a node
+			j.stored[0], final = x, false
+		}
+		h.s.mu.Unlock()
 		if final || time.Now().After(end) {
-			h.say("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), j.stored[0].nodes().list()))
+			h.say("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), first.list()))
 			return false
 		}
 		if !wait.Sleep(h.ctx, 50*time.Millisecond) {
 			return false
 		}
-		h.s.mu.Lock()
-		if x := h.s.slot(j.slots[0]); x.sum() == j.stored[0].sum() { // a repair may have added a node
-			j.stored[0] = x
-		}
-		h.s.mu.Unlock()
 	}
 }
 
@@ -226,7 +217,7 @@ func (h *heap) abandon(j *job) {
 }
 
 // install copies data into those pages whose entries are unchanged, and wakes the threads that wait for any of them.
-func (h *heap) install(pages []int, entries []entry, data []byte, lives entry) {
+func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 	for i := 0; i < len(pages); {
 		n := 0
 		for ; i+n < len(pages) && pages[i+n] == pages[i]+n; n++ {
@@ -247,7 +238,7 @@ func (h *heap) install(pages []int, entries []entry, data []byte, lives entry) {
 			}
 			n := max(size/pageSize, 1)
 			// A page that is present although its entry says zeros may be in the middle of being discarded.
-			h.settle(pages[i], entries[i:][:n], size > 0 || err == unix.EEXIST && entries[i] != 0, lives)
+			h.settle(pages[i], entries[i:][:n], size > 0 || err == unix.EEXIST && entries[i] != 0, hot)
 			if size == 0 {
 				h.uffd.Wake(address(pages[i]), pageSize)
 			}
@@ -257,11 +248,13 @@ func (h *heap) install(pages []int, entries []entry, data []byte, lives entry) {
 }
 
 // settle clears the flag filling of consecutive pages.
-func (h *heap) settle(first int, entries []entry, present bool, lives entry) {
+func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	var added int64
 	for i, e := range entries {
 		if present && (e.state() == absent || e.state() == queued) {
-			e = here | entry(e.slot()) | lives*life
+			if e = here | entry(e.slot()) | e&returns | coldLives*life; hot {
+				e += (hotLives-coldLives)*life + min(returns-e&returns, return1)
+			}
 			added++
 		}
 		h.entries[first+i].Store(uint64(e))
@@ -282,7 +275,7 @@ func (h *heap) bringBack() {
 		h.mu.Lock()
 		var all []*job
 		if h.faults != nil {
-			all = h.plan(pages)
+			all = h.plan(pages, false)
 		}
 		h.mu.Unlock()
 		var running sync.WaitGroup

@@ -47,6 +47,8 @@ type Host interface {
 	Others(ctx context.Context, refresh bool) (far, near []message.NodeID)
 	// Leaving reports whether the node is stopping.
 	Leaving() bool
+	// Expect announces that a reply or a fault is about to arrive.
+	Expect() bool
 	// ServeSocket takes a socket, and serves it like a new connection of a program.
 	ServeSocket(fd int)
 }
@@ -81,7 +83,8 @@ type heap struct {
 	mu       sync.Mutex // guards what follows
 	faults   *os.File   // nil until Attach
 	uffd     uffd.FD
-	ahead    readahead.Tracker
+	reads    readahead.Tracker // of remote pages
+	growth   readahead.Tracker // of clusters of zeros
 	fetching map[int]bool
 	progress chan struct{} // closed when the evictor has finished a batch; nil if nobody waits
 	stalled  uint64        // left + 1 when eviction was last found stalled

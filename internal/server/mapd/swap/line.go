@@ -112,6 +112,7 @@ func (h *heap) copyFrom(parent *heap) {
 	h.keep.Store(parent.keep.Load())
 	h.wish.Store(parent.wish.Load())
 	h.ring.Store(parent.ring.Load())
+	h.spent.Store(parent.spent.Load())
 	h.left.Store(parent.left.Load())
 	h.stored.Store(parent.stored.Load())
 	h.queued.Store(parent.queued.Load())

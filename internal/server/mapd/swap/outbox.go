@@ -53,7 +53,7 @@ func (h *heap) storeBatch() bool {
 	}
 	done := len(pages) == 0 || h.s.store(h.ctx, sums, parts, &h.mu, func(slots []uint32) {
 		for i, page := range pages {
-			h.swap(page, entries[i], absent|entry(slots[i])|entries[i]>>stampShift<<stampShift)
+			h.swap(page, entries[i], absent|entry(slots[i])|entries[i]&^(return1-1))
 		}
 	})
 	h.mu.Lock()

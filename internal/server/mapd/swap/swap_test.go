@@ -38,6 +38,7 @@ func (*cluster) Locate(context.Context, message.NodeID) (string, error) { return
 func (*cluster) KeepSwap(Kind, uint64, any, ...int)                     {}
 func (*cluster) KeepStash(message.NodeID, uint64, memfile.File)         {}
 func (*cluster) Leaving() bool                                          { return false }
+func (*cluster) Expect() bool                                           { return false }
 func (*cluster) Full() bool                                             { return false }
 func (*cluster) ServeSocket(int)                                        {}
 

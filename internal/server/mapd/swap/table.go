@@ -46,6 +46,9 @@ type head struct {
 	awaited      atomic.Uint64 // the evictor is to send Nudge after its batch
 	unsaid       atomic.Uint64 // the length of text, which the evictor writes to standard error
 	text         [512]byte
+
+	spent  atomic.Uint64     // counts the ranges that have been added to behind
+	behind [16]atomic.Uint64 // ranges that are to be evicted first: a page number, and above it a count
 }
 
 type table struct {
@@ -82,7 +85,10 @@ const (
 	leaving entry = 1 << 35 // the evictor is removing it
 	life    entry = 1 << 36 // three bits count how often the clock may pass before it is evicted
 
-	stampShift = 40 // above it, head.left/stampUnit at the last eviction
+	return1 entry = 1 << 39 // two bits count how often it has returned because it was hot
+	returns       = 3 * return1
+
+	stampShift = 41 // above it, head.left/stampUnit at the last eviction
 	stampUnit  = 16
 )
 

@@ -1,0 +1,85 @@
+package nonblock
+
+import (
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// PollTime is how long a Poller polls after the last call of Expect.
+	PollTime = 60 * time.Microsecond
+
+	slowYield = time.Millisecond // shows that another process needs the CPU
+	backoff   = 20               // times the slow yield
+)
+
+// Poller keeps a process awake for a short time when it expects an event, because waking an idle CPU takes about as long as a
+// round trip over loopback. All goroutines continue to run. The zero value does not poll until Run is called.
+type Poller struct {
+	mu          sync.Mutex // guards what follows
+	begin       chan struct{}
+	until, rest time.Time // until is zero while it is not polling
+}
+
+// Expect polls for the next PollTime. It returns false if the Poller is not running, or the CPUs are too busy for polling.
+func (p *Poller) Expect() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if p.begin == nil || now.Before(p.rest) {
+		return false
+	}
+	if p.until.IsZero() {
+		p.begin <- struct{}{}
+	}
+	p.until = now.Add(PollTime)
+	return true
+}
+
+// Run polls on request, for as long as the process lives. It calls turn on every round; last is true when polling stops.
+func (p *Poller) Run(turn func(last bool)) error {
+	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
+		return err
+	}
+	raw, err := os.NewFile(uintptr(fd), "eventfd").SyscallConn()
+	if err != nil {
+		return err
+	}
+	begin, one := make(chan struct{}, 1), []byte{1, 7: 0}
+	p.mu.Lock()
+	p.begin = begin
+	p.mu.Unlock()
+	for err == nil {
+		<-begin
+		// Waiting for a descriptor that has just become ready sends the scheduler through the network poller without a sleep.
+		err = raw.Read(func(fd uintptr) (last bool) {
+			last = !p.yield()
+			if turn(last); !last {
+				TryWrite(fd, one)
+			}
+			return last
+		})
+	}
+	return err
+}
+
+// yield lets other processes run, and reports whether to continue polling.
+func (p *Poller) yield() bool {
+	began := time.Now()
+	_, _, _ = syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // it cannot fail
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if took := now.Sub(began); took > slowYield { // a sleeping process would have preempted the other one
+		p.until, p.rest = now, now.Add(min(backoff*took, time.Second))
+	}
+	if !now.Before(p.until) {
+		p.until = time.Time{}
+	}
+	return !p.until.IsZero()
+}
