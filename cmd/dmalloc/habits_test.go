@@ -38,7 +38,7 @@ func TestProgramHabits(t *testing.T) {
 		root           bool
 	}{
 		{cases: "fork_beside_stdio fork_in_handler address_limit lock_all sandbox no_thread strings plugin"},
-		{cases: "fork_beside_stdio fork_in_handler address_limit paged_sandbox protected discard remap coroutine other_forks", options: keep},
+		{cases: "fork_beside_stdio fork_in_handler address_limit paged_sandbox protected discard remap robust_mutex coroutine other_forks", options: keep},
 		{cases: "pinned_while_paging without_move daemon_then_grow grow_then_daemon drop_root user_namespace", options: keep, root: true},
 		{cases: "bounded", options: " --keep=8MiB"},
 	} {
@@ -153,4 +153,19 @@ func TestProgramWithoutOtherNodes(t *testing.T) {
 	p.says("ready")
 	p.want("", "done")
 	p.complains("exceeds its limit", "no other node accepts its pages")
+}
+
+// Workers are killed while a program pages without a pause, and then the cluster stops under it.
+func TestBusyProgramSurvives(t *testing.T) {
+	h := host(t, "-n", "3")
+	p := h.habit("scan_until_input", "--keep=2MiB")
+	p.says("ready")
+	for i := range 9 {
+		h.memory("habits", halfElsewhere)
+		h.signalWorker(i%3*(i%2), syscall.SIGKILL)
+	}
+	h.memory("habits", halfElsewhere)
+	_ = h.live.in.Close()
+	h.check(h.cmd.Wait())
+	p.finishes()
 }

@@ -1,6 +1,7 @@
 /* The client of mapd's control socket. Package ctlsock describes the messages, and has the same numbers. */
 #pragma once
 #define _GNU_SOURCE
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
@@ -69,6 +70,17 @@ void say(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 extern __thread __attribute__((tls_model("initial-exec"))) volatile int locks_held;
 static inline void acquire(pthread_mutex_t *lock) { locks_held++, pthread_mutex_lock(lock); }
 static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock), locks_held--; }
+
+/* ORIGINAL(f) is the function that the library's f replaces. FIND_ORIGINAL(f) looks it up when the library is loaded, because dlsym
+ * is not async-signal-safe. Only the constructors of other libraries can need it earlier. */
+#define FIND_ORIGINAL(f)                                                 \
+	static __typeof__(f) *_Atomic original_##f;                      \
+	static __attribute__((constructor)) void find_##f(void) {        \
+		int error = errno;                                       \
+		original_##f = (__typeof__(f) *)dlsym(RTLD_NEXT, #f);    \
+		errno = error;                                           \
+	}
+#define ORIGINAL(f) (original_##f ?: (find_##f(), original_##f))
 
 /* The library has its own mmap and munmap, and these go round them. */
 static inline void *sys_mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {

@@ -114,7 +114,7 @@ static uint64_t dispose(size_t page, uint64_t old, const uint64_t *words) {
 		return ABSENT;
 	uint64_t slot = old & SLOT, history = (old & RETURNS) | STAMP(table->left);
 	unsigned __int128 sum = digest(words);
-	if (slot && sum == digests[page])
+	if (slot && sum == digests[page] && !table->recall) /* mapd may be gone when a stopped program continues */
 		return ABSENT | slot | history;
 	struct page { uint64_t words[PAGE / 8]; };
 	uint64_t position = table->queued;
@@ -257,24 +257,30 @@ static void retry(void) {
 	due = began + LOOK_US + 50 * (now_us() - began);
 }
 
-static long watch(void *start, size_t size) {
+/* cover registers or unregisters pages. It skips those over which the program has mapped a file, for which the kernel would refuse
+ * the whole range. The first page of the heap is never allocated. */
+static bool cover(unsigned long request, char *start, size_t size) {
 	struct uffdio_register r = {.range = {(uintptr_t)start, size}, .mode = UFFDIO_REGISTER_MODE_MISSING};
-	return raw(SYS_ioctl, evictor.uffd, UFFDIO_REGISTER, &r);
+	long result = raw(SYS_ioctl, evictor.uffd, request, &r);
+	size_t half = size / PAGE / 2 * PAGE;
+	if (result != -EINVAL || half == 0)
+		return result == 0 || (result == -EINVAL && start != HEAP_BASE);
+	return cover(request, start, half) && cover(request, start + half, size - half);
 }
 
 /* evict_register sends the faults of the heap's new pages to mapd. */
 bool evict_register(void) {
 	size_t from = evictor.watched, to = evictor.mapped;
 	if (from == 0) {
-		watch(workspace->staging, sizeof workspace->staging);
+		cover(UFFDIO_REGISTER, workspace->staging[0], sizeof workspace->staging);
 		clear_staging();
 		can_move = move(workspace->staging[0], workspace->staging[1], 1) == -ENOENT;
 		if (!can_move)
-			raw(SYS_ioctl, evictor.uffd, UFFDIO_UNREGISTER, (&(struct uffdio_range){(uintptr_t)workspace->staging, sizeof workspace->staging}));
+			cover(UFFDIO_UNREGISTER, workspace->staging[0], sizeof workspace->staging);
 		stuck = 1; /* a child may have inherited some */
 	}
 	table->top = to;
-	bool done = watch(page_at(from), (to - from) * PAGE) == 0;
+	bool done = cover(UFFDIO_REGISTER, page_at(from), (to - from) * PAGE);
 	evictor.watched = (uint32_t)to;
 	wake_all(&evictor.watched);
 	return done;
@@ -301,8 +307,8 @@ void evict_settle(void) {
 	}
 	paging = false;
 	table->top = 0;
-	raw(SYS_ioctl, evictor.uffd, UFFDIO_UNREGISTER, (&(struct uffdio_range){(uintptr_t)HEAP_BASE, evictor.watched * PAGE}));
-	raw(SYS_ioctl, evictor.uffd, UFFDIO_UNREGISTER, (&(struct uffdio_range){(uintptr_t)workspace->staging, sizeof workspace->staging}));
+	cover(UFFDIO_UNREGISTER, HEAP_BASE, evictor.watched * PAGE);
+	cover(UFFDIO_UNREGISTER, workspace->staging[0], sizeof workspace->staging);
 	raw(SYS_madvise, HEAP_BASE, evictor.mapped * PAGE, MADV_DOFORK);
 }
 

@@ -220,9 +220,7 @@ static int serve(unsigned tries) {
 	table->paused = 1; /* until the evictor runs, because this thread's stack may be in the heap */
 	int result = request(ATTACH, evictor.id, evictor.uffd, &table->served, tries);
 	evictor.line = own_fd(LINE);
-	if (!evict_register())
-		return fail(ENOTSUP, "cannot register the heap with userfaultfd");
-	return result;
+	return evict_register() ? result : fail(ENOTSUP, "cannot register the heap with userfaultfd");
 }
 
 static int begin_paging(size_t limit) {
@@ -312,7 +310,7 @@ static void forget(char *start, size_t size) {
 	table->discards++;
 }
 
-/* A mapping that replaces a part of the heap is not registered with userfaultfd, so its pages must not leave. */
+/* A mapping or a hole that replaces a part of the heap is not registered with userfaultfd, so its pages must not leave or return. */
 void *pager_replaced(void *start, size_t size) {
 	if (!paging || !in_heap(start))
 		return start;
@@ -399,11 +397,9 @@ void pager_in_child(bool shares_files) {
 		return leave(&signals_of_fork);
 	}
 	use_table(childs.at, table_bytes, childs.id);
-	if (open_uffd() < 0) {
-		if (table->away)
+	if (open_uffd() < 0 || serve(~0U)) {
+		if (table->away && (evictor.uffd < 0 || errno == ENOTSUP)) /* the lost pages cannot even be poisoned */
 			say(STDERR_FILENO, "this child process cannot fetch its parent's heap: %s", failure()), abort();
-		paging = false;
-	} else if (serve(~0U)) {
 		evict_settle();
 	} else if (seal(), !start_evictor()) {
 		stays_local();

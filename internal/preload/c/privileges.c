@@ -2,7 +2,6 @@
  * replaced by a new thread, which inherits them from the caller. */
 #include "heap.h"
 
-#include <dlfcn.h>
 #include <grp.h>
 #include <sched.h>
 
@@ -13,15 +12,9 @@ static int replace_evictor(int result) {
 	return result;
 }
 
-/* dlsym is not safe in a signal handler or after _Fork, so the constructor looks the functions up. Other constructors may run earlier. */
-#define CREDENTIALS(name, parameters, arguments)                                              \
-	static int(*libc_##name) parameters;                                                      \
-	static __attribute__((constructor)) void find_##name(void) { libc_##name = (int(*) parameters)dlsym(RTLD_NEXT, #name); } \
-	PUBLIC int name parameters {                                                              \
-		if (!libc_##name)                                                                     \
-			find_##name();                                                                    \
-		return replace_evictor(libc_##name arguments);                                        \
-	}
+#define CREDENTIALS(name, parameters, arguments) \
+	FIND_ORIGINAL(name)                          \
+	PUBLIC int name parameters { return replace_evictor(ORIGINAL(name) arguments); }
 
 CREDENTIALS(setuid, (uid_t id), (id))
 CREDENTIALS(setgid, (gid_t id), (id))

@@ -8,8 +8,6 @@
 #pragma once
 #include "view.h"
 
-#include <dlfcn.h>
-
 struct handle {
 	int fd;
 	uint64_t address, token;
@@ -29,14 +27,3 @@ bool format5_unlink(const char *name);
 int format5_first_size(int fd, off_t size); /* 1: fd is not a descriptor of format5_create */
 int format5_resize(const struct handle *h, off_t size, bool at_least);
 int format5_clear(const struct handle *h);
-
-/* ORIGINAL(f) is the function that the library's f replaces. FIND_ORIGINAL(f) looks it up when the library is loaded, because dlsym
- * is not async-signal-safe. Only the constructors of other libraries can need it earlier. */
-#define FIND_ORIGINAL(f)                                                 \
-	static __typeof__(f) *_Atomic original_##f;                      \
-	static __attribute__((constructor)) void find_##f(void) {        \
-		int error = errno;                                       \
-		original_##f = (__typeof__(f) *)dlsym(RTLD_NEXT, #f);    \
-		errno = error;                                           \
-	}
-#define ORIGINAL(f) (original_##f ?: (find_##f(), original_##f))

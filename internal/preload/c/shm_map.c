@@ -93,6 +93,8 @@ PUBLIC void *mmap(void *at, size_t size, int prot, int flags, int fd, off_t offs
 PUBLIC void *mmap64(void *at, size_t size, int prot, int flags, int fd, off64_t offset) { return mmap(at, size, prot, flags, fd, offset); }
 
 PUBLIC int munmap(void *at, size_t size) {
+	if ((uintptr_t)at % PAGE == 0)
+		pager_replaced(at, size);
 	if (!views)
 		return sys_munmap(at, size);
 	sigset_t signals = lock_views();

@@ -3,17 +3,15 @@
 #define __NO_INLINE__ 1 /* or stdio.h defines getline */
 #include "heap.h"
 
-#include <dlfcn.h>
 #include <stdarg.h>
 #include <wchar.h>
 
 #ifndef __SANITIZE_ADDRESS__
 
-#define NEXT(name)                                                 \
-	({                                                             \
-		static void *_Atomic next;                                 \
-		(__typeof__(&name))(next ?: (next = dlsym(RTLD_NEXT, #name))); \
-	})
+int __vasprintf_chk(char **, int, const char *, va_list);
+
+FIND_ORIGINAL(__getdelim)
+FIND_ORIGINAL(__vasprintf_chk)
 
 static void *copy(const void *text, size_t size, size_t terminator) {
 	char *p = malloc(size + terminator);
@@ -32,14 +30,14 @@ PUBLIC wchar_t *wcsdup(const wchar_t *text) { return copy(text, wcslen(text) * s
 PUBLIC ssize_t __getdelim(char **line, size_t *size, int delimiter, FILE *stream) {
 	if (line && size && !*line && (*line = malloc(128)))
 		*size = 128;
-	return NEXT(__getdelim)(line, size, delimiter, stream);
+	return ORIGINAL(__getdelim)(line, size, delimiter, stream);
 }
 
 PUBLIC ssize_t getdelim(char **line, size_t *size, int delimiter, FILE *stream) { return __getdelim(line, size, delimiter, stream); }
 PUBLIC ssize_t getline(char **line, size_t *size, FILE *stream) { return __getdelim(line, size, '\n', stream); }
 
 PUBLIC int __vasprintf_chk(char **text, int fortify, const char *format, va_list arguments) {
-	int length = NEXT(__vasprintf_chk)(text, fortify, format, arguments);
+	int length = ORIGINAL(__vasprintf_chk)(text, fortify, format, arguments);
 	char *moved = length < 0 || in_heap(*text) ? NULL : copy(*text, (size_t)length, 1);
 	if (moved) {
 		free(*text);

@@ -64,6 +64,7 @@ const (
 type keeper struct {
 	brief  ctlsock.Brief
 	briefs <-chan ctlsock.Brief
+	ended  time.Time // when briefs did; pages may still have to be returned to programs
 	files  []*os.File
 	pulse  *pulse
 	shelf  map[kept]ctlsock.Letter
@@ -97,7 +98,7 @@ func Keep() error {
 	for failures := 0; ; {
 		began := time.Now()
 		err := k.watch()
-		if err == nil || k.brief.Dead || k.briefs == nil {
+		if err == nil || k.brief.Dead || k.briefs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
 			return nil
 		}
 		var exit interface{ ExitCode() int }
@@ -172,6 +173,9 @@ func (k *keeper) watch() error {
 		if _ = json.NewEncoder(in).Encode(k.brief); k.brief.Dead { // it fails when the worker has ended
 			_ = cmd.Process.Kill()
 		}
+		if k.briefs == nil {
+			_ = in.Close()
+		}
 		select {
 		case <-ended:
 			return cmd.Wait()
@@ -179,7 +183,7 @@ func (k *keeper) watch() error {
 			if more {
 				k.brief = b
 			} else {
-				k.briefs, _ = nil, in.Close()
+				k.briefs, k.ended = nil, time.Now()
 			}
 		}
 	}

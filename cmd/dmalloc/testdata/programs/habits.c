@@ -259,6 +259,26 @@ static void remap(void) {
 	mark(p, BLOCK, 9);
 	paged_block(1);
 	assert(marked(p, BLOCK, 9));
+	assert(mmap(p, PAGE, PROT_READ, MAP_FIXED | MAP_PRIVATE, open("/proc/self/exe", O_RDONLY), 0) == p);
+	forks(paged_block(7));
+}
+
+static void *die_with_lock(void *mutex) {
+	assert(pthread_mutex_lock(mutex) == 0);
+	for (int i = 0; i < 4; i++)
+		paged_block(1);
+	return NULL;
+}
+
+static void robust_mutex(void) {
+	pthread_t thread;
+	pthread_mutexattr_t robust;
+	pthread_attr_t own_stack;
+	pthread_mutex_t *mutex = block(BLOCK, 1);
+	assert(pthread_mutexattr_init(&robust) == 0 && pthread_mutexattr_setrobust(&robust, PTHREAD_MUTEX_ROBUST) == 0 && pthread_mutex_init(mutex, &robust) == 0);
+	assert(pthread_attr_init(&own_stack) == 0 && pthread_attr_setstack(&own_stack, malloc(BLOCK), BLOCK) == 0);
+	assert(pthread_create(&thread, &own_stack, die_with_lock, mutex) == 0 && pthread_join(thread, NULL) == 0);
+	assert(pthread_mutex_trylock(mutex) == EOWNERDEAD);
 }
 
 static void on_own_stack(void) {
@@ -404,6 +424,15 @@ static void wait_while_away(void) {
 	assert(marked(p, BLOCK, 7));
 }
 
+static void scan_until_input(void) {
+	void *p = block(16 * MiB, 3);
+	puts("ready");
+	fflush(stdout);
+	for (fcntl(STDIN_FILENO, F_SETFL, O_NONBLOCK); read(STDIN_FILENO, &(char){0}, 1) < 0;)
+		assert(marked(p, 16 * MiB, 3));
+	assert(marked(p, 16 * MiB, 3));
+}
+
 /* It is paging, but has only zeros, which are stored nowhere. */
 static void wait_while_here(void) {
 	void *p = block(4 * MiB, 0);
@@ -418,7 +447,7 @@ int main(int count, char **words) {
 	static const struct { const char *name; void (*run)(void); } cases[] = {
 		CASE(fork_beside_stdio), CASE(fork_in_handler), CASE(address_limit), CASE(lock_all), CASE(sandbox), CASE(paged_sandbox),
 		CASE(no_thread), CASE(plugin), CASE(deep_plugin), CASE(pinned_while_paging), CASE(protected), CASE(without_move), CASE(discard), CASE(remap),
-		CASE(coroutine), CASE(other_forks), CASE(daemon_then_grow), CASE(grow_then_daemon), CASE(raw_close), CASE(drop_root),
+		CASE(robust_mutex), CASE(scan_until_input), CASE(coroutine), CASE(other_forks), CASE(daemon_then_grow), CASE(grow_then_daemon), CASE(raw_close), CASE(drop_root),
 		CASE(user_namespace), CASE(strings), CASE(threads), CASE(bounded), CASE(surge), CASE(reread), CASE(wait_while_away), CASE(wait_while_here),
 	};
 	for (size_t i = 0; count == 2 && i < sizeof cases / sizeof *cases; i++)

@@ -267,10 +267,16 @@ func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 
 // bringBack returns all pages to the program, and tells it when it no longer needs mapd.
 func (h *heap) bringBack() {
-	if h.evicting.Load() != 0 || h.recalled.Load() != 0 {
+	if h.recalled.Load() != 0 {
 		return
 	}
 	var pages []int
+	batch := maxWindow
+	if h.recalling.IsZero() {
+		h.recalling = time.Now()
+	} else {
+		batch = 1 // a lost page fails its whole job
+	}
 	flush := func() {
 		h.mu.Lock()
 		var all []*job
@@ -287,16 +293,18 @@ func (h *heap) bringBack() {
 	}
 	for page, e := range h.all() {
 		if e.remote() || e.state() == queued {
-			if pages = append(pages, page); len(pages) == maxWindow {
+			if pages = append(pages, page); len(pages) == batch {
 				flush()
 			}
 		}
 	}
-	flush()
+	if flush(); h.evicting.Load() != 0 || h.pages() == 0 {
+		return
+	}
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	for _, e := range h.all() {
-		if e.state() == queued || e.remote() && h.s.answering(h.s.slot(e.slot()), fetchTime).count() > 0 {
+		if e.state() == queued || e.remote() && h.s.slot(e.slot()).nodes() != 0 && time.Since(h.recalling) < fetchTime {
 			return
 		}
 	}

@@ -74,11 +74,12 @@ type heap struct {
 	file   memfile.File
 	mapped []byte
 
-	ctx    context.Context // ends with the program
-	cancel context.CancelFunc
-	users  sync.WaitGroup // of mapped and faults
-	nudged chan struct{}  // has room for one
-	swept  uint64         // left + discards at the last sweep; guarded by s.mu
+	ctx       context.Context // ends with the program
+	cancel    context.CancelFunc
+	users     sync.WaitGroup // of mapped and faults
+	nudged    chan struct{}  // has room for one
+	recalling time.Time      // since when; used only by drain
+	swept     uint64         // left + discards at the last sweep; guarded by s.mu
 
 	mu       sync.Mutex // guards what follows
 	faults   *os.File   // nil until Attach
@@ -232,10 +233,10 @@ func (s *Heaps) bury() {
 func (s *Heaps) Recall() bool {
 	done := true
 	s.each(func(h *heap) {
-		if h.pages() > 0 && h.recalled.Load() == 0 {
-			done = false
+		if h.table != nil { // also one that is about to begin paging
 			h.recall.Store(1)
 			h.nudge()
+			done = done && (h.pages() == 0 || h.recalled.Load() != 0)
 		}
 	})
 	return done

@@ -66,7 +66,8 @@ func (h *heap) awaitEvictor(done func() bool) bool {
 // admit waits until n more pages may be resident: SWAP6. The caller holds h.mu.
 func (h *heap) admit(n int) {
 	fits := func() bool {
-		return int(h.resident.Load())+n <= h.capacity() || h.paused.Load() != 0 || h.recall.Load() != 0 || h.stalled == h.left.Load()+1
+		return int(h.resident.Load())+n <= h.capacity() || h.paused.Load() != 0 || h.recall.Load() != 0 ||
+			h.stalled == h.left.Load()+1 || h.stalled != 0 && h.unstored
 	}
 	for left, since := h.left.Load(), time.Now(); !fits() && h.awaitEvictor(fits); {
 		if now := h.left.Load(); now != left {

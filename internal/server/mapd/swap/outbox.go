@@ -58,7 +58,12 @@ func (h *heap) storeBatch() bool {
 	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.unstored = !done; done {
+	if len(pages) > 0 {
+		if h.unstored = !done; done {
+			h.stalled = 0
+		}
+	}
+	if done {
 		h.stored.Store(to)
 		h.wakeEvictor()
 	}
