@@ -4,10 +4,14 @@ package stash
 
 import (
 	"bufio"
+	"cmp"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/nonblock"
@@ -101,12 +105,19 @@ func (s *Server) open(from message.NodeID, session uint64) (x *store, connection
 
 // Serve answers the requests of a node until the connection ends or a request is malformed.
 func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
+	socket, _ := c.(*net.TCPConn)
 	c = nonblock.Wrap(c)
 	x, connection := s.open(from, session)
 	in, scratch := bufio.NewReader(c), make([]byte, 4*maxDropped)
 	var q request
 	var reply []byte // the status, and then the pages of a put or get
 	for x != nil && q.read(in, scratch) == nil {
+		if socket != nil && q.op == get && inLongRuns(q.slots) {
+			if s.host.Cut(from) || s.send(x, socket, q.slots) != nil {
+				return
+			}
+			continue
+		}
 		size := 1
 		if q.op != drop {
 			size += len(q.slots) * pageSize
@@ -154,4 +165,38 @@ func (s *Server) do(x *store, connection uint64, q *request, reply []byte) bool 
 		}
 	})
 	return true
+}
+
+func inLongRuns(slots []uint32) bool {
+	const long = 8 // pages, from which a system call costs less than two copies
+	count := 0
+	runs(slots, func(int, int) { count++ })
+	return count > 0 && len(slots) >= long*count
+}
+
+// send answers a get without copying the pages.
+func (s *Server) send(x *store, socket *net.TCPConn, slots []uint32) error {
+	raw, err := socket.SyscallConn()
+	write := func(try func(fd int) error) {
+		var failed error
+		if err == nil {
+			err = cmp.Or(raw.Write(func(fd uintptr) bool {
+				failed = try(int(fd))
+				return failed != unix.EAGAIN
+			}), failed)
+		}
+	}
+	write(func(fd int) error { return unix.Send(fd, []byte{0}, unix.MSG_MORE) })
+	runs(slots, func(i, n int) {
+		at, end := int64(slots[i])*pageSize, int64(int(slots[i])+n)*pageSize
+		write(func(fd int) (err error) {
+			s.mu.Lock() // the file may be closed meanwhile
+			defer s.mu.Unlock()
+			for at < end && (err == nil || err == unix.EINTR) {
+				_, err = unix.Sendfile(fd, int(x.file), &at, int(end-at))
+			}
+			return err
+		})
+	})
+	return err
 }
