@@ -283,7 +283,7 @@ static void robust_mutex(void) {
 
 static void on_own_stack(void) {
 	void *blocks[16] = {0};
-	for (int i = 0; i < 100; i++) {
+	for (int i = 0; i < 400; i++) {
 		free(blocks[i % 16]);
 		blocks[i % 16] = block((size_t)BLOCK * (1 + i % 3), 7);
 	}
