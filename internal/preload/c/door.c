@@ -7,8 +7,6 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-enum { HIGH = 900 }; /* shells use and close low descriptors */
-
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
 static __thread char why[448];
 

@@ -59,6 +59,7 @@ int line_open(void);
 int line_send(uint32_t op, uint64_t argument, int fd); /* never waits */
 
 int new_uffd(uint64_t features);
+enum { HIGH = 900 }; /* shells use and close low descriptors */
 int high(int fd);
 void shut(int fd); /* keeps errno */
 

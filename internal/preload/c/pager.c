@@ -146,6 +146,8 @@ void pager_announce(void) {
 		line_send(ANNOUNCE, 0, fd);
 	if (t)
 		shut(fd);
+	if (!options.keep && !options.shm && own_fd(LINE) < HIGH) /* a program with so low a limit may need every descriptor */
+		own_close(LINE);
 }
 
 /* request sends a message until mapd has answered in the table, because a worker that is killed can lose one. */
