@@ -22,6 +22,11 @@ func TestShmIsPOSIX(t *testing.T) {
 		t.Fatalf("without dmalloc: %v\n%s", err, out)
 	}
 	h.begin(1, binary, "run", "--shm", compiled(t, "posix")).finishes()
+	for call, cause := range map[string]string{"MADV_REMOVE": "MADV_REMOVE", "lockf": "record locks", "fcntl": "record locks"} {
+		p := h.begin(1, binary, "run", "--shm", compiled(t, "posix"), call)
+		p.says("done")
+		p.complains(cause)
+	}
 }
 
 func TestShmAcrossNodes(t *testing.T) {

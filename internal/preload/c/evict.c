@@ -288,7 +288,7 @@ bool evict_register(void) {
 
 /* evict_settle ends paging. Pages in the outbox return to the heap, and those that only mapd could have fetched raise SIGBUS. */
 void evict_settle(void) {
-	static const char lost[] = "dmalloc: pages of this program's heap are lost, because the mapd of its node has exited; accessing them raises SIGBUS\n";
+	static const char lost[] = "dmalloc: pages of this program's heap are lost, because the mapd of its node has exited or could not return them; accessing them raises SIGBUS\n";
 	bool said = false;
 	for (size_t page = 0; page < table->top; page++) {
 		if (table->groups[page / GROUP] == UNUSED)
@@ -301,8 +301,12 @@ void evict_settle(void) {
 			while (raw(SYS_ioctl, evictor.uffd, UFFDIO_COPY, args) == -ENOMEM)
 				sleep_on(&table->bell, table->bell, 1000);
 		args[1] = PAGE, args[2] = 0;
-		if ((e & STATE) == ABSENT && e & SLOT && raw(SYS_ioctl, evictor.uffd, IOCTL_POISON, args) == 0 && !said)
-			complain(lost, sizeof lost - 1), said = true;
+		if ((e & STATE) == ABSENT && e & SLOT) {
+			if (!said) /* first, because a thread that waits for the page dies at once */
+				complain(lost, sizeof lost - 1);
+			said = true;
+			raw(SYS_ioctl, evictor.uffd, IOCTL_POISON, args);
+		}
 		table->entries[page] = ABSENT;
 	}
 	paging = false;

@@ -338,11 +338,6 @@ int pager_advise(char *start, size_t size, int advice) {
 	return result;
 }
 
-PUBLIC int madvise(void *start, size_t size, int advice) {
-	long result = has_heap && in_heap(start) ? pager_advise(start, size, advice) : raw(SYS_madvise, start, size, advice);
-	return result < 0 ? (errno = (int)-result, -1) : 0;
-}
-
 /* touch fetches the pages around an address in the heap. A child uses its stack and thread-local storage before mapd serves it. */
 static void touch(const void *p, size_t below, size_t above) {
 	for (uintptr_t at = ((uintptr_t)p - below) / PAGE * PAGE; in_heap(p) && at < (uintptr_t)p + above; at += PAGE)

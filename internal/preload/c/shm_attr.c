@@ -1,11 +1,15 @@
-/* The calls that change the size, mode or owner of a shared memory object. */
+/* The calls that change the size, mode, owner or locks of a shared memory object. */
 #include "shm.h"
+
+#include <stdarg.h>
 
 FIND_ORIGINAL(ftruncate)
 FIND_ORIGINAL(fallocate)
 FIND_ORIGINAL(posix_fallocate)
 FIND_ORIGINAL(fchmod)
 FIND_ORIGINAL(fchown)
+FIND_ORIGINAL(fcntl)
+FIND_ORIGINAL(lockf)
 
 int change_file(const struct handle *h, int what, uint64_t value) {
 	if (door_call(&(struct call){.ask = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
@@ -61,6 +65,25 @@ static int publish(int fd, int what, uint64_t value) {
 PUBLIC int fchmod(int fd, mode_t mode) { return ORIGINAL(fchmod)(fd, mode) ?: publish(fd, SET_MODE, mode); }
 PUBLIC int fchown(int fd, uid_t uid, gid_t gid) { return ORIGINAL(fchown)(fd, uid, gid) ?: publish(fd, SET_OWNER, (uint64_t)uid << 32 | gid); }
 
+/* mapd's own locks on a handle would block a record lock forever. */
+static int refuse_lock(int fd) {
+	struct handle h;
+	return is_handle(fd, &h) ? report(fail(ENOLCK, "cannot use record locks on cluster shared memory; use dm_lock, or flock within one node")) : 0;
+}
+
+PUBLIC int fcntl(int fd, int command, ...) {
+	va_list arguments;
+	va_start(arguments, command);
+	void *argument = va_arg(arguments, void *);
+	va_end(arguments);
+	bool locks = command == F_GETLK || command == F_SETLK || command == F_SETLKW || (command >= F_OFD_GETLK && command <= F_OFD_SETLKW);
+	return locks && refuse_lock(fd) ? -1 : ORIGINAL(fcntl)(fd, command, argument);
+}
+
+PUBLIC int lockf(int fd, int command, off_t size) { return refuse_lock(fd) ?: ORIGINAL(lockf)(fd, command, size); }
+
+PUBLIC int fcntl64(int fd, int command, ...) __attribute__((alias("fcntl")));
+PUBLIC int lockf64(int fd, int command, off64_t size) { return lockf(fd, command, size); }
 PUBLIC int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
 PUBLIC int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallocate(fd, offset, size); }
 PUBLIC int fallocate64(int fd, int mode, off64_t offset, off64_t size) { return fallocate(fd, mode, offset, size); }

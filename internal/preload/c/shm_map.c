@@ -113,6 +113,21 @@ PUBLIC int mprotect(void *at, size_t size, int prot) {
 	return -1;
 }
 
+static bool in_view(const void *at, size_t size) {
+	sigset_t signals = lock_views();
+	bool is = view_at(at, size);
+	unlock_views(&signals);
+	return is;
+}
+
+/* MADV_REMOVE would take pages from this node's copy without mapd's knowledge. */
+PUBLIC int madvise(void *at, size_t size, int advice) {
+	if (advice == MADV_REMOVE && views && in_view(at, size))
+		return report(fail(EOPNOTSUPP, "cannot use MADV_REMOVE on the cluster shared memory at %p; write zeros instead", at));
+	long result = has_heap && in_heap(at) ? pager_advise(at, size, advice) : raw(SYS_madvise, at, size, advice);
+	return result < 0 ? (errno = (int)-result, -1) : 0;
+}
+
 /* mapd would not serve a view that the kernel has moved, so a view grows by being mapped again. */
 PUBLIC void *mremap(void *at, size_t size, size_t new_size, int flags, ...) {
 	va_list args;

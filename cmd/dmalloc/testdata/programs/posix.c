@@ -134,10 +134,25 @@ static void permissions(void) {
 	CHECK(shm_unlink(name) == 0);
 }
 
-int main(void) {
+/* These work only on the kernel's shared memory. On the cluster's they must fail, and not hang. */
+static void unsupported(const char *what) {
+	int fd = create(0600);
+	CHECK(ftruncate(fd, PAGE) == 0);
+	char *p = mmap(NULL, PAGE, RW, MAP_SHARED, fd, 0);
+	*p = 7;
+	if (strcmp(what, "MADV_REMOVE") == 0)
+		FAILS(madvise(p, PAGE, MADV_REMOVE), EOPNOTSUPP);
+	else
+		FAILS(strcmp(what, "lockf") == 0 ? lockf(fd, F_LOCK, 0) : fcntl(fd, F_SETLKW, &(struct flock){.l_type = F_WRLCK}), ENOLCK);
+	CHECK(load(p) == 7 && shm_unlink(name) == 0);
+}
+
+int main(int count, char **words) {
 	setlinebuf(stdout);
 	signal(SIGBUS, caught);
 	sprintf(name, "/dmalloc-test-%d", getpid());
+	if (count > 1)
+		return unsupported(words[1]), puts("done") < 0;
 	names();
 	sizes();
 	transfers();
