@@ -103,6 +103,11 @@ func host(t *testing.T, args ...string) hosting {
 	t.Helper()
 	needsPaging(t)
 	t.Parallel()
+	return startHost(t, args...)
+}
+
+func startHost(t *testing.T, args ...string) hosting {
+	t.Helper()
 	h := hosting{live: start(t, append([]string{"--timeout", "1m"}, args...)...)}
 	var own client.Options
 	if i := slices.Index(args, "--certs"); i >= 0 {

@@ -103,7 +103,9 @@ func TestShmInFormat5(t *testing.T) {
 	needsProgram(t, "python3")
 	dir := t.TempDir()
 	unpack(t, "testdata/kept/format-5.tar.gz", dir)
-	h := host(t, "--data", dir)
+	needsPaging(t)
+	t.Setenv("XDG_RUNTIME_DIR", t.TempDir()) // other tests start this fixture too, and the sockets are named after its cluster ID
+	h := startHost(t, "--data", dir)
 	a, b := h.files(0), h.files(1)
 	a.want(`ftruncate(fd := create("/old"), 5000), pwrite(fd, b"x", 4999)`, "(None, 1)")
 	b.want(`create("/old")`, "EEXIST")

@@ -32,7 +32,7 @@ func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) 
 	if cached != nil && directory.CanStoreFiles(cached) == nil {
 		return nil
 	}
-	d, err := h.Directory(ctx)
+	d, err := h.Decided(ctx) // a single node may not have applied an upgrade yet
 	if err != nil {
 		return err
 	}
