@@ -33,7 +33,7 @@ func TestLongUnmodifiedPrograms(t *testing.T) {
 				p := h.begin(0, slices.Concat([]string{binary, "run"}, options, []string{"--", "bash", "-euo", "pipefail", source(name + ".sh")})...)
 				p.says("ready")
 				h.memory(name, func(m message.Mapped) bool {
-					return m.Size > keep && (options == nil && m.Here == m.Size || options != nil && halfElsewhere(m))
+					return m.Size > keep && (options == nil && m.Here == m.Size || options != nil && m.Here <= keep && m.Elsewhere >= keep/2 && m.Copies == 2)
 				})
 				p.finishes()
 			})
