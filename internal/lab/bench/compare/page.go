@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
@@ -203,6 +204,9 @@ func (t Task) shape() string {
 		return fmt.Sprintf("%s: %s, %s", t.Peer, t.Work, message.SizeText(t.Size))
 	case SnapWait:
 		return fmt.Sprintf("%s: back-to-back snapshots during writes, %s × %d in flight", t.Peer, Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+	case httpload.Put, httpload.Get:
+		return fmt.Sprintf("%s: %s, %s, %s keys, one wrk process per server, %s in total", t.Peer, t.Work, message.SizeText(t.Size),
+			grouped(httpload.Keys), Plural(t.Connections, "connection"))
 	case Inside:
 		return "one process with an embedded node, one goroutine per core"
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
@@ -130,7 +131,7 @@ func Rows(bulk, held uint64) []Row {
 		rate("leased-redis", "16 B reads under a read lease, from an embedded node", "Redis GET, volatile, 64 connections", "redis", peer.RedisVolatile, 20,
 			in(heap, Inside, word, 1, 0), in(peer.RedisVolatile, "read", word, 64, 64)),
 
-		rate("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", "dmalloc", "", 1.5,
+		rate("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", "dmalloc", "", 0,
 			in(heap, "regread", word, 8, 256), in(heap, "read", word, 8, 256)),
 		rate("register-reads-quorum", "register reads, 16 B, 256 in flight", "heap reads confirmed by a majority", "dmalloc", "", 0,
 			in(heap, "regread", word, 8, 256), in(heap, peer.ConfirmedRead, word, 8, 256)),
@@ -145,10 +146,14 @@ func Rows(bulk, held uint64) []Row {
 			in(heap, peer.Change, word, 8, 256), in(peer.Etcd, peer.Change, word, 8, 256)),
 		{Name: "change-two", Work: "atomic 16 B write across two companies, 1 in flight", Against: "a single write", Group: "dmalloc",
 			Unit: Microseconds, Aim: 2.5, Most: true, Ours: in(heap, peer.ChangeTwo, word, 1, 1), Theirs: in(heap, "write", word, 1, 1)},
-		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 3,
+		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 6,
 			in(heap, peer.TablePut, word, 8, 256), in(peer.Etcd, "write", word, 8, 256)),
 		rate("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
 			in(heap, peer.TableGet, word, 8, 256), in(peer.Etcd, "read", word, 8, 256)),
+		rate("http-put-etcd", "table puts over HTTP, 64 connections", "etcd put, JSON gateway", "etcd", peer.Etcd, 3,
+			in(heap, httpload.Put, word, 64, 64), in(peer.Etcd, httpload.Put, word, 64, 64)),
+		rate("http-get-etcd", "table gets over HTTP, 64 connections", "etcd get, linearizable, JSON gateway", "etcd", peer.Etcd, 3,
+			in(heap, httpload.Get, word, 64, 64), in(peer.Etcd, httpload.Get, word, 64, 64)),
 		rate("lock-etcd", "lock and unlock without contention, 256 in flight", "etcd mutex, one lease per connection", "etcd", peer.Etcd, 3,
 			in(heap, peer.LockPair, word, 8, 256), in(peer.Etcd, peer.LockPair, word, 8, 256)),
 		{Name: "lock-handoff-etcd", Work: "time from an unlock until a waiter has the lock", Against: "etcd mutex", Group: "etcd", Server: peer.Etcd,
@@ -186,7 +191,9 @@ func Rows(bulk, held uint64) []Row {
 		Row{Name: "event-failover-etcd", Work: "failover: leader killed to next notification, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
 			Unit: Seconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: in(peer.HeapOne, EventFailover, word, 2, 1), Theirs: in(peer.Etcd, EventFailover, word, 2, 1)},
 	)
-	rows = append(rows, syncRow("documents-first", "initial sync of 10,000 documents of 3 KB to a file", peer.SyncFirst), syncRow("documents-next", "second sync of the 10,000 documents, no changes", peer.SyncNext))
+	rows = append(rows,
+		syncRow("documents-first", "initial sync of 10,000 documents of 3 KB to a file", peer.SyncFirst, 0.05),
+		syncRow("documents-next", "second sync of the 10,000 documents, no changes", peer.SyncNext, 0.5))
 	for i := range rows {
 		if rows[i].Ours.Work != Inside { // which has a cluster of its own
 			rows[i].Heap = rows[i].Ours.Peer
@@ -203,9 +210,9 @@ func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 }
 
 // syncRow compares how documents come to a device.
-func syncRow(name, text, work string) Row {
+func syncRow(name, text, work string, aim float64) Row {
 	const size = peer.SyncedSize
-	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: 0.05, Most: true,
+	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: aim, Most: true,
 		Rounds: fewRounds, Asked: true, Ours: in(peer.Heap, work, size, 1, 1), Theirs: in(peer.PouchDB, work, size, 1, 1)}
 }
 

@@ -21,7 +21,7 @@ the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` +
 		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client is itself a node of a separate
 cluster, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
 	{"Tables and transactions",
-		"table-put-etcd table-get-etcd change-etcd change-two",
+		"table-put-etcd table-get-etcd http-put-etcd http-get-etcd change-etcd change-two",
 		`These benchmarks measure [key-value tables](tables.md) and [transactions](transactions.md).`},
 	{"Locks and watches",
 		"lock-etcd lock-handoff-etcd table-event-etcd",

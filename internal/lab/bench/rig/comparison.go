@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
 )
 
@@ -176,12 +177,29 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 	if err := c.unload(ctx); err != nil {
 		return compare.Sample{}, err
 	}
+	if t.Work == httpload.Put || t.Work == httpload.Get {
+		rate, err := c.overHTTP(ctx, t)
+		return compare.Sample{Value: rate}, err
+	}
 	r, err := c.client(ctx, c.order(t, t.Work))
 	s := compare.Sample{Value: r.PerSecond, Errors: r.Errors, Error: r.Error}
 	if u == compare.Microseconds {
 		s.Value = r.P50
 	}
 	return s, err
+}
+
+// overHTTP has wrk load all nodes of a heap, or all members of etcd.
+func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond float64, err error) {
+	api, servers := httpload.Etcd, c.addresses(t.Peer)
+	if h := c.heaps[t.Peer]; h != nil {
+		api, servers = httpload.Table, nil
+		for _, n := range h.Directory().Present() {
+			servers = append(servers, n.HTTP)
+		}
+	}
+	return httpload.Measure(ctx, httpload.Config{API: api, Work: t.Work, Addresses: servers, Connections: t.Connections, Keys: httpload.Keys,
+		Size: int(t.Size), Dir: c.dir, Warmup: c.cfg.Warmup, Length: c.cfg.Length})
 }
 
 // sync has a device get documents that it does not have, or ask whether there is anything new.

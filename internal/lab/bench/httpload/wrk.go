@@ -1,0 +1,89 @@
+package httpload
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/platform"
+)
+
+//go:embed load.lua
+var script []byte
+
+// generator runs wrk with one set of requests.
+type generator struct {
+	script, requests string // files
+	expected         string // in the body of each reply
+}
+
+// newGenerator writes the files that wrk reads into dir.
+func newGenerator(dir string, requests []request, expected string) (*generator, error) {
+	var lines strings.Builder
+	for _, r := range requests {
+		fmt.Fprintf(&lines, "%s\t%s\t%s\n", r.method, r.path, r.body)
+	}
+	g := &generator{filepath.Join(dir, "load.lua"), filepath.Join(dir, "requests"), expected}
+	return g, errors.Join(os.WriteFile(g.script, script, 0o600), os.WriteFile(g.requests, []byte(lines.String()), 0o600))
+}
+
+// run loads all servers at once, and returns their total replies per second. Each server has a process of its own, because
+// wrk gives all of its threads the same number of connections, and 64 do not divide by 3.
+func (g *generator) run(ctx context.Context, addresses []string, connections int, length time.Duration) (total float64, err error) {
+	addresses = addresses[:min(len(addresses), connections)]
+	rates, failures := make([]float64, len(addresses)), make([]error, len(addresses))
+	var all sync.WaitGroup
+	for i, address := range addresses {
+		share := (connections + len(addresses) - 1 - i) / len(addresses)
+		all.Go(func() { rates[i], failures[i] = g.runOne(ctx, address, share, i, length) })
+	}
+	all.Wait()
+	for i, rate := range rates {
+		if failures[i] != nil {
+			return 0, fmt.Errorf("run wrk against %s: %w", addresses[i], failures[i])
+		}
+		total += rate
+	}
+	return total, nil
+}
+
+// resultLine matches what done in load.lua prints.
+var resultLine = regexp.MustCompile(`(?m)^result (\d+) (\d+) (\d+) (\d+) (\d+) (\d+) (\d+) (.*)$`)
+
+func (g *generator) runOne(ctx context.Context, address string, connections, seed int, length time.Duration) (float64, error) {
+	seconds := int(math.Ceil(length.Seconds())) // wrk accepts no fractions
+	cmd := exec.CommandContext(ctx, program, "--threads", "1", "--connections", strconv.Itoa(connections), "--duration", strconv.Itoa(seconds),
+		"--timeout", strconv.Itoa(int(replyLimit.Seconds())), "--script", g.script, "http://"+address, "--", g.requests, strconv.Itoa(seed), g.expected)
+	cmd.SysProcAttr = platform.ChildAttr()
+	out, err := cmd.CombinedOutput()
+	found := resultLine.FindStringSubmatch(string(out))
+	if err != nil || found == nil {
+		return 0, fmt.Errorf("no result (%v): %.500s", errors.Join(context.Cause(ctx), err), strings.TrimSpace(string(out)))
+	}
+	var n [7]int
+	for i := range n {
+		if n[i], err = strconv.Atoi(found[i+1]); err != nil {
+			return 0, err
+		}
+	}
+	replies, microseconds, connect, read, write, timeout, bad := n[0], n[1], n[2], n[3], n[4], n[5], n[6]
+	switch {
+	case bad > 0:
+		return 0, fmt.Errorf("%d of %d replies were errors or lacked the value; the first had %s", bad, replies, found[8])
+	case connect+read+write+timeout > 0:
+		return 0, fmt.Errorf("socket errors: %d connecting, %d reading, %d writing and %d timeouts", connect, read, write, timeout)
+	case replies == 0:
+		return 0, fmt.Errorf("no reply within %d s", seconds)
+	}
+	return float64(replies) / (float64(microseconds) / 1e6), nil
+}
