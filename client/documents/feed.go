@@ -166,6 +166,12 @@ func (cf *changeFeed) awaitLater(ended context.Context) {
 // dispatch starts the reads and revalidations that the Board asks for, and wakes the watchers that have events. cf.mu must be
 // held.
 func (cf *changeFeed) dispatch() {
+	cf.startRequests()
+	wake(cf.woken())
+}
+
+// startRequests starts the reads and revalidations that the Board asks for. cf.mu must be held.
+func (cf *changeFeed) startRequests() {
 	for id, p := range cf.pollers {
 		if keys := p.seekKeys; len(keys) > 0 {
 			p.seekKeys = nil
@@ -186,20 +192,37 @@ func (cf *changeFeed) dispatch() {
 			}
 		}
 	}
-	for _, w := range cf.board.Woken() {
-		wait.Signal(w.Wake.(chan struct{}))
+}
+
+// wake tells watchers that they have events.
+func wake(all []*DocumentWatch) {
+	for _, w := range all {
+		w.pending.Store(true)
+		w.Wake()
 	}
+}
+
+// woken returns the watchers that have got events since the last call. cf.mu must be held.
+func (cf *changeFeed) woken() []*DocumentWatch {
+	watchers := cf.board.Woken()
+	all := make([]*DocumentWatch, len(watchers))
+	for i, w := range watchers {
+		all[i] = w.Wake.(*DocumentWatch)
+	}
+	return all
 }
 
 // updateBoard calls do with the Board under the lock, unless the poller has been stopped.
 func (p *poller) updateBoard(do func(b *watch.Board)) {
 	cf := p.feed
 	cf.mu.Lock()
-	defer cf.mu.Unlock()
 	if cf.pollers[p.id] == p {
 		do(&cf.board)
-		cf.dispatch()
+		cf.startRequests()
 	}
+	woken := cf.woken()
+	cf.mu.Unlock()
+	wake(woken) // without the lock, which is the first thing that each of them needs
 }
 
 // reportUnreachable notifies watchers that no owner replies.

@@ -9,12 +9,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/watch"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -91,6 +93,7 @@ type DocumentWatch struct {
 	watcher watch.Watcher
 	seen    []Seen // without duplicates
 	wake    chan struct{}
+	pending atomic.Bool // the Board may have events for this watcher; cleared only under the feed's lock
 }
 
 // OpenDocuments starts to watch documents. The caller must call Close.
@@ -121,7 +124,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 			return nil, err
 		}
 	}
-	w.watcher.Wake = w.wake
+	w.watcher.Wake = w
 	w.feed.subscribe(w, locations, namespaces)
 	return w, nil
 }
@@ -129,11 +132,20 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 // News returns a channel that receives a value when Next may have an event.
 func (w *DocumentWatch) News() <-chan struct{} { return w.wake }
 
+// Wake makes News receive a value, so that a caller can wait for other things on the same channel. Any goroutine may call it.
+func (w *DocumentWatch) Wake() { wait.Signal(w.wake) }
+
 // Next returns the next event, or false if there is none yet. It does not block.
 func (w *DocumentWatch) Next() (DocumentEvent, bool) {
+	if !w.pending.Load() { // all watchers share the lock, so the call that ends a round of events does not take it
+		return DocumentEvent{}, false
+	}
 	cf := w.feed
 	cf.mu.Lock()
 	e, ok := cf.board.Next(&w.watcher)
+	if cf.board.Sleep(&w.watcher) {
+		w.pending.Store(false)
+	}
 	memo, _ := e.Memo.(*eventCache)
 	if ok && e.State != nil && memo == nil {
 		memo = &eventCache{}
@@ -154,6 +166,7 @@ func (w *DocumentWatch) Close() { w.feed.unsubscribe(w) }
 
 // eventCache holds the events that were built from one state of a document, so that each is built once for all watchers.
 type eventCache struct {
+	last   atomic.Pointer[sharedEvent] // most watchers receive the same event, and find it here without the lock
 	mu     sync.Mutex
 	events map[eventKey]*sharedEvent
 }
@@ -167,6 +180,7 @@ type eventKey struct {
 
 // sharedEvent is an event and its JSON, shared by the watchers that receive it.
 type sharedEvent struct {
+	key        eventKey
 	buildOnce  sync.Once
 	event      DocumentEvent
 	encodeOnce sync.Once
@@ -184,21 +198,30 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 	if e.Kind == watch.Fell {
 		return DocumentEvent{Kind: DocumentFell, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
 	}
-	key := eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached}
+	t := s.find(eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached})
+	t.buildOnce.Do(func() { t.event = buildEvent(e) })
+	x := t.event
+	x.shared = t
+	return x
+}
+
+// find returns the event with a key, which may not have been built yet.
+func (s *eventCache) find(key eventKey) *sharedEvent {
+	t := s.last.Load()
+	if t != nil && t.key == key {
+		return t
+	}
 	s.mu.Lock()
-	t := s.events[key]
-	if t == nil {
-		t = &sharedEvent{}
+	defer s.mu.Unlock()
+	if t = s.events[key]; t == nil {
+		t = &sharedEvent{key: key}
 		if s.events == nil {
 			s.events = map[eventKey]*sharedEvent{}
 		}
 		s.events[key] = t
 	}
-	s.mu.Unlock()
-	t.buildOnce.Do(func() { t.event = buildEvent(e) })
-	x := t.event
-	x.shared = t
-	return x
+	s.last.Store(t)
+	return t
 }
 
 // buildEvent converts an event of the Board. It sends a diff if possible, and otherwise the whole document.

@@ -224,11 +224,12 @@ func (w *world) join() {
 
 // tell has a watcher take what there is, and judges it: WATCH1, WATCH2.
 func (w *world) tell(v *viewer, most int) {
-	for range most {
+	for asleep := false; most > 0 && !asleep; most-- {
 		e, ok := w.b.Next(&v.Watcher)
 		if !ok {
 			return
 		}
+		asleep = w.b.Sleep(&v.Watcher) // as the client does, which saves the call that returns nothing
 		w.told[e.Kind]++
 		x, s := v.has[e.Name], e.State
 		switch e.Kind {

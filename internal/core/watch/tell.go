@@ -98,6 +98,15 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 	return Event{}, false
 }
 
+// Sleep reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken again.
+func (b *Board) Sleep(w *Watcher) bool {
+	if w.woken && ((w.silent > 0) != w.said || w.head < len(w.queue) || len(w.parked) > 0) {
+		return false
+	}
+	w.woken = false
+	return true
+}
+
 // tell is what there is to tell of a document, if anything.
 func (b *Board) tell(it *item) (Event, bool) {
 	c, s := it.c, it.c.state

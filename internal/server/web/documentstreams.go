@@ -42,5 +42,20 @@ func (s *streams) rest(now time.Time) time.Duration {
 	return s.turn.Sub(now).Truncate(time.Millisecond)
 }
 
+// awaitTurn makes a stream that has skipped states wait for its turn, unless ctx ends or the server stops first.
+func (s *streams) awaitTurn(ctx context.Context) {
+	d := s.rest(time.Now())
+	if d <= 0 {
+		return
+	}
+	turn := time.NewTimer(d)
+	defer turn.Stop()
+	select {
+	case <-turn.C:
+	case <-ctx.Done():
+	case <-s.ctx.Done():
+	}
+}
+
 // skips says whether an event may stand for several states of its document.
 func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
@@ -23,6 +24,7 @@ type DocumentWatches interface {
 type DocumentWatch interface {
 	News() <-chan struct{}
 	Next() (client.DocumentEvent, bool)
+	Wake()
 	Close()
 }
 
@@ -194,7 +196,7 @@ func (c *call) watch(seen []client.Seen) error {
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
 		c.answer.Header().Set("Connection", "close")
 	}
-	s, err := c.events()
+	s, err := c.events(w.Wake)
 	if err != nil {
 		return err
 	}
@@ -203,40 +205,51 @@ func (c *call) watch(seen []client.Seen) error {
 		if open, err := c.sendEvent(s, &first, true); !open {
 			return err
 		}
+		if err := s.send(); err != nil {
+			return err
+		}
 	}
-	for {
-		told, skipped := first.Kind != "", false
-		first = client.DocumentEvent{}
-		for e, ok := w.Next(); ok; e, ok = w.Next() {
-			told, skipped = true, skipped || skips(&e)
-			if open, err := c.sendEvent(s, &e, len(seen) == 1); !open {
+	return c.relay(ctx, s, w, len(seen) == 1)
+}
+
+// relay sends the events of a watch until ctx ends or the server stops; the client then connects again, here or to another node.
+//
+// Everything that needs the stream's attention wakes it through the watch. A select on several channels, one of them shared by all
+// streams, would cost a fifth as much as the system call that sends the event.
+func (c *call) relay(ctx context.Context, s *stream, w DocumentWatch, alone bool) error {
+	var ended atomic.Bool
+	end := func() {
+		ended.Store(true)
+		w.Wake()
+	}
+	defer context.AfterFunc(ctx, end)()
+	defer context.AfterFunc(c.s.streams.ctx, end)()
+	for news := w.News(); !ended.Load(); {
+		sent, skipped := false, false
+		for {
+			e, ok := w.Next()
+			if !ok {
+				break
+			}
+			sent, skipped = true, skipped || skips(&e)
+			if open, err := c.sendEvent(s, &e, alone); !open {
 				return err
 			}
 		}
-		if told {
+		if sent {
 			if err := s.send(); err != nil {
 				return err
 			}
 		}
-		news, turn := w.News(), (<-chan time.Time)(nil)
+		if err := s.keepAlive(nil); err != nil {
+			return err
+		}
 		if skipped {
-			if d := c.s.streams.rest(time.Now()); d > 0 {
-				news, turn = nil, time.After(d)
-			}
+			c.s.streams.awaitTurn(ctx)
 		}
-		select {
-		case <-news:
-		case <-turn:
-		case <-s.quiet.C:
-			if err := s.send([]byte(": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n\n")); err != nil {
-				return err
-			}
-		case <-c.s.streams.ctx.Done():
-			return nil // the client connects again, here or to another node
-		case <-ctx.Done():
-			return nil
-		}
+		<-news
 	}
+	return nil
 }
 
 // firstEvent waits for the first event about a document, as long as any other read may take.
@@ -268,11 +281,11 @@ func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open b
 	if err != nil {
 		return false, err
 	}
-	id := ""
+	var id []byte
 	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
-		id = strconv.FormatUint(e.Rev, 10)
+		id = strconv.AppendUint(make([]byte, 0, 20), e.Rev, 10)
 	}
-	return c.writeEvent(s, e.Kind, id, text)
+	return c.writeEvent(s, e.Kind, string(id), text)
 }
 
 // writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
@@ -294,17 +307,18 @@ func (s *stream) write(kind, id string, text []byte) error {
 	b := eventBuffers.Get().(*bytes.Buffer)
 	defer eventBuffers.Put(b)
 	b.Reset()
-	b.WriteString("event: " + kind)
+	b.WriteString("event: ")
+	b.WriteString(kind)
 	if id != "" {
 		b.WriteString("\nid: ")
 		b.WriteString(id)
 	}
 	b.WriteString("\ndata: ")
 	if len(text) > smallEvent {
-		if _, err := s.answer.Write(b.Bytes()); err != nil {
+		if err := s.put(b.Bytes()); err != nil {
 			return err
 		}
-		if _, err := s.answer.Write(text); err != nil {
+		if err := s.put(text); err != nil {
 			return err
 		}
 		b.Reset()
@@ -312,8 +326,7 @@ func (s *stream) write(kind, id string, text []byte) error {
 		b.Write(text)
 	}
 	b.WriteString("\n\n")
-	_, err := s.answer.Write(b.Bytes())
-	return err
+	return s.put(b.Bytes())
 }
 
 // smallEvent is up to how many bytes an event is copied to be written at once.

@@ -61,6 +61,10 @@ func (w *fakeWatch) tell(all ...client.DocumentEvent) {
 	for _, e := range all {
 		w.events <- e
 	}
+	w.Wake()
+}
+
+func (w *fakeWatch) Wake() {
 	select {
 	case w.news <- struct{}{}:
 	default:

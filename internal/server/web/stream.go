@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
+
+	"dmalloc/internal/sys/wait"
 )
 
 const (
@@ -17,28 +20,79 @@ const (
 )
 
 // stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
+//
+// One change can cause an event in thousands of streams, so an event moves no timer: neither the one for keepalives nor, unless it
+// is getting old, the write deadline.
 type stream struct {
-	answer *answer
-	quiet  *time.Timer // runs out when a comment is due
+	answer   *answer
+	written  time.Time     // when the last write began
+	extended time.Time     // when the write deadline was last moved
+	quiet    *time.Timer   // runs out no later than a keepalive is due
+	expired  atomic.Bool   // quiet has run out
+	alarm    chan struct{} // receives a value when quiet has run out, unless events was given a function to call instead
 }
 
-// events begins an answer of events. The first bytes leave at once, so that a client sees that it is connected.
-func (c *call) events() (*stream, error) {
+// events begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
+// may be due, the stream calls wake from another goroutine, or signals its alarm if wake is nil.
+func (c *call) events(wake func()) (*stream, error) {
 	_ = c.answer.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
 	c.answer.Header().Set("Content-Type", eventStream)
 	c.answer.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
-	s := &stream{c.answer, time.NewTimer(keepAlive)}
-	return s, s.send([]byte("retry: 1000\n\n"))
+	c.answer.WriteHeader(http.StatusOK)
+	s := &stream{answer: c.answer}
+	if err := s.send([]byte("retry: 1000\n\n")); err != nil {
+		return nil, err
+	}
+	if wake == nil {
+		s.alarm = make(chan struct{}, 1)
+		wake = func() { wait.Signal(s.alarm) }
+	}
+	s.quiet = time.AfterFunc(keepAlive, func() {
+		s.expired.Store(true)
+		wake()
+	})
+	return s, nil
 }
 
+// put writes bytes without flushing them.
+func (s *stream) put(p []byte) (err error) {
+	if s.written = time.Now(); len(p) > smallEvent {
+		_, err = s.answer.Write(p) // which moves the deadline as the reader makes progress
+		return err
+	}
+	if s.written.Sub(s.extended) > s.answer.stall/8 {
+		s.extended = s.answer.extend()
+	}
+	_, err = s.answer.w.Write(p)
+	return err
+}
+
+// send writes events, and flushes them with all that was written before.
 func (s *stream) send(events ...[]byte) error {
 	for _, e := range events {
-		if _, err := s.answer.Write(e); err != nil {
+		if err := s.put(e); err != nil {
 			return err
 		}
 	}
-	s.quiet.Reset(keepAlive)
 	return s.answer.control.Flush()
+}
+
+// keepAlive sends a comment if one is due. If position is not nil, the comment also sets the stream's last event ID.
+func (s *stream) keepAlive(position func() string) error {
+	if !s.expired.Load() {
+		return nil
+	}
+	s.expired.Store(false)
+	if left := keepAlive - time.Since(s.written); left > 0 {
+		s.quiet.Reset(left)
+		return nil
+	}
+	s.quiet.Reset(keepAlive)
+	comment := ": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n"
+	if position != nil {
+		comment += idLine(position())
+	}
+	return s.send([]byte(comment + "\n"))
 }
 
 func (s *stream) end() { s.quiet.Stop() }
@@ -71,7 +125,7 @@ func (c *call) watchPicture() error {
 		return err
 	}
 	defer c.s.pictures.leave(w)
-	s, err := c.events()
+	s, err := c.events(nil)
 	if err != nil {
 		return err
 	}
@@ -90,8 +144,8 @@ func (c *call) watchPicture() error {
 		}
 		select {
 		case <-next:
-		case <-s.quiet.C:
-			if err := s.send([]byte(": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n\n")); err != nil {
+		case <-s.alarm:
+			if err := s.keepAlive(nil); err != nil {
 				return err
 			}
 		case <-w.ctx.Done():

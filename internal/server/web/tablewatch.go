@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"net/http"
-	"strconv"
 	"time"
 
 	"dmalloc/client"
@@ -81,7 +80,7 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
 		c.answer.Header().Set("Connection", "close")
 	}
-	s, err := c.events()
+	s, err := c.events(nil)
 	if err != nil {
 		return err
 	}
@@ -104,8 +103,8 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 		case <-news:
 		case <-turn:
 		case <-ctx.Done():
-		case <-s.quiet.C:
-			if err := s.send([]byte(": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n" + idLine(w.Position()) + "\n")); err != nil {
+		case <-s.alarm:
+			if err := s.keepAlive(w.Position); err != nil {
 				return err
 			}
 		}
