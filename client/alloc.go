@@ -155,9 +155,9 @@ func (h *Heap) roomiest(size uint64, except map[message.CompanyID]bool) (message
 	return best, found
 }
 
-// mallocAt allocates in one company. While others could serve, a company without a leader gets only a
-// part of the caller's time.
-func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o MallocOptions) (message.Allocation, error) {
+// sendAllocation is do for a request that other companies could serve, so a company without a leader gets only a part of the
+// caller's time. If the request cannot have been applied, the error is an rpc.Definite.
+func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	short, cancel := ctx, context.CancelFunc(func() {})
 	if len(h.directory().Companies) > 2 {
 		if deadline, ok := ctx.Deadline(); ok {
@@ -165,9 +165,6 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		}
 	}
 	defer cancel()
-	m := message.New(message.MALLOC)
-	m.Size, m.Length = size, uint64(o.Acks)
-	o.setName(m, h.directory())
 	h.number(m)
 	got := h.run(short, c, m)
 	if code := message.CodeOf(got.err); !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
@@ -177,14 +174,22 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		r.avoid = time.Now().Add(avoidFor)
 		h.rooms[c] = r
 		h.mu.Unlock()
-		return message.Allocation{}, rpc.Definite(got.err)
+		return nil, rpc.Definite(got.err)
 	}
 	if got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
 		// The short time ended, the caller's has not: the same request, with its number, goes on.
 		got = h.goOn(ctx, c, m, got.sent)
 	}
 	h.ended(c, m, got.err != nil && got.sent)
-	answer, err := got.answer()
+	return got.answer()
+}
+
+// mallocAt allocates in one company.
+func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o MallocOptions) (message.Allocation, error) {
+	m := message.New(message.MALLOC)
+	m.Size, m.Length = size, uint64(o.Acks)
+	o.setName(m, h.directory())
+	answer, err := h.sendAllocation(ctx, c, m)
 	if err != nil {
 		return message.Allocation{}, err
 	}

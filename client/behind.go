@@ -29,6 +29,8 @@ func (r *request) fate() string {
 		return "the allocation is committed"
 	case message.FREE:
 		return r.m.Address.String() + " has been freed"
+	case message.BATCH:
+		return "the batch is committed, except for elements that needed further steps"
 	case message.CHANGE, message.FULFIL:
 		return "the transaction has committed"
 	}

@@ -20,10 +20,15 @@
 // has aliases for the types of the others. The documentation of a method is in its own package; for example, run
 // `go doc dmalloc/client/tables TableClient.TablePut`.
 //
+// [batches.BatchClient] has vectored memory operations, which are much faster than as many single calls.
+//
+//	MallocBatch FreeBatch WriteBatch ReadBatch
+//
 // [tables.TableClient] has sharded key-value tables. [TableOf], [ContentOf] and [Ref] give them Go types.
 //
 //	MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy MoveSlots
 //	TablePutTTL TableLoadTTL TableScan TableRows TableCount TableRemovePrefix WatchTable OpenTableWatch
+//	TablePutBatch TableGetBatch TableGetBatchUpTo
 //
 // [transfer.TransferClient] moves tables and namespaces to and from files in CSV and JSON Lines.
 //
@@ -114,6 +119,7 @@
 //
 //	in both        ReadAt, and reads of table keys and documents
 //	transaction    Write WriteAt CompareAndSwap FetchAdd Malloc Free RequireLock, and changes of table keys and documents
+//	batches        whatever their single operations do
 //	snapshot       Lookup Table Named Names Tables Namespaces ExportTable
 //
 // All others refuse, including Atomically, Begin, leases, registers, Control and the packages mem and copy. To call one of them

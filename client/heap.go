@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client/admin"
+	"dmalloc/client/batches"
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/keywatch"
@@ -112,6 +113,7 @@ type Heap struct {
 	ForNodes // for the cluster's own processes; programs do not need it
 
 	// Each feature's methods are documented in its own package.
+	batches.BatchClient
 	tables.TableClient
 	documents.DocumentClient
 	pagers.PagerClient
@@ -183,7 +185,7 @@ func (h *Heap) bind(from *Heap) {
 	h.ForNodes = ForNodes{h}
 	c := caller{h}
 	h.NameClient, h.LeaseClient, h.MapClient = names.New(c), leases.New(c), mapped.New(c)
-	h.JobClient, h.ProofClient = jobs.New(c), proofs.New(c)
+	h.JobClient, h.ProofClient, h.BatchClient = jobs.New(c), proofs.New(c), batches.New(c)
 	h.bindTables(from)
 	h.bindLocks(from)
 	h.bindDocuments(from)

@@ -136,7 +136,9 @@ func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
 	r.under = r.room[:0]
-	m.Company = company
+	if m.Company = company; m.Op == message.GATHER && h.cfg.Confirm {
+		m.Flags |= message.Confirm
+	}
 	if r.trace != nil {
 		m.Flags |= message.Traced
 	}

@@ -464,6 +464,7 @@
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
 //	changes      109 FEED, 112 SEEK: section 19
 //	pagers       131 PAGER: section 24
+//	batches      132 BATCH, 133 GATHER: section 25
 //	signatures   117 REGSHOW, 118 REGPERMIT, 119 REGSTORE, 120 REGKEY, 121 REGLIARS: section 22
 //	repetitions  122 RECORD: section 4
 //	names        124 TAGS, and names in MALLOC, COMMIT and NAME: section 23

@@ -179,6 +179,9 @@ const (
 
 	PAGER // do step Value of the exchange with a custom pager: section 24
 
+	BATCH  // apply the independent changes in Data, all of the kind Value: section 25
+	GATHER // serve the independent reads in Data, all of the kind Value
+
 	opEnd
 )
 
@@ -211,6 +214,10 @@ var specs = [math.MaxUint8 + 1]Spec{
 	READ:   unlogged("READ", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	DUMP:   unlogged("DUMP", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	TABLE:  unlogged("TABLE", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+
+	// Batches.
+	BATCH:  logged("BATCH", ToCompany, FromAnyone, ReadWrite, "batch", noReceipt, noDoubt, since(6, "batches")),
+	GATHER: unlogged("GATHER", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Allocations that span companies (two-phase commit).
 	RESERVE: logged("RESERVE", ToCompany, FromAnyone, ReadWrite, "reserve", noReceipt, noDoubt, anyFormat),

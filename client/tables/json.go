@@ -31,52 +31,76 @@ type TableRow struct {
 // ctx comes from client.WithPast.
 func (tc *TableClient) TableGet(ctx context.Context, name, key string) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		k, found, err := getRow(ctx, tc.store, s, key)
+		stored, err := parseKey(s, key)
 		if err != nil {
 			return err
 		}
-		if row = found; row.manifest != nil {
-			return message.Errorf(message.InvalidArgument, "the value is %s, which is too large to display; read it into a file", message.SizeText(row.Size))
+		k, err := tc.store.Get(ctx, s, stored)
+		if err == nil {
+			row, err = jsonRow(s, key, k)
 		}
-		t, err := s.TypeOf(k.Kind)
-		if err != nil {
-			return err
-		}
-		if t.IsBytes() {
-			row.Bytes = nonNil(k.Data)
-		}
-		row.Value, err = t.ToJSON(k.Data)
 		return err
 	})
 	return row, err
 }
 
-// getRow reads a key, and returns its stored value and a row that has everything but the value.
-func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
+// parseKey converts a key from text to its stored form.
+func parseKey(s *kv.Schema, key string) ([]byte, error) {
 	b, err := s.KeyCodec.Parse(key)
 	if err != nil {
-		return k, row, err
+		return nil, err
 	}
-	stored, err := s.StoredKey(kv.SpaceKeys, b)
+	return s.StoredKey(kv.SpaceKeys, b)
+}
+
+// jsonRow returns the row of a key that was read, with its value.
+func jsonRow(s *kv.Schema, key string, k kv.Value) (TableRow, error) {
+	row, err := bareRow(s, key, k)
+	if err != nil {
+		return row, err
+	}
+	if row.manifest != nil {
+		return row, message.Errorf(message.InvalidArgument, "the value is %s, which is too large to display; read it into a file", message.SizeText(row.Size))
+	}
+	t, err := s.TypeOf(k.Kind)
+	if err != nil {
+		return row, err
+	}
+	if t.IsBytes() {
+		row.Bytes = nonNil(k.Data)
+	}
+	row.Value, err = t.ToJSON(k.Data)
+	return row, err
+}
+
+// bareRow returns the row of a key that was read, without its value. It fails if the key does not exist.
+func bareRow(s *kv.Schema, key string, k kv.Value) (row TableRow, err error) {
+	if k.Version == 0 && !k.Pending {
+		return row, missingKeyError(s.Name, key)
+	}
+	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data)), LeftMS: uint64(k.TTL.Milliseconds())}
+	if k.Kind&chunkedFlag != 0 {
+		m, err := parseManifest(k.Data)
+		if err != nil {
+			return row, err
+		}
+		row.Type, row.Size, row.manifest = k.Kind&^chunkedFlag, m.size, &m
+	}
+	return row, nil
+}
+
+// getRow reads a key, and returns its stored value and a row that has everything but the value.
+func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
+	stored, err := parseKey(s, key)
 	if err != nil {
 		return k, row, err
 	}
 	if k, err = st.Get(ctx, s, stored); err != nil {
 		return k, row, err
 	}
-	if k.Version == 0 && !k.Pending {
-		return k, row, missingKeyError(s.Name, key)
-	}
-	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data)), LeftMS: uint64(k.TTL.Milliseconds())}
-	if k.Kind&chunkedFlag != 0 {
-		m, err := parseManifest(k.Data)
-		if err != nil {
-			return k, row, err
-		}
-		k.Kind &^= chunkedFlag
-		row.Type, row.Size, row.manifest = k.Kind, m.size, &m
-	}
-	return k, row, nil
+	row, err = bareRow(s, key, k)
+	k.Kind &^= chunkedFlag
+	return k, row, err
 }
 
 // TablePut sets a key to a JSON value if the key meets the condition when: client.AnyVersion, client.ExistingVersion,
@@ -107,37 +131,55 @@ func valueTooLargeError(size int) error {
 	return message.Errorf(message.InvalidArgument, "the value is %d bytes, but the limit is %d", size, message.MaxValue)
 }
 
+// change is a put whose key and value are encoded.
+type change struct {
+	stored, value []byte
+	kind, when    uint64
+	ttl           time.Duration // 0 for none
+	content       bool          // the key is the hash of the value, so it is no conflict if it exists
+}
+
+// apply performs the put, and returns the key's version.
+func (c *change) apply(ctx context.Context, st *kv.Store, s *kv.Schema) (uint64, error) {
+	if c.content {
+		return putContent(ctx, st, s, c.stored, c.value, c.kind)
+	}
+	return setKey(ctx, st, s, c.stored, c.value, c.kind, c.when, c.ttl)
+}
+
 // putValue stores a value that is already encoded.
-func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (row TableRow, err error) {
+func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (TableRow, error) {
+	c, row, err := prepareValue(s, key, v, kind, when, ttl)
+	if err == nil {
+		row.Version, err = c.apply(ctx, st, s)
+	}
+	return row, err
+}
+
+// prepareValue validates a put, and returns its row without the version.
+func prepareValue(s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (c change, row TableRow, err error) {
 	if len(v) > message.MaxValue {
-		return row, valueTooLargeError(len(v))
+		return c, row, valueTooLargeError(len(v))
 	}
 	if key == "" && !s.KeyCodec.Content {
-		return row, message.Errorf(message.InvalidArgument, "missing key: table %s has keys of type %s", s.Name, s.Key)
+		return c, row, message.Errorf(message.InvalidArgument, "missing key: table %s has keys of type %s", s.Name, s.Key)
 	}
 	if s.KeyCodec.Content {
 		sum := table.Digest(sha256.Sum256(v)).String()
 		if key != "" && key != sum {
-			return row, digestMismatchError(sum, key)
+			return c, row, digestMismatchError(sum, key)
 		}
 		key = sum
 	}
-	b, err := s.KeyCodec.Parse(key)
+	stored, err := parseKey(s, key)
 	if err != nil {
-		return row, err
+		return c, row, err
 	}
-	stored, err := s.StoredKey(kv.SpaceKeys, b)
-	if err != nil {
-		return row, err
-	}
-	row = TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((ttl + time.Millisecond - 1).Milliseconds())}
-	v = nonNil(v)
+	c = change{stored: stored, value: nonNil(v), kind: kind, when: when, ttl: ttl}
 	if s.KeyCodec.Content && when == kv.AnyVersion && ttl == 0 { // equal values are stored once
-		row.Version, err = putContent(ctx, st, s, stored, v, kind)
-		return row, err
+		c.content, c.when = true, kv.NoVersion
 	}
-	row.Version, err = setKey(ctx, st, s, stored, v, kind, when, ttl)
-	return row, err
+	return c, TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((ttl + time.Millisecond - 1).Milliseconds())}, nil
 }
 
 // putContent sets a key that is derived from its value, unless it exists, and returns its version.

@@ -37,18 +37,27 @@ func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint6
 		if err != nil {
 			return err
 		}
-		x, err := s.TypeOf(k.Kind)
-		if err != nil {
-			return err
-		}
 		version = k.Version
-		if err := x.Decode(k.Data, &v); err != nil {
-			return err
-		}
-		t.tc.bindRefs(reflect.ValueOf(&v).Elem())
-		return nil
+		return t.decode(s, k, &v)
 	})
 	return v, version, err
+}
+
+func (t *Table[K, V]) decode(s *kv.Schema, k kv.Value, v *V) error {
+	x, err := s.TypeOf(k.Kind)
+	if err != nil {
+		return err
+	}
+	if err := x.Decode(k.Data, v); err != nil {
+		return err
+	}
+	t.tc.bindRefs(reflect.ValueOf(v).Elem())
+	return nil
+}
+
+func missingStoredKeyError(s *kv.Schema, stored []byte) error {
+	text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+	return missingKeyError(s.Name, text)
 }
 
 // read returns the stored value of a key, or fails with Missing.
@@ -59,8 +68,7 @@ func (t *Table[K, V]) read(ctx context.Context, s *kv.Schema, key K) (kv.Value, 
 	}
 	k, err := t.tc.store.Get(ctx, s, stored)
 	if err == nil && k.Version == 0 && !k.Pending {
-		text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
-		err = missingKeyError(s.Name, text)
+		err = missingStoredKeyError(s, stored)
 	}
 	return k, err
 }
@@ -80,22 +88,30 @@ func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (versi
 // put is PutIf with a TTL, or 0 for none.
 func (t *Table[K, V]) put(ctx context.Context, key K, v V, when uint64, ttl time.Duration) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		stored, err := storedKey(s, key)
-		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
-			return err
+		c, err := t.prepare(s, key, v, when, ttl)
+		if err == nil {
+			version, err = c.apply(ctx, t.tc.store, s)
 		}
-		x, kind := s.NewestType()
-		b, err := x.Encode(v)
-		if err != nil {
-			return err
-		}
-		if len(b) > message.MaxValue {
-			return valueTooLargeError(len(b))
-		}
-		version, err = setKey(ctx, t.tc.store, s, stored, nonNil(b), kind, when, ttl)
 		return err
 	})
 	return version, err
+}
+
+// prepare validates and encodes a put.
+func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, when uint64, ttl time.Duration) (change, error) {
+	stored, err := storedKey(s, key)
+	if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
+		return change{}, err
+	}
+	x, kind := s.NewestType()
+	b, err := x.Encode(v)
+	if err != nil {
+		return change{}, err
+	}
+	if len(b) > message.MaxValue {
+		return change{}, valueTooLargeError(len(b))
+	}
+	return change{stored: stored, value: nonNil(b), kind: kind, when: when, ttl: ttl}, nil
 }
 
 // Remove deletes a key if it exists.

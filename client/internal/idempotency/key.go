@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -61,6 +62,23 @@ func Subkey[C Caller](c C, label string) C {
 	k.stage.Add(1)
 	k.Tables.Clear()
 	return c.WithKey(k.stepID(label)).(C)
+}
+
+// Branch is Subkey for one of several steps that run concurrently, so it does not depend on the order of calls. The label and the
+// numbers must identify the step. The step keeps the tables that are pinned so far.
+func Branch[C Caller](c C, label string, numbers ...int) C {
+	k := c.Key()
+	if k == nil {
+		return c
+	}
+	for _, n := range numbers {
+		label += " " + strconv.Itoa(n)
+	}
+	branch := c.WithKey(k.stepID(label)).(C)
+	for name, pinned := range k.Tables.Range {
+		branch.Key().Tables.Store(name, pinned)
+	}
+	return branch
 }
 
 // CanPin reports whether the request has a key, and the cluster's format lets the directory store its lookups.

@@ -119,7 +119,9 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.REAP:     {check: Config.checkReap, apply: (*Company).reap},
 	message.MAP:      {check: Config.addressed, apply: (*Company).mapStep},
 	message.TAG:      {check: Config.unchecked, apply: (*Company).tagStep},
+	message.BATCH:    {check: Config.checkBatch, apply: (*Company).batch},
 
+	message.GATHER:   {check: Config.checkBatch, read: (*Company).gather},
 	message.READ:     {check: Config.checkRead, read: (*Company).read},
 	message.DUMP:     {check: Config.addressed, read: (*Company).dump},
 	message.TABLE:    {check: Config.unchecked, read: (*Company).table},

@@ -31,6 +31,8 @@ func SpaceFor(m *message.Message) uint64 {
 		return min(m.Length, message.WindowSize/message.PageSize) * (block.Footprint(m.Size) + 2*message.PageSize)
 	case message.MAP:
 		return truth(m.Value > message.MapExpire) * message.WindowSize
+	case message.BATCH:
+		return batchSpace(m)
 	case message.CAPACITY:
 		return message.WindowSize
 	case message.CHANGE, message.PLEDGE:

@@ -178,6 +178,20 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 	s.cacheFor(r).serve(q)
 }
 
+// Batch serves BATCH and GATHER, which bypass the cache. It therefore refuses keys of a live namespace.
+func (s *Service) Batch(m *message.Message, reply service.Reply) {
+	if !s.idle() && (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) {
+		var x message.Element
+		for all := m.Elements(); all.Next(&x); {
+			if s.isLiveKey(m.Company, x.Key) {
+				reply(m.Answer(message.InvalidArgument, "batches do not support live namespaces; nothing was changed; send single requests"))
+				return
+			}
+		}
+	}
+	s.host.Submit(m, reply)
+}
+
 // changesOnlyLiveDocuments reports whether every key that changes is a live document, as opposed to a namespace's
 // marker key.
 func (s *Service) changesOnlyLiveDocuments(items []message.Item) bool {

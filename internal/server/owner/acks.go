@@ -80,6 +80,8 @@ func (r *Replica) owes(m *message.Message, x *company.Result) bool {
 		return true
 	case message.WRITE:
 		return m.Length != uint64(message.AcksMajority)
+	case message.BATCH:
+		return len(x.Blocks) > 0
 	case message.CAS:
 		return x.Size == 1 // it has changed something
 	case message.OUTCOME:

@@ -54,6 +54,9 @@ func (r *Replica) WallClock() uint64 {
 
 // stamp returns the time for an entry, or 0 if applying it cannot depend on the time.
 func (r *Replica) stamp(l *leadership, batch []request) uint64 {
+	if slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE) }) {
+		return r.WallClock() // cheaper than looking for a TTL in every element
+	}
 	if !slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.CHANGE || q.m.Op == message.PLEDGE }) {
 		return 0
 	}
@@ -91,7 +94,9 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	if c.deadline.Load() == 0 {
 		return c.state.Read(m), 0
 	}
-	now = r.WallClock()
+	if now = r.WallClock(); m.Op == message.GATHER {
+		return c.state.(*Heap).GatherAt(m, now), now
+	}
 	return c.state.(*Heap).ReadAt(m, now), now
 }
 

@@ -1,0 +1,241 @@
+package batches
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/block"
+	"dmalloc/client/internal/batch"
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/span"
+	"dmalloc/message"
+)
+
+// Backend is what a BatchClient needs of package client.
+type Backend interface {
+	idempotency.Caller
+
+	// The single operations.
+	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
+	Free(ctx context.Context, a message.Addr) error
+	WriteAt(ctx context.Context, p []byte, a message.Addr) error
+	ReadAt(ctx context.Context, p []byte, a message.Addr) error
+
+	// PlaceOf returns where the bytes at an address are stored, as far as the client knows.
+	PlaceOf(a message.Addr) (span.Place, error)
+	// Roomiest returns the company in which to allocate next, other than those in except.
+	Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool)
+	// Allocate is Do for a request that another company could serve as well. After an error of rpc.Definite, it may be sent there.
+	Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
+	// Took and Gave update the client's estimate of a company's free space.
+	Took(company message.CompanyID, size uint64)
+	Gave(company message.CompanyID, size uint64)
+}
+
+// BatchClient has the vectored memory operations. client.Heap embeds it.
+type BatchClient struct{ backend Backend }
+
+// New returns a BatchClient. It is for package client.
+func New(b Backend) BatchClient { return BatchClient{b} }
+
+// Error is the error of a batch in which some elements failed. message.CodeOf returns the code of the first.
+type Error = batch.Error
+
+// ErrorAt returns the error of element i of a batch that returned err, or nil if that element succeeded.
+func ErrorAt(err error, i int) error { return batch.ErrorAt(err, i) }
+
+// Range is bytes at an address: those to write, or the buffer to read into.
+type Range struct {
+	Address message.Addr
+	Data    []byte
+}
+
+type plan = batch.Plan[Backend]
+
+// maxBatchedSize is the largest allocation that goes into a BATCH. A larger one may have to span companies.
+const maxBatchedSize = 1 << 20
+
+// MallocBatch makes a zero-filled allocation of each size, and returns their addresses. Those of failed elements are 0.
+func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
+	b, err := batch.Begin(ctx, bc.backend)
+	if err != nil {
+		return nil, err
+	}
+	addresses := make([]message.Addr, len(sizes))
+	var company message.CompanyID
+	p := plan{Kind: message.MALLOC, Errors: make([]error, len(sizes)),
+		Element: func(i int, x *message.Element) (batch.Target, error) {
+			if x.Size = sizes[i]; x.Size == 0 || x.Size > maxBatchedSize {
+				return batch.Target{}, nil
+			}
+			return batch.Target{Company: company}, nil
+		},
+		Do: allocate,
+		Applied: func(run []int, address uint64) {
+			for _, i := range run {
+				addresses[i] = message.Addr(address)
+				address += block.Footprint(sizes[i])
+			}
+		},
+		Single: func(ctx context.Context, b Backend, i int) error {
+			a, err := b.Malloc(ctx, sizes[i])
+			addresses[i] = a.Address
+			return err
+		},
+	}
+	return addresses, p.RunWith(ctx, b, func() {
+		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) {
+			for tried := map[message.CompanyID]bool{}; len(pending) > 0; tried[company] = true {
+				if company, err = nextCompany(ctx, b, tried); err != nil {
+					for _, i := range pending {
+						p.Errors[i] = err
+					}
+					pending = nil
+				} else if company == 0 {
+					break
+				}
+				pending = p.Send(ctx, b, pending)
+			}
+			p.Finish(ctx, b, pending)
+		}
+	})
+}
+
+// nextCompany returns the company in which to allocate next, or 0 if all have been tried. Every attempt of a keyed batch tries the
+// same companies in the same order, even if the cluster has grown meanwhile.
+func nextCompany(ctx context.Context, b Backend, tried map[message.CompanyID]bool) (message.CompanyID, error) {
+	switch {
+	case b.Key() == nil:
+		company, _ := b.Roomiest(1, tried)
+		return company, nil
+	case len(tried) == 0:
+		return 1, nil
+	}
+	count, err := idempotency.Pin(ctx, b, "companies", func() (int, error) { return len(b.Directory().Companies), nil })
+	if next := len(tried) + 1; err == nil && next < count {
+		return message.CompanyID(next), nil
+	}
+	return 0, err
+}
+
+// allocate sends a BATCH of allocations. If the company is unavailable and cannot have received it, all its elements count as
+// skipped, and go to the next company. A keyed request must stay: an earlier attempt may have been applied there.
+func allocate(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	a, err := b.Allocate(ctx, company, m)
+	switch {
+	case err == nil:
+		b.Took(company, a.Size)
+	case rpc.IsDefinite(err) && ctx.Err() == nil && b.Key() == nil:
+		a, err = m.Answer(message.Done, ""), nil
+		for all := m.Elements(); all.Next(new(message.Element)); {
+			a.Value++
+		}
+	}
+	return a, err
+}
+
+// FreeBatch frees the allocations that start at the given addresses.
+func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) error {
+	b, err := begin(ctx, bc.backend, len(addresses), func(i int) message.Addr { return addresses[i] })
+	if err != nil {
+		return err
+	}
+	untagged := untaggedNames(b.Directory())
+	p := plan{Kind: message.FREE, Errors: make([]error, len(addresses)),
+		Element: func(i int, x *message.Element) (batch.Target, error) {
+			if _, err := b.PlaceOf(addresses[i]); err != nil {
+				return batch.Target{}, err
+			}
+			// The company skips address 0. Leaving the element out would change how a retry divides the batch.
+			if !untagged[addresses[i]] {
+				x.Address = addresses[i]
+			}
+			company, _ := addresses[i].Company()
+			return batch.Target{Company: company}, nil
+		},
+		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
+			a, err := b.Do(ctx, company, m)
+			if err == nil {
+				b.Gave(company, a.Size)
+			}
+			return a, err
+		},
+		Single: func(ctx context.Context, b Backend, i int) error { return b.Free(ctx, addresses[i]) },
+	}
+	return p.Run(ctx, b, func() [][]int {
+		return batch.ByRange(len(addresses), func(i int) (message.Addr, int) { return addresses[i], 1 })
+	})
+}
+
+// untaggedNames returns the addresses with names from data format 5, which their companies do not know about yet.
+func untaggedNames(d *message.Directory) map[message.Addr]bool {
+	named := map[message.Addr]bool{}
+	for _, n := range d.Names {
+		if n.Tag == 0 {
+			named[n.Address] = true
+		}
+	}
+	return named
+}
+
+// WriteBatch writes the data of each range at its address. It does not keep the data.
+func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
+	b, err := begin(ctx, bc.backend, len(writes), func(i int) message.Addr { return writes[i].Address })
+	if err != nil {
+		return err
+	}
+	p := plan{Kind: message.WRITE, Errors: make([]error, len(writes)),
+		Element: func(i int, x *message.Element) (batch.Target, error) {
+			x.Data = writes[i].Data
+			return place(b, writes[i], x)
+		},
+		Single: func(ctx context.Context, b Backend, i int) error {
+			return b.WriteAt(ctx, writes[i].Data, writes[i].Address)
+		},
+	}
+	return p.Run(ctx, b, func() [][]int {
+		return batch.ByRange(len(writes), func(i int) (message.Addr, int) { return writes[i].Address, len(writes[i].Data) })
+	})
+}
+
+// ReadBatch fills the data of each range with the bytes at its address. The reads need not see the same instant.
+func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
+	b, err := begin(ctx, bc.backend, len(reads), func(i int) message.Addr { return reads[i].Address })
+	if err != nil {
+		return err
+	}
+	p := plan{Kind: message.READ, Errors: make([]error, len(reads)),
+		Element: func(i int, x *message.Element) (batch.Target, error) {
+			x.Size = uint64(len(reads[i].Data))
+			return place(b, reads[i], x)
+		},
+		Gathered: func(i int, g *message.Gathered) bool { return copy(reads[i].Data, g.Data) == len(reads[i].Data) },
+		Single: func(ctx context.Context, b Backend, i int) error {
+			return b.ReadAt(ctx, reads[i].Data, reads[i].Address)
+		},
+	}
+	return p.Run(ctx, b, nil)
+}
+
+// begin starts a batch of n addresses. It refreshes the directory once if any is in a company that the client does not know.
+func begin(ctx context.Context, b Backend, n int, address func(i int) message.Addr) (Backend, error) {
+	d := b.Directory()
+	for i := range n {
+		if company, ok := address(i).Company(); ok && d.Company(company) == nil {
+			rpc.LearnNewestDirectory(ctx, b)
+			break
+		}
+	}
+	return batch.Begin(ctx, b)
+}
+
+// place sets the address of x, and returns the company that stores the range. A range that crosses companies has none.
+func place(b Backend, r Range, x *message.Element) (batch.Target, error) {
+	at, err := b.PlaceOf(r.Address)
+	if err != nil || at.Left > 0 && uint64(len(r.Data)) > at.Left {
+		return batch.Target{}, err
+	}
+	x.Address = at.Behind
+	return batch.Target{Company: at.Company, Txn: at.Txn}, nil
+}

@@ -1,0 +1,17 @@
+// Package batches has vectored memory operations: many allocations, frees, writes or reads in one call.
+//
+// A batch is not atomic. Each element is linearizable, is applied at most once, and succeeds or fails by itself, as the
+// single operation would. Elements that touch the same bytes are applied in the order given; others may be applied in any
+// order. A batch can have any number of elements, and is sent as few requests to each company.
+//
+// If some elements fail, the error is an [*Error], and the results of the others are valid. Any other error means that the batch
+// as a whole was refused. [ErrorAt] handles both:
+//
+//	err := heap.WriteBatch(ctx, writes)
+//	for i := range writes {
+//		if err := client.ErrorAt(err, i); err != nil { ... }
+//	}
+//
+// In a transaction, in a snapshot and with receipts, the elements are performed one after another as single operations. Otherwise,
+// batches need data format 6. Package tables has the batches of puts and gets.
+package batches

@@ -1,0 +1,43 @@
+package client
+
+import (
+	"context"
+
+	"dmalloc/client/batches"
+	"dmalloc/client/tables"
+	"dmalloc/internal/core/span"
+	"dmalloc/message"
+)
+
+// The types of batches: see package [batches] and [tables.TableClient.TablePutBatch].
+type (
+	Range      = batches.Range
+	BatchError = batches.Error
+	Put        = tables.Put
+)
+
+// ErrorAt returns the error of element i of a batch that returned err, or nil if that element succeeded.
+func ErrorAt(err error, i int) error { return batches.ErrorAt(err, i) }
+
+// These methods make caller a batches.Backend.
+
+func (c caller) PlaceOf(a message.Addr) (span.Place, error)  { return c.h.locate(a) }
+func (c caller) Took(company message.CompanyID, size uint64) { c.h.took(company, size) }
+func (c caller) Gave(company message.CompanyID, size uint64) { c.h.gave(company, size) }
+
+func (c caller) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	return c.h.Malloc(ctx, size)
+}
+
+func (c caller) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
+	_, err := c.h.Write(ctx, p, a)
+	return err
+}
+
+func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
+	return c.h.roomiest(size, except)
+}
+
+func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	return c.h.sendAllocation(ctx, company, m)
+}

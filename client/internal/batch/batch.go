@@ -1,0 +1,278 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/directory"
+	"dmalloc/message"
+)
+
+// Limits on what one batch has in flight.
+const (
+	maxRequests = 8
+	maxSingles  = 64
+)
+
+// Target is where an element goes. The zero value means that it needs a single request.
+type Target struct {
+	Company message.CompanyID
+	Txn     message.Txn // of an allocation that spans companies, if the address is in one of its other parts
+}
+
+// Plan describes the elements of one batch. Its functions may be called concurrently, but for different elements.
+type Plan[C idempotency.Caller] struct {
+	Kind message.Op
+	// Element fills in x, which is zero. An error fails the element.
+	Element func(i int, x *message.Element) (Target, error)
+	// Do sends a request. It is optional, and replaces Caller.Do.
+	Do func(ctx context.Context, c C, company message.CompanyID, m *message.Message) (*message.Message, error)
+	// Applied receives a run of elements that a BATCH has applied, with the result of the first. It is optional.
+	Applied func(run []int, first uint64)
+	// Gathered receives a result of a GATHER. It returns false if the element needs a single request after all.
+	Gathered func(i int, g *message.Gathered) bool
+	// Single performs one element outside the batch.
+	Single func(ctx context.Context, c C, i int) error
+
+	// Errors has one entry for each element, and receives their errors.
+	Errors []error
+}
+
+// Begin returns the Caller for one batch, or an error if the cluster does not support batches.
+func Begin[C idempotency.Caller](ctx context.Context, c C) (C, error) {
+	if oneByOne(ctx) {
+		return c, nil
+	}
+	return idempotency.Subkey(c, "batch"), rpc.Supports(ctx, c, directory.CanBatch)
+}
+
+// oneByOne reports whether ctx carries a transaction or a snapshot, which serve one goroutine at a time, or asks for receipts,
+// which prove single requests.
+func oneByOne(ctx context.Context) bool { return scope.Active(ctx) || proofs.Requested(ctx) }
+
+// Run performs all elements, and returns an *Error if any failed. rounds returns them in the order in which they must be
+// performed. If it is nil, no elements conflict.
+func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
+	return p.RunWith(ctx, c, func() {
+		if rounds == nil {
+			p.Finish(ctx, c, p.Send(ctx, c, All(len(p.Errors))))
+			return
+		}
+		for _, round := range rounds() {
+			p.Finish(ctx, c, p.Send(ctx, c, round))
+		}
+	})
+}
+
+// RunWith is Run for a caller whose function send calls Send and Finish itself.
+func (p *Plan[C]) RunWith(ctx context.Context, c C, send func()) error {
+	if !oneByOne(ctx) {
+		send()
+		return Join(p.Errors)
+	}
+	for i := range p.Errors {
+		p.Errors[i] = p.Single(ctx, c, i)
+	}
+	return Join(p.Errors)
+}
+
+// request is the elements that go to a target together.
+type request struct {
+	to       Target
+	elements []int
+	data     []byte
+	reply    int // the expected size of the reply
+}
+
+// Send sends elements that do not conflict. It returns those that have neither succeeded nor failed, in ascending order.
+func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int) {
+	var (
+		open     []*request // one for each target
+		mu       sync.Mutex // guards skipped
+		inFlight = group{limit: maxRequests}
+		x        message.Element
+	)
+	skip := func(more ...int) {
+		mu.Lock()
+		defer mu.Unlock()
+		skipped = append(skipped, more...)
+	}
+	for n, i := range elements {
+		x = message.Element{}
+		to, err := p.Element(i, &x)
+		if p.Errors[i] = err; err != nil {
+			continue
+		}
+		size, reply := len(x.Key)+len(x.Data)+message.ElementOverhead, 0
+		if p.Kind == message.READ {
+			reply = int(min(x.Size, message.MaxData)) + message.ElementOverhead
+		}
+		if to.Company == 0 || max(size, reply) > message.MaxData {
+			skip(i)
+			continue
+		}
+		at := slices.IndexFunc(open, func(r *request) bool { return r.to == to })
+		if at < 0 {
+			at, open = len(open), append(open, nil)
+		} else if r := open[at]; len(r.elements) == message.MaxElements || len(r.data)+size > message.MaxData || r.reply+reply > message.MaxData {
+			inFlight.start(func() { skip(p.send(ctx, c, r)...) })
+			open[at] = nil
+		}
+		if open[at] == nil {
+			expected := min((len(elements)-n)/len(open)+1, message.MaxElements)
+			open[at] = &request{to: to, elements: make([]int, 0, expected), data: make([]byte, 0, min(expected*(size-message.ElementOverhead+12), message.MaxData/4))}
+		}
+		r := open[at]
+		r.elements, r.data, r.reply = append(r.elements, i), message.AppendElement(r.data, p.Kind, &x), r.reply+reply
+	}
+	for n, r := range open {
+		if n == len(open)-1 { // the usual small batch needs no goroutine
+			skip(p.send(ctx, c, r)...)
+		} else {
+			inFlight.start(func() { skip(p.send(ctx, c, r)...) })
+		}
+	}
+	inFlight.wait()
+	slices.Sort(skipped)
+	return skipped
+}
+
+// send sends one request, and then the elements that its reply had no space for.
+func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
+	for len(r.elements) > 0 {
+		m, sender := message.New(message.GATHER), idempotency.Unkeyed(c)
+		if m.Value, m.Data, m.Txn = uint64(p.Kind), r.data, r.to.Txn; !m.Txn.IsZero() {
+			m.Flags |= message.PartOf
+		}
+		if message.Batchable(message.BATCH, m.Value) {
+			m.Op, sender = message.BATCH, idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
+		}
+		a, err := p.do(ctx, sender, r.to.Company, m)
+		if err == nil {
+			skipped, err = p.take(a, m.Op, r.elements, skipped)
+		}
+		if err != nil {
+			for _, i := range r.elements {
+				p.Errors[i] = err
+			}
+			break
+		}
+		if r.elements = r.elements[a.Value:]; len(r.elements) > 0 {
+			var x message.Element
+			considered := m.Elements()
+			for range a.Value {
+				considered.Next(&x)
+			}
+			r.data = considered.Rest()
+		}
+	}
+	return slices.DeleteFunc(skipped, func(i int) bool { return p.Errors[i] != nil })
+}
+
+func (p *Plan[C]) do(ctx context.Context, c C, company message.CompanyID, m *message.Message) (a *message.Message, err error) {
+	switch {
+	case ctx.Err() != nil:
+		return nil, notSent(ctx, c)
+	case p.Do != nil:
+		a, err = p.Do(ctx, c, company, m)
+	default:
+		a, err = c.Do(ctx, company, m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a, a.Err()
+}
+
+// notSent is the error of an element whose turn came after ctx had ended.
+func notSent(ctx context.Context, c idempotency.Caller) error {
+	outcome := "nothing was changed"
+	if c.Key() != nil { // an earlier attempt may have got further
+		outcome = "the outcome is unknown"
+	}
+	return rpc.Expired(ctx, "sending earlier elements of the batch", outcome)
+}
+
+// take passes on the results in a reply, and appends the elements without one to skipped.
+func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []int) ([]int, error) {
+	if a.Value == 0 || a.Value > uint64(len(elements)) {
+		return skipped, invalidReply(fmt.Errorf("it covers %d of %d elements", a.Value, len(elements)))
+	}
+	elements = elements[:a.Value]
+	if op == message.GATHER {
+		var g message.Gathered
+		rest := a.Data
+		for _, i := range elements {
+			var err error
+			if g, rest, err = message.NextGathered(rest); err != nil {
+				return skipped, invalidReply(err)
+			}
+			if !g.Served || !p.Gathered(i, &g) {
+				skipped = append(skipped, i)
+			}
+		}
+		return skipped, nil
+	}
+	next := uint64(0)
+	for _, run := range a.Blocks {
+		first := uint64(run.Behind)
+		if first < next || first > a.Value || run.Size > a.Value-first {
+			return skipped, invalidReply(errors.New("its runs are out of order"))
+		}
+		skipped, next = append(skipped, elements[next:first]...), first+run.Size
+		if p.Applied != nil {
+			p.Applied(elements[first:next], uint64(run.Address))
+		}
+	}
+	return append(skipped, elements[next:]...), nil
+}
+
+func invalidReply(err error) error {
+	return message.Errorf(message.Internal, "invalid reply to a batch: %v; the outcome is unknown", err)
+}
+
+// Finish performs elements that do not conflict as single requests.
+func (p *Plan[C]) Finish(ctx context.Context, c C, elements []int) {
+	inFlight := group{limit: maxSingles}
+	for _, i := range elements {
+		inFlight.start(func() {
+			if ctx.Err() != nil {
+				p.Errors[i] = notSent(ctx, c)
+			} else {
+				p.Errors[i] = p.Single(ctx, idempotency.Branch(c, "element", i), i)
+			}
+		})
+	}
+	inFlight.wait()
+}
+
+// group runs a limited number of functions at a time. One goroutine starts them.
+type group struct {
+	limit   int
+	running chan struct{}
+}
+
+func (g *group) start(f func()) {
+	if g.running == nil {
+		g.running = make(chan struct{}, g.limit)
+	}
+	g.running <- struct{}{}
+	go func() {
+		defer func() { <-g.running }()
+		f()
+	}()
+}
+
+// wait returns when all functions have. The group cannot be used afterwards.
+func (g *group) wait() {
+	for range cap(g.running) {
+		g.running <- struct{}{}
+	}
+}

@@ -1,0 +1,83 @@
+package batch
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// A round lists the indexes of elements that do not conflict, in ascending order. Elements that conflict are in different rounds,
+// in the order in which the caller gave them.
+
+// All returns one round with n elements.
+func All(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
+// ByKey divides n elements into rounds in which no key occurs twice.
+func ByKey[K comparable](n int, key func(i int) K) [][]int {
+	seen := make(map[K]int, n)
+	return byGroup(n, func(i int) int {
+		k := key(i)
+		round := seen[k]
+		seen[k] = round + 1
+		return round
+	})
+}
+
+// ByRange divides n elements into rounds in which no ranges overlap.
+func ByRange(n int, bounds func(i int) (message.Addr, int)) [][]int {
+	type interval struct {
+		from, to message.Addr
+		index    int
+	}
+	at := func(i int) interval {
+		a, size := bounds(i)
+		return interval{a, a + min(message.Addr(size), math.MaxUint64-a), i}
+	}
+	ascending, end := true, message.Addr(0)
+	for i := 0; i < n && ascending; i++ {
+		x := at(i)
+		ascending, end = x.from >= end, x.to
+	}
+	if ascending {
+		return [][]int{All(n)}
+	}
+	sorted := make([]interval, n)
+	for i := range sorted {
+		sorted[i] = at(i)
+	}
+	slices.SortFunc(sorted, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
+	// Ranges that are connected by overlaps form a cluster, whose elements take turns.
+	cluster, clusters := make([]int, n), 0
+	for i, x := range sorted {
+		if i == 0 || x.from >= end {
+			clusters, end = clusters+1, 0
+		}
+		cluster[x.index], end = clusters-1, max(end, x.to)
+	}
+	taken := make([]int, clusters)
+	return byGroup(n, func(i int) int {
+		taken[cluster[i]]++
+		return taken[cluster[i]] - 1
+	})
+}
+
+// byGroup calls round for each element in order. It must return at most one more than the greatest number so far.
+func byGroup(n int, round func(i int) int) [][]int {
+	rounds := [][]int{make([]int, 0, n)}
+	for i := range n {
+		r := round(i)
+		if r == len(rounds) {
+			rounds = append(rounds, nil)
+		}
+		rounds[r] = append(rounds[r], i)
+	}
+	return rounds
+}

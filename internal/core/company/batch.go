@@ -1,0 +1,198 @@
+package company
+
+import (
+	"bytes"
+
+	"dmalloc/block"
+	"dmalloc/internal/core/slots"
+	"dmalloc/message"
+)
+
+// This file implements section 25 of package message: batches.
+//
+//	BATCH1  An element that is applied has the same effect as its single request. One that is skipped has none.
+//	BATCH2  The stored reply says exactly which elements were applied, and with what results.
+
+func (Config) checkBatch(m *message.Message) *Result {
+	if !message.Batchable(m.Op, m.Value) {
+		return wrong("%s does not support elements of kind %d", m.Op, m.Value)
+	}
+	var x message.Element
+	n, all := 0, m.Elements()
+	for all.Next(&x) {
+		n++
+	}
+	if err := all.Err(); err != nil {
+		return wrong("element %d of the batch is invalid: %v", n+1, err)
+	}
+	if n == 0 || n > message.MaxElements {
+		return wrong("the batch has %d elements, but must have between 1 and %d", n, message.MaxElements)
+	}
+	return nil
+}
+
+// batch applies the elements of a BATCH in order, until the reply has no space for another run.
+func (c *Company) batch(e *entry, m *message.Message) (r Result) {
+	var (
+		x      message.Element
+		single = message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn, Final: message.NoNode}
+		puts   putter
+		next   uint64 // the result that would continue the last run
+		lines  = len(e.Log)
+		total  uint64
+	)
+	for all := m.Elements(); len(r.Blocks) < message.MaxBlocks && all.Next(&x); r.Value++ {
+		var one Result
+		var result, step uint64
+		switch single.Op {
+		case message.CHANGE:
+			one = puts.put(c, e, &x)
+			result, step = one.Length, 1
+		case message.MALLOC:
+			one = c.element(e, &single, &x)
+			result, step = uint64(one.Address), block.Footprint(one.Size)
+		default:
+			one = c.element(e, &single, &x)
+		}
+		if e.Log = e.Log[:lines]; one.Code != message.Done { // one line stands for the whole batch
+			continue
+		}
+		if total += one.Size; len(r.Blocks) == 0 {
+			r.Acks = one.Acks
+		}
+		r.Acks = stronger(r.Acks, one.Acks)
+		if n := len(r.Blocks); n > 0 && result == next && uint64(r.Blocks[n-1].Behind)+r.Blocks[n-1].Size == r.Value {
+			r.Blocks[n-1].Size++
+		} else {
+			r.Blocks = append(r.Blocks, message.Block{Behind: message.Addr(r.Value), Size: 1, Address: message.Addr(result)})
+		}
+		next = result + step
+	}
+	if len(r.Blocks) > 0 {
+		c.log(e, m, 0, total)
+	}
+	if single.Op == message.MALLOC || single.Op == message.FREE {
+		r.Size = total
+	}
+	return r
+}
+
+// skipped is the result of an element that is left to a single request.
+var skipped = Result{Code: message.Retry}
+
+// element applies a MALLOC, FREE or WRITE. It overwrites the arguments of m.
+func (c *Company) element(e *entry, m *message.Message, x *message.Element) Result {
+	if m.Address, m.Size, m.Data = x.Address, x.Size, x.Data; m.Op == message.WRITE {
+		m.Size = uint64(len(x.Data))
+	}
+	switch {
+	case m.Op == message.MALLOC && c.cfg.checkMalloc(m) == nil:
+		return c.malloc(e, m)
+	case m.Op == message.WRITE && c.cfg.checkWrite(m) == nil:
+		return c.write(e, m)
+	case m.Op == message.FREE && c.cfg.inside(m.Address):
+		// Other companies, a node's run or the directory take part in freeing the others.
+		if r, ok := c.holder(m.Address); ok && !r.home && r.mark == noMark && c.Tag(m.Address) == 0 {
+			return c.free(e, m)
+		}
+	}
+	return skipped
+}
+
+// putter applies the puts of one batch. They cannot change a marker, so it checks that of a table only once.
+type putter struct {
+	table []byte
+	open  bool // the table accepts changes
+	items [2]message.Item
+}
+
+// changeRequest stands for the CHANGE that a put replaces, where only its operation matters.
+var changeRequest = message.Message{Op: message.CHANGE}
+
+// put takes the same steps as Company.change.
+func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
+	m := &changeRequest
+	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
+		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
+		p.table, p.open = table, c.judge(m, p.items[:1]) == nil
+	}
+	items := p.items[:0]
+	if x.Conditional {
+		items = append(items, message.Item{Kind: message.CheckKey, Key: x.Key, Route: x.Route, Value: x.Version})
+	}
+	items = append(items, message.Item{Kind: message.SetKey, Key: x.Key, Route: x.Route, Value: x.Type, Data: x.Data, TTL: x.TTL})
+	if !p.open || c.redirect(m.Op, items) != nil || c.applyTime(e, m, items) != nil {
+		return skipped
+	}
+	if c.resolveExisting(e, items); c.judge(m, items) != nil {
+		return skipped
+	}
+	places, refused := c.placeNow(e, items, nil)
+	if refused != nil {
+		return skipped
+	}
+	c.perform(e, m, items, places)
+	return Result{Length: c.tables.newest, Size: uint64(len(x.Data))}
+}
+
+// gather serves a GATHER where no key has a deadline.
+func (c *Company) gather(m *message.Message) *message.Message {
+	return c.gatherWith(m, func(single *message.Message) *message.Message {
+		if single.Op == message.GET {
+			return c.get(single)
+		}
+		if refused := c.cfg.checkRead(single); refused != nil {
+			return nil
+		}
+		return c.read(single)
+	})
+}
+
+// GatherAt serves a GATHER at the leader's time now. It skips overdue keys: EXPIRY2.
+func (c *Company) GatherAt(m *message.Message, now uint64) *message.Message {
+	if refused := c.cfg.checkBatch(m); refused != nil {
+		return refused.Answer(m)
+	}
+	return c.gatherWith(m, func(single *message.Message) *message.Message { return c.ReadAt(single, now) })
+}
+
+// gatherWith reads elements until the reply is full. read may return nil to skip one.
+func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *message.Message) *message.Message {
+	var x message.Element
+	reply := (&Result{Index: c.index}).Answer(m)
+	single := message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn}
+	for all := m.Elements(); all.Next(&x); reply.Value++ {
+		single.Address, single.Size, single.Data, single.Value = x.Address, x.Size, x.Key, uint64(x.Route)
+		var g message.Gathered
+		if a := read(&single); a != nil && a.Status == message.Done {
+			g = message.Gathered{Served: true, Data: a.Data}
+			if single.Op == message.GET {
+				g.Version, g.Type, g.LeftMS = a.Length, a.Value, max(a.Token, 1)-1
+				g.Served = g.Version != 0 || !c.isDropped(x.Key)
+			}
+		}
+		if len(reply.Data)+len(g.Data)+message.ElementOverhead > message.MaxData {
+			if reply.Value > 0 {
+				break
+			}
+			g.Served = false // it fits only into a reply of its own
+		}
+		reply.Data = message.AppendGathered(reply.Data, &g)
+	}
+	return reply
+}
+
+// batchSpace is SpaceFor for a BATCH.
+func batchSpace(m *message.Message) (space uint64) {
+	var x message.Element
+	var values uint64
+	for all := m.Elements(); all.Next(&x); {
+		switch message.Op(m.Value) {
+		case message.MALLOC:
+			space += min(x.Size, message.WindowSize) + 2*message.PageSize
+		case message.CHANGE:
+			values += Demand(len(x.Data))
+		}
+	}
+	return space + SpaceForValues(values)
+}

@@ -1,0 +1,152 @@
+package message
+
+import (
+	"encoding/binary"
+)
+
+// MaxElements is the number of elements in one BATCH or GATHER at most. Other requests of the company wait while it is applied.
+const MaxElements = 4096
+
+// Element is one operation of a BATCH or GATHER. Section 25 lists the fields that each kind uses.
+type Element struct {
+	Address Addr
+	Size    uint64
+	Key     []byte
+	Data    []byte
+
+	Route       uint8  // as in Item
+	Type        uint64 // of the value
+	TTL         uint64 // in milliseconds; 0 if the key does not expire
+	Conditional bool   // the key must have Version
+	Version     uint64
+}
+
+// ElementOverhead is at least what encoding adds to the key and data of an Element, or to the data of a Gathered.
+const ElementOverhead = 48
+
+// Batchable reports whether a request of op, BATCH or GATHER, can have elements of the given kind.
+func Batchable(op Op, kind uint64) bool {
+	switch kind {
+	case uint64(MALLOC), uint64(FREE), uint64(WRITE), uint64(CHANGE):
+		return op == BATCH
+	case uint64(READ), uint64(GET):
+		return op == GATHER
+	}
+	return false
+}
+
+func appendBytes(b, p []byte) []byte { return append(binary.AppendUvarint(b, uint64(len(p))), p...) }
+
+// AppendElement appends the encoding of an element of the given kind.
+func AppendElement(b []byte, kind Op, x *Element) []byte {
+	switch kind {
+	case MALLOC:
+		return binary.AppendUvarint(b, x.Size)
+	case FREE:
+		return binary.AppendUvarint(b, uint64(x.Address))
+	case WRITE:
+		return appendBytes(binary.AppendUvarint(b, uint64(x.Address)), x.Data)
+	case READ:
+		return binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Address)), x.Size)
+	case GET:
+		return appendBytes(binary.AppendUvarint(b, uint64(x.Route)), x.Key)
+	}
+	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Route)), x.Type), x.TTL)
+	if x.Conditional {
+		b = binary.AppendUvarint(append(b, 1), x.Version)
+	} else {
+		b = append(b, 0)
+	}
+	return appendBytes(appendBytes(b, x.Key), x.Data)
+}
+
+// ElementReader decodes the elements of a request without allocating.
+type ElementReader struct {
+	r    reader
+	kind Op
+}
+
+// Elements returns a reader for the Data of a BATCH or GATHER whose kind is Batchable.
+func (m *Message) Elements() ElementReader {
+	return ElementReader{r: reader{b: m.Data}, kind: Op(m.Value)}
+}
+
+// Next decodes the next element into x, whose key and data then point into the request. It returns false at the end, and after an
+// error.
+func (e *ElementReader) Next(x *Element) bool {
+	r := &e.r
+	if len(r.b) == 0 || r.err != nil {
+		return false
+	}
+	switch e.kind {
+	case MALLOC:
+		x.Size = r.uvarint()
+	case FREE:
+		x.Address = Addr(r.uvarint())
+	case WRITE:
+		x.Address, x.Data = Addr(r.uvarint()), r.prefixed()
+	case READ:
+		x.Address, x.Size = Addr(r.uvarint()), r.uvarint()
+	case GET:
+		x.Route, x.Key = uint8(r.upTo(MaxCompany, "route")), r.tableKey()
+	default:
+		x.Route, x.Type, x.TTL = uint8(r.upTo(MaxCompany, "route")), r.uvarint(), r.upTo(uint64(MaxTTL.Milliseconds()), "TTL")
+		if x.Conditional, x.Version = r.upTo(1, "condition") == 1, 0; x.Conditional {
+			x.Version = r.uvarint()
+		}
+		x.Key, x.Data = r.tableKey(), r.prefixed()
+	}
+	return r.err == nil
+}
+
+// Rest returns the encoding of the elements that have not been read.
+func (e *ElementReader) Rest() []byte { return e.r.b }
+
+// Err returns the reason why Next stopped before the end, or nil.
+func (e *ElementReader) Err() error { return e.r.err }
+
+func (r *reader) upTo(most uint64, name string) uint64 {
+	v := r.uvarint()
+	if v > most {
+		r.fail("%s is %d, but the limit is %d", name, v, most)
+	}
+	return v
+}
+
+// prefixed takes bytes that follow their length. They may be empty.
+func (r *reader) prefixed() []byte { return r.take(int(r.upTo(MaxData, "length"))) }
+
+// tableKey takes a key that a user has given to a table. A batch can therefore not change a table's marker or placement.
+func (r *reader) tableKey() []byte {
+	key := r.prefixed()
+	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys {
+		r.fail("invalid table key")
+	}
+	return key
+}
+
+// Gathered is the result of one element of a GATHER.
+type Gathered struct {
+	Served  bool   // false if the element was skipped
+	Version uint64 // of a key; 0 if it does not exist
+	Type    uint64
+	LeftMS  uint64 // until the key expires; 0 if it does not
+	Data    []byte
+}
+
+// AppendGathered appends the encoding of a result.
+func AppendGathered(b []byte, g *Gathered) []byte {
+	if !g.Served {
+		return append(b, 0)
+	}
+	return appendBytes(binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(append(b, 1), g.Version), g.Type), g.LeftMS), g.Data)
+}
+
+// NextGathered decodes the first result in b, and returns the rest. The result's data points into b.
+func NextGathered(b []byte) (g Gathered, rest []byte, err error) {
+	r := reader{b: b}
+	if g.Served = r.upTo(1, "outcome") == 1; g.Served {
+		g.Version, g.Type, g.LeftMS, g.Data = r.uvarint(), r.uvarint(), r.uvarint(), r.prefixed()
+	}
+	return g, r.b, r.err
+}
