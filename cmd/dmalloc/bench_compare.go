@@ -50,7 +50,8 @@ func benchCompareCommand() *cobra.Command {
 The command starts a cluster and then each of the other systems in turn, with the same number of replicas and the same
 durability, on free loopback ports and with files in a temporary directory. Client processes run the same workload
 against both systems alternately, for several rounds. The table shows the median, minimum and maximum ratio. Systems
-that are not installed are skipped and marked as such. All processes stop when the command exits, even if it is killed.
+that are not installed are skipped and marked as such. If a row fails, the other rows are still measured and written,
+and the exit status is 1. All processes stop when the command exits, even if it is killed.
 
 ` + compareRows(),
 		Args: cobra.NoArgs,
@@ -70,7 +71,7 @@ that are not installed are skipped and marked as such. All processes stop when t
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
 	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
 	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
-	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file; for docs/performance.md, micro-benchmarks go to docs/"+compare.DetailsFile)
+	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/performance.md, micro-benchmarks go to docs/"+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	return cmd
@@ -118,6 +119,9 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	case f.output != "table" && f.output != "csv" && f.output != "json":
 		return nil, usage("invalid output format %s: expected table, csv or json", f.output)
 	}
+	if s, err := os.Stat(filepath.Dir(f.write)); f.write != "" && (err != nil || !s.IsDir()) {
+		return nil, usage("invalid --write %s: expected a file in an existing directory", f.write)
+	}
 	rows, err := compare.Select(compare.Rows(uint64(f.size), uint64(f.held)), f.rows, f.peers)
 	if err != nil {
 		return nil, exit{exitUsage, err}
@@ -163,17 +167,26 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// writePages writes a report as Markdown. The manual has it as two pages; any other file gets both.
+// writePages writes a report as Markdown. The manual has it as two pages; any other file gets both. A page NAME.md has its
+// chart in NAME-summary.svg.
 func writePages(file string, r *compare.Report) error {
+	var chart string
+	var chartErr error
+	stem, markdown := strings.CutSuffix(file, ".md")
+	if svg := r.Chart(); markdown && svg != nil {
+		chart = filepath.Base(stem + "-summary.svg")
+		chartErr = repl.ReplaceFile(filepath.Join(filepath.Dir(file), chart), func(w io.Writer) error { _, err := w.Write(svg); return err })
+	}
+	page := func(w io.Writer) error { return r.Page(w, chart) }
 	details := filepath.Join(filepath.Dir(file), compare.DetailsFile)
 	if _, err := os.Stat(details); err == nil && filepath.Base(file) == "performance.md" {
-		return errors.Join(repl.ReplaceFile(file, r.Page), repl.ReplaceFile(details, r.Details))
+		return errors.Join(chartErr, repl.ReplaceFile(file, page), repl.ReplaceFile(details, r.Details))
 	}
-	return repl.ReplaceFile(file, func(w io.Writer) error {
-		pageErr := r.Page(w)
+	return errors.Join(chartErr, repl.ReplaceFile(file, func(w io.Writer) error {
+		pageErr := page(w)
 		_, err := io.WriteString(w, "\n")
 		return errors.Join(pageErr, err, r.Details(w))
-	})
+	}))
 }
 
 // say prints the report, and writes the page if one is wanted.

@@ -37,3 +37,30 @@ func TestWritePages(t *testing.T) {
 		}
 	}
 }
+
+// A page links to the chart beside it, and has the rows that were measured although another one failed.
+func TestWriteChart(t *testing.T) {
+	rows, err := compare.Select(compare.Rows(1<<20, 1<<20), []string{"writes-etcd", "reads-etcd"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &compare.Report{Outcomes: []compare.Outcome{
+		{Row: rows[0], Us: []compare.Sample{{Value: 6}}, Them: []compare.Sample{{Value: 2}}},
+		{Row: rows[1], Skipped: "etcd exited"},
+	}}
+	dir := t.TempDir()
+	if err := writePages(filepath.Join(dir, "my run.md"), r); err != nil {
+		t.Fatal(err)
+	}
+	for name, wants := range map[string][]string{
+		"my run.md":          {"](my%20run-summary.svg)", "**3.00× faster**", "not measured: etcd exited"},
+		"my run-summary.svg": {">3.00× faster<"},
+	} {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		for _, want := range wants {
+			if !strings.Contains(string(text), want) {
+				t.Errorf("%s lacks %q (%v)", name, want, err)
+			}
+		}
+	}
+}

@@ -64,7 +64,7 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 	fl.IntVar(&f.rounds, "rounds", 3, "number of times to measure each point")
 	fl.DurationVar(&f.length, "for", time.Second, "duration of each measurement")
 	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
-	fl.DurationVar(&f.limit, "limit", 12*time.Minute, "do not start another point after this much time")
+	fl.DurationVar(&f.limit, "limit", 30*time.Minute, "do not start another point after this much time")
 	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots to this directory")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")

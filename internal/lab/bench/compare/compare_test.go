@@ -62,7 +62,9 @@ func golden() *Report {
 // The page, the table and the rest are what the numbers say.
 func TestReport(t *testing.T) {
 	r := golden()
-	for name, write := range map[string]func(io.Writer) error{"page.md": r.Page, "details.md": r.Details, "table.txt": r.Table, "rows.csv": r.CSV, "rows.json": r.JSON} {
+	page := func(w io.Writer) error { return r.Page(w, "chart.svg") }
+	chart := func(w io.Writer) error { _, err := w.Write(r.Chart()); return err }
+	for name, write := range map[string]func(io.Writer) error{"page.md": page, "chart.svg": chart, "details.md": r.Details, "table.txt": r.Table, "rows.csv": r.CSV, "rows.json": r.JSON} {
 		t.Run(name, func(t *testing.T) {
 			var got bytes.Buffer
 			if err := write(&got); err != nil {
@@ -165,6 +167,19 @@ func TestRunGoesOn(t *testing.T) {
 	}
 	if all := strings.Join(s.said, " "); strings.Contains(all, "close etcd") || !strings.Contains(all, "close raw") {
 		t.Error(all)
+	}
+}
+
+// After a failure, the other rows get new servers and all of their rounds.
+func TestRunRestartsServersAfterAFailure(t *testing.T) {
+	s := &script{give: map[string][]float64{peer.Heap: {0, 2, 2}, peer.Etcd: {1, 1}}}
+	got, err := Run(t.Context(), s, some(t, "writes-etcd", "reads-etcd"), 2, func(*Outcome, int) {})
+	if err != nil || !got[0].Failed() || got[1].Failed() || len(got[1].Us) != 2 {
+		t.Errorf("%+v, %v", got, err)
+	}
+	want := "open dmalloc open etcd dmalloc close etcd close dmalloc open dmalloc open etcd dmalloc etcd etcd dmalloc close etcd close dmalloc"
+	if said := strings.Join(s.said, " "); said != want {
+		t.Errorf("%s\nwant %s", said, want)
 	}
 }
 

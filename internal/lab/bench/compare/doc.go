@@ -2,7 +2,7 @@
 // that ratio meets its aim.
 //
 //	Rows ──▶ Run: each round, each row: ours, theirs (the next round: theirs, ours) ──▶ Outcomes ──▶ Table, CSV, JSON
-//	             └─ Bench: starts servers, measures one Task                                └──▶ Page, Details (Markdown)
+//	             └─ Bench: starts servers, measures one Task                                └──▶ Page, Details, Chart (without aims)
 //
 //	COMPARE1  Ours and theirs of one ratio were measured next to each other, in the same round.
 //	COMPARE2  A ratio is the median of the rounds' ratios, and never shown without the least and the greatest of them.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -17,41 +18,46 @@ import (
 // DetailsFile is where Details belongs, relative to the directory of the main page.
 const DetailsFile = "design/benchmarks.md"
 
-// Page writes docs/performance.md: the results that matter to users, and the method.
-func (r *Report) Page(w io.Writer) error {
+// Page writes docs/performance.md: the results that matter to users. chart is the name of the file beside the page that
+// holds the result of Chart, or empty if there is none. Neither page shows targets; Table does.
+func (r *Report) Page(w io.Writer, chart string) error {
 	b := bufio.NewWriter(w)
-	b.WriteString(pageIntro)
+	fmt.Fprintf(b, pageIntro, Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"))
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
-	met, missed, rest := r.count()
-	fmt.Fprintf(b, "\n## Summary\n\nReplicated systems ran with %s on one machine with %s. The project has set performance targets for many of\n"+
-		"the benchmarks. Including the micro-benchmarks, dmalloc met %s and missed %d", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"), Plural(met, "target"), missed)
-	if rest > 0 {
-		fmt.Fprintf(b, "; %d were not measured", rest)
+	if chart != "" {
+		fmt.Fprintf(b, "\n![A bar chart of the ratios in the following table](%s)\n", url.PathEscape(chart))
 	}
-	b.WriteString(".\n")
-	results(b, r.outcomes(headline))
+	results(b, r.outcomes(headlineRows()))
 	b.WriteString(legend)
 	r.sections(b, userSections)
 	r.environment(b)
-	fmt.Fprintf(b, method, fewRounds)
+	fmt.Fprintf(b, method, strings.Join(Groups, ","))
 	return b.Flush()
 }
 
-// Details writes docs/design/benchmarks.md: the micro-benchmarks, and the parameters of every row.
+// Details writes docs/design/benchmarks.md: the micro-benchmarks, the method in detail, and the parameters of every row.
 func (r *Report) Details(w io.Writer) error {
 	b := bufio.NewWriter(w)
 	b.WriteString(detailsIntro)
 	r.sections(b, microSections)
+	fmt.Fprintf(b, detailedMethod, fewRounds)
 	b.WriteString(parametersIntro)
 	tableHead(b, "benchmark", "dmalloc", "baseline")
 	for i := range r.Outcomes {
 		o := &r.Outcomes[i]
-		tableRow(b, "`"+o.Name+"`", o.Ours.shape(), o.Theirs.shape())
+		baseline := "-"
+		if o.hasBaseline() {
+			baseline = o.Theirs.shape()
+		}
+		tableRow(b, "`"+o.Name+"`", o.Ours.shape(), baseline)
 	}
 	return b.Flush()
 }
+
+// hasBaseline is false for a row that is compared with a constant, which is a target and so has no place on a page.
+func (r *Row) hasBaseline() bool { return r.Theirs.Work != Second }
 
 // outcomes returns those of the named rows that are in the report, in the order of the names.
 func (r *Report) outcomes(names string) (some []*Outcome) {
@@ -77,19 +83,22 @@ func results(b *bufio.Writer, some []*Outcome) {
 	if len(some) == 0 {
 		return
 	}
-	tableHead(b, "benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)", "target")
+	tableHead(b, "benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)")
 	for _, o := range some {
-		ours, theirs, ratio := "-", "-", "-"
+		against, ours, theirs, ratio := o.Against, "-", "-", "not measured: "+o.Skipped
 		if len(o.Us) > 0 {
-			x := o.Ratio()
+			x, word := o.inWords()
 			ours, theirs = grouped(medianOf(o.Us))+" "+string(o.Unit), grouped(medianOf(o.Them))+" "+string(o.Unit)
-			ratio = fmt.Sprintf("**%s** (%s–%s)", grouped(x.Median), grouped(x.Min), grouped(x.Max))
+			ratio = fmt.Sprintf("**%s× %s** (%s–%s)", grouped(x.Median), word, grouped(x.Min), grouped(x.Max))
+			if !o.hasBaseline() {
+				theirs, ratio = "-", "-"
+			}
+			ratio += o.troubles()
 		}
-		target := o.result()
-		if o.Aim != 0 {
-			target = o.aim() + ": " + target
+		if !o.hasBaseline() {
+			against = "-"
 		}
-		tableRow(b, "`"+o.Name+"`", o.Work, o.Against, ours, theirs, ratio, target)
+		tableRow(b, "`"+o.Name+"`", o.Work, against, ours, theirs, ratio)
 	}
 }
 
@@ -150,23 +159,6 @@ func productOf(server string) string {
 // Schedule describes how often and how long each measurement runs.
 func Schedule(rounds int, length, warmup time.Duration) string {
 	return fmt.Sprintf("%s, %v per measurement after %v of warm-up", Plural(rounds, "round"), length, warmup)
-}
-
-// count counts rows that have an aim.
-func (r *Report) count() (met, missed, rest int) {
-	for i := range r.Outcomes {
-		o := &r.Outcomes[i]
-		switch {
-		case o.Aim == 0:
-		case len(o.Us) == 0:
-			rest++
-		case o.meets(o.Ratio().Median):
-			met++
-		default:
-			missed++
-		}
-	}
-	return met, missed, rest
 }
 
 // shape describes how a task is run.

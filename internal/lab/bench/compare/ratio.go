@@ -42,10 +42,6 @@ func medianOf(samples []Sample) float64 {
 // Verdict says whether the median is what was aimed at, and names what makes it doubtful.
 func (o *Outcome) Verdict() string {
 	r := o.Ratio()
-	failed := 0
-	for _, s := range slices.Concat(o.Us, o.Them) {
-		failed += s.Errors
-	}
 	text := "no aim"
 	switch {
 	case r == (Ratio{}):
@@ -62,6 +58,15 @@ func (o *Outcome) Verdict() string {
 			text = "not met, but in some rounds"
 		}
 	}
+	return text + o.troubles()
+}
+
+// troubles lists what went wrong in a row that has results. Each item starts with a semicolon.
+func (o *Outcome) troubles() (text string) {
+	failed := 0
+	for _, s := range slices.Concat(o.Us, o.Them) {
+		failed += s.Errors
+	}
 	if failed > 0 {
 		text += fmt.Sprintf("; %d operations failed", failed)
 	}
@@ -71,7 +76,7 @@ func (o *Outcome) Verdict() string {
 	return text
 }
 
-// result is the verdict as tables and pages show it. Scripts depend on the wording of Verdict, in JSON and CSV.
+// result is the verdict as the table shows it. Scripts depend on the wording of Verdict, in JSON and CSV.
 func (o *Outcome) result() string {
 	verdict := o.Verdict()
 	for _, w := range [][2]string{{"no aim", "no target"}, {"met, not in every round", "met (missed in some rounds)"},
@@ -90,13 +95,15 @@ func (o *Outcome) meets(ratio float64) bool {
 	return ratio >= o.Aim
 }
 
-// Number shows a value with three digits that matter.
+// Number shows a value with three significant digits, or with two if it is below 1.
 func Number(v float64) string {
 	switch {
 	case v >= 100:
 		return fmt.Sprintf("%.0f", v)
 	case v >= 10:
 		return fmt.Sprintf("%.1f", v)
+	case v > 0 && v < 0.1:
+		return fmt.Sprintf("%.2g", v)
 	}
 	return fmt.Sprintf("%.2f", v)
 }

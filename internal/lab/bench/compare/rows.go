@@ -218,15 +218,15 @@ func syncRow(name, text, work string, aim float64) Row {
 
 // snapRows compare snapshots with the backups of another program.
 func snapRows(held uint64, program, backup, remove string) []Row {
-	row := func(name, work, text, against string, aim float64, rounds int) Row {
-		return Row{Name: name + "-" + program, Work: text, Against: against, Group: program, Server: program, Unit: Seconds, Aim: aim, Most: true, Rounds: rounds,
+	row := func(name, work, text, against string, aim float64) Row {
+		return Row{Name: name + "-" + program, Work: text, Against: against, Group: program, Server: program, Unit: Seconds, Aim: aim, Most: true, Rounds: fewRounds,
 			Ours: in(peer.Heap, work, held, 1, 1), Theirs: in(program, work, held, 1, 1)}
 	}
 	size := message.SizeText(held)
 	return []Row{
-		row("snap-first", SnapFirst, "first snapshot of a "+size+" heap", backup, 0.5, fewRounds),
-		row("snap-next", SnapNext, "incremental snapshot, 1% changed", backup, 0.05, fewRounds),
-		row("snap-rm", SnapRemove, fmt.Sprintf("removing the oldest of %d snapshots", SnapsKept), remove, 0.1, 1), // 20 backups take long
+		row("snap-first", SnapFirst, "first snapshot of a "+size+" heap", backup, 0.5),
+		row("snap-next", SnapNext, "incremental snapshot, 1% changed", backup, 0.05),
+		row("snap-rm", SnapRemove, fmt.Sprintf("removing the oldest of %d snapshots", SnapsKept), remove, 0.1),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
@@ -70,32 +71,51 @@ func Plan(rows []Row) []Outcome {
 	return all
 }
 
+// runServers measures rows that need the same servers.
 func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome, rounds int, progress func(*Outcome, int)) error {
-	for _, s := range []string{heap, server} {
-		if s == "" {
-			continue
+	var up []string
+	closeAll := func() {
+		for _, s := range slices.Backward(up) {
+			b.Close(s)
 		}
-		version, err := b.Open(ctx, s)
-		for _, o := range of {
-			if s == server {
-				o.Version = version
+		up = nil
+	}
+	defer closeAll()
+	open := func() error {
+		for _, s := range []string{heap, server} {
+			if s == "" || slices.Contains(up, s) {
+				continue
 			}
+			version, err := b.Open(ctx, s)
 			if err != nil {
-				o.Skipped, o.Missing = err.Error(), missing(err)
+				return err
+			}
+			up = append(up, s)
+			for _, o := range of {
+				if s == server {
+					o.Version = version
+				}
 			}
 		}
-		if err != nil {
-			return context.Cause(ctx)
-		}
-		defer b.Close(s)
+		return nil
 	}
 	for round := range rounds {
 		for _, o := range of {
-			if o.Skipped != "" || o.Rounds > 0 && round >= o.Rounds {
+			if !o.due(round) {
 				continue
 			}
+			if err := open(); err != nil {
+				for _, o := range of {
+					if o.due(len(o.Us)) && len(o.Us) < rounds {
+						o.stop(err)
+					}
+				}
+				return context.Cause(ctx)
+			}
 			if err := o.measure(ctx, b, round); err != nil {
-				o.Skipped, o.Missing = err.Error(), missing(err)
+				if o.stop(err); o.Failed() {
+					closeAll() // the failure may have left a server dead or its data half made, which would fail the other rows
+				}
 			}
 			if err := context.Cause(ctx); err != nil {
 				return err
@@ -105,6 +125,12 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 	}
 	return nil
 }
+
+// due reports whether the row takes part in a round.
+func (o *Outcome) due(round int) bool { return o.Skipped == "" && (o.Rounds == 0 || round < o.Rounds) }
+
+// stop records why the row is measured no more.
+func (o *Outcome) stop(err error) { o.Skipped, o.Missing = err.Error(), missing(err) }
 
 // measure does both sides once. Who is first changes from round to round.
 func (o *Outcome) measure(ctx context.Context, b Bench, round int) error {

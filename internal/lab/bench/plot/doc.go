@@ -1,7 +1,7 @@
-// Package plot draws measurements: panels side by side, each with a few series over one logarithmic axis, as an SVG
-// that a page can show. It is pure: the same series give the same bytes.
+// Package plot draws measurements as SVG pictures for the manual. It is pure: the same values give the same bytes.
 //
-//	Panels of Series ──▶ axes: whole decades of y, the measured values of x ──▶ SVG
+//	SVG     panels side by side, each with a few series over logarithmic axes
+//	Ratios  one bar per ratio, with its range, to the left or right of 1 on a logarithmic axis
 //
 // A picture has a background of its own, so it can be read on a light page and on a dark one, and follows the reader's
 // choice of colours where the browser tells it. Series differ by colour, by the shape of their points and by their names.

@@ -70,15 +70,20 @@ func SVG(title string, panels ...Panel) []byte {
 	for i := range panels {
 		tall = max(tall, height+legendStep*((len(panels[i].Series)+1)/2-1))
 	}
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`, width, tall, width, tall, escape(title))
-	fmt.Fprintf(&b, "\n<style>%s</style>\n", style)
-	fmt.Fprintf(&b, `<rect class="back" width="%d" height="%d"/>`+"\n", width, tall)
-	fmt.Fprintf(&b, `<text class="title" x="%d" y="24">%s</text>`+"\n", left, escape(title))
+	begin(&b, title, "", width, tall, left)
 	for i := range panels {
 		panels[i].draw(&b, float64(i*panelWidth))
 	}
 	b.WriteString("</svg>\n")
 	return b.Bytes()
+}
+
+// begin writes the start of a picture: its styles, its background, and its title at x.
+func begin(b *bytes.Buffer, title, moreStyle string, width, height, x int) {
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`, width, height, width, height, escape(title))
+	fmt.Fprintf(b, "\n<style>%s%s</style>\n", style, moreStyle)
+	fmt.Fprintf(b, `<rect class="back" width="%d" height="%d"/>`+"\n", width, height)
+	fmt.Fprintf(b, `<text class="title" x="%d" y="24">%s</text>`+"\n", x, escape(title))
 }
 
 // axis places values between two ends.

@@ -75,3 +75,21 @@ func TestShort(t *testing.T) {
 		}
 	}
 }
+
+// Bars on both sides of 1, and a range that crosses it.
+func TestRatios(t *testing.T) {
+	const file = "testdata/ratios.svg"
+	got := Ratios("Ours & theirs", "slower", "faster", "caption",
+		Bar{"writes", "<etcd>", 8, 6, 120, "8× faster"}, Bar{"reads", "Redis", 0.9, 0.5, 1.2, "1.1× slower"}, Bar{"sort", "local", 0.04, 0.04, 0.04, "25× slower"})
+	if *rewrite {
+		if err := os.WriteFile(file, got, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(file); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%s is not what is drawn (%v); go test ./internal/lab/bench/plot -rewrite, and look at the picture", file, err)
+	}
+	if err := xml.Unmarshal(got, new(struct{})); err != nil {
+		t.Error(err)
+	}
+}

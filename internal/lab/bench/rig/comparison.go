@@ -143,8 +143,13 @@ func (c *Comparison) addresses(who string) []string {
 	return nil
 }
 
+// measureLimit bounds one measurement with its preparation, so that a row that hangs does not hold up the run for good.
+const measureLimit = 10 * time.Minute
+
 // Measure has a process do one task.
 func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+measureLimit)
+	defer cancel()
 	if t.Peer == compare.Mapped || t.Peer == compare.Plain {
 		value, err := c.programs(ctx, t, u)
 		return compare.Sample{Value: value}, err

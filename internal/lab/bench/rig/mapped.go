@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-	"time"
 
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/keep"
@@ -17,13 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// mappedLimit is for one measurement of programs, with the saving of their pages.
-const mappedLimit = 10 * time.Minute
-
 // programs measures a task of the group mapped.
 func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Unit) (value float64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+mappedLimit)
-	defer cancel()
 	h := c.heaps[peer.HeapOne]
 	if t.Work == compare.Second {
 		return 1, nil
