@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/bench"
+	"dmalloc/internal/lab/bench/plain"
 	"dmalloc/message"
 )
 
@@ -95,9 +96,9 @@ func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, erro
 func Do(ctx context.Context, o Order) (Result, error) {
 	switch o.Peer {
 	case Disk:
-		return Result{}, copyFile(ctx, &o)
+		return Result{}, plain.Copy(ctx, o.File, o.Dir, o.Replicas)
 	case TCP:
-		return Result{}, receive(ctx, &o)
+		return Result{}, plain.Receive(ctx, o.Addresses[0], o.File, o.Size)
 	}
 	dial := dialers()[o.Peer]
 	if dial == nil || o.Connections < 1 || o.InFlight < 1 {

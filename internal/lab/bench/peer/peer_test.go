@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/lab/bench/plain"
 	"dmalloc/internal/server/owner/raw"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -218,7 +219,7 @@ func TestPlain(t *testing.T) {
 	for i := range 3 {
 		same(filepath.Join(copies, fmt.Sprint(i)))
 	}
-	s, err := Send(from)
+	s, err := plain.Send(from)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,13 +16,14 @@ import (
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/lab/bench/plain"
 	"dmalloc/message"
 )
 
 // bulk is the file that is written and read, and where it is on the heap.
 type bulk struct {
 	name   string
-	sender *peer.Sender
+	sender *plain.Sender
 	at     message.Addr // 0: not on the heap
 }
 
@@ -39,7 +40,7 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 		if err := fill(name, c.cfg.Size); err != nil {
 			return 0, err
 		}
-		if c.file.sender, err = peer.Send(name); err != nil {
+		if c.file.sender, err = plain.Send(name); err != nil {
 			return 0, err
 		}
 		c.file.name = name

@@ -1,4 +1,4 @@
-package peer
+package plain
 
 import (
 	"context"
@@ -11,18 +11,18 @@ import (
 	"sync"
 )
 
-const plainStep = 1 << 20 // bytes at a time
+const step = 1 << 20 // bytes at a time
 
-// plain hides everything but reading and writing, so that bytes are copied as programs do and not by the kernel alone.
-type plain struct{ io.ReadWriter }
+// stream hides everything but reading and writing, so that bytes are copied as programs do and not by the kernel alone.
+type stream struct{ io.ReadWriter }
 
-// copyFile does what dd conv=fsync does: as many copies of a file as there are replicas, each synced, all at once.
-// The copies stay in the order's directory: deleting them is no part of the work.
-func copyFile(ctx context.Context, o *Order) error {
-	failures := make([]error, o.Replicas)
+// Copy does what dd conv=fsync does, for several copies of a file at once.
+// The copies stay in dir: deleting them is no part of the work.
+func Copy(ctx context.Context, file, dir string, copies int) error {
+	failures := make([]error, copies)
 	var wg sync.WaitGroup
 	for i := range failures {
-		wg.Go(func() { failures[i] = copyOnce(ctx, o.File, filepath.Join(o.Dir, fmt.Sprint(i))) })
+		wg.Go(func() { failures[i] = copyOnce(ctx, file, filepath.Join(dir, fmt.Sprint(i))) })
 	}
 	wg.Wait()
 	return errors.Join(failures...)
@@ -39,7 +39,7 @@ func copyOnce(ctx context.Context, from, to string) error {
 		return err
 	}
 	defer out.Close()
-	if _, err := io.CopyBuffer(plain{out}, plain{in}, make([]byte, plainStep)); err != nil {
+	if _, err := io.CopyBuffer(stream{out}, stream{in}, make([]byte, step)); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -48,28 +48,27 @@ func copyOnce(ctx context.Context, from, to string) error {
 	return out.Sync()
 }
 
-// receive takes all that comes through one connection, and puts it into a file if the order names one. It ends
-// with the connection.
-func receive(ctx context.Context, o *Order) error {
+// Receive reads size bytes from a Sender into a file, or discards them if file is empty.
+func Receive(ctx context.Context, address, file string, size uint64) error {
 	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", o.Addresses[0])
+	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	to := io.Writer(io.Discard)
-	if o.File != "" {
-		f, err := os.Create(o.File)
+	if file != "" {
+		f, err := os.Create(file)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
 		to = f
 	}
-	n, err := io.CopyBuffer(struct{ io.Writer }{to}, plain{c}, make([]byte, plainStep))
-	if err == nil && uint64(n) != o.Size {
-		err = fmt.Errorf("received %d of %d bytes", n, o.Size)
+	n, err := io.CopyBuffer(struct{ io.Writer }{to}, stream{c}, make([]byte, step))
+	if err == nil && uint64(n) != size {
+		err = fmt.Errorf("received %d of %d bytes", n, size)
 	}
 	return err
 }
@@ -107,7 +106,7 @@ func (s *Sender) give(c net.Conn) {
 		return // the receiver says that nothing came
 	}
 	defer f.Close()
-	_, _ = io.CopyBuffer(plain{c}, plain{f}, make([]byte, plainStep))
+	_, _ = io.CopyBuffer(stream{c}, stream{f}, make([]byte, step))
 }
 
 // Address is where to connect.
