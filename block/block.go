@@ -1,9 +1,11 @@
 package block
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 	"strings"
 
 	"dmalloc/internal/core/ordered"
@@ -221,6 +223,24 @@ func (s *Space) TakeAt(x Extent) error {
 		return message.Errorf(message.InvalidArgument, "cannot allocate extent %s: it is not free", x)
 	}
 	s.carve(outer, x)
+	return nil
+}
+
+// TakeAll is TakeAt for many extents, which it sorts. Adjacent extents are taken together.
+func (s *Space) TakeAll(all []Extent) error {
+	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
+	for len(all) > 0 {
+		var run Extent
+		for run.Addr = all[0].Addr; len(all) > 0 && all[0].Addr == run.End(); all = all[1:] {
+			if err := s.proper(all[0]); err != nil {
+				return err
+			}
+			run.Size += all[0].Size
+		}
+		if err := s.TakeAt(run); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

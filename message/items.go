@@ -170,10 +170,16 @@ func (k ItemKind) has() int {
 // ParseItems decodes the items of a transaction. Their bytes are those of b.
 //
 // Companies store the texts of its errors, so they must not change: see internal/core/refusal.
-func ParseItems(b []byte) (all []Item, err error) {
-	if len(b) > 0 {
-		all = make([]Item, 0, 2) // a change of one key has a check beside it
+func ParseItems(b []byte) ([]Item, error) {
+	if len(b) == 0 {
+		return nil, nil
 	}
+	return ParseItemsInto(make([]Item, 0, 2), b) // a change of one key has a check beside it
+}
+
+// ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
+func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
+	all := buffer[:0]
 	damaged := func(what string) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, what)
 	}

@@ -42,7 +42,8 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPledges)
 		}
 	}
-	items, _ := message.ParseItems(m.Data) // they are good: see changeable
+	var few [2]message.Item                            // a put has a check and a change
+	items, _ := message.ParseItemsInto(few[:], m.Data) // they are good: see changeable
 	if c.staleRecord(e, m, items) {
 		return gone(m)
 	}
@@ -137,7 +138,7 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 			first, pages := pagesOf(c.off(x.Address), x.Length())
 			index = max(index, c.pages.Changed(first, pages, c.index))
 		case x.Kind == message.CheckKeys || x.Value == 0: // one may have come and gone; else its version tells
-			index = max(index, c.tables.dropped.last(x, c.index))
+			index = max(index, c.tables.dropped.Last(x, c.index))
 		}
 	}
 	return index
@@ -463,7 +464,8 @@ func (c *Company) renounce(txn message.Txn) {
 
 // changeable judges what a message about a transaction says, whatever the company holds.
 func (f Config) changeable(m *message.Message) *Result {
-	items, err := message.ParseItems(m.Data)
+	var few [2]message.Item
+	items, err := message.ParseItemsInto(few[:], m.Data)
 	switch {
 	case err != nil:
 		return wrong("%v", err)
@@ -494,8 +496,8 @@ func (f Config) changeable(m *message.Message) *Result {
 }
 
 func (c *Company) loadChanges(r *reader) {
-	c.loadCells(r)
-	c.tables.dropped.loaded = c.index
+	c.loadKeys(r)
+	c.tables.dropped.Loaded = c.index
 	for n := r.num(maxPledges, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
 		p := &pledge{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
 		p.data = make([]byte, r.num(message.MaxData, "length of a prepared transaction"))
@@ -508,9 +510,7 @@ func (c *Company) loadChanges(r *reader) {
 			if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 && r.err == nil {
 				at := message.Addr(r.num(math.MaxUint64, "address of a value"))
 				if at != inPlace {
-					if err := c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}); err != nil {
-						r.fail("%v", err)
-					}
+					r.check(c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}))
 				}
 				p.places = append(p.places, at)
 			}

@@ -89,13 +89,13 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 
 // valueOf is what a key has, and its version; 0 if it is not there. The bytes are good until it is asked again.
 func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
-	k, found := c.tables.cells.Get(&cell{key: string(key)})
+	k, found := c.tables.cells.Find(key)
 	if !found {
 		return 0, nil
 	}
-	c.tables.read = slices.Grow(c.tables.read[:0], int(k.size())+1)[:k.size()]
-	c.pages.ReadAt(c.off(k.at), c.tables.read)
-	return k.version, c.tables.read
+	c.tables.read = slices.Grow(c.tables.read[:0], int(k.Size())+1)[:k.Size()]
+	c.pages.ReadAt(c.off(k.At), c.tables.read)
+	return k.Version, c.tables.read
 }
 
 // recall puts the report of an edit into the answer that was kept without it, if the document still has it.

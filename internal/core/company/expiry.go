@@ -3,6 +3,7 @@ package company
 import (
 	"slices"
 
+	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
@@ -13,56 +14,14 @@ import (
 //	EXPIRY1  Only a log entry removes a key. REAP removes it only if it still has the version and the deadline that were due.
 //	EXPIRY2  No read returns an overdue key, and no check relies on one. A read waits for the removal; a change performs it.
 //	EXPIRY3  A key that a prepared transaction has read or will change stays until that transaction ends.
-//	EXPIRY4  The index of deadlines holds exactly the cells that have one.
-
-// sizeBits is the width of a value's size in cell.packed. The deadline takes the other 43 bits.
-const sizeBits = 21
-
-func pack(size, deadline uint64) uint64 { return size | deadline<<sizeBits }
-
-// size is the length of the key's value.
-func (x *cell) size() uint64 { return x.packed & (1<<sizeBits - 1) }
-
-// deadline is when the key expires, in Unix milliseconds; 0 if it does not.
-func (x *cell) deadline() uint64 { return x.packed >> sizeBits }
-
-func (x *cell) overdue(now uint64) bool { return x.deadline() != 0 && x.deadline() <= now }
-
-func deadlineLess(a, b *cell) bool {
-	if a.deadline() != b.deadline() {
-		return a.deadline() < b.deadline()
-	}
-	return a.key < b.key
-}
-
-// put stores a cell in place of the one with the same key: EXPIRY4.
-func (t *tables) put(k *cell) {
-	if old, had := t.cells.ReplaceOrInsert(k); had && old.deadline() != 0 {
-		t.deadlines.Delete(old)
-	}
-	if k.deadline() != 0 {
-		t.deadlines.ReplaceOrInsert(k)
-	}
-}
-
-// delete removes the cell with the key of k: EXPIRY4.
-func (t *tables) delete(k *cell) {
-	if old, had := t.cells.Delete(k); had && old.deadline() != 0 {
-		t.deadlines.Delete(old)
-	}
-}
+//	EXPIRY4  The index of keys knows the earliest deadline in each of its subtrees (KEYTREE3).
 
 // NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
-func (c *Company) NextDeadline() uint64 {
-	if k, ok := c.tables.deadlines.Min(); ok {
-		return k.deadline()
-	}
-	return 0
-}
+func (c *Company) NextDeadline() uint64 { return c.tables.cells.NextDeadline() }
 
 // expires reports whether a key has a deadline, or a prepared transaction will set one.
 func (c *Company) expires() bool {
-	found := c.tables.deadlines.Len() > 0
+	found := c.NextDeadline() != 0
 	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		found = found || p.time != 0
 		return !found
@@ -90,10 +49,9 @@ func setDeadlines(items []message.Item, now uint64) {
 
 // extendKey performs an ExtendKey. The key is absent only if the same transaction has removed it.
 func (c *Company) extendKey(x *message.Item) {
-	if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
-		next := *old
-		next.packed = pack(old.size(), x.Deadline)
-		c.tables.put(&next)
+	if old, found := c.tables.cells.Find(x.Key); found {
+		old.Packed = keytree.Pack(old.Size(), x.Deadline)
+		c.tables.cells.Put(x.Key, old)
 	}
 }
 
@@ -114,25 +72,25 @@ func (c *Company) pinnedBy(key string) (p *pledge) {
 }
 
 // overdueIn lists up to limit overdue keys that an item is about. In a range, they do not count towards the item's size.
-func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []*cell) {
+func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []string) {
 	switch {
 	case x.Length() > 0:
 	case x.Kind == message.CheckKeys:
 		live := uint64(0)
-		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 			if live == x.Size {
 				return false
 			}
-			if k.overdue(now) {
-				due = append(due, k)
+			if k.Overdue(now) {
+				due = append(due, string(key))
 			} else {
 				live++
 			}
 			return len(due) < limit
 		})
 	default:
-		if k, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found && k.overdue(now) {
-			due = append(due, k)
+		if k, found := c.tables.cells.Find(x.Key); found && k.Overdue(now) {
+			due = append(due, string(x.Key))
 		}
 	}
 	return due
@@ -163,11 +121,11 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	budget := message.ReapBatch // for ranges; single keys are bounded by the number of items
 	for i := range items {
 		due := c.overdueIn(&items[i], e.now, budget)
-		for _, k := range due {
-			if p := c.pinnedBy(k.key); p != nil {
+		for _, key := range due {
+			if p := c.pinnedBy(key); p != nil {
 				return waitsFor(p)
 			}
-			c.removeExpired(e, k)
+			c.removeExpired(e, []byte(key))
 		}
 		if items[i].Kind != message.CheckKeys {
 			continue
@@ -180,8 +138,8 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	return nil
 }
 
-func (c *Company) removeExpired(e *entry, k *cell) {
-	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: []byte(k.key)}, 0, 0)
+func (c *Company) removeExpired(e *entry, key []byte) {
+	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: key}, 0, 0)
 	e.Keys[len(e.Keys)-1].Cause = message.CauseExpired
 }
 
@@ -200,9 +158,9 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	items, _ := message.ParseItems(m.Data) // checkReap has checked them
 	for i := range items {
 		x := &items[i]
-		k, found := c.tables.cells.Get(&cell{key: string(x.Key)})
-		if found && (plantedBlindExpiry || k.version == x.Version && k.deadline() == x.Deadline) && c.pinnedBy(k.key) == nil {
-			c.removeExpired(e, k)
+		k, found := c.tables.cells.Find(x.Key)
+		if found && (plantedBlindExpiry || k.Version == x.Version && k.Deadline() == x.Deadline) && c.pinnedBy(string(x.Key)) == nil {
+			c.removeExpired(e, x.Key)
 			r.Value++
 		}
 	}
@@ -223,17 +181,15 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		most = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
 	}
 	n := 0
-	ordered.Ascend(c.tables.deadlines, func(k *cell) bool {
+	c.tables.cells.Overdue(now, func(key []byte, k keytree.Entry) bool {
 		switch {
-		case !k.overdue(now):
-			return false
-		case c.pinnedBy(k.key) != nil:
+		case c.pinnedBy(string(key)) != nil:
 			return true
 		case n%message.ReapBatch == 0:
 			reaps = append(reaps, message.New(message.REAP))
 		}
 		m := reaps[len(reaps)-1]
-		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: []byte(k.key), Version: k.version, Deadline: k.deadline()})
+		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: key, Version: k.Version, Deadline: k.Deadline()})
 		n++
 		return n < most
 	})
@@ -243,23 +199,21 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 // ReadAt is Read at the leader's time now, in Unix milliseconds. It returns nil if the read meets an overdue key: the caller
 // must wait for a later entry and read again (EXPIRY2).
 func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
-	if c.anyOverdue(now) {
-		if k := c.firstOverdue(m, now); k != nil {
-			return nil
-		}
+	if c.anyOverdue(now) && c.meetsOverdue(m, now) {
+		return nil
 	}
 	a := c.Read(m)
 	switch {
 	case m.Op == message.GET && a.Token != 0:
 		a.Token = a.Token - now + 1 // the value 1 is taken by live documents
-	case m.Op == message.SCAN && c.tables.deadlines.Len() > 0:
+	case m.Op == message.SCAN && c.NextDeadline() != 0:
 		a.Token = now
 	}
 	return a
 }
 
-// firstOverdue returns an overdue key that a read meets, or nil.
-func (c *Company) firstOverdue(m *message.Message, now uint64) *cell {
+// meetsOverdue reports whether a read meets an overdue key.
+func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {
 	var items []message.Item
 	switch m.Op {
 	case message.GET:
@@ -267,28 +221,5 @@ func (c *Company) firstOverdue(m *message.Message, now uint64) *cell {
 	case message.SCAN, message.LOOK, message.REFRESH:
 		items, _ = message.ParseItems(m.Data) // Read refuses malformed items
 	}
-	for i := range items {
-		if due := c.overdueIn(&items[i], now, 1); len(due) > 0 {
-			return due[0]
-		}
-	}
-	return nil
-}
-
-// verifyDeadlines checks EXPIRY4.
-func (c *Company) verifyDeadlines() (err error) {
-	n := 0
-	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		if k.deadline() != 0 {
-			n++
-			if indexed, _ := c.tables.deadlines.Get(k); indexed != k {
-				err = defect("EXPIRY4: the deadline %d of a key is not in the index", k.deadline())
-			}
-		}
-		return err == nil
-	})
-	if err == nil && n != c.tables.deadlines.Len() {
-		err = defect("EXPIRY4: %d keys have a deadline, but the index has %d", n, c.tables.deadlines.Len())
-	}
-	return err
+	return slices.ContainsFunc(items, func(x message.Item) bool { return len(c.overdueIn(&x, now, 1)) > 0 })
 }

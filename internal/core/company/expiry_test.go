@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"unsafe"
 
 	"pgregory.net/rapid"
 
@@ -56,12 +55,6 @@ func (d *driver) deadlines() (all []string) {
 		all = append(all, fmt.Sprintf("%s %d", r.Key, max(r.Deadline, noon)-noon))
 	}
 	return all
-}
-
-func TestCellSize(t *testing.T) {
-	if size := unsafe.Sizeof(cell{}); size > 48 || message.MaxData >= 1<<sizeBits || message.LastDeadline != 1<<(64-sizeBits)-1 {
-		t.Errorf("a cell takes %d bytes, or a size and a deadline do not fit into one word", size)
-	}
 }
 
 // EXPIRY1: a REAP can be logged long after it was proposed, for example by a leader that has since been deposed.
@@ -279,7 +272,7 @@ func (x *expiryModel) check(t *rapid.T) {
 	for _, r := range x.Keys("", "z", 9) {
 		got[string(r.Key)] = modelKey{r.Version, r.Deadline}
 	}
-	if err := x.verifyDeadlines(); err != nil || !maps.Equal(got, x.keys) {
+	if err := x.tables.cells.Check(); err != nil || !maps.Equal(got, x.keys) {
 		t.Fatalf("got %v, want %v: %v", got, x.keys, err)
 	}
 	for key, k := range x.keys {

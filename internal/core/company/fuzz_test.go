@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"testing"
 
+	"dmalloc/internal/core/frame"
 	"dmalloc/message"
 )
 
@@ -24,11 +25,11 @@ func payload(b []byte) (p []byte) {
 
 func frames(p []byte) (b []byte) {
 	for {
-		n := min(len(p), maxFrame)
+		n := min(len(p), frame.Max)
 		b = binary.LittleEndian.AppendUint32(b, uint32(n))
 		b = append(b, p[:n]...)
 		p = p[n:]
-		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(unsummed(b), castagnoli))
+		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(unsummed(b), crc32.MakeTable(crc32.Castagnoli)))
 		if n == 0 {
 			return b
 		}

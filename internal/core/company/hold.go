@@ -89,7 +89,9 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		if m.Value == message.SnapCut {
 			c.hold = hold{}
 		}
-		e.Cuts = append(e.Cuts, Moment{m.Token, c.moment()})
+		cut := Moment{m.Token, c.moment()}
+		cut.oneStream = e.format < 6
+		e.Cuts = append(e.Cuts, cut)
 		c.log(e, m, 0, 0)
 	}
 	e.Held = true

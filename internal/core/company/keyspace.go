@@ -22,7 +22,7 @@ import (
 const (
 	// withKeyCosts is the first format with these rules.
 	withKeyCosts = 6
-	// keyOverhead is the memory that a key takes in addition to its bytes: a cell, and its slots in the trees of keys and deadlines.
+	// keyOverhead is what a key counts in addition to its bytes. It covers the key's entry and the free space in the index's nodes.
 	keyOverhead = 80
 	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
 	minReserve = 4 << 20
@@ -85,9 +85,9 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 			g.keys += int64(keyCost(key))
 			g.values += int64(block.Footprint(uint64(len(x.Data))))
 		}
-		if old, found := c.tables.cells.Get(&cell{key: key}); found {
+		if old, found := c.tables.cells.Find(x.Key); found {
 			g.keys -= int64(keyCost(key))
-			g.values -= int64(block.Footprint(old.size()))
+			g.values -= int64(block.Footprint(old.Size()))
 		}
 	}
 	return g, changes
@@ -126,8 +126,8 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	} else if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	}
-	places, failed = c.placeValues(items, fits, func(x *message.Item) bool { // KEYS2
-		return changes[string(x.Key)] == 1 && c.fitsInPlace(x)
+	places, failed = c.placeValues(items, fits, func(i int) bool { // KEYS2
+		return changes[string(items[i].Key)] == 1 && c.fitsInPlace(&items[i])
 	})
 	if failed != nil {
 		return nil, c.full(e, "has to move", uint64(len(failed.Data)))
@@ -142,8 +142,8 @@ func (c *Company) fitsReserve(size uint64) bool {
 
 // fitsInPlace reports whether the value of a SetKey fits where the key's present value is.
 func (c *Company) fitsInPlace(x *message.Item) bool {
-	old, found := c.tables.cells.Get(&cell{key: string(x.Key)})
-	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.size())
+	old, found := c.tables.cells.Find(x.Key)
+	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.Size())
 }
 
 // full refuses a change of keys. Unlike an allocation, it cannot be sent to another company.
@@ -193,10 +193,9 @@ func (c *Company) shrinkValue(from, to block.Extent) {
 // verifyKeyCosts checks the sum of the keys' costs, and that prepared transactions can overwrite the values that they plan to.
 func (c *Company) verifyKeyCosts() (err error) {
 	var sum uint64
-	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		sum += keyCost(k.key)
-		return true
-	})
+	for key := range c.tables.cells.All {
+		sum += keyCost(key)
+	}
 	ordered.Ascend(c.pledges, func(p *pledge) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)

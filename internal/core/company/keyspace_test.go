@@ -107,7 +107,7 @@ func TestUsedCountsWholeStretches(t *testing.T) {
 	}
 }
 
-func TestKeyCostIsCloseToRealMemory(t *testing.T) {
+func TestKeyCostCoversRealMemory(t *testing.T) {
 	slow.Skip(t)
 	heapInUse := func() float64 {
 		var m runtime.MemStats
@@ -118,11 +118,11 @@ func TestKeyCostIsCloseToRealMemory(t *testing.T) {
 	for _, length := range []int{12, 45, 200, 1000} {
 		d, before := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}, heapInUse()
 		for i := range 20_000 {
-			d.doIn(6, changeOf(setValue(fmt.Sprintf("%0*d", length, i), 0)))
+			d.doIn(6, changeOf(setValue(fmt.Sprintf("%-*x", length, uint32(i)*2654435761), 0))) // scattered, with no common prefix
 		}
 		ratio := float64(d.Status().Used) / (heapInUse() - before)
 		t.Logf("keys of %d bytes are charged %.2f times their memory", length, ratio)
-		if ratio < 0.8 || ratio > 1.3 || d.Memory().Tables < d.Status().Used {
+		if ratio < 0.8 || ratio > 2 || float64(d.Memory().Tables)*ratio < 0.9*float64(d.Status().Used) {
 			t.Errorf("keys of %d bytes are charged %.2f times their memory; Memory reports %+v", length, ratio, d.Memory())
 		}
 	}

@@ -3,7 +3,7 @@ package company
 import (
 	"strings"
 
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/keytree"
 	"dmalloc/message"
 )
 
@@ -52,11 +52,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	if c.elsewhere(r.Key, 0) != 0 {
 		return PageChanged
 	}
-	old, found := c.tables.cells.Get(&cell{key: string(r.Key)})
-	is := uint64(0)
-	if found {
-		is = old.version
-	}
+	old, _ := c.tables.cells.Find(r.Key)
+	is := old.Version
 	if is == r.Version { // it was done before, though its leader does not know
 		return PagedOut
 	}
@@ -79,22 +76,20 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 
 // renewTable gives all keys of a table new versions, and adds a row for each to said, as long as there is room.
 func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
-	var all []*cell
-	ordered.AscendFrom(c.tables.cells, &cell{key: id}, func(k *cell) bool {
-		if !strings.HasPrefix(k.key, id) {
-			return false
-		}
-		all = append(all, k)
+	var all []cell
+	end := id + strings.Repeat("\xff", message.MaxKey)
+	c.tables.cells.Range([]byte(id), []byte(end), func(key []byte, k keytree.Entry) bool {
+		all = append(all, cell{string(key), k})
 		return true
 	})
 	for _, k := range all {
-		next := *k
+		next := k.Entry
 		c.tables.newest = max(c.tables.newest+1, e.index)
-		next.version = c.tables.newest
-		c.tables.put(&next)
-		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.version, Before: k.version})
+		next.Version = c.tables.newest
+		c.tables.cells.Put([]byte(k.key), next)
+		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.Version, Before: k.Version})
 		if len(said) < message.MaxData/2 {
-			said = message.AppendFeedRow(said, &message.FeedRow{Key: []byte(k.key), Index: next.version, Version: next.version, Before: k.version})
+			said = message.AppendFeedRow(said, &message.FeedRow{Key: []byte(k.key), Index: next.Version, Version: next.Version, Before: k.Version})
 		}
 	}
 	return said
@@ -103,10 +98,8 @@ func (c *Company) renewTable(e *entry, id string, said []byte) []byte {
 // Version is that of a key, 0 if it is not there. free says that the key belongs here, and that no transaction is under way that
 // needs or changes it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
-	if k, found := c.tables.cells.Get(&cell{key: string(key)}); found {
-		version = k.version
-	}
-	return version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.elsewhere(key, 0) == 0
+	k, _ := c.tables.cells.Find(key)
+	return k.Version, c.pledgedKeys(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.elsewhere(key, 0) == 0
 }
 
 // Pledged gives the items that FULFIL of a transaction would do: none if it has ended. known is false if the company has not heard of it.

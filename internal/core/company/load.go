@@ -4,6 +4,7 @@ import (
 	"io"
 	"math"
 
+	"dmalloc/internal/core/frame"
 	"dmalloc/internal/core/lease"
 	"dmalloc/message"
 )
@@ -12,15 +13,13 @@ import (
 // come to other answers than the others. What it returns satisfies Verify.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
-	r := newReader(in)
+	r := &reader{in: frame.NewReader(in)}
 	version := c.loadHead(r)
 	high := message.Addr(r.num(math.MaxUint64, "high-water mark"))
 	ties := c.loadTies(r)
 	c.loadRecords(r, version, ties)
 	if r.err == nil {
-		if err := c.space.Raise(high); err != nil {
-			r.fail("%v", err)
-		}
+		r.check(c.space.Raise(high))
 	}
 	c.loadClients(r, version)
 	c.loadEnded(r)

@@ -3,6 +3,7 @@ package company
 import (
 	"slices"
 
+	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -81,9 +82,9 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 
 // absence returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
 // both. If the key is leaving, its next company knows only the numbers that were used here before the move read it (SLOTS3).
-func (c *Company) absence(key string) (version, index uint64) {
+func (c *Company) absence(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
-	c.rangeLocks(key, key+"\x00", func(l keyLock) bool {
+	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {
 		if l.changes {
 			version, index = min(version, l.newest), min(index, l.newest)
 		}
@@ -108,10 +109,10 @@ func (c *Company) leaves(r *slots.Record, key []byte) bool {
 func (c *Company) moveOut(e *entry, x *message.Item) {
 	r := c.placementOf(x.Key) // the item before has set it: see movable
 	var gone []message.Item
-	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
+	c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's place.
-		if key := []byte(k.key); c.leaves(r, key) && !c.isLocked(k.key) {
-			gone = append(gone, message.Item{Kind: message.DropKey, Key: key, Version: k.version})
+		if c.leaves(r, key) && !c.isLocked(string(key)) {
+			gone = append(gone, message.Item{Kind: message.DropKey, Key: slices.Clone(key), Version: k.Version})
 		}
 		return true
 	})
@@ -145,22 +146,22 @@ func (c *Company) outbound(m *message.Message) *message.Message {
 func (c *Company) planBatch(m *message.Message) Result {
 	items, _ := message.ParseItems(m.Data) // checkOutbound has checked them
 	r, ranges := splitMove(items)
-	var cells []*cell
+	var cells []cell
 	for _, x := range ranges {
 		n := 0
-		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
-			if slots.Placed([]byte(k.key)) {
-				cells, n = append(cells, k), n+1
+		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
+			if slots.Placed(key) {
+				cells, n = append(cells, cell{string(key), k}), n+1
 			}
 			return n <= planScan+maxRanges
 		})
 	}
-	slices.SortFunc(cells, func(a, b *cell) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
+	slices.SortFunc(cells, func(a, b cell) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
 	var keys, size uint64
 	for i, k := range cells {
 		key, more := []byte(k.key), uint64(0)
 		if c.leaves(r, key) {
-			more = uint64(len(key)) + k.size() + itemOverhead
+			more = uint64(len(key)) + k.Size() + itemOverhead
 		}
 		full := i >= planScan || more > 0 && keys > 0 && (keys >= m.Value || size+more > m.Size)
 		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(cells[i-1].key))) {
@@ -198,14 +199,13 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 			return *waitsFor(blocker)
 		}
 		fits := true
-		c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
-			key := []byte(k.key)
+		c.tables.cells.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 			if !c.leaves(r, key) {
 				return true
 			}
-			if fits = out.Value < fetchKeys && uint64(len(out.Data)+len(key)+itemOverhead)+k.size() <= fetchBytes; fits {
-				out.Data = message.AppendItem(out.Data, &message.Item{Kind: message.SetKey, Key: key, Value: k.kind, Data: c.copyValue(k), Version: k.version, Deadline: k.deadline()})
-				out.Value, out.Size = out.Value+1, out.Size+uint64(len(key))+k.size()
+			if fits = out.Value < fetchKeys && uint64(len(out.Data)+len(key)+itemOverhead)+k.Size() <= fetchBytes; fits {
+				out.Data = message.AppendItem(out.Data, &message.Item{Kind: message.SetKey, Key: key, Value: k.Kind, Data: c.copyValue(k), Version: k.Version, Deadline: k.Deadline()})
+				out.Value, out.Size = out.Value+1, out.Size+uint64(len(key))+k.Size()
 			}
 			return fits
 		})

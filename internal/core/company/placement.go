@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
@@ -32,7 +32,7 @@ func (c *Company) notePlacement(key, value []byte) {
 		c.tables.placements = map[string]*slots.Record{}
 	}
 	c.tables.placements[id] = r
-	c.tables.dropped.note(key, c.index) // a key that is absent before and after may have existed in another company meanwhile
+	c.tables.dropped.Note(key, c.index) // a key that is absent before and after may have existed in another company meanwhile
 }
 
 func setsRecord(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }
@@ -45,19 +45,18 @@ func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item
 
 // loadPlacements parses the records among the keys of a snapshot, once their values are loaded.
 func (c *Company) loadPlacements() {
-	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		if len(k.key) == message.TableID+2 && slots.IsRecord([]byte(k.key)) {
-			c.notePlacement([]byte(k.key), c.copyValue(k))
+	for key, k := range c.tables.cells.All {
+		if slots.IsRecord(key) {
+			c.notePlacement(key, c.copyValue(k))
 		}
-		return true
-	})
+	}
 }
 
 // copyValue returns a key's value. Unlike valueOf it may run beside other reads.
-func (c *Company) copyValue(k *cell) []byte {
-	value := make([]byte, k.size())
+func (c *Company) copyValue(k keytree.Entry) []byte {
+	value := make([]byte, k.Size())
 	if len(value) > 0 {
-		c.pages.ReadAt(c.off(k.at), value)
+		c.pages.ReadAt(c.off(k.At), value)
 	}
 	return value
 }
@@ -81,8 +80,8 @@ func (c *Company) elsewhere(key []byte, route uint64) message.CompanyID {
 
 // isDropped reports whether the table of a key is being dropped. Every company can then refuse the request by itself.
 func (c *Company) isDropped(key []byte) bool {
-	marker, found := c.tables.cells.Get(&cell{key: string(slots.MarkerKey(string(key[:message.TableID])))})
-	return found && marker.kind == slots.MarkerDropped
+	marker, found := c.tables.cells.Find(slots.MarkerKey(string(key[:message.TableID])))
+	return found && marker.Kind == slots.MarkerDropped
 }
 
 // uncovered reports whether an item concerns a whole table, and its client has left out some of the table's companies (SLOTS4).
@@ -151,14 +150,10 @@ func (c *Company) forgetDropped(e *entry, items []message.Item) {
 // verifyPlacement checks SLOTS1, and that the parsed records are those that the keys hold.
 func (c *Company) verifyPlacement() (err error) {
 	stored := map[string]*slots.Record{}
-	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		if len(c.tables.placements) == 0 && len(k.key) != message.TableID+2 {
-			return true
-		}
-		key := []byte(k.key)
+	c.tables.cells.All(func(key []byte, k keytree.Entry) bool {
 		if slots.IsRecord(key) {
 			if r, invalid := slots.Parse(c.copyValue(k)); invalid == nil {
-				stored[k.key[:message.TableID]] = r
+				stored[string(key[:message.TableID])] = r
 			}
 		}
 		if owner := c.elsewhere(key, 0); owner != 0 {

@@ -1,6 +1,9 @@
 package company
 
-import "dmalloc/message"
+import (
+	"dmalloc/internal/core/keytree"
+	"dmalloc/message"
+)
 
 // refreshRow is what a row takes beside its value, at most.
 const refreshRow = 32
@@ -11,16 +14,13 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // see changeable
 	x := Result{Index: c.index, Length: c.tables.newest}
 	room := int(min(m.Size, message.MaxData))
-	cells := make([]*cell, 0, len(items))
+	cells := make([]keytree.Entry, 0, len(items))
 	size := 0
 	for i := range items {
-		k, found := c.tables.cells.Get(&cell{key: string(items[i].Key)})
-		if !found {
-			k = &cell{}
-		}
+		k, _ := c.tables.cells.Find(items[i].Key)
 		n := refreshRow
-		if room > 0 && k.version != items[i].Value {
-			n += int(k.size())
+		if room > 0 && k.Version != items[i].Value {
+			n += int(k.Size())
 		}
 		if size += n; size > message.MaxData || room > 0 && size > room && i > 0 {
 			size -= n
@@ -31,17 +31,16 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 	a := x.Answer(m)
 	a.Data = make([]byte, 0, size)
 	for i, k := range cells {
-		row := message.RefreshRow{Item: uint64(i), Version: k.version}
+		row := message.RefreshRow{Item: uint64(i), Version: k.Version}
 		switch {
 		case c.pledgedKeys(&message.Message{}, &items[i]) != nil: // nobody knows here whether that has committed
 			row.Alone = true
 		case c.elsewhere(items[i].Key, uint64(items[i].Route)) != 0: // a GET gets the redirect
 			row.Alone = true
-		case k.version == items[i].Value:
+		case k.Version == items[i].Value:
 			continue
-		case room > 0 && k.size() > 0:
-			row.Value = make([]byte, k.size())
-			c.pages.ReadAt(c.off(k.at), row.Value)
+		case room > 0 && k.Size() > 0:
+			row.Value = c.copyValue(k)
 		}
 		a.Data = message.AppendRefreshRow(a.Data, &row)
 	}

@@ -3,9 +3,11 @@ package company
 import (
 	"io"
 
+	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/page"
+	"dmalloc/internal/core/sums"
 	"dmalloc/message"
 )
 
@@ -39,13 +41,15 @@ type Snapshot struct {
 	hold    hold
 	tags    tags
 	chosen  bool
-	cells   ordered.Tree[*cell]
+	keys    *keytree.Tree
 	newest  uint64 // version of a key
 	expires bool   // a key has a deadline, or a prepared transaction will set one
 	pledges ordered.Tree[*pledge]
 	decided ordered.Tree[*decision]
 	ledger  ledger
 	pages   *page.Snapshot
+	// oneStream selects the image layout of format 5, which replicas that run its release also compute.
+	oneStream bool
 }
 
 // Snapshot keeps the company as it is now. It costs a few words for each client and nothing for
@@ -61,7 +65,7 @@ func (c *Company) moment() *Snapshot {
 	return &Snapshot{cfg: c.cfg, index: c.index, clock: c.clock, lead: c.lead, high: c.space.High(),
 		records: ordered.Clone(c.records), ties: ordered.Clone(c.ties), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
 		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), chosen: c.chosen,
-		cells: ordered.Clone(c.tables.cells), newest: c.tables.newest, expires: c.expires(), pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
+		keys: c.tables.cells.Snapshot(), newest: c.tables.newest, expires: c.expires(), pledges: ordered.Clone(c.pledges), decided: ordered.Clone(c.decided), ledger: c.ledger, pages: c.pages.Snapshot()}
 }
 
 // End says that nobody reads the snapshot any more. Without it an owner with an arena has the pages until the collector comes
@@ -91,10 +95,18 @@ func (s *Snapshot) Anew() *Snapshot {
 //	    a key's deadline is stored above the low 21 bits of its value's size; a pledge with a TTL ends with its time
 //	pages by offset: distance from the one before, at least 1, length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
-	w := newWriter(out)
-	s.writeState(w)
-	s.writePages(w)
-	return w.end()
+	return writeFrames(out, func(w *writer) {
+		s.writeState(w)
+		s.writePages(w)
+	})
+}
+
+// Tree holds the checksums of a snapshot.
+type Tree = sums.Tree
+
+// Tree computes the snapshot's checksums. It reads every byte and may run beside the company's Apply.
+func (s *Snapshot) Tree() *Tree {
+	return sums.New(s.index, func(hash io.Writer) { _, _ = writeFrames(hash, s.writeState) }, s.pages.All()) // a hash does not fail
 }
 
 // writeState writes all but the pages.
@@ -158,7 +170,7 @@ func (s *Snapshot) version() uint64 {
 }
 
 func (s *Snapshot) writeChanges(w *writer) {
-	s.writeCells(w)
+	s.writeKeys(w)
 	w.num(uint64(s.pledges.Len()))
 	ordered.Ascend(s.pledges, func(p *pledge) bool {
 		w.txn(p.txn)

@@ -1,11 +1,12 @@
 package company
 
 import (
-	"crypto/sha256"
+	"bytes"
 	"math"
-	"strings"
+	"slices"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -19,19 +20,10 @@ import (
 
 const stretchSize = 64 << 10
 
-// cell is a key with its value. It is replaced, never changed: snapshots share it.
+// cell is a key that has been copied out of the index, with its entry.
 type cell struct {
-	key     string
-	at      message.Addr // 0: the value is empty
-	packed  uint64       // the value's size and the key's deadline, in one word so that a cell takes 48 bytes
-	kind    uint64       // of the value, as its client counts types
-	version uint64
-}
-
-func cellLess(a, b *cell) bool { return a.key < b.key }
-
-func (x *cell) extent() block.Extent {
-	return block.Extent{Addr: x.at, Size: block.Footprint(x.size())}
+	key string
+	keytree.Entry
 }
 
 // keyLock is that a pledge is about a key, or about all from one on and before another.
@@ -55,26 +47,24 @@ func keyLockLess(a, b keyLock) bool {
 
 // tables are a company's keys and where their values lie.
 type tables struct {
-	cells   ordered.Tree[*cell]
+	cells   keyIndex
 	newest  uint64                // version of all that were ever set. The next has the index of its entry, or one more if that is taken
 	space   *block.Space          // what is free in the stretches
 	locks   ordered.Tree[keyLock] // of single keys
 	ranges  ordered.Tree[keyLock] // of several; there are few
-	dropped dropLog
+	dropped keytree.DropLog
 	read    []byte // memory of valueOf
 	merged  []byte // and of what an edit makes of it
 	usage   usage  // of the entry that is being applied
 
-	deadlines ordered.Tree[*cell] // the cells that have one, earliest first
-
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
-	// keyBytes is the sum of keyCost over the cells, and over every SetKey of a prepared transaction.
+	// keyBytes is the sum of keyCost over the keys, and over every SetKey of a prepared transaction.
 	keyBytes uint64
 }
 
 func newTables(cfg Config) tables {
-	t := tables{cells: ordered.New(cellLess), deadlines: ordered.New(deadlineLess), space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+	t := tables{cells: keyIndex{keytree.New()}, space: block.New(cfg.first(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.window(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.first(), Size: n &^ (message.Alignment - 1)}) // no stretch yet
 	}
@@ -139,13 +129,13 @@ func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x
 
 // placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
 // may be nil, selects the values that take the place of the present ones.
-func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool, overwrite func(*message.Item) bool) (places []message.Addr, failed *message.Item) {
+func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool, overwrite func(item int) bool) (places []message.Addr, failed *message.Item) {
 	for i := range items {
 		x := &items[i]
 		if !needsPlace(x) {
 			continue
 		}
-		if overwrite != nil && overwrite(x) {
+		if overwrite != nil && overwrite(i) {
 			places = append(places, inPlace)
 			continue
 		}
@@ -171,9 +161,9 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 		}
 	}
 	if one != nil {
-		old, found := c.tables.cells.Get(&cell{key: string(one.Key)})
-		if found && old.size() > 0 && block.Footprint(old.size()) == block.Footprint(uint64(len(one.Data))) {
-			return []message.Addr{old.at}, nil
+		old, found := c.tables.cells.Find(one.Key)
+		if found && old.Size() > 0 && block.Footprint(old.Size()) == block.Footprint(uint64(len(one.Data))) {
+			return []message.Addr{old.At}, nil
 		}
 	}
 	return c.place(e, items, exempt)
@@ -199,15 +189,15 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 	var is string
 	switch x.Kind {
 	case message.CheckKey:
-		old, found := c.tables.cells.Get(&cell{key: string(x.Key)})
-		if !found && x.Value == 0 || found && old.version == x.Value {
+		old, found := c.tables.cells.Find(x.Key)
+		if !found && x.Value == 0 || found && old.Version == x.Value {
 			return nil
 		}
 		if is = "is not there"; found {
 			is = "has another version"
 		}
 	case message.ExtendKey:
-		if c.tables.cells.Has(&cell{key: string(x.Key)}) {
+		if _, found := c.tables.cells.Find(x.Key); found {
 			return nil
 		}
 		is = "is not there"
@@ -215,12 +205,12 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		if x.Version == 0 {
 			return nil
 		}
-		if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found && old.version == x.Version && old.deadline() == x.Deadline {
+		if old, found := c.tables.cells.Find(x.Key); found && old.Version == x.Version && old.Deadline() == x.Deadline {
 			return nil
 		}
 		is = "has another version"
 	case message.CheckKeys:
-		if !c.uncovered(x) && c.digest(x) == [sha256.Size]byte(x.Data) {
+		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.cells.Tree, x), x.Data) {
 			return nil
 		}
 		is = "and those behind it are not what they were"
@@ -237,39 +227,11 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	for i := range items {
 		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= 6 {
-			if old, found := c.tables.cells.Get(&cell{key: string(x.Key)}); found {
-				x.Value = old.version
+			if old, found := c.tables.cells.Find(x.Key); found {
+				x.Value = old.Version
 			}
 		}
 	}
-}
-
-// digest sums up the keys of a CheckKeys.
-func (c *Company) digest(x *message.Item) [sha256.Size]byte {
-	h, n := sha256.New(), uint64(0)
-	c.keysFrom(string(x.Key), string(x.Last), func(k *cell) bool {
-		if n == x.Size {
-			return false
-		}
-		n++
-		h.Write(message.AppendRow(nil, []byte(k.key), k.version))
-		return true
-	})
-	return [sha256.Size]byte(h.Sum(nil))
-}
-
-// keysFrom lists the cells from a key on and before another.
-func (c *Company) keysFrom(from, before string, f func(*cell) bool) {
-	ordered.AscendRange(c.tables.cells, &cell{key: from}, &cell{key: before}, f)
-}
-
-// Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
-func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
-	c.keysFrom(from, before, func(k *cell) bool {
-		rows = append(rows, message.Row{Key: []byte(k.key), Version: k.version, Kind: k.kind, Size: k.size(), Deadline: k.deadline()})
-		return len(rows) < most
-	})
-	return rows
 }
 
 // KeyChange is what became of a key. Between two changes of a key its version stays as it is.
@@ -307,45 +269,46 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 
 // setKeyAs is setKey with the version that the key gets. Nothing else has it.
 func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version uint64) {
-	k := &cell{key: string(x.Key)}
-	old, found := c.tables.cells.Get(k)
+	var k, old keytree.Entry
+	var found bool
 	if x.Kind == message.DropKey {
-		c.tables.delete(k)
-		c.tables.dropped.note(x.Key, e.index)
+		old, found = c.tables.cells.Delete(x.Key)
+		c.tables.dropped.Note(x.Key, e.index)
 	} else {
 		c.tables.keyBytes += keyCost(x.Key)
 		if len(x.Data) > 0 {
 			if at == inPlace {
-				at = old.at
+				old, _ = c.tables.cells.Find(x.Key)
+				at = old.At
 			}
 			if err := c.pages.WriteAt(c.off(at), x.Data); err != nil {
 				c.broken("TABLE1: %v", err)
 			}
 		}
-		k.at, k.packed, k.kind, k.version = at, pack(uint64(len(x.Data)), x.Deadline), x.Value, version
-		c.tables.put(k)
+		k = keytree.Entry{At: at, Packed: keytree.Pack(uint64(len(x.Data)), x.Deadline), Kind: x.Value, Version: version}
+		old, found = c.tables.cells.Put(x.Key, k)
 	}
-	change := KeyChange{Key: k.key, Version: k.version, Deadline: k.deadline(), Kind: k.kind, Value: x.Data}
+	change := KeyChange{Key: string(x.Key), Version: k.Version, Deadline: k.Deadline(), Kind: k.Kind, Value: x.Data}
 	if x.Version != 0 {
 		change.Cause = message.CauseMoved
 	}
 	if found {
-		change.Before = old.version
+		change.Before = old.Version
 		c.tables.keyBytes -= keyCost(x.Key)
 		switch {
-		case old.at == k.at && k.size() < old.size():
-			c.pages.Zero(c.off(k.at)+k.size(), old.size()-k.size())
-			if k.extent() != old.extent() {
-				c.shrinkValue(old.extent(), k.extent())
+		case old.At == k.At && k.Size() < old.Size():
+			c.pages.Zero(c.off(k.At)+k.Size(), old.Size()-k.Size())
+			if k.Extent() != old.Extent() {
+				c.shrinkValue(old.Extent(), k.Extent())
 			}
-		case old.at != k.at && old.size() > 0:
-			c.unshelve(old.extent())
+		case old.At != k.At && old.Size() > 0:
+			c.unshelve(old.Extent())
 		}
 	}
 	if slots.IsRecord(x.Key) {
 		c.notePlacement(x.Key, x.Data)
 	}
-	if found || k.version != 0 {
+	if found || k.Version != 0 {
 		e.Keys = append(e.Keys, change)
 	}
 }
@@ -377,9 +340,11 @@ func (c *Company) unlockKey(p *pledge, x *message.Item) {
 	}
 }
 
+func (c *Company) anyKeyLocked() bool { return c.tables.locks.Len()+c.tables.ranges.Len() > 0 }
+
 // pledgedKeys refuses to rely on keys that another transaction will change, or to change what another one relies on.
 func (c *Company) pledgedKeys(m *message.Message, x *message.Item) (refused *Result) {
-	if c.tables.locks.Len()+c.tables.ranges.Len() == 0 {
+	if !c.anyKeyLocked() {
 		return nil
 	}
 	against := func(l keyLock) bool {
@@ -407,112 +372,63 @@ func waitsFor(p *pledge) *Result {
 	return &r
 }
 
-// get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
-// all keys: those that it had are older, and those that it will have are newer.
-func (c *Company) get(m *message.Message) *message.Message {
-	if owner := c.elsewhere(m.Data, m.Value); owner != 0 {
-		r := movedTo(slots.AppendRedirect(nil, 0, owner))
-		r.Index = c.index
-		return r.Answer(m)
-	}
-	x := Result{Index: c.index}
-	k, found := c.tables.cells.Get(&cell{key: string(m.Data)})
-	if !found {
-		x.Value, x.Index = c.absence(string(m.Data))
-	} else {
-		x.Address, x.Size, x.Value, x.Length = k.at, k.size(), k.kind, k.version
-		x.Token = k.deadline() // ReadAt turns it into the time left
-	}
-	a := x.Answer(m)
-	if found && k.size() > 0 {
-		a.Data = make([]byte, k.size())
-		c.pages.ReadAt(c.off(k.at), a.Data)
-	}
-	c.doubtKeys(a, string(m.Data), string(m.Data)+"\x00")
-	return a
-}
-
-// doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
-func (c *Company) doubtKeys(a *message.Message, from, before string) {
-	doubts := map[*pledge]bool{}
-	note := func(l keyLock) bool {
-		if l.changes && !doubts[l.by] {
-			doubts[l.by] = true
-			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
-		}
-		return true
-	}
-	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note)
-	c.rangeLocks(from, before, note)
-	if len(doubts) > 0 {
-		a.Status, a.Text = message.Retry, "the keys are locked by a prepared transaction; try again"
-	}
-}
-
 // Renew gives all keys new versions, behind one that is greater than any before. The heap was restored from a snapshot, or the company was
 // recovered, so a key may have an older value again. Versions still grow for watchers, and no reader takes the value for one that it has read.
 // For the same reason the pages of mappings are lost.
 func (c *Company) Renew(behind uint64) {
 	c.orphanMaps(behind)
-	old := c.tables.cells
-	if c.tables.newest == 0 { // no key was ever set: newest stays 0, so that the snapshot keeps the format without tables
+	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
+		c.tables.newest = c.tables.cells.Renumber(max(c.tables.newest, behind))
+	}
+}
+
+func (s *Snapshot) writeKeys(w *writer) {
+	if w.num(s.newest, uint64(s.keys.Len())); w.keys != nil {
+		w.keys()
 		return
 	}
-	c.tables.cells, c.tables.newest = ordered.New(cellLess), max(c.tables.newest, behind)
-	c.tables.deadlines = ordered.New(deadlineLess)
-	ordered.Ascend(old, func(k *cell) bool {
-		next := *k
-		c.tables.newest++
-		next.version = c.tables.newest
-		c.tables.put(&next)
-		return true
-	})
+	for key, k := range s.keys.All {
+		w.scratch = keytree.AppendRow(w.scratch[:0], key, k)
+		w.bytes(w.scratch)
+		if w.mark(); w.err != nil {
+			return
+		}
+	}
 }
 
-func (s *Snapshot) writeCells(w *writer) {
-	w.num(s.newest, uint64(s.cells.Len()))
-	ordered.Ascend(s.cells, func(k *cell) bool {
-		w.num(uint64(len(k.key)))
-		w.bytes([]byte(k.key))
-		w.num(uint64(k.at), k.packed, k.kind, k.version)
-		w.mark()
-		return w.err == nil
-	})
-}
-
-func (c *Company) loadCells(r *reader) {
+func (c *Company) loadKeys(r *reader) {
 	ordered.Ascend(c.records, func(x record) bool {
 		if x.state == message.Tabled {
-			if err := c.tables.space.Give(c.extentOf(x)); err != nil {
-				r.fail("%v", err)
-			}
+			r.check(c.tables.space.Give(c.extentOf(x)))
 		}
 		return r.err == nil
 	})
 	c.tables.newest = r.num(math.MaxUint64, "version of the newest key")
+	var key, last []byte
+	var values []block.Extent
 	for n := r.num(math.MaxUint32, "number of keys"); n > 0 && r.err == nil; n-- {
-		key := make([]byte, r.num(message.MaxKey, "length of a key"))
+		length := r.num(message.MaxKey, "length of a key")
+		key, last = slices.Grow(last[:0], int(length))[:length], key
 		r.bytes(key)
-		k := &cell{string(key), message.Addr(r.num(math.MaxUint64, "address of a value")), r.num(math.MaxUint64, "length and deadline of a value"), r.num(math.MaxUint64, "type of a value"), r.num(math.MaxUint64, "version of a key")}
-		if r.err == nil && k.size() > message.MaxData {
-			r.fail("a value of %d bytes exceeds the limit of %d", k.size(), message.MaxData)
-		}
-		if last, ok := c.tables.cells.Max(); r.err == nil && (ok && !cellLess(last, k) || (k.size() > 0) != (k.at > 0)) {
+		k := keytree.Entry{At: message.Addr(r.num(math.MaxUint64, "address of a value")), Packed: r.num(math.MaxUint64, "length and deadline of a value"),
+			Kind: r.num(math.MaxUint64, "type of a value"), Version: r.num(math.MaxUint64, "version of a key")}
+		switch {
+		case k.Size() > message.MaxData:
+			r.fail("a value of %d bytes exceeds the limit of %d", k.Size(), message.MaxData)
+		case c.tables.cells.Len() > 0 && bytes.Compare(last, key) >= 0 || (k.Size() > 0) != (k.At > 0):
 			r.fail("keys are out of order, or a value has no address")
+		case k.Size() > 0:
+			values = append(values, k.Extent())
 		}
-		if r.err == nil && k.size() > 0 {
-			if err := c.tables.space.TakeAt(k.extent()); err != nil {
-				r.fail("%v", err)
-			}
-		}
-		c.tables.put(k)
+		c.tables.cells.Put(key, k)
 		c.tables.keyBytes += keyCost(key)
 	}
+	r.check(c.tables.space.TakeAll(values))
 }
 
 // verifyTables checks TABLE1 to TABLE3.
 func (c *Company) verifyTables() (err error) {
-	if err := c.verifyDeadlines(); err != nil {
+	if err := c.tables.cells.Check(); err != nil {
 		return err
 	}
 	var stretches, values uint64
@@ -525,15 +441,15 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
-	ordered.Ascend(c.tables.cells, func(k *cell) bool {
-		if k.size() > 0 {
-			values += block.Footprint(k.size())
-			if r, ok := c.holder(k.at); !ok || r.state != message.Tabled {
-				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.size(), k.at)
+	c.tables.cells.All(func(_ []byte, k keytree.Entry) bool {
+		if k.Size() > 0 {
+			values += block.Footprint(k.Size())
+			if r, ok := c.holder(k.At); !ok || r.state != message.Tabled {
+				err = defect("TABLE1: the value of %d bytes at %s is outside every table extent", k.Size(), k.At)
 			}
 		}
-		if k.version > c.tables.newest {
-			err = defect("TABLE3: a key has version %d, but the newest version is %d", k.version, c.tables.newest)
+		if k.Version > c.tables.newest {
+			err = defect("TABLE3: a key has version %d, but the newest version is %d", k.Version, c.tables.newest)
 		}
 		return err == nil
 	})
@@ -557,7 +473,7 @@ func (c *Company) verifyTables() (err error) {
 		p := make([]byte, min(x.Size, stretchSize))
 		for at := x.Addr; at < x.End() && err == nil; at += message.Addr(len(p)) {
 			p = p[:min(uint64(len(p)), uint64(x.End()-at))]
-			if c.pages.ReadAt(c.off(at), p); strings.Trim(string(p), "\x00") != "" {
+			if c.pages.ReadAt(c.off(at), p); bytes.Count(p, []byte{0}) != len(p) {
 				err = defect("TABLE2: the free bytes at %s are not zero", at)
 			}
 		}

@@ -27,7 +27,7 @@ func (c *Company) Memory() Memory {
 	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Left()}
 	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + tieBytes*uint64(c.ties.Len()) +
 		clientBytes*uint64(len(c.clients.byID)) + answerBytes*uint64(c.clients.answers) + endBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
-	m.Tables += c.tables.keyBytes + freeBytes*uint64(c.tables.space.Len())
+	m.Tables += c.tables.cells.Bytes() + freeBytes*uint64(c.tables.space.Len())
 	ordered.Ascend(c.runs, func(x *run) bool {
 		m.Tables += 4 * uint64(len(x.blocks))
 		return true

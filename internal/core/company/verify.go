@@ -261,6 +261,7 @@ func (c *Company) String() string {
 		fmt.Fprintf(&b, "receipts %s", c.ledger.checkpoint(c.cfg.ID).Text())
 	}
 	var sum uint32
+	castagnoli := crc32.MakeTable(crc32.Castagnoli)
 	for off, p := range c.pages.All() {
 		sum = crc32.Update(sum, castagnoli, fmt.Appendf(nil, "%d", off))
 		sum = crc32.Update(sum, castagnoli, p)

@@ -8,7 +8,7 @@
 //	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes)
 //	                                   └─▶ its memory (Trees of Bytes)
 //
-// This package follows names and does not read texts, so a store of pieces needs to know nothing else of them.
+// Keep and the other functions that follow names do not read texts, so a store of pieces needs to know nothing else of them.
 //
 //	IMAGE1  A piece's name is the SHA-256 of its kind and its body. Of a tree it is the root of a binary tree over the
 //	    names in it, so that five sums a level prove what a page held.

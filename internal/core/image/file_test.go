@@ -36,7 +36,7 @@ func bundle(t tester, s *Shelf, pages ...map[uint64][]byte) Name {
 	}
 	l.Names = append(l.Names, n)
 	l.Text = []byte("a record")
-	root, err := put(s, l.Piece())
+	root, err := Put(s, l.Piece())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestFileCauses(t *testing.T) {
 // is whole.
 func FuzzFile(f *testing.F) {
 	s := NewShelf()
-	root, err := put(s, ListPiece{Text: []byte("a record"), Names: []Name{*write(f, s, map[uint64][]byte{1: {1}, 40: {2}})}}.Piece())
+	root, err := Put(s, ListPiece{Text: []byte("a record"), Names: []Name{*write(f, s, map[uint64][]byte{1: {1}, 40: {2}})}}.Piece())
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -85,44 +85,6 @@ func TestMemory(t *testing.T) {
 	})
 }
 
-// A part that is there is put in its place by name.
-func TestMemoryTakesParts(t *testing.T) {
-	s := NewShelf()
-	pages := map[uint64][]byte{}
-	for i := range uint64(100) {
-		pages[i] = []byte{byte(i), 1}
-	}
-	root := write(t, s, pages)
-	top, err := s.Get([]Name{*root})
-	if err != nil {
-		t.Fatal(err)
-	}
-	parts, err := top[0].Names()
-	if err != nil || len(parts) != 4 {
-		t.Fatalf("%d parts, %v", len(parts), err)
-	}
-	m := NewMemory(s)
-	for i := range uint64(64) {
-		if err := m.Page(i, pages[i]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if ok, err := m.Part(64, parts[2]); !ok || err != nil {
-		t.Fatal(ok, err)
-	}
-	if ok, err := m.Part(96, Name{1}); ok || err != nil {
-		t.Fatal("a part that is not there was taken", err)
-	}
-	for i := uint64(96); i < 100; i++ {
-		if err := m.Page(i, pages[i]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if again, _, err := m.End(); err != nil || again != *root {
-		t.Errorf("%s, %v; want %s", again, err, root)
-	}
-}
-
 func stream(t tester, s Sink, elements [][]byte) Name {
 	t.Helper()
 	w := NewStream(s)
@@ -221,44 +183,6 @@ func FuzzPiece(f *testing.F) {
 		}
 		if !bytes.Equal(again.Body, body) {
 			t.Fatalf("IMAGE2: a piece with %d names has two encodings", len(names))
-		}
-	})
-}
-
-// Whatever parts are taken from before, the same memory has the same name.
-func TestMemoryIsTheSameWithParts(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s, parts := NewShelf(), map[uint64]Name{}
-		pages := rapid.SliceOfNDistinct(rapid.OneOf(rapid.Uint64Range(0, 40), rapid.Uint64Range(0, 3000)), 1, 40, rapid.ID[uint64]).Draw(t, "pages")
-		slices.Sort(pages)
-		draw := func(old func(uint64) bool) Name {
-			m := NewMemory(s)
-			m.Made = func(first uint64, name Name) { parts[first] = name }
-			next := uint64(0)
-			for _, i := range pages {
-				if i < next {
-					continue
-				}
-				first := i &^ 31
-				if name, ok := parts[first]; ok && old(first) {
-					if taken, err := m.Part(first, name); !taken || err != nil {
-						t.Fatal(taken, err)
-					}
-					next = first + 32
-				} else if err := m.Page(i, []byte{byte(i), 1}); err != nil {
-					t.Fatal(err)
-				}
-			}
-			root, _, err := m.End()
-			if err != nil {
-				t.Fatal(err)
-			}
-			return root
-		}
-		root := draw(func(uint64) bool { return false })
-		taken := rapid.Uint64().Draw(t, "parts to take")
-		if again := draw(func(first uint64) bool { return taken>>(first/32%64)&1 == 1 }); again != root {
-			t.Fatalf("%s with parts, %s without", again, root)
 		}
 	})
 }

@@ -9,8 +9,8 @@ type Sink interface {
 	Have(Name) (bool, error)
 }
 
-// put names a piece and keeps it.
-func put(sink Sink, p Piece) (Name, error) {
+// Put names a piece and keeps it.
+func Put(sink Sink, p Piece) (Name, error) {
 	n := p.Name()
 	return n, sink.Put(n, p)
 }

@@ -8,8 +8,7 @@ import (
 
 // Memory writes the pages of a window as a tree. They come in order.
 type Memory struct {
-	// Made, if it is set, hears of each lowest tree: its first page, and its name.
-	Made func(first uint64, name Name)
+	made func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
 	sink  Sink
 	open  [MaxHeight]tree
@@ -46,14 +45,13 @@ func (m *Memory) Page(i uint64, p []byte) error {
 	return nil
 }
 
-// Part adds the tree over the 32 pages from i on as it was before, if the sink still has it. Otherwise the pages have to
-// come one by one.
-func (m *Memory) Part(i uint64, name Name) (bool, error) {
+// reuse adds a tree that was written before, if the sink still has it. first is its first page.
+func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	is, err := m.sink.Have(name)
 	if !is || err != nil {
 		return false, err
 	}
-	return true, m.place(1, i/width, name)
+	return true, m.place(height+1, first/reach(height+1), name)
 }
 
 // place puts a name at place i of the trees of a height, counted through the whole window.
@@ -103,8 +101,8 @@ func (m *Memory) write(h int) (Name, error) {
 	t := m.open[h]
 	name := t.name()
 	m.open[h] = tree{height: h}
-	if h == 0 && m.Made != nil {
-		m.Made(m.last&^(width-1), name)
+	if m.made != nil {
+		m.made(h, m.last&^(reach(h+1)-1), name)
 	}
 	if is, err := m.sink.Have(name); is || err != nil {
 		return name, err

@@ -62,7 +62,7 @@ func (s *Stream) cut(n int) {
 // put keeps a piece and puts its name at the end of the list of a level.
 func (s *Stream) put(level int, p Piece) {
 	var name Name
-	if name, s.err = put(s.sink, p); s.err != nil {
+	if name, s.err = Put(s.sink, p); s.err != nil {
 		return
 	}
 	if level == len(s.lists) {
@@ -95,7 +95,7 @@ func (s *Stream) End() (Name, error) {
 	if s.err != nil {
 		return Name{}, s.err
 	}
-	return put(s.sink, ListPiece{}.Piece())
+	return Put(s.sink, ListPiece{}.Piece())
 }
 
 // Read hands the bytes of a stream to f, in order.

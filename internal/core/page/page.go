@@ -11,6 +11,7 @@ import (
 const (
 	size       = message.PageSize
 	chunkPages = 512
+	groupPages = 32 // pages that share a record of their last change
 
 	// Max is how many bytes a store addresses.
 	Max = message.WindowSize
@@ -26,6 +27,8 @@ type chunk struct {
 	count int                     // pages that exist
 	own   [chunkPages / 64]uint64 // a bit for each page made since gen began, which no snapshot knows
 	pages [chunkPages]*data
+	// changed has the generation in which each group of pages last changed, or in which the chunk was created.
+	changed [chunkPages / groupPages]uint64
 }
 
 func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
@@ -82,13 +85,6 @@ func (s *Snapshot) lender() *book {
 	return s.loan.book
 }
 
-// Ahead says that n pages from page i on are about to be read. All and ReadAt say it by themselves, Stretches does not: what is
-// the same as before need not be read.
-func (s *Snapshot) Ahead(i, n uint64) { s.lender().ahead(s.top, i, n) }
-
-// Stretch is how many pages are looked at together for whether they have changed.
-const Stretch = chunkPages
-
 // Moment tells snapshots of one store apart, and says what has changed between two of them.
 type Moment struct {
 	of  *byte  // self of the store
@@ -98,34 +94,38 @@ type Moment struct {
 // Moment is when the snapshot was taken.
 func (s *Snapshot) Moment() Moment { return s.at }
 
-// Same says whether the Stretch pages from i on, a multiple of that, are as they were at another moment of the same store,
-// at which some of them were there.
-func (s *Snapshot) Same(i uint64, then Moment) bool {
-	k := i / chunkPages
-	return s.at.of == then.of && k < uint64(len(s.top)) && s.top[k] != nil && s.top[k].gen < then.gen
-}
-
-// Stretches lists the stretches that have pages, in order: the number of the first page of each, and its pages by their
-// numbers.
-func (s *Snapshot) Stretches() iter.Seq2[uint64, iter.Seq2[uint64, []byte]] {
-	return func(yield func(uint64, iter.Seq2[uint64, []byte]) bool) {
-		for k, c := range s.top {
-			if c == nil {
-				continue
-			}
-			first := uint64(k) * chunkPages
-			pages := func(yield func(uint64, []byte) bool) {
-				for i, p := range c.pages {
-					if p != nil && !yield(first+uint64(i), p[:]) {
-						return
-					}
+// Since counts the pages that exist among n pages from page i on. Both numbers must be multiples of 32. If same is true and the count
+// is what it was at an earlier moment, the range has not changed since.
+func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
+	same = s.at.of == then.of && then.gen <= s.at.gen
+	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
+		c, in := s.top[i/chunkPages], i%chunkPages
+		step := min(end-i, chunkPages-in)
+		switch i += step; {
+		case c == nil:
+		case step == chunkPages:
+			count, same = count+uint64(c.count), same && c.gen < then.gen
+		default:
+			for k, p := range c.pages[in : in+step] {
+				if same = same && c.changed[(in+uint64(k))/groupPages] < then.gen; p != nil {
+					count++
 				}
 			}
-			if !yield(first, pages) {
-				break
+		}
+	}
+	return count, same
+}
+
+// Pages lists the existing pages among n pages from page i on, by number. The bytes must not be changed.
+func (s *Snapshot) Pages(i, n uint64) iter.Seq2[uint64, []byte] {
+	return func(yield func(uint64, []byte) bool) {
+		defer runtime.KeepAlive(s)
+		s.lender().ahead(s.top, i, n)
+		for k := i; k < i+n; k++ {
+			if p := find(s.top, k); p != nil && !yield(k, p[:]) {
+				return
 			}
 		}
-		runtime.KeepAlive(s)
 	}
 }
 
@@ -256,7 +256,7 @@ func isZero(p []byte) bool {
 	return len(p) == 0 || p[0] == 0 && bytes.Equal(p, zeros[:len(p)])
 }
 
-// chunk returns the chunk of page i in the store's own generation.
+// chunk returns the chunk of page i in the store's own generation, so that the page can be changed.
 func (s *Store) chunk(i uint64) *chunk {
 	k := i / chunkPages
 	if s.shared || uint64(len(s.top)) <= k {
@@ -266,10 +266,13 @@ func (s *Store) chunk(i uint64) *chunk {
 	switch {
 	case c == nil:
 		c = &chunk{gen: s.gen}
+		for g := range c.changed {
+			c.changed[g] = s.gen
+		}
 	case c.gen != s.gen:
-		c = &chunk{gen: s.gen, count: c.count, pages: c.pages} // owns no page
+		c = &chunk{gen: s.gen, count: c.count, pages: c.pages, changed: c.changed} // owns no page
 	}
-	s.top[k] = c
+	s.top[k], c.changed[i%chunkPages/groupPages] = c, s.gen
 	return c
 }
 

@@ -8,13 +8,12 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/keytree"
 	"dmalloc/message"
 )
 
-const (
-	readBatch = 1 << 20 // bytes of adjacent values that Diff reads at once
-	keyBatch  = 1024    // keys that it lists at once
-)
+// readBatch is how many bytes of adjacent values Diff reads at once.
+const readBatch = 1 << 20
 
 // cell is a key and the location of its value.
 type cell struct {
@@ -44,27 +43,14 @@ func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Se
 		if t == nil || !slices.Contains(h.Record.Companies, id) {
 			return
 		}
-		p, errPart := h.part(id)
 		from, before, err := keyRange(t, space)
-		if err = cmp.Or(errPart, err); err != nil {
-			yield(cell{}, err)
-			return
+		if err == nil {
+			err = h.eachKey(id, []byte(from), []byte(before), func(key []byte, e keytree.Entry) bool {
+				return yield(cell{string(key[len(from):]), e.At, e.Size(), e.Kind}, nil)
+			})
 		}
-		prefix, get := len(from), message.New(message.GET)
-		get.Company = id
-		for {
-			rows := p.state.Keys(from, before, keyBatch)
-			for _, row := range rows {
-				get.Data = row.Key
-				a := p.state.Read(get) // for the address: the state is loaded without its memory
-				if !yield(cell{string(row.Key[prefix:]), a.Address, row.Size, row.Kind}, a.Err()) || a.Err() != nil {
-					return
-				}
-			}
-			if len(rows) < keyBatch {
-				return
-			}
-			from = string(rows[len(rows)-1].Key) + "\x00"
+		if err != nil {
+			yield(cell{}, err)
 		}
 	}
 }

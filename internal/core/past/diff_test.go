@@ -75,7 +75,7 @@ func (o *oneTable) snap() *Heap {
 	}
 	h, err := Open(o, p.Name())
 	if err == nil {
-		_, err = h.part(1)
+		_, err = h.state(1)
 	}
 	if err != nil {
 		o.t.Fatal(err)

@@ -25,7 +25,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 	gone := map[message.CompanyID][][2]uint64{} // pages, from and to
 	all := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {
-		p, err := h.part(id)
+		_, err := h.state(id)
 		if c := message.CodeOf(err); c == message.Missing || c == message.Corrupt {
 			l.Companies, gone[id] = append(l.Companies, id), all
 			continue
@@ -33,6 +33,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 		if err != nil {
 			return l, err
 		}
+		p := h.parts[id]
 		if p.Memory == nil {
 			continue
 		}

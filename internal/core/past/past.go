@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/keytree"
 	"dmalloc/message"
 )
 
@@ -19,10 +20,11 @@ type Heap struct {
 	parts  map[message.CompanyID]*part // that have been looked into
 }
 
-// part is a company. Its state is there without its memory, which is read page by page.
+// part is a company. Its memory is read page by page.
 type part struct {
 	company.Image
-	state *company.Company
+	state *company.Company // without its memory; nil until it is needed
+	keys  *keytree.Stored  // nil until it is needed
 }
 
 // Open begins to read a snapshot.
@@ -49,7 +51,7 @@ func (h *Heap) Images() iter.Seq2[message.CompanyID, image.Name] {
 	}
 }
 
-// part reads a company's state.
+// part reads a company's root chunk.
 func (h *Heap) part(id message.CompanyID) (*part, error) {
 	if p := h.parts[id]; p != nil {
 		return p, nil
@@ -66,15 +68,23 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 	if p.Image, err = company.ParseImage(got[0]); err != nil {
 		return nil, err
 	}
-	var b bytes.Buffer
-	if err := p.WriteTo(&b, h.src, false); err != nil {
-		return nil, err
-	}
-	if p.state, err = company.Load(&b, company.Config{ID: id}); err != nil {
-		return nil, err
-	}
 	h.parts[id] = p
 	return p, nil
+}
+
+// state reads all of a company except its memory.
+func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return nil, err
+	}
+	if p.state == nil {
+		var b bytes.Buffer
+		if err = p.WriteTo(&b, h.src, false); err == nil {
+			p.state, err = company.Load(&b, company.Config{ID: id})
+		}
+	}
+	return p.state, err
 }
 
 // Find describes the allocation that holds an address.
@@ -83,13 +93,13 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	if !ok {
 		return message.Allocation{}, message.Errorf(message.NotAllocated, "%s is not a heap address", a)
 	}
-	p, err := h.part(id)
+	state, err := h.state(id)
 	if err != nil {
 		return message.Allocation{}, err
 	}
 	m := message.New(message.DUMP)
 	m.Company, m.Address = id, a
-	x := p.state.Read(m)
+	x := state.Read(m)
 	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
 }
 
@@ -160,13 +170,13 @@ func (h *Heap) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
 // tableOf lists the allocations whose home is one company.
 func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[message.Allocation, error] {
 	return func(yield func(message.Allocation, error) bool) {
-		p, err := h.part(id)
+		state, err := h.state(id)
 		if err != nil {
 			yield(message.Allocation{}, err)
 			return
 		}
 		for at := max(from, id.Base()); ; {
-			all := p.state.Extents(at, 1024)
+			all := state.Extents(at, 1024)
 			for _, x := range all {
 				if x.Blocks != nil && !yield(message.Allocation{Address: x.Address, Size: x.Size, State: x.State, Blocks: x.Blocks, Acks: x.Acks}, nil) {
 					return
@@ -182,20 +192,20 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 
 // Need is how much room a company of the snapshot takes where it is restored.
 func (h *Heap) Need(id message.CompanyID) (uint64, error) {
-	p, err := h.part(id)
+	state, err := h.state(id)
 	if err != nil {
 		return 0, err
 	}
-	return p.state.Status().Held, nil
+	return state.Status().Held, nil
 }
 
 // Verify reads every piece: what has its name is what was kept, so it looks for those that are missing, and for what they say.
 func (h *Heap) Verify() (bytes uint64, err error) {
 	for _, id := range h.Record.Companies {
-		p, err := h.part(id)
-		if err != nil {
+		if _, err := h.state(id); err != nil {
 			return bytes, err
 		}
+		p := h.parts[id]
 		if p.Memory == nil {
 			continue
 		}

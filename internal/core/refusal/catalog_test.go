@@ -26,7 +26,7 @@ type source struct {
 var sources = []source{
 	{"../company", "refuse wrong full", "nothingAt judgeKey", "Retry Leased Fenced Busy"},
 	{"../directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
-	{"../../../message", "", "ParseItems wrong", ""},
+	{"../../../message", "", "ParseItemsInto wrong", ""},
 	{"../chain", "", "parsePublic wrongKey", ""},
 	{"../document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
 	{"../grant", "", "Step join", "Fenced Busy"},

@@ -1,22 +1,19 @@
-package company
+package sums
 
 import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"io"
+	"iter"
 
 	"dmalloc/message"
 )
 
-// PartPages is how many pages share a sum of the second level.
-const PartPages = 512
+// partPages is how many pages share a sum of the second level.
+const partPages = 512
 
-// Tree is the Merkle sums of a snapshot. Equal states have equal trees, and a page that differs makes its part
-// and the root differ.
-//
-//	root ── state             allocations, transactions, clients, term, clock, index
-//	     └─ part k            of the pages 512k … 512k+511
-//	          └─ page         of its number and bytes; a page of zeros has none
+// Tree holds the checksums of one state.
 type Tree struct {
 	index uint64
 	root  [sha256.Size]byte
@@ -35,23 +32,21 @@ type leaf struct {
 	sum    [sha256.Size]byte
 }
 
-// Tree sums the snapshot up. It reads every byte and may run beside the company's Apply.
-func (s *Snapshot) Tree() *Tree {
-	t := &Tree{index: s.index}
+// New computes the tree of the state after a log entry. writeState writes everything but the pages, which are listed by offset.
+func New(index uint64, writeState func(io.Writer), pages iter.Seq2[uint64, []byte]) *Tree {
+	t := &Tree{index: index}
 	h := sha256.New()
-	w := newWriter(h)
-	s.writeState(w)
-	_, _ = w.end() // a hash takes everything
+	writeState(h)
 	h.Sum(t.state[:0])
 	var number [8]byte
-	for off, p := range s.pages.All() {
+	for off, p := range pages {
 		l := leaf{number: off / message.PageSize}
 		binary.LittleEndian.PutUint64(number[:], l.number)
 		h.Reset()
 		h.Write(number[:])
 		h.Write(p)
 		h.Sum(l.sum[:0])
-		if k := l.number / PartPages; len(t.parts) == 0 || t.parts[len(t.parts)-1].number != k {
+		if k := l.number / partPages; len(t.parts) == 0 || t.parts[len(t.parts)-1].number != k {
 			t.parts = append(t.parts, part{number: k})
 		}
 		last := &t.parts[len(t.parts)-1]

@@ -1,0 +1,155 @@
+package company
+
+import (
+	"encoding/binary"
+	"io"
+	"math/bits"
+
+	"dmalloc/internal/core/frame"
+	"dmalloc/internal/core/image"
+	"dmalloc/message"
+)
+
+func corrupt(format string, args ...any) error {
+	return message.Errorf(message.Corrupt, "invalid Raft snapshot of a company: "+format, args...)
+}
+
+// writer encodes a snapshot into frames, or into an image's stream. The first error stays.
+type writer struct {
+	out     io.Writer
+	stream  *image.Stream // out, if it is one
+	scratch []byte
+	err     error
+	// keys, if it is set, is called in place of writing the rows of the keys.
+	keys func()
+}
+
+// writeFrames writes what write encodes, in frames.
+func writeFrames(out io.Writer, write func(*writer)) (int64, error) {
+	frames := frame.NewWriter(out)
+	w := &writer{out: frames}
+	if write(w); w.err != nil {
+		return 0, w.err
+	}
+	return frames.End()
+}
+
+// mark says that an element of the state ends here.
+func (w *writer) mark() {
+	if w.stream != nil {
+		w.stream.Mark()
+	}
+}
+
+func (w *writer) bytes(p []byte) {
+	if w.err == nil {
+		_, w.err = w.out.Write(p)
+	}
+}
+
+func (w *writer) num(values ...uint64) {
+	w.scratch = w.scratch[:0]
+	for _, v := range values {
+		w.scratch = binary.AppendUvarint(w.scratch, v)
+	}
+	w.bytes(w.scratch)
+}
+
+func (w *writer) text(s string) {
+	w.num(uint64(len(s)))
+	w.bytes([]byte(s))
+}
+
+func (w *writer) txn(t message.Txn) {
+	w.bytes(t.Client[:])
+	w.num(t.Seq)
+}
+
+// reader decodes from frames. The first error stays, and everything after it reads as zero.
+type reader struct {
+	in  *frame.Reader
+	err error
+}
+
+func (r *reader) fail(format string, args ...any) {
+	if r.err == nil {
+		r.err = corrupt(format, args...)
+	}
+}
+
+// bytes fills p.
+func (r *reader) bytes(p []byte) {
+	if r.err == nil {
+		r.check(r.in.Fill(p))
+	}
+	if r.err != nil {
+		clear(p)
+	}
+}
+
+func (r *reader) byte() (b byte) {
+	if r.err == nil {
+		var err error
+		b, err = r.in.ReadByte()
+		r.check(err)
+	}
+	return b
+}
+
+func (r *reader) check(err error) {
+	if err != nil {
+		r.fail("%v", err)
+	}
+}
+
+// num reads a varint of minimal length that is at most most.
+func (r *reader) num(most uint64, name string) uint64 {
+	var v uint64
+	for i := 0; ; i++ {
+		b := r.byte()
+		if r.err != nil {
+			return 0
+		}
+		if i == binary.MaxVarintLen64-1 && b > 1 {
+			r.fail("%s does not fit in 64 bits", name)
+			return 0
+		}
+		v |= uint64(b&0x7f) << (7 * i)
+		if b < 0x80 {
+			if i > 0 && i+1 != (bits.Len64(v)+6)/7 {
+				r.fail("%s is not minimally encoded", name)
+			}
+			break
+		}
+	}
+	if v > most {
+		r.fail("%s is %d, but the limit is %d", name, v, most)
+	}
+	if r.err != nil {
+		return 0
+	}
+	return v
+}
+
+func (r *reader) text(most uint64, name string) string {
+	p := make([]byte, r.num(most, name))
+	r.bytes(p)
+	return string(p)
+}
+
+func (r *reader) txn() (t message.Txn) {
+	r.bytes(t.Client[:])
+	t.Seq = r.num(1<<64-1, "transaction number")
+	if t.IsZero() {
+		r.fail("empty transaction ID")
+	}
+	return t
+}
+
+// end reads the last frame.
+func (r *reader) end() error {
+	if r.err == nil {
+		r.check(r.in.End())
+	}
+	return r.err
+}

@@ -1,0 +1,93 @@
+package company
+
+import (
+	"bytes"
+	"cmp"
+
+	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/slots"
+	"dmalloc/message"
+)
+
+// This file has the reads of keys.
+
+// get is GET: the value of a key, its type, and its version. Where there is none that is 0, and in the type's place is the newest version of
+// all keys: those that it had are older, and those that it will have are newer.
+func (c *Company) get(m *message.Message) *message.Message {
+	if owner := c.elsewhere(m.Data, m.Value); owner != 0 {
+		r := movedTo(slots.AppendRedirect(nil, 0, owner))
+		r.Index = c.index
+		return r.Answer(m)
+	}
+	x := Result{Index: c.index}
+	k, found := c.tables.cells.Find(m.Data)
+	if !found {
+		x.Value, x.Index = c.absence(m.Data)
+	} else {
+		x.Address, x.Size, x.Value, x.Length = k.At, k.Size(), k.Kind, k.Version
+		x.Token = k.Deadline() // ReadAt turns it into the time left
+	}
+	a := x.Answer(m)
+	if found && k.Size() > 0 {
+		a.Data = c.copyValue(k)
+	}
+	if c.anyKeyLocked() {
+		c.doubtKeys(a, string(m.Data), string(m.Data)+"\x00")
+	}
+	return a
+}
+
+// scan is SCAN.
+func (c *Company) scan(m *message.Message) *message.Message {
+	items, _ := message.ParseItems(m.Data) // exactly one: see changeable
+	if a := c.redirectRead(m, items); a != nil {
+		return a
+	}
+	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
+	read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
+	stop := keytree.Scan(keytree.Source{Range: c.tables.cells.Range, Read: read}, m, x, a)
+	c.doubtKeys(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
+	return a
+}
+
+// doubtKeys makes an answer one that is true only as long as transactions have not committed that will change the keys in it.
+func (c *Company) doubtKeys(a *message.Message, from, before string) {
+	doubts := map[*pledge]bool{}
+	note := func(l keyLock) bool {
+		if l.changes && !doubts[l.by] {
+			doubts[l.by] = true
+			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.by.txn, Home: l.by.home})
+		}
+		return true
+	}
+	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note)
+	c.rangeLocks(from, before, note)
+	if len(doubts) > 0 {
+		a.Status, a.Text = message.Retry, "the keys are locked by a prepared transaction; try again"
+	}
+}
+
+// Keys lists up to most keys, from one on and before another. Transactions that are not decided do not show.
+func (c *Company) Keys(from, before string, most int) (rows []message.Row) {
+	c.tables.cells.Range([]byte(from), []byte(before), func(key []byte, k keytree.Entry) bool {
+		rows = append(rows, k.Row(bytes.Clone(key)))
+		return len(rows) < most
+	})
+	return rows
+}
+
+// KeyTree returns the company's keys, which the caller must not change.
+func (c *Company) KeyTree() *keytree.Tree { return c.tables.cells.Tree }
+
+// KeyView is a range of a company's keys at one instant. It may be read while the company applies entries.
+type KeyView = keytree.View
+
+// ViewKeys captures the range of a CheckKeys item in constant time. It refuses while a prepared transaction is about to change a key
+// in the range. Like Snapshot, it needs exclusive access to the company.
+func (c *Company) ViewKeys(x *message.Item) (*KeyView, *Result) {
+	if refused := c.pledgedKeys(new(message.Message), x); refused != nil {
+		return nil, refused
+	}
+	return keytree.NewView(c.tables.cells.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base), nil
+}

@@ -1,0 +1,51 @@
+package keytree
+
+import (
+	"bytes"
+
+	"dmalloc/message"
+)
+
+// Check verifies KEYTREE1, KEYTREE3 and the counters, in linear time.
+func (t *Tree) Check() error {
+	c := checker{depth: -1}
+	c.check(t.root, 0, t.generation)
+	if c.broken == "" && (c.len != t.len || c.bytes != t.bytes) {
+		c.broken = "the counters of keys and bytes are wrong"
+	}
+	if c.broken != "" {
+		return message.Errorf(message.Internal, "keytree: %s", c.broken)
+	}
+	return nil
+}
+
+type checker struct {
+	last, key         []byte // the previous key or separator, and scratch space
+	afterEntry        bool   // last is the key of an entry, so the next one must be greater
+	depth, len, bytes int
+	broken            string
+}
+
+func (c *checker) check(n *node, depth int, generation uint64) {
+	c.len, c.bytes = c.len+len(n.entries), c.bytes+n.bytes()
+	if n.isLeaf() && c.depth < 0 {
+		c.depth = depth
+	}
+	switch {
+	case n.keys.len() != len(n.entries)+len(n.children) || n.keys.len() >= maxKeys || n.isLeaf() && depth != c.depth:
+		c.broken = "KEYTREE1: a node has the wrong size or depth"
+	case n.generation > generation:
+		c.broken = "KEYTREE2: a node is newer than its parent"
+	case n.deadline != n.earliest():
+		c.broken = "KEYTREE3: a node's deadline is not the earliest below it"
+	}
+	for i := 0; i < n.keys.len() && c.broken == ""; i++ {
+		c.key = n.keys.appendKey(c.key[:0], i)
+		if order := bytes.Compare(c.last, c.key); order > 0 || order == 0 && c.afterEntry {
+			c.broken = "KEYTREE1: keys are out of order"
+		}
+		if c.last, c.key, c.afterEntry = c.key, c.last, n.isLeaf(); !n.isLeaf() {
+			c.check(n.children[i], depth+1, n.generation)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package keytree
+
+import "container/heap"
+
+// earlier returns the earlier of two deadlines, where 0 means never.
+func earlier(a, b uint64) uint64 { return min(a-1, b-1) + 1 }
+
+// deadlineAt returns the deadline of an entry or a child.
+func (n *node) deadlineAt(i int) uint64 {
+	if n.isLeaf() {
+		return n.entries[i].Deadline()
+	}
+	return n.children[i].deadline
+}
+
+// earliest computes the node's deadline.
+func (n *node) earliest() (deadline uint64) {
+	for i := range n.keys.len() {
+		deadline = earlier(deadline, n.deadlineAt(i))
+	}
+	return deadline
+}
+
+// replaceDeadline restores KEYTREE3 after the deadline of a key below n has changed.
+func (n *node) replaceDeadline(old, next uint64) {
+	if old != 0 && old == n.deadline {
+		n.deadline = n.earliest()
+	} else {
+		n.deadline = earlier(n.deadline, next)
+	}
+}
+
+// NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
+func (t *Tree) NextDeadline() uint64 { return t.root.deadline }
+
+// Overdue calls f for the keys that have expired at now, by deadline and then by key, until f returns false. The key is valid only
+// during the call, and f must not change the tree.
+func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
+	var due queue
+	var key []byte
+	due.expand(t.root, now, 0, 64)
+	for len(due) > 0 {
+		x := due[0]
+		heap.Pop(&due)
+		if !x.node.isLeaf() {
+			due.expand(x.node.children[x.i], now, x.path, x.shift)
+		} else if key = x.node.keys.appendKey(key[:0], x.i); !f(key, x.node.entries[x.i]) {
+			return
+		}
+	}
+}
+
+// candidate is an overdue entry, or a child that has one below it.
+type candidate struct {
+	deadline uint64
+	path     uint64 // the positions from the root down, in the bits from shift on; it sorts like the keys
+	node     *node
+	i, shift int
+}
+
+// queue is a priority queue for container/heap. It bypasses the values of Push and Pop, which would be allocated.
+type queue []candidate
+
+func (q *queue) expand(n *node, now, path uint64, shift int) {
+	const positionBits = 6 // for maxKeys positions
+	shift = max(shift-positionBits, 0)
+	for i := range n.keys.len() {
+		if deadline := n.deadlineAt(i); deadline != 0 && deadline <= now {
+			*q = append(*q, candidate{deadline, path | uint64(i)<<shift, n, i, shift})
+			heap.Fix(q, len(*q)-1)
+		}
+	}
+}
+
+func (q *queue) Len() int      { return len(*q) }
+func (q *queue) Swap(i, j int) { (*q)[i], (*q)[j] = (*q)[j], (*q)[i] }
+func (q *queue) Push(x any)    { *q = append(*q, x.(candidate)) }
+
+func (q *queue) Less(i, j int) bool {
+	a, b := &(*q)[i], &(*q)[j]
+	return a.deadline < b.deadline || a.deadline == b.deadline && a.path < b.path
+}
+
+func (q *queue) Pop() any {
+	*q = (*q)[:len(*q)-1]
+	return nil
+}

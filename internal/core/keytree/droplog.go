@@ -1,0 +1,26 @@
+package keytree
+
+import "dmalloc/message"
+
+// DropLog remembers when keys were last removed. A key that was added and removed again between two reads leaves no other trace.
+// It is not replicated state: a replica that loads a snapshot assumes that keys were removed at the snapshot's index.
+type DropLog struct {
+	Loaded uint64     // the index of that snapshot
+	at     [64]uint64 // by the first byte of the key, which is random for each table
+}
+
+// Note records that the log entry with an index has removed a key.
+func (d *DropLog) Note(key []byte, index uint64) { d.at[int(key[0])%len(d.at)] = index }
+
+// Last is the index of the last entry that removed a key covered by a check, or of a later entry. now is the company's index.
+func (d *DropLog) Last(x *message.Item, now uint64) uint64 {
+	index := max(d.Loaded, now>>message.IndexBits<<message.IndexBits) // a restore may have removed any key
+	first, last := int(x.Key[0]), int(x.Key[0])
+	if x.Kind == message.CheckKeys && len(x.Last) > 0 {
+		last = int(x.Last[0])
+	}
+	for b := first; b <= last; b++ {
+		index = max(index, d.at[b%len(d.at)])
+	}
+	return index
+}

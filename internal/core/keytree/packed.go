@@ -1,0 +1,165 @@
+package keytree
+
+import (
+	"bytes"
+	"slices"
+)
+
+// packed is a sorted list of keys. data holds their common prefix, followed by the rest of each key.
+type packed struct {
+	data []byte
+	// bounds[0] is the length of the prefix, and bounds[i+1] is where key i ends. It is nil if there never was a key.
+	bounds []uint32
+}
+
+func (p *packed) len() int { return max(len(p.bounds)-1, 0) }
+
+func (p *packed) prefix() []byte { return p.data[:p.bounds[0]] }
+
+func (p *packed) suffix(i int) []byte { return p.data[p.bounds[i]:p.bounds[i+1]] }
+
+// appendKey appends key i to b.
+func (p *packed) appendKey(b []byte, i int) []byte {
+	return append(append(b, p.prefix()...), p.suffix(i)...)
+}
+
+// search returns the position of the first key that is not less than key, and whether the two are equal.
+func (p *packed) search(key []byte) (i int, found bool) {
+	end := p.len()
+	if end == 0 {
+		return 0, false
+	}
+	data, bounds := p.data, p.bounds
+	shared := min(len(key), int(bounds[0]))
+	if order := bytes.Compare(key[:shared], data[:bounds[0]]); order < 0 {
+		return 0, false
+	} else if order > 0 {
+		return end, false
+	}
+	key = key[shared:]
+	for i < end {
+		middle := int(uint(i+end) / 2)
+		switch order := compare(data[bounds[middle]:bounds[middle+1]], key); {
+		case order < 0:
+			i = middle + 1
+		case order > 0:
+			end = middle
+		default:
+			return middle, true
+		}
+	}
+	return i, false
+}
+
+// compare is bytes.Compare, without the call if the first bytes decide. After the common prefix, they usually do.
+func compare(a, b []byte) int {
+	if len(a) > 0 && len(b) > 0 && a[0] != b[0] {
+		return int(a[0]) - int(b[0])
+	}
+	return bytes.Compare(a, b)
+}
+
+// insert adds a key at position i.
+func (p *packed) insert(i int, key []byte) {
+	if p.len() == 0 {
+		p.data = append(p.data[:0], key...)
+		p.bounds = append(slices.Grow(p.bounds[:0], growStep), uint32(len(key)), uint32(len(key)))
+		return
+	}
+	if !bytes.HasPrefix(key, p.prefix()) {
+		*p = p.repack(0, p.len(), commonLength(key, p.prefix()))
+	}
+	suffix, at := key[p.bounds[0]:], p.bounds[i]
+	p.data = slices.Insert(reserve(p.data, len(suffix), growStep*max(len(suffix), 4)/2), int(at), suffix...)
+	p.bounds = insert(p.bounds, i, at)
+	for k := range p.bounds[i+1:] {
+		p.bounds[i+1+k] += uint32(len(suffix))
+	}
+}
+
+// remove deletes key i.
+func (p *packed) remove(i int) {
+	from, to := p.bounds[i], p.bounds[i+1]
+	p.data = remove(p.data, int(from), int(to))
+	for k := i + 1; k < len(p.bounds)-1; k++ {
+		p.bounds[k] = p.bounds[k+1] - (to - from)
+	}
+	p.bounds = p.bounds[:len(p.bounds)-1]
+}
+
+// slice copies the keys from one position up to another, which must be greater, with the longest possible prefix.
+func (p *packed) slice(from, to int) packed {
+	return p.repack(from, to, len(p.prefix())+commonLength(p.suffix(from), p.suffix(to-1)))
+}
+
+// repack copies the keys from one position up to another, with a prefix of the given length.
+func (p *packed) repack(from, to, length int) packed {
+	prefix := p.prefix()
+	kept := min(length, len(prefix)) // of the old prefix
+	moved := length - kept           // from each suffix into the prefix
+	size := length + int(p.bounds[to]-p.bounds[from]) + (to-from)*(len(prefix)-length)
+	q := packed{data: slices.Grow([]byte(nil), size), bounds: slices.Grow([]uint32(nil), to-from+1)}
+	q.data = append(append(q.data, prefix[:kept]...), p.suffix(from)[:moved]...)
+	q.bounds = append(q.bounds, uint32(length))
+	for i := from; i < to; i++ {
+		q.data = append(append(q.data, prefix[kept:]...), p.suffix(i)[moved:]...)
+		q.bounds = append(q.bounds, uint32(len(q.data)))
+	}
+	return q
+}
+
+func commonLength(a, b []byte) (n int) {
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// growStep is how many elements the arrays of a node grow by. Doubling them would waste a quarter of the index.
+const growStep = 16
+
+// reserve makes room for n more elements. If it has to allocate, it allocates room for step.
+func reserve[T any](s []T, n, step int) []T {
+	if len(s)+n <= cap(s) {
+		return s
+	}
+	return append(slices.Grow([]T(nil), len(s)+max(n, step)), s...)
+}
+
+func insert[T any](s []T, i int, v T) []T {
+	s = reserve(s, 1, growStep)[:len(s)+1]
+	copy(s[i+1:], s[i:])
+	s[i] = v
+	return s
+}
+
+// join concatenates two lists. The keys of a come before those of b.
+func join(a, b *packed) packed {
+	if a.len() == 0 {
+		a, b = b, a
+	}
+	switch {
+	case a.len() == 0:
+		return packed{}
+	case b.len() == 0:
+		return a.slice(0, a.len())
+	}
+	length := commonLength(a.prefix(), b.prefix())
+	p, q := a.repack(0, a.len(), length), b.repack(0, b.len(), length)
+	shift := uint32(len(p.data) - length)
+	for i := range q.bounds {
+		q.bounds[i] += shift
+	}
+	return packed{slices.Concat(p.data, q.data[length:]), slices.Concat(p.bounds, q.bounds[1:])}
+}
+
+// remove deletes the elements [from, to), and releases the array if most of it is then unused.
+func remove[T any](s []T, from, to int) []T {
+	if s = append(s[:from], s[to:]...); len(s) < cap(s)/3 && cap(s) > 2*growStep {
+		return slices.Clone(s)
+	}
+	return s
+}
+
+// after returns the smallest byte string that is greater than key.
+func after(key []byte) []byte { return append(slices.Clip(key), 0) }

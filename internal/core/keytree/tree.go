@@ -1,0 +1,289 @@
+package keytree
+
+import (
+	"bytes"
+	"slices"
+
+	"dmalloc/message"
+)
+
+const (
+	maxKeys = 64          // a node is split when it has this many keys
+	minKeys = maxKeys / 4 // and merged with a neighbour when a deletion leaves it with fewer
+)
+
+// node is a leaf, which has an entry for each key, or an inner node, whose key i is where the range of child i begins.
+type node struct {
+	keys       packed
+	entries    []Entry
+	children   []*node
+	generation uint64 // in which the node or one below it last changed
+	deadline   uint64 // KEYTREE3; 0 if there is none
+}
+
+func (n *node) isLeaf() bool { return n.children == nil }
+
+// childFor returns the position of the child whose range has a key. A key before the node's range selects the first child.
+func (n *node) childFor(key []byte) int {
+	i, found := n.keys.search(key)
+	if found || i == 0 {
+		return i
+	}
+	return i - 1
+}
+
+// bytes is the memory of the node itself.
+func (n *node) bytes() int {
+	const nodeBytes, entryBytes = 112, 32
+	return nodeBytes + cap(n.keys.data) + 4*cap(n.keys.bounds) + entryBytes*cap(n.entries) + 8*cap(n.children)
+}
+
+// Tree maps keys to entries. Its methods keep no key that is passed to them. Those that change nothing may run concurrently.
+type Tree struct {
+	root       *node
+	len, bytes int
+	version
+}
+
+// version identifies a state of a tree. Each snapshot ends a generation.
+type version struct {
+	origin     *byte // tells trees apart
+	generation uint64
+}
+
+// New returns an empty tree.
+func New() *Tree {
+	root := new(node)
+	return &Tree{root: root, bytes: root.bytes(), version: version{origin: new(byte)}}
+}
+
+// Snapshot returns the present state in constant time. It counts as a change of t. The result must not be changed, and may be
+// read while t changes.
+func (t *Tree) Snapshot() *Tree {
+	frozen := *t
+	t.generation++
+	return &frozen
+}
+
+// Len is the number of keys.
+func (t *Tree) Len() int { return t.len }
+
+// Bytes is the memory that the tree takes.
+func (t *Tree) Bytes() uint64 { return uint64(t.bytes) }
+
+// Find returns the entry of a key, or the zero Entry.
+func (t *Tree) Find(key []byte) (e Entry, found bool) {
+	n := t.root
+	for !n.isLeaf() {
+		n = n.children[n.childFor(key)]
+	}
+	if i, found := n.keys.search(key); found {
+		return n.entries[i], true
+	}
+	return Entry{}, false
+}
+
+// own makes a node modifiable, by replacing it with a copy if a snapshot may have it: KEYTREE2.
+func (t *Tree) own(at **node) *node {
+	if old := *at; old.generation != t.generation {
+		*at = &node{packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)}, slices.Clone(old.entries), slices.Clone(old.children), t.generation, old.deadline}
+		t.bytes += (*at).bytes() - old.bytes()
+	}
+	return *at
+}
+
+// Put sets the entry of a key, and returns the one that it replaces.
+func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
+	old, replaced, at := t.put(t.own(&t.root), key, e)
+	if t.root.keys.len() >= maxKeys {
+		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline}
+		t.root.keys.insert(0, nil)
+		t.bytes += t.root.bytes()
+		t.split(t.root, 0, at)
+	}
+	return old, replaced
+}
+
+// put sets a key below n, and leaves splitting n to the caller. at is the position in n that it changed.
+func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
+	if !n.isLeaf() {
+		at = n.childFor(key)
+		child, below := t.own(&n.children[at]), 0
+		if old, replaced, below = t.put(child, key, e); child.keys.len() >= maxKeys {
+			t.split(n, at, below)
+		}
+	} else if at, replaced = n.keys.search(key); replaced {
+		old, n.entries[at] = n.entries[at], e
+	} else {
+		t.bytes -= n.bytes()
+		n.keys.insert(at, key)
+		n.entries = insert(n.entries, at, e)
+		t.bytes += n.bytes()
+		t.len++
+	}
+	n.replaceDeadline(old.Deadline(), e.Deadline())
+	return old, replaced, at
+}
+
+// split divides child i of a node. If the child is a leaf whose last key has just been inserted, the keys probably arrive in order.
+// The left leaf then keeps as many as it may, and the right one gets the array with the free space.
+func (t *Tree) split(parent *node, i, inserted int) {
+	left := parent.children[i]
+	right := &node{generation: t.generation}
+	count := left.keys.len()
+	at := count / 2
+	t.bytes -= parent.bytes() + left.bytes()
+	switch {
+	case !left.isLeaf():
+		left.children, right.children = slices.Clone(left.children[:at]), slices.Clone(left.children[at:])
+	case inserted == count-1:
+		at = count - minKeys
+		all := left.entries
+		left.entries = slices.Clone(all[:at])
+		right.entries = append(all[:0], all[at:]...)
+	default:
+		left.entries, right.entries = slices.Clone(left.entries[:at]), slices.Clone(left.entries[at:])
+	}
+	left.keys, right.keys = left.keys.slice(0, at), left.keys.slice(at, count)
+	if left.deadline != 0 {
+		left.deadline, right.deadline = left.earliest(), right.earliest()
+	}
+	var buffer [message.MaxKey]byte
+	parent.keys.insert(i+1, right.keys.appendKey(buffer[:0], 0))
+	parent.children = insert(parent.children, i+1, right)
+	t.bytes += parent.bytes() + left.bytes() + right.bytes()
+}
+
+// Delete removes a key, and returns its entry.
+func (t *Tree) Delete(key []byte) (old Entry, found bool) {
+	old, found = t.delete(t.own(&t.root), key)
+	if len(t.root.children) == 1 {
+		t.bytes -= t.root.bytes()
+		t.root = t.root.children[0]
+	}
+	return old, found
+}
+
+func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
+	var i int
+	if !n.isLeaf() {
+		i = n.childFor(key)
+		child := t.own(&n.children[i])
+		if old, found = t.delete(child, key); found && child.keys.len() < minKeys {
+			t.merge(n, min(i, len(n.children)-2))
+		}
+	} else if i, found = n.keys.search(key); found {
+		old = n.entries[i]
+		t.bytes -= n.bytes()
+		n.keys.remove(i)
+		n.entries = remove(n.entries, i, i+1)
+		t.bytes += n.bytes()
+		t.len--
+	}
+	n.replaceDeadline(old.Deadline(), 0)
+	return old, found
+}
+
+// merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged
+// rather than dropped, because the neighbour that takes over its range must count as changed: KEYTREE2.
+func (t *Tree) merge(parent *node, i int) {
+	left, right := t.own(&parent.children[i]), parent.children[i+1]
+	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
+	left.keys = join(&left.keys, &right.keys)
+	left.entries, left.children = slices.Concat(left.entries, right.entries), slices.Concat(left.children, right.children)
+	left.deadline = earlier(left.deadline, right.deadline)
+	parent.keys.remove(i + 1)
+	parent.children = slices.Delete(parent.children, i+1, i+2)
+	t.bytes += parent.bytes() + left.bytes()
+	if left.keys.len() >= maxKeys {
+		t.split(parent, i, 0)
+	}
+}
+
+// Range calls f for the keys in [from, before) in order, until f returns false. The key is valid only during the call, and f must
+// not change the tree.
+func (t *Tree) Range(from, before []byte, f func(key []byte, e Entry) bool) {
+	if bytes.Compare(from, before) < 0 {
+		w := walker{f: f}
+		w.walk(t.root, from, before)
+	}
+}
+
+// All is Range over all keys. It is an iterator.
+func (t *Tree) All(f func(key []byte, e Entry) bool) {
+	w := walker{f: f}
+	w.walk(t.root, nil, nil)
+}
+
+type walker struct {
+	f   func([]byte, Entry) bool
+	key []byte
+}
+
+// walk visits the keys of a range below n, and returns false if f did. A nil bound is no bound.
+func (w *walker) walk(n *node, from, before []byte) bool {
+	first, end := n.span(from, before)
+	for i := first; i < end; i++ {
+		if n.isLeaf() {
+			if w.key = n.keys.appendKey(w.key[:0], i); !w.f(w.key, n.entries[i]) {
+				return false
+			}
+		} else if !w.walk(n.children[i], only(i == first, from), only(i == end-1, before)) {
+			return false
+		}
+	}
+	return true
+}
+
+// span returns the positions of the entries or children that overlap a range. A nil bound is no bound.
+func (n *node) span(from, before []byte) (first, end int) {
+	if n.isLeaf() {
+		first, _ = n.keys.search(from)
+	} else {
+		first = n.childFor(from)
+	}
+	if end = n.keys.len(); before != nil {
+		end, _ = n.keys.search(before)
+	}
+	return first, end
+}
+
+// only drops a bound for the children that it cannot affect.
+func only(applies bool, bound []byte) []byte {
+	if applies {
+		return bound
+	}
+	return nil
+}
+
+// unchanged reports whether the keys in [from, before) are certainly the same as in an earlier snapshot.
+func (t *Tree) unchanged(since version, from, before []byte) bool {
+	return since.origin == t.origin && since.generation <= t.generation && t.root.unchanged(since.generation, from, before)
+}
+
+func (n *node) unchanged(since uint64, from, before []byte) bool {
+	if n.generation <= since || n.isLeaf() {
+		return n.generation <= since
+	}
+	first, end := n.span(from, before)
+	for _, child := range n.children[first:max(first, end)] {
+		if !child.unchanged(since, from, before) {
+			return false
+		}
+	}
+	return true
+}
+
+// Renumber gives the keys consecutive versions in their order, starting after last. It returns the last one.
+func (t *Tree) Renumber(last uint64) uint64 { return t.renumber(t.own(&t.root), last) }
+
+func (t *Tree) renumber(n *node, last uint64) uint64 {
+	for i := range n.entries {
+		last++
+		n.entries[i].Version = last
+	}
+	for i := range n.children {
+		last = t.renumber(t.own(&n.children[i]), last)
+	}
+	return last
+}
