@@ -14,6 +14,8 @@ const MaxValue = message.MaxData
 const (
 	defaultSegmentSize = 64 << 20
 	maxSegmentSize     = 1 << 30 // an entry has 32 bits for an offset
+	minSegmentSize     = 8 << 20 // of a store with little live data
+	segmentMultiple    = 4       // times the live bytes that a segment may hold
 	defaultQueueBytes  = 32 << 20
 
 	groupBytes   = 4 << 20   // so much goes into one sync, when so much waits
@@ -45,7 +47,7 @@ type Identity struct {
 
 // Options change how a store works. The zero value is good.
 type Options struct {
-	SegmentSize int64 // of a file, about; 0 means 64 MiB, at most 1 GiB
+	SegmentSize int64 // of a file at most, about; 0 means 64 MiB, at most 1 GiB
 	QueueBytes  int   // what may wait for the writer; 0 means 32 MiB. Beyond it Put and Keep say Busy.
 
 	// Shard is the part of the registers that one belongs to, from 0 to Shards-1. Both must never change

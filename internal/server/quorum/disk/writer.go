@@ -167,9 +167,17 @@ func (s *Store) add(r message.RegisterID, t message.Tag, value []byte) {
 	s.buf = appendRecord(s.buf, r, t, value)
 }
 
+// segmentLimit is the size at which the newest segment is sealed. It follows the live bytes, because dead records are
+// reclaimed only from sealed segments.
+func (s *Store) segmentLimit() int64 {
+	s.index.mu.RLock()
+	defer s.index.mu.RUnlock()
+	return min(s.o.SegmentSize, max(minSegmentSize, segmentMultiple*s.index.live))
+}
+
 // commit makes the group in the buffer durable and then visible (DISK1).
 func (s *Store) commit() error {
-	if c := s.current; c.Seq > 0 && c.End+int64(len(s.buf)) > s.o.SegmentSize {
+	if c := s.current; c.Seq > 0 && c.End+int64(len(s.buf)) > s.segmentLimit() {
 		if err := s.roll(s.manifest); err != nil {
 			return err
 		}
