@@ -37,8 +37,9 @@ const (
 	mostRoom  = 1 << 20   // and at most, when it has as many
 	roomUpTo  = 128 << 10 // bytes of a write that brings more room
 
-	reserveFrom = 1 << 20  // bytes from which on a log has as much again reserved: that spares writes the search for blocks
-	mostReserve = 16 << 20 // bytes at a time
+	reserveFrom  = 1 << 20  // bytes from which on a log has more reserved: that spares writes the search for blocks
+	reserveShare = 4        // a log reserves a quarter of its length
+	mostReserve  = 16 << 20 // bytes at a time
 )
 
 var (
@@ -173,7 +174,7 @@ func (f *logFile) direct(sync bool) error {
 	copy(whole[n:], f.room[n%sector:])
 	to := f.base + int64(len(whole))
 	if to > max(f.reserved, reserveFrom) {
-		f.reserved = to + min(to, mostReserve)
+		f.reserved = to + min(to/reserveShare, mostReserve)
 		f.disk.Reserve(f.base, f.reserved-f.base)
 	}
 	var more []byte

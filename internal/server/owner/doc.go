@@ -27,6 +27,7 @@
 //   - It recovers from a few other panics, and returns neither a host nor an error.
 //   - It does not start from half of a flag file, which a first start that was cut short can leave.
 //
+// retention.go decides when a snapshot replaces the log, and rotate.go lets the log's files be deleted then.
 // paths.go translates the paths that Dragonboat uses, so that a node's directory can move and its host can be renamed.
 //
 // Refusals that depend on the company's state are made by Apply alone. A deposed owner that does not know it

@@ -101,6 +101,8 @@ type Host struct {
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
+	snapshotGap time.Duration // the constant, except in tests
+
 	outgrown chan message.CompanyID // companies whose log wants a snapshot; full means that one is under way
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -152,7 +154,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
 		nodes: map[[2]uint64]message.NodeID{}, strangers: map[message.CompanyID]raftio.LeaderInfo{}, outgrown: make(chan message.CompanyID, message.MaxCompany+1),
-		disk: disk, traffic: &traffic{}}
+		disk: disk, traffic: &traffic{}, snapshotGap: snapshotGap}
 	h.votes = &votes{tell: cfg.Voted, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())

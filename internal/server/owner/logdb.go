@@ -25,7 +25,7 @@ type logFactory struct {
 func (logFactory) Name() string { return tan.Factory.Name() }
 
 func (f logFactory) Create(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
-	db, err := tan.Factory.Create(cfg, hear, dirs, low)
+	db, err := newRotatingLog(cfg, hear, dirs, low)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
@@ -103,11 +104,12 @@ type machine struct {
 	applied atomic.Uint64 // Raft's index of the last entry that state holds
 	asked   atomic.Bool   // for a snapshot that has not ended
 	saved   atomic.Int64  // when that ended last, in nanoseconds since 1970
-	logged  atomic.Uint64 // bytes applied since the last snapshot
-	entries atomic.Uint64 // applied since then
 	changes atomic.Uint64 // messages applied since the process began
 	shifts  atomic.Uint64 // how often the group's members may have changed: entries that did not come here
 	recent  recent        // under mu
+	log     retention     // under mu
+	gap     time.Duration // as snapshotGap
+	idle    *time.Timer   // calls compactIfIdle; may be nil
 	saving  saving        // which snapshots are being written; under mu
 
 	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
@@ -175,6 +177,7 @@ const mostResults = 1024 // whose memory is used again
 
 // Update applies committed entries. It stops the node at one that this program cannot apply (OWNER7).
 func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
+	now := time.Now()
 	for i := range entries {
 		e := &entries[i]
 		e.Result = sm.Result{Value: e.Index}
@@ -201,8 +204,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		c.keep.applied(index, c.state)
 		size := uint64(len(e.Cmd)) + entryOverhead
 		c.recent.add(size)
-		c.logged.Add(size)
-		c.entries.Add(1)
+		c.log.add(size, now)
 		c.changes.Add(uint64(len(b.Messages)))
 		c.mu.Unlock()
 		c.applied.Store(e.Index)
@@ -216,9 +218,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	c.batches.Done()
 	c.arrived()
-	if c.logIsLong() {
-		c.ask()
-	}
+	c.compactIfDue()
 	return entries, nil
 }
 
@@ -241,8 +241,7 @@ func (c *machine) Lookup(any) (any, error) {
 func (c *machine) PrepareSnapshot() (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.logged.Store(0)
-	c.entries.Store(0)
+	c.log.begin(c.state.Bytes(), time.Now())
 	c.saving.prepare(c.state)
 	return c.state.Snapshot(), nil
 }
@@ -260,7 +259,13 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	if c.keepFirst != nil && c.keepFirst(c.id) != nil {
 		return sm.ErrSnapshotStopped
 	}
-	_, err := s.(io.WriterTo).WriteTo(stopWriter{w, done})
+	counted := &countingWriter{Writer: w}
+	_, err := s.(io.WriterTo).WriteTo(stopWriter{counted, done})
+	if err == nil {
+		c.mu.Lock()
+		c.log.complete(counted.n)
+		c.mu.Unlock()
+	}
 	return err
 }
 
@@ -280,12 +285,15 @@ func (w stopWriter) Write(p []byte) (int, error) {
 }
 
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
-	install, err := c.state.Load(r) // nothing is applied meanwhile, and who asks how far this replica is gets an answer
+	counted := &countingReader{Reader: r}
+	install, err := c.state.Load(counted) // nothing is applied meanwhile, and who asks how far this replica is gets an answer
 	if err != nil {
 		return c.stop("a snapshot", err)
 	}
 	c.mu.Lock()
 	install()
+	c.log.estimated = c.state.Bytes()
+	c.log.complete(counted.n)
 	c.noteDeadline()
 	c.applied.Store(rawIndex(c.generation, c.state.Index()))
 	c.mu.Unlock()
@@ -296,4 +304,9 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	return nil
 }
 
-func (c *machine) Close() error { return nil }
+func (c *machine) Close() error {
+	if c.idle != nil {
+		c.idle.Stop()
+	}
+	return nil
+}

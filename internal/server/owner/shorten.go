@@ -21,10 +21,6 @@ const (
 	keptBytes   = 4 << 20 // bytes of them, if an eighth of the state is no more
 	keptPart    = 8
 
-	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
-	minLog      = 64 << 20 // logCost below which the log's growth causes no snapshot
-	logMultiple = 2        // times its state's size that logCost may grow to
-
 	snapshotTime = 10 * time.Minute // to save one; others wait for it
 	shortFor     = 30 * time.Second // that nobody who joins waits for another snapshot: writes may be faster than those
 )
@@ -50,34 +46,19 @@ func (r *recent) within(most uint64) (n uint64) {
 	return n
 }
 
-// logCost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
-// each record, so a log of small entries costs far more than its size: 64 MiB of them take about a minute to replay.
-func (c *machine) logCost() uint64 { return c.logged.Load() + lookup*c.entries.Load() }
+// slack is how many bytes of entries a log may have besides a snapshot without being long. c.mu is held.
+func (c *machine) slack() uint64 { return max(keptBytes, c.state.Bytes()/keptPart) }
 
-// logIsLong reports whether a snapshot is due. That bounds both the disk space of the log and the time of a restart.
-func (c *machine) logIsLong() bool {
-	cost := c.logCost()
-	if cost <= minLog {
-		return false
-	}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return cost > logMultiple*c.state.Bytes()
-}
-
-// slack is how many bytes of entries a log may have besides a snapshot without being long.
-func (c *machine) slack() uint64 {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return max(keptBytes, c.state.Bytes()/keptPart)
-}
-
-// kept is how many entries a snapshot leaves in the log.
+// kept is how many entries a snapshot leaves in the log for followers that are behind. The limit of half the entries lets
+// the file of the snapshot before be deleted. An idle replica with a small state keeps none: its followers have had time to
+// catch up, and a snapshot costs little for one that was down.
 func (c *machine) kept() uint64 {
-	most := c.slack()
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.recent.within(most)
+	if time.Since(c.log.applied) >= c.gap && c.log.size(c.state.Bytes()) < tanFileSize {
+		return 0
+	}
+	return min(c.recent.within(c.slack()), (c.log.entries+1)/2)
 }
 
 // ask has a snapshot made, unless one is being made. It does not wait.
@@ -92,9 +73,12 @@ func (c *machine) ask() {
 func (r *Replica) Shorten() bool {
 	c := r.machine
 	if c.asked.Load() {
-		return false // logged counts from when a snapshot is begun; until it is there, an older one would be sent
+		return false // the cost counts from when a snapshot is begun; until it is there, an older one would be sent
 	}
-	if c.logCost() <= c.slack() || time.Now().UnixNano()-c.saved.Load() < int64(shortFor) {
+	c.mu.RLock()
+	short := c.log.cost() <= c.slack()
+	c.mu.RUnlock()
+	if short || time.Now().UnixNano()-c.saved.Load() < int64(shortFor) {
 		return true
 	}
 	c.ask()
@@ -119,9 +103,19 @@ func (h *Host) snapshot(r *Replica) {
 	ctx, cancel := context.WithTimeout(h.ctx, snapshotTime)
 	defer cancel()
 	// A refusal is no failure: the log keeps everything, and its growth will ask again.
-	r.snapshot(ctx, r.machine.kept())
-	r.machine.saved.Store(time.Now().UnixNano())
-	r.machine.asked.Store(false)
+	c := r.machine
+	kept := c.kept()
+	r.snapshot(ctx, kept)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if kept == 0 && c.log.entries == 0 {
+		c.log.previous = 0
+	}
+	c.saved.Store(time.Now().UnixNano())
+	c.asked.Store(false)
+	if c.log.excessive(c.state.Bytes()) { // a request that came meanwhile was dropped
+		c.idle.Reset(c.gap)
+	}
 }
 
 // snapshot has Raft take a snapshot, and leave so many entries behind it in the log.
@@ -141,4 +135,7 @@ func (h *Host) outgrow(m *machine, id message.CompanyID) {
 			m.asked.Store(false)
 		}
 	}
+	m.gap, m.log.began = h.snapshotGap, time.Now()
+	m.idle = time.AfterFunc(m.gap, m.compactIfIdle)
+	m.idle.Stop()
 }

@@ -128,7 +128,7 @@ func TestManySmallEntriesCauseASnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range []struct{ state, least, most uint64 }{{16, 15_000, 16_384}, {128 << 20, 60_000, 65_536}} {
-		c := &machine{id: 1, origin: 1, state: &sized{bytes: row.state}, outgrown: func() {}}
+		c := &machine{id: 1, origin: 1, state: &sized{bytes: row.state}, outgrown: func() {}, gap: time.Hour, log: retention{began: time.Now()}}
 		var index uint64
 		for round := range 2 { // the count starts again with each snapshot
 			begin := index

@@ -1,0 +1,112 @@
+package owner
+
+import (
+	"io"
+	"time"
+)
+
+// The rule for log retention; docs/design/durability.md derives the bound on disk use from it.
+const (
+	lookup      = 4 << 10  // bytes that could be sent in the time in which an entry is looked up
+	logMultiple = 2        // times its state's size that a log's cost may reach; this bounds write amplification
+	minLog      = 4 << 20  // cost that any log may reach
+	busyLog     = 64 << 20 // cost that any log may reach within snapshotGap
+
+	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
+	// nothing for this long is idle.
+	snapshotGap = 10 * time.Second
+)
+
+// retention decides when a replica takes a snapshot. Its methods take the current result of Machine.Bytes as estimate.
+type retention struct {
+	bytes, entries uint64    // applied since the last snapshot began
+	applied        time.Time // when the last of them was
+	began          time.Time // when the last snapshot began, or else the replica
+
+	previous  uint64 // bytes in the older log file that the last snapshot could not delete
+	estimated uint64 // the estimate when the last snapshot began
+	stored    uint64 // the size of the last complete snapshot
+	uncounted uint64 // by how much that exceeded its estimate
+}
+
+// cost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
+// each record, so a log of small entries costs far more than its size: 64 MiB of them take about a minute to replay.
+func (r *retention) cost() uint64 { return r.bytes + lookup*r.entries }
+
+// add notes an applied entry.
+func (r *retention) add(size uint64, now time.Time) {
+	r.bytes, r.entries, r.applied = r.bytes+size, r.entries+1, now
+}
+
+// size is how large a snapshot would be now.
+func (r *retention) size(estimate uint64) uint64 { return estimate + r.uncounted }
+
+// excessive reports whether a snapshot is worth its cost. Either the log has outgrown the state, or the files are left over from a
+// burst of writes or from a state that has shrunk.
+func (r *retention) excessive(estimate uint64) bool {
+	size := r.size(estimate)
+	limit := max(minLog, logMultiple*size)
+	return r.entries > 0 && (r.cost() > limit || r.bytes+r.previous+r.stored > 2*limit+size)
+}
+
+// due reports whether the last entry should cause a snapshot.
+func (r *retention) due(estimate uint64, gap time.Duration) bool {
+	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap)
+}
+
+// begin notes that a snapshot begins.
+func (r *retention) begin(estimate uint64, now time.Time) {
+	r.previous, r.estimated = min(r.bytes, tanFileSize), estimate
+	r.bytes, r.entries, r.began = 0, 0, now
+}
+
+// complete notes the real size of the snapshot. Estimates leave out parts of the state, such as the directory's contents.
+func (r *retention) complete(size uint64) {
+	r.stored, r.uncounted = size, size-min(size, r.estimated)
+}
+
+// compactIfDue is called after entries were applied. It asks for a snapshot if one is due.
+func (c *machine) compactIfDue() {
+	c.mu.RLock()
+	estimate, log := c.state.Bytes(), c.log
+	c.mu.RUnlock()
+	if log.due(estimate, c.gap) {
+		c.ask()
+	}
+	if c.idle != nil && log.excessive(estimate) {
+		c.idle.Reset(c.gap)
+	}
+}
+
+// compactIfIdle asks for the snapshot that no entry has come to ask for.
+func (c *machine) compactIfIdle() {
+	c.mu.RLock()
+	due := c.log.excessive(c.state.Bytes()) && time.Since(c.log.applied) >= c.gap
+	c.mu.RUnlock()
+	if due {
+		c.ask()
+	}
+}
+
+// countingWriter and countingReader measure a snapshot.
+type countingWriter struct {
+	io.Writer
+	n uint64
+}
+
+func (w *countingWriter) Write(p []byte) (int, error) {
+	n, err := w.Writer.Write(p)
+	w.n += uint64(n)
+	return n, err
+}
+
+type countingReader struct {
+	io.Reader
+	n uint64
+}
+
+func (r *countingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.n += uint64(n)
+	return n, err
+}

@@ -1,0 +1,277 @@
+package owner
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/dragonboat/v4/plugin/tan"
+	"github.com/lni/dragonboat/v4/raftio"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
+)
+
+const (
+	// tanFileSize is the size at which tan starts a new log file. It has no setting for it.
+	tanFileSize = 64 << 20
+	// recordBuffer is the largest record that tan encodes without an allocation. Each replica gets 16 such buffers.
+	recordBuffer = 8 << 10
+	// firstWorker selects the one buffer that a replica's tan instance uses.
+	firstWorker = 1
+)
+
+// rotatingLog is tan with log rotation. tan frees disk space only by deleting whole files, and fills each file to 64 MiB,
+// however small the state is. But it also starts a new file whenever it is opened. So each replica has a tan instance of its
+// own, which is closed and opened again when a snapshot is recorded. The files are then the same as after a clean restart,
+// so crash recovery and older binaries need nothing new.
+//
+//	                 snapshot 1       snapshot 2
+//	000002.log  ▇▇▇▇▇▇▇▇▇▇┊                ┊           deleted after snapshot 2
+//	000003.log            ┊▇▇▇▇▇▇▇▇▇▇▇▇▒▒▒▒┊           ▒: entries that snapshot 2 keeps for followers
+//	000005.log                             ┊▇▇▇▇▇▇
+type rotatingLog struct {
+	// The embedded instance holds the directory's lock and the bootstrap records, and opens no log.
+	raftio.ILogDB
+	create func(vfs.FS) (raftio.ILogDB, error)
+	fs     vfs.FS
+
+	mu       sync.Mutex // guards what follows
+	replicas map[replicaKey]*replicaLog
+	closed   bool
+}
+
+// replicaLog is the log of one replica.
+type replicaLog struct {
+	mu     sync.Mutex    // guards what follows, and is held during each call to db
+	db     raftio.ILogDB // nil: not open
+	closed bool
+	file   vfs.File // the newest
+	first  uint64   // lowest index that was appended to file, or 0 if it has no entries
+	last   uint64   // index of the last entry that this process appended
+	state  pb.State // that this process saved last
+	// lastIsSpare is set while the last entry is in the previous file, and is not the only entry there.
+	lastIsSpare bool
+}
+
+func newRotatingLog(cfg config.NodeHostConfig, hear config.LogDBCallback, dirs, low []string) (*rotatingLog, error) {
+	db, err := tan.Factory.Create(cfg, hear, dirs, low)
+	if err != nil {
+		return nil, err
+	}
+	create := func(fs vfs.FS) (raftio.ILogDB, error) {
+		own := cfg
+		own.Expert.FS, own.Expert.LogDB.KVWriteBufferSize = fs, recordBuffer
+		return tan.Factory.Create(own, hear, dirs, low)
+	}
+	return &rotatingLog{ILogDB: db, create: create, fs: cfg.Expert.FS, replicas: map[replicaKey]*replicaLog{}}, nil
+}
+
+// replicaFS is the file system of one replica's tan instance.
+type replicaFS struct {
+	vfs.FS
+	log *replicaLog
+}
+
+// Lock does nothing, because the process already holds the lock, and closing a second descriptor would release it.
+func (replicaFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+
+// List hides the bootstrap records. A new instance deletes the unfinished ones, which another replica may be writing.
+func (f replicaFS) List(dir string) ([]string, error) {
+	if filepath.Base(dir) == "bootstrap" {
+		return nil, nil
+	}
+	return f.FS.List(dir)
+}
+
+// Create notices each new log file, including those that tan starts by itself.
+func (f replicaFS) Create(path string) (vfs.File, error) {
+	file, err := f.FS.Create(path)
+	if isLog(path) {
+		f.log.file, f.log.first = file, 0
+	}
+	return file, err
+}
+
+// with calls f with a replica's log locked and open.
+func (l *rotatingLog) with(shard, replica uint64, f func(*replicaLog) error) error {
+	key := replicaKey{shard, replica}
+	l.mu.Lock()
+	r := l.replicas[key]
+	if r == nil {
+		r = &replicaLog{closed: l.closed}
+		l.replicas[key] = r
+	}
+	l.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := l.open(r); err != nil {
+		return err
+	}
+	return f(r)
+}
+
+func (l *rotatingLog) open(r *replicaLog) (err error) {
+	switch {
+	case r.closed:
+		return os.ErrClosed
+	case r.db != nil:
+		return nil
+	}
+	db, err := l.create(replicaFS{l.fs, r})
+	if err == nil {
+		r.db = db
+	}
+	return err
+}
+
+// rotate makes the next record start a new file. It leaves a file without entries open, because tan never deletes such a file.
+func (l *rotatingLog) rotate(r *replicaLog) error {
+	if r.first == 0 {
+		return nil
+	}
+	if err := r.file.Sync(); err != nil { // tan does not, although the file's index may refer to an unsynced Raft state
+		return err
+	}
+	db := r.db
+	r.db, r.first, r.lastIsSpare = nil, 0, r.first < r.last
+	if err := db.Close(); err != nil {
+		r.closed = true // the file may lack records, so nothing may follow it
+		return err
+	}
+	return l.open(r)
+}
+
+func (r *replicaLog) save(update []pb.Update) error {
+	if err := r.db.SaveRaftState(update, firstWorker); err != nil {
+		return err
+	}
+	u := &update[0]
+	if !pb.IsEmptyState(u.State) {
+		r.state = u.State
+	}
+	if n := len(u.EntriesToSave); n > 0 {
+		if first := u.EntriesToSave[0].Index; r.first == 0 || first < r.first {
+			r.first = first
+		}
+		r.last, r.lastIsSpare = u.EntriesToSave[n-1].Index, false
+	}
+	return nil
+}
+
+// SaveRaftState saves the updates that have entries concurrently, as tan does, so that their syncs overlap.
+func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
+	if len(updates) == 1 {
+		return l.with(updates[0].ShardID, updates[0].ReplicaID, func(r *replicaLog) error { return r.save(updates) })
+	}
+	errs := make([]error, len(updates))
+	var saves sync.WaitGroup
+	for i := range updates {
+		save := func() { errs[i] = l.SaveRaftState(updates[i:i+1], firstWorker) }
+		if len(updates[i].EntriesToSave) > 0 && slices.ContainsFunc(updates[i+1:], hasEntries) {
+			saves.Go(save)
+		} else {
+			save()
+		}
+	}
+	saves.Wait()
+	return errors.Join(errs...)
+}
+
+func hasEntries(u pb.Update) bool { return len(u.EntriesToSave) > 0 }
+
+// SaveSnapshots records each snapshot at the start of a new file. A large state does without: tan's own files are small
+// beside it, and opening its long log would delay writes.
+func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
+	for i, u := range updates {
+		err := l.with(u.ShardID, u.ReplicaID, func(r *replicaLog) error {
+			if u.Snapshot.FileSize < tanFileSize {
+				if err := l.rotate(r); err != nil {
+					return err
+				}
+			}
+			return r.db.SaveSnapshots(updates[i : i+1])
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveEntriesTo compacts the log. tan never deletes the file with the last entry or the latest Raft state. So if the whole
+// log is compacted, both are first saved again, unchanged, in the new file.
+func (l *rotatingLog) RemoveEntriesTo(shard, replica, index uint64) error {
+	return l.with(shard, replica, func(r *replicaLog) error {
+		if r.lastIsSpare && index == r.last {
+			last, _, err := r.db.IterateEntries(nil, 0, shard, replica, index, index+1, 0)
+			if err == nil {
+				err = r.save([]pb.Update{{ShardID: shard, ReplicaID: replica, State: r.state, EntriesToSave: last}})
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return r.db.RemoveEntriesTo(shard, replica, index)
+	})
+}
+
+// RemoveNodeData rotates first, because tan deletes all files but the newest.
+func (l *rotatingLog) RemoveNodeData(shard, replica uint64) error {
+	return l.with(shard, replica, func(r *replicaLog) error {
+		if err := l.rotate(r); err != nil {
+			return err
+		}
+		r.lastIsSpare = false
+		return r.db.RemoveNodeData(shard, replica)
+	})
+}
+
+func (l *rotatingLog) ImportSnapshot(s pb.Snapshot, replica uint64) error {
+	return l.with(s.ShardID, replica, func(r *replicaLog) error {
+		r.lastIsSpare = false
+		return r.db.ImportSnapshot(s, replica)
+	})
+}
+
+func (l *rotatingLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+	err := l.with(shard, replica, func(r *replicaLog) (err error) {
+		ents, size, err = r.db.IterateEntries(ents, size, shard, replica, low, high, maxSize)
+		return err
+	})
+	return ents, size, err
+}
+
+func (l *rotatingLog) ReadRaftState(shard, replica, lastIndex uint64) (state raftio.RaftState, err error) {
+	err = l.with(shard, replica, func(r *replicaLog) (err error) {
+		state, err = r.db.ReadRaftState(shard, replica, lastIndex)
+		return err
+	})
+	return state, err
+}
+
+func (l *rotatingLog) GetSnapshot(shard, replica uint64) (s pb.Snapshot, err error) {
+	err = l.with(shard, replica, func(r *replicaLog) (err error) {
+		s, err = r.db.GetSnapshot(shard, replica)
+		return err
+	})
+	return s, err
+}
+
+func (l *rotatingLog) Close() (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	for _, r := range l.replicas {
+		r.mu.Lock()
+		if r.db != nil {
+			err = errors.Join(err, r.db.Close())
+		}
+		r.db, r.closed = nil, true
+		r.mu.Unlock()
+	}
+	return errors.Join(err, l.ILogDB.Close())
+}
