@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/lab/bench/program"
 	"dmalloc/message"
 )
 
@@ -23,7 +24,7 @@ const (
 	Second   = "a constant of one second, not measured"
 )
 
-// Peers that run one of peer.Programs, one of keep.Workloads, or one of the above.
+// Peers that run one of program.Workloads, one of keep.Workloads, or one of the above.
 const (
 	Mapped = "on cluster memory"
 	Plain  = "on its own"
@@ -59,10 +60,10 @@ func mappedRows(bulk uint64) []Row {
 		row("fault", fault, trip, Microseconds, 2.5, ours(Fault, many), plain(Trip, many)),
 		row("fault-p99", fault, trip, Tail, 4, ours(Fault, many), plain(Trip, many)),
 		row("handover", "page fault on a page written by a third node", trip, Microseconds, 3.5, ours(Handover, many), plain(Trip, many)),
-		row("count-redis", "atomic adds on 16 shared pages, from 3 nodes", "Redis INCR, 3 clients", PerSecond, 2, ours(Count, 16*page), plain(peer.RedisCounts, 0)),
-		row("malloc-redis", "redis-benchmark SET, with the server under dmalloc run", "Redis with its own allocator", PerSecond, 0.95, ours(peer.RedisSets, 0), plain(peer.RedisSets, 0)),
-		row("malloc-python", "JSON encoding and decoding in Python, under dmalloc run", "glibc's malloc", Seconds, 1.1, ours(peer.PythonJSON, 0), plain(peer.PythonJSON, 0)),
-		row("fork-redis", "forking Redis with "+size+" of data, under dmalloc run", "Redis with its own allocator", Seconds, 2, ours(peer.RedisForks, bulk), plain(peer.RedisForks, bulk)),
+		row("count-redis", "atomic adds on 16 shared pages, from 3 nodes", "Redis INCR, 3 clients", PerSecond, 2, ours(Count, 16*page), plain(program.RedisCounts, 0)),
+		row("malloc-redis", "redis-benchmark SET, with the server under dmalloc run", "Redis with its own allocator", PerSecond, 0.95, ours(program.RedisSets, 0), plain(program.RedisSets, 0)),
+		row("malloc-python", "JSON encoding and decoding in Python, under dmalloc run", "glibc's malloc", Seconds, 1.1, ours(program.PythonJSON, 0), plain(program.PythonJSON, 0)),
+		row("fork-redis", "forking Redis with "+size+" of data, under dmalloc run", "Redis with its own allocator", Seconds, 2, ours(program.RedisForks, bulk), plain(program.RedisForks, bulk)),
 		row("keep-miss", "random read of a paged-out heap page", trip, Microseconds, 4, ours(keep.Miss, scaled(128<<20)), plain(Trip, many)),
 		row("keep-scan", "sequential read of "+size+" of heap, half of it paged out", stream, Seconds, 3, ours(keep.Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
 		paged("keep-sort", fmt.Sprintf("GNU sort of %.3g MB of random lines", float64(lines)/1e6), keep.Sort, 8, lines),

@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/lab/bench/program"
 	"dmalloc/message"
 )
 
@@ -164,7 +165,7 @@ func Schedule(rounds int, length, warmup time.Duration) string {
 // shape describes how a task is run.
 func (t Task) shape() string {
 	switch {
-	case t.Peer == Mapped && slices.Contains(peer.Programs, t.Work):
+	case t.Peer == Mapped && slices.Contains(program.Workloads, t.Work):
 		return t.Work + ", " + t.Peer
 	case t.Peer == Mapped && slices.Contains([]string{keep.Sort, keep.Numpy, keep.Dict}, t.Work):
 		return t.Work + ", with --keep at half of the peak heap"

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/lab/bench/program"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
@@ -22,12 +23,12 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	if t.Work == compare.Second {
 		return 1, nil
 	}
-	if slices.Contains(peer.Programs, t.Work) {
+	if slices.Contains(program.Workloads, t.Work) {
 		cfg := peer.Config{Dir: c.dir}
 		if t.Peer == compare.Mapped {
 			cfg.Before = []string{string(c.Program), "run", "--connect", addresses(h)[0], "--"}
 		}
-		return peer.RunProgram(ctx, t.Work, cfg, t.Size, c.cfg.Length)
+		return program.Run(ctx, t.Work, cfg, t.Size, c.cfg.Length)
 	}
 	if slices.Contains(keep.Workloads, t.Work) {
 		return c.paging(ctx, t, h)

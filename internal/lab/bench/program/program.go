@@ -1,6 +1,7 @@
-package peer
+package program
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/sys/platform"
 )
 
@@ -21,8 +23,8 @@ const (
 	PythonJSON  = "python3 encodes and decodes JSON, allocating all objects with malloc"
 )
 
-// Programs are these works.
-var Programs = []string{RedisSets, RedisCounts, RedisForks, PythonJSON}
+// Workloads are these works.
+var Workloads = []string{RedisSets, RedisCounts, RedisForks, PythonJSON}
 
 const pythonJSON = `
 import json, time
@@ -33,16 +35,16 @@ for _ in range(3):
 print(time.perf_counter() - began)
 `
 
-// RunProgram does one of Programs behind cfg.Before, and gives seconds or operations a second. size is what Redis holds when it
+// Run does one of Workloads after the words of cfg.Before, and gives seconds or operations a second. size is what Redis holds when it
 // forks, and length about how long redis-benchmark runs.
-func RunProgram(ctx context.Context, work string, cfg Config, size uint64, length time.Duration) (float64, error) {
+func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length time.Duration) (float64, error) {
 	if work == PythonJSON {
 		if _, err := exec.LookPath("python3"); err != nil {
-			return 0, &Missing{Peer: "Python", Program: "python3", Package: "python3"}
+			return 0, &peer.Missing{Peer: "Python", Program: "python3", Package: "python3"}
 		}
 		return figure(ctx, `(.+)`, slices.Concat(cfg.Before, []string{"env", "PYTHONMALLOC=malloc", "python3", "-c", pythonJSON})...)
 	}
-	s, err := Start(ctx, RedisVolatile, cfg)
+	s, err := peer.Start(ctx, peer.RedisVolatile, cfg)
 	if err != nil {
 		return 0, err
 	}
@@ -60,23 +62,24 @@ func RunProgram(ctx context.Context, work string, cfg Config, size uint64, lengt
 	if _, err := rate(float64(size>>10), "-t", "set", "-r", "1000000000", "-d", "1000", "-P", "16"); err != nil {
 		return 0, err
 	}
-	c, err := dialOneRedis(ctx, s.Addresses[0], 0)
-	if err != nil {
-		return 0, err
+	cli := []string{"redis-cli", "-h", host, "-p", port}
+	if out, err := command(ctx, append(cli, "bgsave")).CombinedOutput(); err != nil || !bytes.Contains(out, []byte("started")) {
+		return 0, fmt.Errorf("redis-cli could not start a background save: %.500s", out)
 	}
-	defer c.Close()
-	if _, err := c.do(ctx, false, "BGSAVE"); err != nil {
-		return 0, err
-	}
-	us, err := figure(ctx, `latest_fork_usec:(\d+)`, "redis-cli", "-h", host, "-p", port, "info", "stats")
-	_, _ = c.do(ctx, false, "SHUTDOWN", "NOSAVE") // ends the child, too, and has no answer
+	us, err := figure(ctx, `latest_fork_usec:(\d+)`, append(cli, "info", "stats")...)
+	_ = command(ctx, append(cli, "shutdown", "nosave")).Run() // ends the child, too
 	return us / 1e6, err
+}
+
+func command(ctx context.Context, words []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.SysProcAttr = platform.ChildAttr()
+	return cmd
 }
 
 // figure runs a command, and finds a number in what it prints.
 func figure(ctx context.Context, pattern string, words ...string) (float64, error) {
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.SysProcAttr = platform.ChildAttr()
+	cmd := command(ctx, words)
 	out, err := cmd.CombinedOutput()
 	found := regexp.MustCompile(pattern).FindSubmatch(out)
 	if err != nil || found == nil {
