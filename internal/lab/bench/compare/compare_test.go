@@ -216,7 +216,7 @@ func TestSelect(t *testing.T) {
 	for _, c := range []struct {
 		names, groups string
 		want          int
-	}{{"", "", len(all) - 2}, {"", "pouchdb", 2}, {"documents-next-pouchdb", "", 1}, {"writes-etcd,writes-raw", "", 2}, {"writes-etcd,writes-raw", "raw", 1}, {"", "dmalloc", 22}, {"", "restic,borg", 6}, {"x", "", -1}, {"", "x", -1}, {"writes-etcd", "raw", -1}} {
+	}{{"", "", len(all) - 2}, {"", "pouchdb", 2}, {"documents-next-pouchdb", "", 1}, {"writes-etcd,writes-raw", "", 2}, {"writes-etcd,writes-raw", "raw", 1}, {"", "dmalloc", 23}, {"", "restic,borg", 6}, {"x", "", -1}, {"", "x", -1}, {"writes-etcd", "raw", -1}} {
 		got, err := Select(all, words(c.names), words(c.groups))
 		if c.want < 0 && message.CodeOf(err) != message.InvalidArgument || c.want >= 0 && (err != nil || len(got) != c.want) {
 			t.Errorf("%q of %q: %d rows, %v", c.names, c.groups, len(got), err)

@@ -200,6 +200,9 @@ func (t Task) shape() string {
 	case httpload.Put, httpload.Get:
 		return fmt.Sprintf("%s: %s, %s, %s keys, one wrk process per server, %s in total", t.Peer, t.Work, message.SizeText(t.Size),
 			grouped(httpload.Keys), Plural(t.Connections, "connection"))
+	case peer.BatchWrite, peer.BatchPut:
+		return fmt.Sprintf("%s: batches of %d × %s, over %s keys or allocations, %s × %d in flight", t.Peer, t.Batch, message.SizeText(t.Size),
+			grouped(peer.BatchTargets), Plural(t.Connections, "connection"), t.InFlight/t.Connections)
 	case Inside:
 		return "one process with an embedded node, one goroutine per core"
 	}

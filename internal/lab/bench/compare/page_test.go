@@ -40,7 +40,10 @@ func TestManualHasTheGeneratedText(t *testing.T) {
 	}
 	want := append(strings.Split(pageIntro, "%s"), legend, fmt.Sprintf(method, strings.Join(Groups, ",")), detailsIntro, fmt.Sprintf(detailedMethod, fewRounds), parametersIntro)
 	for _, s := range slices.Concat(userSections, microSections) {
-		want = append(want, "## "+s.title+"\n\n"+s.intro+"\n")
+		// A new section appears with the first run that measures one of its rows.
+		if slices.ContainsFunc(strings.Fields(s.rows), func(row string) bool { return bytes.Contains(manual, []byte("| `"+row+"` |")) }) {
+			want = append(want, "## "+s.title+"\n\n"+s.intro+"\n")
+		}
 	}
 	for _, text := range want {
 		if !bytes.Contains(manual, []byte(text)) {

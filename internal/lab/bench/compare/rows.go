@@ -49,6 +49,7 @@ type Task struct {
 	Size        uint64
 	Connections int
 	InFlight    int
+	Batch       int // elements in each operation, which are counted one by one; 0 without batches
 }
 
 // Row is one comparison.
@@ -80,6 +81,11 @@ const fewRounds = 3
 // in is a task of 16 bytes with so many operations under way.
 func in(who, work string, size uint64, connections, inFlight int) Task {
 	return Task{Peer: who, Work: work, Size: size, Connections: connections, InFlight: inFlight}
+}
+
+// batched is a task of batches of 16-byte elements, over 8 connections.
+func batched(who, work string, batch, inFlight int) Task {
+	return Task{Peer: who, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
 }
 
 // Rows are all comparisons; bulk is the size of the file, and held that of a heap of which snapshots are taken.
@@ -144,6 +150,13 @@ func Rows(bulk, held uint64) []Row {
 
 		rate("change-etcd", "optimistic 16 B read-modify-write, 256 in flight", "etcd get, then Txn on the revision", "etcd", peer.Etcd, 3,
 			in(heap, peer.Change, word, 8, 256), in(peer.Etcd, peer.Change, word, 8, 256)),
+		rate("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight", "single writes, 256 in flight", "dmalloc", "", 10,
+			batched(heap, peer.BatchWrite, 1024, 16), in(heap, "write", word, 8, 256)),
+		// These two are between rows without etcd, so that the millions of revisions that they leave burden no other row.
+		rate("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", "etcd", peer.Etcd, 8,
+			batched(heap, peer.BatchPut, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
+		rate("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", "etcd", peer.Etcd, 8,
+			batched(heap, peer.BatchWrite, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
 		{Name: "change-two", Work: "atomic 16 B write across two companies, 1 in flight", Against: "a single write", Group: "dmalloc",
 			Unit: Microseconds, Aim: 2.5, Most: true, Ours: in(heap, peer.ChangeTwo, word, 1, 1), Theirs: in(heap, "write", word, 1, 1)},
 		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 6,

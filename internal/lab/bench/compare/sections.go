@@ -17,6 +17,10 @@ the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` +
 		"reads-redis-one leased-remote-redis leased-redis",
 		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client is itself a node of a separate
 cluster, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
+	{"Batches",
+		"batch-writes batch-writes-etcd",
+		`Rates count the elements of the batches. An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
+batch is not atomic: each element succeeds or fails by itself.`},
 	{"Tables and transactions",
 		"table-get-etcd http-get-etcd change-etcd change-two",
 		`These benchmarks measure [key-value tables](tables.md), from Go and over [HTTP](http.md), and [transactions](transactions.md).`},
@@ -133,6 +137,8 @@ Go and driven by the same code. [Workload parameters](#workload-parameters) list
 * **HTTP requests** come from wrk, with one process per node or etcd member, and equal shares of the connections. Each
   request picks one of the existing keys at random. A status outside 2xx, a get that lacks the value, or a socket error
   fails the benchmark. The warm-up and the measurement are rounded up to whole seconds.
+* **Batches** overwrite existing keys or allocations, chosen at random, so each dmalloc batch spans all companies. A batch
+  counts only if all of its elements succeed.
 * **Failover** is the time from sending SIGKILL to the leader until a client that knows all members gets a write
   acknowledged.
 * **Change notifications** are timed from when a client sends an edit or put, or from the SIGKILL in the failover

@@ -12,6 +12,7 @@ var headline = []struct{ row, label, baseline string }{
 	{"reads-etcd", "Linearizable 16 B reads", "etcd"},
 	{"pairs-etcd", "malloc and free", "etcd put and delete"},
 	{"table-put-etcd", "Table puts from Go", "etcd"},
+	{"batch-put-etcd", "Table puts in batches of 128", "etcd Txn of 128 puts"},
 	{"http-put-etcd", "Table puts over HTTP", "etcd's JSON gateway"},
 	{"failover-etcd", "Failover", "etcd"},
 	{"writes-redis", "Durable 16 B writes", "durable Redis, with replicas"},

@@ -60,6 +60,7 @@ type Order struct {
 	Size        uint64        `json:"size"`
 	Connections int           `json:"connections"`
 	InFlight    int           `json:"in_flight"`
+	Batch       int           `json:"batch,omitempty"` // elements in each operation of BatchWrite and BatchPut
 	Warmup      time.Duration `json:"warmup"`
 	Length      time.Duration `json:"length"`
 	Dir         string        `json:"dir,omitempty"`  // for files of the measurement
@@ -118,6 +119,8 @@ func Do(ctx context.Context, o Order) (Result, error) {
 		return events(ctx, &o, conns)
 	case LockPair, LockHandoff:
 		return locks(ctx, &o, conns)
+	case BatchWrite, BatchPut:
+		return batches(ctx, &o, conns)
 	case Crowd:
 		return crowd(ctx, &o, conns)
 	case SyncFirst, SyncNext:

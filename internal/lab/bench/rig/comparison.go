@@ -229,5 +229,5 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 // order tells a client process to do some work as a task has it.
 func (c *Comparison) order(t compare.Task, work string) peer.Order {
 	return peer.Order{Peer: t.Peer, Work: work, Addresses: c.addresses(t.Peer), Replicas: c.cfg.Replicas, Size: t.Size,
-		Connections: t.Connections, InFlight: t.InFlight, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}
+		Connections: t.Connections, InFlight: t.InFlight, Batch: t.Batch, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}
 }

@@ -1,0 +1,159 @@
+package peer
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"dmalloc/client"
+	"dmalloc/client/tables"
+	"dmalloc/message"
+)
+
+// Works that write Order.Batch elements in each call. On etcd, both are a Txn of puts.
+const (
+	BatchWrite = "batched write"
+	BatchPut   = "batched table put"
+)
+
+// BatchTargets is the number of allocations or keys over which the elements of the batches are spread.
+const BatchTargets = 1 << 15
+
+// setupBatch is the size of the batches that create the targets. It is the most that etcd accepts by default.
+const setupBatch = 128
+
+// sendBatch writes a value to each target in one call. It fails unless every element has succeeded.
+type sendBatch func(ctx context.Context, c Conn, targets []message.Addr, value []byte) error
+
+// batches measures batches of writes to existing targets. The rate counts elements; a batch with a failed element counts as
+// one error, and none of its elements count.
+func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
+	if o.Batch < 1 || o.Batch > BatchTargets {
+		return Result{}, message.Errorf(message.InvalidArgument, "invalid batch size %d: expected 1 to %d", o.Batch, BatchTargets)
+	}
+	send, targets, release, err := batchTargets(ctx, o, conns[0])
+	defer release()
+	if err != nil {
+		return Result{}, err
+	}
+	for part := range slices.Chunk(targets, setupBatch) {
+		if err := send(ctx, conns[0], part, make([]byte, o.Size)); err != nil {
+			return Result{}, err
+		}
+	}
+	// Without this, a batch would have adjacent addresses in one company, which is the best case.
+	rand.New(rand.NewPCG(1, 2)).Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+	under := make([]Conn, len(conns))
+	for i, c := range conns {
+		under[i] = batchConn{c, send, targets, o.Batch}
+	}
+	r, err := measure(ctx, o, "write", under)
+	r.PerSecond, r.Count = r.PerSecond*float64(o.Batch), r.Count*o.Batch
+	return r, err
+}
+
+// batchTargets returns the addresses or keys of a measurement, and how to write to them. Call release even after an error.
+func batchTargets(ctx context.Context, o *Order, c Conn) (send sendBatch, targets []message.Addr, release func(), err error) {
+	cleanup := context.WithoutCancel(ctx)
+	h, ours := c.(*client.Conn)
+	if ours && o.Work == BatchWrite {
+		for len(targets) < BatchTargets && err == nil {
+			var some []message.Addr
+			some, err = h.MallocBatch(ctx, slices.Repeat([]uint64{o.Size}, setupBatch))
+			targets = append(targets, some...)
+		}
+		return writeBatch, targets, func() { _ = h.FreeBatch(cleanup, targets) }, err
+	}
+	numbers := newKeys()
+	for range BatchTargets {
+		targets = append(targets, numbers.take(o.Size).Address)
+	}
+	if ours {
+		release, err = measuredTable(ctx, h)
+		return putBatch, targets, release, err
+	}
+	if e, ok := c.(*etcdConn); ok {
+		all := field(field(nil, 1, key(targets[0])), 2, key(targets[BatchTargets-1]+1))
+		return etcdBatch, targets, func() { _, _ = e.call(cleanup, etcdDelete, all) }, nil
+	}
+	return nil, nil, func() {}, message.Errorf(message.Unsupported, "%s does not support batches", o.Peer)
+}
+
+// batchConn sends a batch for each write. Its targets exist already, so it allocates and frees nothing.
+type batchConn struct {
+	Conn
+	send    sendBatch
+	targets []message.Addr
+	size    int
+}
+
+func (batchConn) Malloc(context.Context, uint64) (message.Allocation, error) {
+	return message.Allocation{}, nil
+}
+
+func (batchConn) Free(context.Context, message.Addr) error { return nil }
+
+// WriteAt writes to distinct targets, because etcd refuses a Txn that puts a key twice.
+func (c batchConn) WriteAt(ctx context.Context, p []byte, _ message.Addr) (uint64, error) {
+	from := rand.IntN(len(c.targets) - c.size + 1)
+	return 0, c.send(ctx, c.Conn, c.targets[from:from+c.size], p)
+}
+
+func writeBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
+	writes := make([]client.Range, len(targets))
+	for i, a := range targets {
+		writes[i] = client.Range{Address: a, Data: value}
+	}
+	return c.(*client.Conn).WriteBatch(ctx, writes) // nil only if every element has succeeded
+}
+
+func putBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
+	puts, text := make([]tables.Put, len(targets)), letters(value)
+	for i, a := range targets {
+		puts[i] = tables.Put{Key: name(a), Value: text}
+	}
+	rows, err := c.(*client.Conn).TablePutBatch(ctx, measured, puts)
+	if err != nil {
+		return err
+	}
+	for i := range rows {
+		if rows[i].Version == 0 {
+			return message.Errorf(message.Internal, "put %d of a batch returned neither a version nor an error", i)
+		}
+	}
+	return nil
+}
+
+func etcdBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
+	// The fields of TxnRequest, TxnResponse, and both RequestOp and ResponseOp.
+	const success, succeeded, responses, putOp = 2, 2, 3, 2
+	request := make([]byte, 0, len(targets)*(len(value)+32))
+	var put, op []byte
+	for _, a := range targets {
+		put = field(field(put[:0], 1, key(a)), 2, value)
+		op = field(op[:0], putOp, put)
+		request = field(request, success, op)
+	}
+	answer, err := c.(*etcdConn).call(ctx, etcdTxnCall, request)
+	if err != nil {
+		return err
+	}
+	done := 0
+	for rest := answer; len(rest) > 0; {
+		_, _, n := protowire.ConsumeField(rest)
+		if n < 0 {
+			return protowire.ParseError(n)
+		}
+		response, _ := find(rest[:n], responses)
+		if _, ok := find(response.bytes, putOp); ok {
+			done++
+		}
+		rest = rest[n:]
+	}
+	if flag, _ := find(answer, succeeded); flag.number != 1 || done != len(targets) {
+		return message.Errorf(message.Internal, "etcd confirmed %d of the %d puts of a Txn", done, len(targets))
+	}
+	return nil
+}
