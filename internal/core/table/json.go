@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"dmalloc/internal/core/text"
-	"dmalloc/message"
 )
 
 // loggedError is a refusal that ParseType has to word differently, because the directory's log has it that way.
@@ -39,10 +39,9 @@ func decodeNested(input []byte, depth int) (any, error) {
 	if !utf8.Valid(input) {
 		return nil, loggedError{text.CheckJSON(input), "the value is no JSON: it is not in UTF-8"}
 	}
-	p := parser{input, json.NewDecoder(bytes.NewReader(input))}
-	p.UseNumber()
+	p := parser{input: input}
 	v, err := p.value(depth)
-	if _, located := err.(loggedError); located || err == nil && p.skip("") == len(input) {
+	if _, located := err.(loggedError); located || err == nil && p.atEnd() {
 		return v, err
 	}
 	err = text.CheckJSON(input)
@@ -50,64 +49,6 @@ func decodeNested(input []byte, depth int) (any, error) {
 		err = fmt.Errorf(`%w; text needs double quotes, as in "hello"`, err)
 	}
 	return nil, err
-}
-
-type parser struct {
-	input []byte
-	*json.Decoder
-}
-
-// skip returns the offset of the next byte that is neither white space nor one of the separators.
-func (p parser) skip(separators string) int {
-	return len(p.input) - len(bytes.TrimLeft(p.input[p.InputOffset():], " \t\r\n"+separators))
-}
-
-func (p parser) value(depth int) (any, error) {
-	t, err := p.Token()
-	if err != nil {
-		return nil, err
-	}
-	if _, opens := t.(json.Delim); opens && depth == 0 {
-		return nil, loggedError{text.ErrorAt(p.input, int(p.InputOffset())-1, fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)),
-			fmt.Sprintf("the value has more than %d lists and objects within each other", maxNest)}
-	}
-	switch t {
-	case json.Delim('['):
-		all := []any{}
-		for p.More() {
-			v, err := p.value(depth - 1)
-			if err != nil {
-				return nil, err
-			}
-			all = append(all, v)
-		}
-		_, err = p.Token()
-		return all, err
-	case json.Delim('{'):
-		return p.object(depth)
-	}
-	return t, nil
-}
-
-func (p parser) object(depth int) (any, error) {
-	all := map[string]any{}
-	for p.More() {
-		at := p.skip(",")
-		t, err := p.Token()
-		if err != nil {
-			return nil, err
-		}
-		name := t.(string)
-		if _, twice := all[name]; twice {
-			return nil, loggedError{text.ErrorAt(p.input, at, fmt.Sprintf("the member %s appears twice; remove or rename one of the two", message.Quote(name))),
-				fmt.Sprintf("the value has the field %s twice", message.Quote(name))}
-		}
-		if all[name], err = p.value(depth - 1); err != nil {
-			return nil, err
-		}
-	}
-	_, err := p.Token()
-	return all, err
 }
 
 // checkSurrogates refuses an escaped surrogate without its other half. The text is valid JSON, so every backslash is in a string.
@@ -141,6 +82,9 @@ func checkSurrogates(input []byte) error {
 func plain(v any) json.RawMessage { return must(write(v)) }
 
 func write(v any) (json.RawMessage, error) {
+	if s, ok := v.(string); ok && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {
+		return append(append(append(make([]byte, 0, len(s)+3), '"'), s...), '"'), nil // with space for a newline
+	}
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -218,7 +219,10 @@ var (
 )
 
 func appendBytes(b, x []byte) []byte {
-	return append(append(b, bytes.ReplaceAll(x, []byte{0}, zeroIn)...), end...)
+	if bytes.IndexByte(x, 0) >= 0 {
+		x = bytes.ReplaceAll(x, []byte{0}, zeroIn)
+	}
+	return append(append(slices.Grow(b, len(x)+len(end)), x...), end...)
 }
 
 func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63) }
