@@ -137,7 +137,7 @@ func (r *request) early(to message.NodeID) bool {
 // answer if that ends the request, be it from this node or from one asked before; otherwise the node that the
 // answer names, or NoNode.
 func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message, message.NodeID) {
-	if r.early(to) || !stall.Waited(ctx) {
+	if r.early(to) || !r.wanted(ctx) {
 		return nil, message.NoNode
 	}
 	h := r.h
@@ -170,7 +170,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				timer = r.alarm(wait - wait/2)
 			case heard.After(start) && time.Since(heard) < wait:
 				r.alive, r.declined, r.blocked = true, obstacle{}, obstacle{} // only a leader keeps a request this long
-				if r.lost(t, wait) && stall.Waited(ctx) {
+				if r.lost(t, wait) && r.wanted(ctx) {
 					t = r.send(to, true)
 				}
 				start = heard
@@ -187,6 +187,15 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			return a, message.NoNode
 		}
 	}
+}
+
+// wanted reports whether the caller still waits for the request. Asking costs an HTTP request a system call, which a read from a
+// company can save: it does no harm when it is late.
+func (r *request) wanted(ctx context.Context) bool {
+	if spec := r.m.Op.Spec(); spec.Target == message.ToCompany && !spec.Logged {
+		return ctx.Err() == nil
+	}
+	return stall.Waited(ctx)
 }
 
 // arrived takes in what has come already. It returns the answer that ends the request, if there is one.

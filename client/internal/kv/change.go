@@ -77,7 +77,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	if when == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
 	}
-	items := []message.Item{s.MarkerCheck()}
+	items := append(make([]message.Item, 0, 3), s.MarkerCheck())
 	if when != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
 	}

@@ -45,11 +45,18 @@ func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte)
 	return k, a.Company, nil
 }
 
+// usualItemOverhead is about what encoding adds to the key and the data of an item.
+const usualItemOverhead = 12
+
 // ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version, and
 // its Company is the one that answered. Elsewhere means that the keys belong to several companies: see [Regroup].
 func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
 	for trail := (Trail{}); ; {
-		m := message.New(message.CHANGE)
+		m, size := message.New(message.CHANGE), 0
+		for i := range items {
+			size += len(items[i].Key) + len(items[i].Data) + usualItemOverhead
+		}
+		m.Data = make([]byte, 0, size)
 		for i := range items {
 			m.Data = st.AppendRouted(m.Data, c, &items[i])
 		}

@@ -57,7 +57,7 @@ func (s *Schema) NewestType() (*table.Type, uint64) {
 
 // StoredKey prefixes an encoded key with the table's ID and a key space.
 func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
-	b := append(append([]byte(s.Prefix), space), key...)
+	b := append(append(append(make([]byte, 0, len(s.Prefix)+1+len(key)), s.Prefix...), space), key...)
 	if len(b) > message.MaxKey {
 		return nil, message.Errorf(message.InvalidArgument, "the key is %d bytes long, but the limit is %d", len(key), message.MaxKey-len(s.Prefix)-1)
 	}
@@ -82,7 +82,9 @@ func (s *Schema) CompanyIDs() []message.CompanyID {
 }
 
 // MarkerKey returns the stored key of the table's marker, which is the same in every company.
-func (s *Schema) MarkerKey() []byte { return append([]byte(s.Prefix), spaceMarker) }
+func (s *Schema) MarkerKey() []byte {
+	return append(append(make([]byte, 0, len(s.Prefix)+1), s.Prefix...), spaceMarker)
+}
 
 // DescribeKey formats a stored key as TABLE/KEY for an error message.
 func (s *Schema) DescribeKey(stored []byte) string {

@@ -74,11 +74,11 @@ func (h *Host) barLease(shard, term uint64) {
 // readAtOnce answers a read here and now, or not at all.
 func (r *Replica) readAtOnce(m *message.Message) *message.Message {
 	h := r.hold.Load()
-	if h == nil || m.Op != message.READ || m.Size > inlineRead || confirm(m) {
+	if h == nil || m.Op != message.READ && m.Op != message.GET || m.Size > inlineRead || confirm(m) {
 		return nil
 	}
 	a := r.machine.tryRead(m)
-	if a == nil {
+	if a == nil || m.Op == message.GET && a.Token != 0 { // a key with a deadline may be overdue, which readNow checks
 		return nil
 	}
 	left := r.left(h) // a hold that was there before the read, and is not over behind it: the clock is read once

@@ -23,13 +23,13 @@ func connectionIn(ctx context.Context) *connection {
 
 // waited is for what is done for the caller: who gives up closes the connection. net/http notices that, too, but later, when this
 // process was stopped and goes on.
-func waited(ctx context.Context) (context.Context, context.CancelFunc) {
+func waited(ctx context.Context, cancel context.CancelFunc) context.Context {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {
-			return stall.For(ctx, func() bool { return isEstablished(tcp) })
+			return stall.With(ctx, cancel, func() bool { return isEstablished(tcp) })
 		}
 	}
-	return ctx, func() {}
+	return ctx
 }
 
 func isEstablished(tcp *net.TCPConn) bool {

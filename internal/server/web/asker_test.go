@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/tls"
 	"net"
 	"testing"
@@ -28,7 +29,8 @@ func TestCallerWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			ctx, stop := waited(known(t.Context(), c))
+			ctx, stop := context.WithCancel(known(t.Context(), c))
+			ctx = waited(ctx, stop)
 			defer stop()
 			if _, err := client.Write([]byte("a request")); err != nil {
 				t.Fatal(err)

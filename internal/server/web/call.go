@@ -84,9 +84,8 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 // context is for what the request asks of the heap. It is asked for after the body was read, whose time is
 // bounded by progress.
 func (c *call) context() (context.Context, context.CancelFunc) {
-	ctx, stop := waited(c.r.Context())
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	return ctx, func() { cancel(); stop() }
+	ctx, cancel := context.WithTimeout(c.r.Context(), c.timeout)
+	return waited(ctx, cancel), cancel
 }
 
 // number reads a parameter that is a whole number; what is not given is absent.

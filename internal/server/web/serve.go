@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"time"
 
@@ -188,7 +189,7 @@ func writeJSON(a *answer, status int, v any) error {
 
 func writeWhole(a *answer, status int, contentType string, b []byte) error {
 	a.Header().Set("Content-Type", contentType)
-	a.Header().Set("Content-Length", fmt.Sprint(len(b)))
+	a.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	a.WriteHeader(status)
 	_, err := a.Write(b)
 	return err

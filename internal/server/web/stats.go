@@ -3,6 +3,8 @@ package web
 import (
 	"fmt"
 	"net/http"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/VictoriaMetrics/metrics"
@@ -17,6 +19,18 @@ type stats struct {
 	set    *metrics.Set
 	panics *metrics.Counter
 	times  map[string]*metrics.PrometheusHistogram // by route
+	series sync.Map                                // *series by outcome, which saves formatting a name for each request
+}
+
+// outcome is a route and the status of its response; 0 if the response was cut.
+type outcome struct {
+	route  *route // an element of Server.routes, or nil
+	status int
+}
+
+type series struct {
+	count *metrics.Counter
+	time  *metrics.PrometheusHistogram // nil without a route
 }
 
 func newStats(routes []route, g *gate, p *pictures, d *streams) *stats {
@@ -43,15 +57,24 @@ func (rt *route) label() string {
 
 // observe counts a request. One that was cut after its status was sent counts as a status of its own.
 func (s *stats) observe(rt *route, status int, took time.Duration, cut bool) {
-	code := fmt.Sprint(status)
+	o := outcome{rt, status}
 	switch {
 	case cut:
-		code = "cut"
+		o.status = 0
 	case status == 0:
-		code = fmt.Sprint(http.StatusOK) // net/http sends it for a handler that wrote nothing
+		o.status = http.StatusOK // net/http sends it for a handler that wrote nothing
 	}
-	s.set.GetOrCreateCounter(fmt.Sprintf("dmalloc_http_requests_total{route=%q,code=%q}", rt.label(), code)).Inc()
-	if h := s.times[rt.label()]; h != nil {
-		h.Update(took.Seconds())
+	known, ok := s.series.Load(o)
+	if !ok {
+		code := "cut"
+		if !cut {
+			code = strconv.Itoa(o.status)
+		}
+		known = &series{s.set.GetOrCreateCounter(fmt.Sprintf("dmalloc_http_requests_total{route=%q,code=%q}", rt.label(), code)), s.times[rt.label()]}
+		s.series.Store(o, known)
+	}
+	x := known.(*series)
+	if x.count.Inc(); x.time != nil {
+		x.time.Update(took.Seconds())
 	}
 }

@@ -14,7 +14,12 @@ type asker struct {
 // stands still. waits says whether they still wait.
 func For(ctx context.Context, waits func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	return context.WithValue(ctx, askerKey{}, asker{waits, cancel}), cancel
+	return With(ctx, cancel, waits), cancel
+}
+
+// With is For where the caller already has a function that cancels ctx.
+func With(ctx context.Context, cancel context.CancelFunc, waits func() bool) context.Context {
+	return context.WithValue(ctx, askerKey{}, asker{waits, cancel})
 }
 
 // Waited says whether somebody still waits for what is done under ctx. If not, ctx has ended when it returns. Ask before each
