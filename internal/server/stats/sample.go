@@ -18,6 +18,7 @@ var kinds = []struct {
 	{"free", []message.Op{message.FREE}},
 	{"register", []message.Op{message.REGTAG, message.REGGET, message.REGSHOW}}, // one of them begins each operation
 	{"job", []message.Op{message.JOB}},
+	{"batch", []message.Op{message.BATCH, message.GATHER}}, // requests, not their elements
 }
 
 // Sample is a copy of the cumulative latency histograms at one moment, by kind of operation.
