@@ -23,6 +23,7 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 		message.CHANGE:  always,
 		message.FULFIL:  always,
 		message.WRITE:   func(m *message.Message, _ *company.Result) bool { return m.Length != majority },
+		message.BATCH:   func(_ *message.Message, x *company.Result) bool { return len(x.Blocks) > 0 },
 		message.CAS:     func(_ *message.Message, x *company.Result) bool { return x.Size == 1 },
 		message.OUTCOME: func(m *message.Message, x *company.Result) bool { return x.Value == 1 && m.Length != majority },
 
@@ -60,7 +61,7 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 		for _, length := range []uint64{0, majority, uint64(message.AcksAll)} {
 			m := &message.Message{Op: op, Length: length}
 			for bits := range uint64(4) {
-				done := company.Result{Acks: message.AcksAll, Size: bits & 1, Value: bits >> 1}
+				done := company.Result{Acks: message.AcksAll, Size: bits & 1, Value: bits >> 1, Blocks: make([]message.Block, bits&1)}
 				if got := r.owes(m, &done); got != want(m, &done) {
 					t.Errorf("%s with Length %d and the result Size %d, Value %d: Replica.owes is %v", op, length, done.Size, done.Value, got)
 				}
