@@ -1,9 +1,11 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -21,8 +23,11 @@ const (
 // BatchTargets is the number of allocations or keys over which the elements of the batches are spread.
 const BatchTargets = 1 << 15
 
-// setupBatch is the size of the batches that create the targets. It is the most that etcd accepts by default.
-const setupBatch = 128
+// The sizes of the batches that create the targets.
+const (
+	mallocBatch = 1024 // small enough that every company gets its share
+	setupBatch  = 128  // the most that etcd accepts by default
+)
 
 // sendBatch writes a value to each target in one call. It fails unless every element has succeeded.
 type sendBatch func(ctx context.Context, c Conn, targets []message.Addr, value []byte) error
@@ -38,10 +43,15 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	for part := range slices.Chunk(targets, setupBatch) {
-		if err := send(ctx, conns[0], part, make([]byte, o.Size)); err != nil {
-			return Result{}, err
-		}
+	parts := slices.Collect(slices.Chunk(targets, setupBatch))
+	failures := make([]error, len(parts))
+	var filling sync.WaitGroup
+	for i, part := range parts {
+		filling.Go(func() { failures[i] = send(ctx, conns[i%len(conns)], part, make([]byte, o.Size)) })
+	}
+	filling.Wait()
+	if err := cmp.Or(failures...); err != nil {
+		return Result{}, err
 	}
 	// Without this, a batch would have adjacent addresses in one company, which is the best case.
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
@@ -61,7 +71,7 @@ func batchTargets(ctx context.Context, o *Order, c Conn) (send sendBatch, target
 	if ours && o.Work == BatchWrite {
 		for len(targets) < BatchTargets && err == nil {
 			var some []message.Addr
-			some, err = h.MallocBatch(ctx, slices.Repeat([]uint64{o.Size}, setupBatch))
+			some, err = h.MallocBatch(ctx, slices.Repeat([]uint64{o.Size}, mallocBatch))
 			targets = append(targets, some...)
 		}
 		return writeBatch, targets, func() { _ = h.FreeBatch(cleanup, targets) }, err
